@@ -14,7 +14,7 @@ import type { EndpointLookup, FoundEndpoint } from "./endpoint_lookup.ts";
 import { asksForOptions, replyWithOptions } from "./method_options.ts";
 import type { ServerOptions } from "./server_options.ts";
 
-/** The parts of a server that an {@link Admission} uses. */
+/** The components of a server that an {@link Admission} depends on. */
 export interface AdmissionParts {
   /** Finds the endpoint of a call. */
   readonly endpoints: EndpointLookup;
@@ -27,17 +27,17 @@ export interface AdmissionParts {
 /** Passes each call of a server to its handler, or refuses the call. */
 export class Admission {
   readonly #options: ServerOptions;
-  readonly #parts: AdmissionParts;
+  readonly #dependencies: AdmissionParts;
   readonly #maxConcurrentCalls: number;
 
   /** @throws {RangeError} If `maxConcurrentCalls` is less than 1. */
-  constructor(options: ServerOptions, parts: AdmissionParts) {
+  constructor(options: ServerOptions, dependencies: AdmissionParts) {
     const maxConcurrentCalls = options.maxConcurrentCalls ?? Infinity;
     if (!(maxConcurrentCalls >= 1)) {
       throw new RangeError(`maxConcurrentCalls must be from 1: the current value is ${maxConcurrentCalls}`);
     }
     this.#options = options;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#maxConcurrentCalls = maxConcurrentCalls;
   }
 
@@ -45,9 +45,9 @@ export class Admission {
   readonly accept = (call: IncomingCall): void => {
     if (asksForOptions(call)) return this.tellOptions(call);
     const { namespace, refusalOf, queue } = this.#options;
-    const { endpoints } = this.#parts;
-    const stray = wrongNamespace(call.head.namespaces, namespace);
-    if (stray !== undefined) return this.#refuse(call, stray);
+    const { endpoints } = this.#dependencies;
+    const namespaceError = wrongNamespace(call.head.namespaces, namespace);
+    if (namespaceError !== undefined) return this.#refuse(call, namespaceError);
     let found: FoundEndpoint | undefined;
     try {
       found = endpoints.find(call);
@@ -62,38 +62,38 @@ export class Admission {
       return;
     }
     const { internal, stats, service } = found.entry;
-    const barred = refusalOf?.(call, service);
-    if (barred !== undefined) return this.#refuse(call, barred);
-    if (queue === undefined || internal) return this.#begin(call, found);
+    const accessError = refusalOf?.(call, service);
+    if (accessError !== undefined) return this.#refuse(call, accessError);
+    if (queue === undefined || internal) return this.#startOrRefuse(call, found);
     queue.submit(
       call,
       stats,
-      (refusal) => refusal === undefined ? this.#begin(call, found) : this.#refuse(call, refusal),
+      (refusal) => refusal === undefined ? this.#startOrRefuse(call, found) : this.#refuse(call, refusal),
     );
   };
 
-  /** Answers a client that asks only for the options of the methods. */
+  /** Responds to a client that requests only the options of the service's methods. */
   tellOptions(call: IncomingCall): void {
     const { namespace, refusalOf } = this.#options;
-    const service = this.#parts.endpoints.services.get(call.head.service)?.definition;
+    const service = this.#dependencies.endpoints.services.get(call.head.service)?.definition;
     const refusal = wrongNamespace(call.head.namespaces, namespace) ??
       (service && refusalOf?.(call, service));
     replyWithOptions(call, refusal === undefined ? service : undefined);
   }
 
-  #begin(call: IncomingCall, found: FoundEndpoint): void {
-    const { runner } = this.#parts;
+  #startOrRefuse(call: IncomingCall, found: FoundEndpoint): void {
+    const { runner } = this.#dependencies;
     if (found.entry.internal || runner.running < this.#maxConcurrentCalls) runner.start(call, found);
-    else this.#refuse(call, this.#busy());
+    else this.#refuse(call, this.#createBusyError());
   }
 
   /** Refuses a call before its handler runs. */
   #refuse(call: IncomingCall, error: MuonError): void {
-    this.#parts.outcomes.refused({ ...callerOf(call), error });
+    this.#dependencies.outcomes.refused({ ...callerOf(call), error });
     call.fail(error);
   }
 
-  #busy(): MuonError {
+  #createBusyError(): MuonError {
     return new MuonError(
       "resource_exhausted",
       `This node has as many calls in progress as it accepts: ${this.#maxConcurrentCalls} (maxConcurrentCalls)`,

@@ -16,7 +16,7 @@ import { type LogFields, type Logger, type LogLevel, mayWrite, roundMs, writes }
  * Source: `DefaultServerCodeToLevel` of
  * {@link https://github.com/grpc-ecosystem/go-grpc-middleware/blob/main/interceptors/logging/options.go | go-grpc-middleware}.
  */
-const LEVELS: Readonly<Record<Status, Exclude<LogLevel, "debug">>> = {
+const LOG_LEVEL_BY_STATUS: Readonly<Record<Status, Exclude<LogLevel, "debug">>> = {
   canceled: "info",
   invalid_argument: "info",
   not_found: "info",
@@ -35,45 +35,48 @@ const LEVELS: Readonly<Record<Status, Exclude<LogLevel, "debug">>> = {
   data_loss: "error",
 };
 
-/** This many failures of one kind are logged, however fast they occur. After that, one per second is logged. */
-const BURST = 100;
-/** How often the other failures are logged as a summary, in ms. */
-const SUMMARY = 10_000;
+/**
+ * Number of failures of one kind that are logged in a burst, however fast they occur. After that, one failure per
+ * second is logged.
+ */
+const MAX_LOG_BURST = 100;
+/** Interval at which the suppressed failures are logged as a summary, in ms. */
+const SUMMARY_INTERVAL = 10_000;
 
-/** Failures of one endpoint with one status. */
-interface Kind {
-  /** Number of failures that may be logged now. */
+/** The rate limit for logging the failures of one endpoint with one status. */
+interface FailureLogState {
+  /** Number of failures that may be logged now: the tokens of a token bucket. */
   lines: number;
-  /** When `lines` was updated. */
+  /** When `lines` was last refilled, in ms on the steady clock. */
   at: number;
   /** Failures since the last summary that were not logged. */
   unlogged: number;
-  /** When the first of them happened. */
+  /** When the first unlogged failure happened, in ms on the steady clock. */
   since: number;
   last: LogFields;
   timer: Timer | undefined;
 }
 
-/** What every log line about a call has. */
+/** The fields that every log line about a call has. */
 export interface LoggedCall {
   /** Service that is called. */
   readonly service: string;
   /** Endpoint that is called. */
   readonly endpoint: string;
-  /** Who called. */
+  /** The caller. */
   readonly peer: Peer;
-  /** Its `traceparent`, if it has one. */
+  /** The call's `traceparent`, if it has one. */
   readonly traceparent?: string | undefined;
 }
 
 /** Logs calls. If many calls fail in the same way, it logs a summary, so that the log cannot fill a disk. */
 export class CallLog {
-  /** Whether successful calls may be logged. Decided once, so that logging costs nothing if they are not. */
+  /** Whether successful calls may be logged. It is decided once, so that logging costs nothing when it is off. */
   readonly verbose: boolean;
   readonly #log: Logger;
   readonly #clock: Clock;
   readonly #entropy: Entropy;
-  readonly #kinds = new Map<string, Kind>();
+  readonly #failureStates = new Map<string, FailureLogState>();
 
   /** @param options `entropy` creates trace ids for calls that have none. */
   constructor(
@@ -87,7 +90,7 @@ export class CallLog {
 
   /** Whether failures of this status are errors of the service itself. */
   static isFault(status: Status): boolean {
-    return LEVELS[status] === "error";
+    return LOG_LEVEL_BY_STATUS[status] === "error";
   }
 
   /** Returns the fields of a log line. `ms`: how long the call took. */
@@ -115,48 +118,54 @@ export class CallLog {
    * Logs a call that failed.
    *
    * @param status Status of the error.
-   * @param endpoint Failures with the same status and endpoint are counted together. The number of names must be
-   * limited.
+   * @param endpoint Failures with the same status and endpoint are counted together. The caller must keep the number of
+   *   different names bounded.
    * @param fields Returns the fields of the log line.
    */
-  failed(status: Status, endpoint: string, fields: () => LogFields, level: LogLevel = LEVELS[status]): void {
+  failed(
+    status: Status,
+    endpoint: string,
+    fields: () => LogFields,
+    level: LogLevel = LOG_LEVEL_BY_STATUS[status],
+  ): void {
     if (!writes(this.#log, level)) return;
     const now = this.#clock.now();
     const key = `${status} ${endpoint}`;
-    let kind = this.#kinds.get(key);
-    if (kind === undefined) {
-      kind = { lines: BURST, at: now, unlogged: 0, since: now, last: {}, timer: undefined };
-      this.#kinds.set(key, kind);
+    let state = this.#failureStates.get(key);
+    if (state === undefined) {
+      state = { lines: MAX_LOG_BURST, at: now, unlogged: 0, since: now, last: {}, timer: undefined };
+      this.#failureStates.set(key, state);
     }
-    kind.lines = Math.min(BURST, kind.lines + (now - kind.at) / 1_000);
-    kind.at = now;
-    if (kind.lines >= 1) {
-      kind.lines--;
+    state.lines = Math.min(MAX_LOG_BURST, state.lines + (now - state.at) / 1_000);
+    state.at = now;
+    if (state.lines >= 1) {
+      state.lines--;
       return this.#log[level](status === "canceled" ? "call canceled" : "call failed", fields());
     }
-    if (kind.unlogged++ === 0) {
-      kind.since = now;
-      kind.last = fields();
-      kind.timer = this.#clock.after(SUMMARY, () => this.#sumUp(status, kind));
-    } else if (now - kind.since > SUMMARY) {
-      // On the edge, a timer ends with the request that set it, and may never fire.
-      this.#sumUp(status, kind);
+    if (state.unlogged++ === 0) {
+      state.since = now;
+      state.last = fields();
+      state.timer = this.#clock.after(SUMMARY_INTERVAL, () => this.#logSummary(status, state));
+    } else if (now - state.since > SUMMARY_INTERVAL) {
+      // Log the overdue summary here, because on the edge a timer ends with the request that set it, and may never
+      // fire.
+      this.#logSummary(status, state);
     }
   }
 
   /** Logs the summary of all failures that were not logged yet. */
   flush(): void {
-    for (const [key, kind] of this.#kinds) this.#sumUp(key.split(" ", 1)[0] as Status, kind);
+    for (const [key, state] of this.#failureStates) this.#logSummary(key.split(" ", 1)[0] as Status, state);
   }
 
-  #sumUp(status: Status, kind: Kind): void {
-    kind.timer?.cancel();
-    kind.timer = undefined;
-    const { unlogged: calls, last } = kind;
+  #logSummary(status: Status, state: FailureLogState): void {
+    state.timer?.cancel();
+    state.timer = undefined;
+    const { unlogged: calls, last } = state;
     if (calls === 0) return;
-    kind.unlogged = 0;
+    state.unlogged = 0;
     const { service, method, detail } = last;
-    this.#log[LEVELS[status]]("more calls failed in the same way", {
+    this.#log[LOG_LEVEL_BY_STATUS[status]]("more calls failed in the same way", {
       service,
       method,
       status,

@@ -1,6 +1,6 @@
 /**
  * Reports how the calls of a server have ended: in the statistics, in their spans and in the log. Each call is counted
- * once, although its caller may leave before its handler ends.
+ * once, even if its caller disconnects before its handler ends.
  *
  * @module
  */
@@ -22,25 +22,25 @@ import { ServerCall } from "./server_call.ts";
 import type { ServerOptions } from "./server_options.ts";
 import type { TableEntry } from "./table.ts";
 
-const NO_HTTP_EXCEPTION =
+const HTTP_EXCEPTION_HINT =
   "Hono's HTTPException works only in middleware: in a method, throw a MuonError with the status";
 
 /**
- * A call counts as over this long before its deadline, in ms: the calls that its handler makes have the same deadline,
- * and may fail slightly earlier.
+ * A call counts as timed out this long before its deadline, in ms. The calls that its handler makes have the same
+ * deadline, and may fail slightly earlier.
  */
 export const SLACK = 10;
 /** Maximum length of a caller's service or endpoint name in a log line, in characters. */
-const MAX_NAME = 200;
+const MAX_NAME_LENGTH = 200;
 
 /** Options of {@link CallOutcomes}. */
 export type CallOutcomesOptions = Pick<ServerOptions, "clock" | "log" | "entropy" | "recorder">;
 
-/** How a call has succeeded, if not with one output. */
+/** Details of a successful call whose response is not a single output. */
 export interface Success {
   /** The number of items, if the response is a stream. */
   readonly items?: number;
-  /** The name of the declared error that the response is. */
+  /** The name of the declared error, if the handler responded with one. */
   readonly declared?: string;
 }
 
@@ -50,7 +50,7 @@ export interface Failed {
   readonly error: unknown;
   /** When the call arrived, in ms on the steady clock. */
   readonly started: number;
-  /** Its context; `undefined` if its input could not be decoded. */
+  /** The context of the call; `undefined` if its input could not be decoded. */
   readonly context: ServerCall | undefined;
 }
 
@@ -61,52 +61,58 @@ export class CallOutcomes {
   readonly #endpoints: EndpointLookup;
   readonly #clock: Clock;
   readonly #recorder: SpanRecorder | undefined;
-  readonly #slow: number;
+  readonly #slowCallThreshold: number;
   readonly #log: CallLog;
 
   constructor(endpoints: EndpointLookup, { clock, log, entropy, recorder }: CallOutcomesOptions) {
     this.#endpoints = endpoints;
     this.#clock = clock;
     this.#recorder = recorder;
-    this.#slow = recorder?.slow ?? Infinity;
+    this.#slowCallThreshold = recorder?.slow ?? Infinity;
     this.#log = new CallLog({ log, clock, entropy });
   }
 
   /** Call this just before the response is sent. */
   beforeAnswer(call: IncomingCall, context: ServerCall): void {
-    // Some transports do not tell the watcher that the caller has disconnected.
+    // Check the signal here, because some transports do not notify the call's watcher that the caller has disconnected.
     if (call.over && !context.counted && call.signal.aborted) {
       const { status, detail } = MuonError.from(call.signal.reason);
       context.ended(status, detail);
     }
-    // Some hosts forget the caller's address once the response is sent, so read it before.
+    // Read the caller's address for the log now, because some hosts forget it once the response is sent.
     if (this.#log.verbose) context.peer.address.toString();
   }
 
   /** Reports a successful call, unless the transport has already reported that it ended early. */
-  succeeded({ stats, internal }: TableEntry, context: ServerCall, started: number, how?: Success): void {
+  succeeded({ stats, internal }: TableEntry, context: ServerCall, started: number, success?: Success): void {
     if (context.counted) return;
     context.counted = true;
     const now = this.#clock.now();
     const ms = now - started;
     stats.succeed(ms);
-    // A stream is not slow because it lasts.
-    stats.recent.add(now, "ok", how?.items === undefined ? ms : 0);
-    const declared = how?.declared;
+    // Record a duration of 0 for a stream, because a long-lived stream is not a slow call.
+    stats.recent.add(now, "ok", success?.items === undefined ? ms : 0);
+    const declared = success?.declared;
     if (declared !== undefined) stats.declared.set(declared, (stats.declared.get(declared) ?? 0) + 1);
     if (context.span !== undefined) {
       this.#endSpan(context, declared === undefined ? undefined : { detail: declared });
-    } else if (ms > this.#slow && how?.items === undefined && !internal) this.#record(context, { ms });
+    } else if (ms > this.#slowCallThreshold && success?.items === undefined && !internal) {
+      this.#record(context, { ms });
+    }
     const log = this.#log;
     if (log.verbose) {
-      log.succeeded(() => ({ ...log.fields(callerIn(context), { status: "ok", ms }), ...how }));
+      log.succeeded(() => ({
+        ...log.fields(loggedCallOfContext(context), { status: "ok", ms }),
+        ...success,
+      }));
     }
   }
 
   /**
    * Reports a failed call.
    *
-   * @param failed `failure`: the error as a reply, with its whole text. `errorId`: what the caller got instead of that text.
+   * @param failed `failure`: the error converted to a response, with its full text. `errorId`: the id that the caller
+   *   got instead of that text, if the text was hidden.
    */
   failed(
     call: IncomingCall,
@@ -115,60 +121,71 @@ export class CallOutcomes {
   ): void {
     const { error, started, context, failure, errorId } = failed;
     const { status, detail } = failure;
-    const early = context?.counted === true;
+    const hasEndedEarly = context?.counted === true;
     const isFault = CallLog.isFault(status);
     const ms = this.#clock.now() - started;
     if (context !== undefined) context.counted = true;
-    if (!early) {
+    if (!hasEndedEarly) {
       entry.stats.fail(status, ms);
       const { refusals } = entry.stats;
       if (isDeliberateRefusal(failure)) refusals.set(status, (refusals.get(status) ?? 0) + 1);
       entry.stats.recent.add(started + ms, status);
-      const end = { status, detail: withCauses(detail, error) };
-      if (context?.span !== undefined) this.#endSpan(context, end, error);
-      else if (!entry.internal) this.#record(context ?? callerOf(call), { ...end, ms });
+      const spanEnd = { status, detail: withCauses(detail, error) };
+      if (context?.span !== undefined) this.#endSpan(context, spanEnd, error);
+      else if (!entry.internal) this.#record(context ?? callerOf(call), { ...spanEnd, ms });
     }
-    // A call that ended early is already logged, but its handler may have failed for another reason.
-    if (early && !isFault) return;
-    // The caller gets `invalid_argument`, but the value is the handler's. The field `error` would call `onError`.
-    const isOwnValue = REFUSED_VALUES.has(error as object);
-    // A flood of one error must not hide an error of another class.
-    const errorClass = (isFault || isOwnValue) && isError(error) ? ` ${classOf(error)}` : "";
-    // The caller's text speaks of another service, which misleads an operator if the handler's event was refused.
+    // A call that ended early is already logged. Log it again only if its handler has failed with a fault of the
+    // service itself.
+    if (hasEndedEarly && !isFault) return;
+    // If muon has refused a value that the handler supplied, the caller gets `invalid_argument`, but the mistake is the
+    // handler's. Log its stack in the field `stack`, because the field `error` would trigger `onError`.
+    const isHandlerValueRefused = REFUSED_VALUES.has(error as object);
+    // Rate-limit the log for each error class separately, so that a flood of one error does not hide an error of
+    // another class.
+    const errorClass = (isFault || isHandlerValueRefused) && isError(error) ? ` ${classOf(error)}` : "";
+    // If an event that the handler published was refused, log the original text. The text for the caller blames another
+    // service, which would mislead an operator.
     const isRefusedEvent = status === "internal" && isOfCall(error) && error.where.service === undefined;
     this.#log.failed(
       status,
       `${entry.service.name} ${entry.definition.name}${errorClass}`,
       () =>
         alsoReporting(status === "unavailable" ? error : undefined, {
-          ...this.#log.fields(context === undefined ? callerOf(call) : callerIn(context), { status, ms }),
+          ...this.#log.fields(context === undefined ? callerOf(call) : loggedCallOfContext(context), {
+            status,
+            ms,
+          }),
           detail: isRefusedEvent ? error.detail : detail,
           errorId,
           error: isFault || isOfInnerCall(failure) ? error : undefined,
-          ...isFault && isError(error) && "getResponse" in error && { hint: NO_HTTP_EXCEPTION },
-          ...isOwnValue && { stack: (error as Error).stack },
+          ...isFault && isError(error) && "getResponse" in error && { hint: HTTP_EXCEPTION_HINT },
+          ...isHandlerValueRefused && { stack: (error as Error).stack },
         }),
-      isOwnValue ? "warn" : undefined,
+      isHandlerValueRefused ? "warn" : undefined,
     );
   }
 
-  /** Reports a call that ended before its handler. */
-  ended(context: ServerCall, reported: Status, detail: string): void {
+  /** Reports a call that has ended while its handler still runs, for example because it was canceled. */
+  ended(context: ServerCall, reportedStatus: Status, detail: string): void {
     const now = this.#clock.now();
     const { service, endpoint, arrived = now, deadline = Infinity } = context;
-    // A gRPC client cancels at its deadline without a reason, and that may arrive just before the deadline here.
-    const status = reported === "canceled" && now >= deadline - SLACK ? "deadline_exceeded" : reported;
+    // Count a cancellation just before the deadline as a timeout. A gRPC client cancels at its deadline without giving
+    // a reason, and that may arrive just before the server's deadline.
+    const status = reportedStatus === "canceled" && now >= deadline - SLACK
+      ? "deadline_exceeded"
+      : reportedStatus;
     const { stats, internal } = this.#endpoints.entry(service, endpoint)!;
     const ms = now - arrived;
     if (status === "canceled" || status === "deadline_exceeded") stats.canceled++;
     stats.fail(status, ms);
     stats.recent.add(now, status);
-    // A tool that follows `Debug.Recent` always ends by canceling its call.
+    // Do not log or record a canceled `Debug` call as an error: a tool that follows `Debug.Recent` always ends by
+    // canceling its call.
     if (internal && status === "canceled") return context.span?.end();
     if (context.span !== undefined) this.#endSpan(context, { status, detail });
     else this.#record(context, { status, detail, ms });
     this.#log.failed(status, `${service} ${endpoint}`, () => ({
-      ...this.#log.fields(callerIn(context), { status, ms }),
+      ...this.#log.fields(loggedCallOfContext(context), { status, ms }),
       detail,
     }));
   }
@@ -178,16 +195,20 @@ export class CallOutcomes {
     const endpoints = this.#endpoints;
     const { endpoint, error: { status, detail } } = call;
     const service = call.service === "" ? endpoints.serviceOf(endpoint) : call.service;
-    const known = endpoints.services.get(service);
+    const serviceEntry = endpoints.services.get(service);
     const stats = endpoints.entry(service, endpoint)?.stats;
     if (stats !== undefined) stats.requests++;
-    (stats ?? known?.unknown ?? this.unknown).fail(status);
+    (stats ?? serviceEntry?.unknown ?? this.unknown).fail(status);
     stats?.recent.add(this.#clock.now(), status);
-    const cut = { ...call, service: service.slice(0, MAX_NAME), endpoint: endpoint.slice(0, MAX_NAME) };
-    this.#record(cut, { status, detail, ms: 0 });
-    // Unknown names are counted together, as callers may send any number of them.
+    const truncatedCall = {
+      ...call,
+      service: service.slice(0, MAX_NAME_LENGTH),
+      endpoint: endpoint.slice(0, MAX_NAME_LENGTH),
+    };
+    this.#record(truncatedCall, { status, detail, ms: 0 });
+    // All unknown names share one log limit, because callers may send any number of different names.
     this.#log.failed(status, stats === undefined ? "" : `${service} ${endpoint}`, () => ({
-      ...this.#log.fields(cut, { status }),
+      ...this.#log.fields(truncatedCall, { status }),
       detail,
     }));
   }
@@ -197,33 +218,38 @@ export class CallOutcomes {
     this.#log.flush();
   }
 
-  #endSpan({ span, values }: ServerCall, how: SpanEnd | undefined, thrown?: unknown): void {
+  #endSpan({ span, values }: ServerCall, outcome: SpanEnd | undefined, thrown?: unknown): void {
     const payloads = this.#recorder?.payloads;
     const account = payloads && values.get(ACCOUNT);
     if (account !== undefined) payloads!.addAccount(span!, account.id);
-    span!.end(how, thrown);
+    span!.end(outcome, thrown);
   }
 
   /** Records a call that has no span. */
-  #record(call: ServerCall | LoggedCall, how: SpanEnd & { readonly ms: number }): void {
+  #record(call: ServerCall | LoggedCall, outcome: SpanEnd & { readonly ms: number }): void {
     if (this.#recorder === undefined) return;
-    const { service, endpoint, peer, traceparent } = call instanceof ServerCall ? callerIn(call) : call;
-    this.#recorder.keep({ kind: "server", service, endpoint, peer: peer.address, ...how }, traceparent);
+    const { service, endpoint, peer, traceparent } = call instanceof ServerCall
+      ? loggedCallOfContext(call)
+      : call;
+    this.#recorder.keep({ kind: "server", service, endpoint, peer: peer.address, ...outcome }, traceparent);
   }
 }
 
-/** Returns who has made a call, and what for. */
+/** Returns the caller, the called endpoint and the trace of a call, for the log. */
 export function callerOf(
   { head: { service, endpoint, metadata }, peer, traceparent }: IncomingCall,
 ): LoggedCall {
   return { service, endpoint, peer, traceparent: metadata.get(TRACEPARENT) ?? traceparent };
 }
 
-function callerIn({ service, endpoint, peer, metadata }: ServerCall): LoggedCall {
+function loggedCallOfContext({ service, endpoint, peer, metadata }: ServerCall): LoggedCall {
   return { service, endpoint, peer, traceparent: metadata.get(TRACEPARENT) };
 }
 
-/** Not `name`, which may come from a caller. The number of classes is limited. */
+/**
+ * Returns the name of an error's class. It does not use `error.name`, which may come from a caller, because the number
+ * of different results must be bounded.
+ */
 function classOf(error: Error): string {
   return Object.getPrototypeOf(error)?.constructor?.name ?? "";
 }

@@ -33,7 +33,10 @@ import type { TableEntry } from "./table.ts";
 
 /** Runs the handlers of a server, and counts those that have not ended. */
 export class CallRunner {
-  /** Calls whose handler has not ended, without those of `Debug` endpoints. They count even if the caller has disconnected. */
+  /**
+   * Number of calls whose handler has not ended, except calls of `Debug` endpoints. A call counts even if its caller
+   * has disconnected.
+   */
   running = 0;
   readonly #options: ServerOptions;
   readonly #outcomes: CallOutcomes;
@@ -51,7 +54,8 @@ export class CallRunner {
       log,
       entropy,
       ended: (context, status, detail) => outcomes.ended(context, status, detail),
-      // A new signal each time: on the edge, requests must not share one.
+      // If the server has no stop signal, create a new signal each time, because requests on the edge must not share a
+      // signal.
       get stopping() {
         return options.stopping ?? new AbortController().signal;
       },
@@ -69,7 +73,8 @@ export class CallRunner {
     const started = call.arrived ?? this.#options.clock.now();
     const { fields } = call as Partial<HttpCall>;
     if (fields !== undefined && isPlainJson(marshal)) {
-      // The input from a URL is a value already. Any other codec gets it as bytes.
+      // Pass an input from a URL straight to the handler, because it is already a value. Codecs other than plain JSON
+      // get it as bytes.
       const { encode, text } = marshal;
       return this.#run(call, entry, {
         marshal: { encode, text, decode: () => fields },
@@ -91,7 +96,7 @@ export class CallRunner {
   #run(
     call: IncomingCall,
     entry: TableEntry,
-    { marshal: plain, started, body }: {
+    { marshal: untappedMarshal, started, body }: {
       readonly marshal: Marshal;
       readonly started: number;
       readonly body: Uint8Array | undefined;
@@ -100,8 +105,8 @@ export class CallRunner {
     const { head } = call;
     const { clock, recorder } = this.#options;
     if (isEndless(entry.definition.metadata)) this.#streams?.add(call, endlessStreamOf(call, entry));
-    const tap = entry.internal ? undefined : recorder?.payloads?.tap(plain, head.endpoint);
-    const marshal: Marshal = tap ?? plain;
+    const tap = entry.internal ? undefined : recorder?.payloads?.tap(untappedMarshal, head.endpoint);
+    const marshal: Marshal = tap ?? untappedMarshal;
     let context: ServerCall | undefined;
     let output: unknown;
     try {
@@ -114,7 +119,7 @@ export class CallRunner {
           ? decodedStream(call, marshal)
           : singleInput(marshal.decode(body), entry.definition.kind),
         metadata: head.metadata,
-        carrier: call.over && call.signal.aborted ? endingSoon(call, clock) : call,
+        carrier: call.over && call.signal.aborted ? carrierWithDelayedAbort(call, clock) : call,
       });
       call.watcher = context;
       if (recorder !== undefined && !entry.internal) joinSpan(context, spanOf(call, { recorder, entry }));
@@ -125,28 +130,29 @@ export class CallRunner {
       return this.#fail(call, entry, { error, started, context });
     }
     if (isPromise(output)) {
-      const bound = context;
-      // A handler may read a stream for long before it returns, and its guards may not have run yet.
+      const callContext = context;
+      // Start repeating the guards' checks now, because a handler may read a stream for a long time before it returns.
+      // Start even if no check is registered, because the guards may not have run yet.
       if (body === undefined || context.kind === "server") {
         const { cancel } = this.#repeatGuards(call, context);
         output.then(cancel, cancel);
       }
       output.then(
-        (value) => this.#answer(call, entry, { marshal, started, context: bound, output: value }),
-        (error) => this.#fail(call, entry, { error, started, context: bound }),
+        (value) => this.#respond(call, entry, { marshal, started, context: callContext, output: value }),
+        (error) => this.#fail(call, entry, { error, started, context: callContext }),
       );
     } else {
-      this.#answer(call, entry, { marshal, started, context, output });
+      this.#respond(call, entry, { marshal, started, context, output });
     }
   }
 
-  #answer(call: IncomingCall, entry: TableEntry, answered: Answered): void {
-    const { marshal, started, context, output } = answered;
+  #respond(call: IncomingCall, entry: TableEntry, result: HandlerResult): void {
+    const { marshal, started, context, output } = result;
     if (isStream(output)) {
       // The stream runs in the async context that interceptors set for the handler.
       const { streamContext } = context;
-      if (streamContext === undefined) void this.#stream(call, entry, answered);
-      else void streamContext(() => this.#stream(call, entry, answered));
+      if (streamContext === undefined) void this.#respondWithStream(call, entry, result);
+      else void streamContext(() => this.#respondWithStream(call, entry, result));
       return;
     }
     this.#streams?.delete(call);
@@ -162,19 +168,23 @@ export class CallRunner {
     context.sendHeader(call);
     if (typeof body === "string") call.replyText!(body, context.trailer);
     else call.reply(body, context.trailer);
-    this.#done(entry, context, started);
+    this.#finishSuccessfully(entry, context, started);
   }
 
-  async #stream(call: IncomingCall, entry: TableEntry, answered: Answered): Promise<void> {
-    const { marshal, started, context, output } = answered;
+  async #respondWithStream(call: IncomingCall, entry: TableEntry, result: HandlerResult): Promise<void> {
+    const { marshal, started, context, output } = result;
     const checks = context.values.get(RECHECKS).length > 0 ? this.#repeatGuards(call, context) : undefined;
-    if (!entry.internal) this.#streams?.add(call, nameOf(entry));
+    if (!entry.internal) this.#streams?.add(call, runningStreamOf(entry));
     try {
-      const sent = await sendStream(call, { context, marshal, output: output as AsyncIterable<unknown> });
+      const sentItems = await sendStream(call, {
+        context,
+        marshal,
+        output: output as AsyncIterable<unknown>,
+      });
       this.#outcomes.beforeAnswer(call, context);
       context.sendHeader(call);
       call.end(context.hasSeenStop ? context.trailer.with({ [ENDED_BY_STOP]: "true" }) : context.trailer);
-      this.#done(entry, context, started, { items: sent });
+      this.#finishSuccessfully(entry, context, started, { items: sentItems });
     } catch (thrown) {
       const error = checks === undefined ? thrown : withEndedPermission(thrown);
       this.#fail(call, entry, { error, started, context });
@@ -184,37 +194,37 @@ export class CallRunner {
     }
   }
 
-  /** Ends a call when one of its guards no longer admits the caller. */
+  /** Repeats the checks of a call's guards, and ends the call when a guard no longer admits the caller. */
   #repeatGuards(call: IncomingCall, { values }: ServerCall): Pick<Timer, "cancel"> {
     const checks = repeatCheck(this.#options.clock, async () => {
-      // A handler that ignores its signal may never end.
+      // Stop checking once the call is over, because a handler that ignores its signal may never end.
       if (call.over) return checks.cancel();
       for (const check of values.get(RECHECKS)) await check();
     }, (error) => stopCall(call, error));
     return checks;
   }
 
-  #done(entry: TableEntry, context: ServerCall, started: number, how?: Success): void {
-    this.#leave(entry);
-    this.#outcomes.succeeded(entry, context, started, how);
+  #finishSuccessfully(entry: TableEntry, context: ServerCall, started: number, success?: Success): void {
+    this.#onHandlerEnded(entry);
+    this.#outcomes.succeeded(entry, context, started, success);
   }
 
   #fail(call: IncomingCall, entry: TableEntry, { error: thrown, started, context }: Failed): void {
     this.#streams?.delete(call);
     const { clock, recorder, entropy } = this.#options;
-    const over = call.over || (call.deadline !== undefined && clock.now() >= call.deadline - SLACK);
+    const isOver = call.over || (call.deadline !== undefined && clock.now() >= call.deadline - SLACK);
     const service = entry.service.name;
-    const error = over && context !== undefined ? unwrapAbort(thrown, context.signal) : thrown;
-    const failure = asReply(error, { entry, over });
+    const error = isOver && context !== undefined ? unwrapAbort(thrown, context.signal) : thrown;
+    const failure = asReply(error, { entry, over: isOver });
     const declared = declaredOf(failure)?.type;
     if (declared !== undefined && context !== undefined) {
       if (context.span !== undefined) recorder?.payloads?.add(context.span, "output", declaredOf(failure));
       this.#outcomes.beforeAnswer(call, context);
       context.sendHeader(call);
       call.fail(failure, context.trailer);
-      return this.#done(entry, context, started, { declared });
+      return this.#finishSuccessfully(entry, context, started, { declared });
     }
-    this.#leave(entry);
+    this.#onHandlerEnded(entry);
     const isHidden = failure.status === "internal" && !isOfInnerCall(failure) &&
       !(error instanceof MuonError) &&
       call.hidesUnknownErrors === true;
@@ -236,8 +246,8 @@ export class CallRunner {
     }
   }
 
-  /** Called when a handler has ended. */
-  #leave({ stats, internal }: TableEntry): void {
+  /** Updates the counts of running calls when a handler has ended. */
+  #onHandlerEnded({ stats, internal }: TableEntry): void {
     stats.inflight--;
     if (internal) return;
     this.running--;
@@ -246,24 +256,27 @@ export class CallRunner {
 }
 
 /**
- * Returns the carrier of a call that has ended while it waited. Its signal is aborted only after the handler has started,
- * because a handler that listens for that event would otherwise never end.
+ * Returns the carrier for a call that has ended while it waited in the queue. The carrier's signal is aborted only
+ * after the handler has started, because a handler that waits for the abort event would otherwise never end.
  */
-function endingSoon({ peer, deadline, arrived, traceparent, signal }: IncomingCall, clock: Clock): Carrier {
-  const later = new AbortController();
-  clock.after(0, () => later.abort(signal.reason));
-  return { peer, deadline, arrived, traceparent, signal: later.signal };
+function carrierWithDelayedAbort(
+  { peer, deadline, arrived, traceparent, signal }: IncomingCall,
+  clock: Clock,
+): Carrier {
+  const delayedAbort = new AbortController();
+  clock.after(0, () => delayedAbort.abort(signal.reason));
+  return { peer, deadline, arrived, traceparent, signal: delayedAbort.signal };
 }
 
-function nameOf({ service, definition }: TableEntry): RunningStream {
+function runningStreamOf({ service, definition }: TableEntry): RunningStream {
   return { service: service.name, endpoint: definition.name };
 }
 
 function endlessStreamOf(call: IncomingCall, entry: TableEntry): RunningStream {
   return {
-    ...nameOf(entry),
+    ...runningStreamOf(entry),
     end(error) {
-      // The log and the metrics must not show a failure at each deployment.
+      // Report the call as canceled, so that the log and the metrics do not show a failure at each deployment.
       if (!call.over) call.watcher?.ended("canceled", error.detail);
       stopCall(call, error);
     },
@@ -271,7 +284,7 @@ function endlessStreamOf(call: IncomingCall, entry: TableEntry): RunningStream {
 }
 
 /** What a handler returned, and what is needed to send it. */
-interface Answered {
+interface HandlerResult {
   readonly marshal: Marshal;
   readonly started: number;
   readonly context: ServerCall;

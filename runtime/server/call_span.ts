@@ -19,10 +19,12 @@ export function spanOf(
   { recorder, entry }: { readonly recorder: SpanRecorder; readonly entry: TableEntry },
 ): OpenSpan | undefined {
   const { metadata } = call.head;
-  const given = metadata.size === 0 ? undefined : validTraceparent(metadata.get(TRACEPARENT));
-  if (!recorder.samples(given === undefined ? call.sampled : isSampled(given))) return undefined;
+  const callerTraceparent = metadata.size === 0 ? undefined : validTraceparent(metadata.get(TRACEPARENT));
+  if (!recorder.samples(callerTraceparent === undefined ? call.sampled : isSampled(callerTraceparent))) {
+    return undefined;
+  }
   const { service, definition: { name: endpoint } } = entry;
-  const begun: SpanStart = {
+  const spanStart: SpanStart = {
     kind: "server",
     service: service.name,
     endpoint,
@@ -31,14 +33,17 @@ export function spanOf(
   };
   return recorder.open(
     call.isGrpc && applies("grpcSpans", service)
-      ? { ...begun, grpc: { method: grpcMethodOf(packageOf(service), endpoint) } }
-      : begun,
-    given ?? call.traceparent,
+      ? { ...spanStart, grpc: { method: grpcMethodOf(packageOf(service), endpoint) } }
+      : spanStart,
+    callerTraceparent ?? call.traceparent,
     metadata,
   );
 }
 
-/** Gives a call or event its span. A tracer may have found another trace in it, such as B3's: the log then has that. */
+/**
+ * Attaches a span to a call or event. If the tracer has found another trace in the metadata, such as a B3 trace, the
+ * call's `traceparent` is replaced, so that the log shows that trace.
+ */
 export function joinSpan(call: ServerCall, span: OpenSpan | undefined): void {
   if (span?.within !== undefined && call.traceId !== span.traceparent.slice(3, 35)) {
     call.metadata = call.metadata.with({ [TRACEPARENT]: span.traceparent });

@@ -1,6 +1,6 @@
 /**
- * Lets a server's interceptor pass on a copy of its invocation, such as `{ ...invocation, input }`. A spread takes the fields
- * of a call, but not the getters and methods of its class.
+ * Lets a server's interceptor pass on a copy of its invocation, such as `{ ...invocation, input }`. A spread copies the
+ * fields of a call, but not the getters and methods of its class, so this file restores them.
  *
  * @module
  */
@@ -8,65 +8,79 @@
 import { type Handler, intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
 import { ORIGINAL, ServerCall } from "./server_call.ts";
 
-type Copy = Pick<ServerCall, typeof ORIGINAL>;
+type CopiedCall = Pick<ServerCall, typeof ORIGINAL>;
 
-/** The prototype of restored copies. */
-let forwarding: object | undefined;
+/** The prototype of restored copies. It forwards getters and methods to the original call. */
+let forwardingPrototype: object | undefined;
 
-/** As `intercept`, and the handler gets a whole invocation. So does each interceptor behind a plain copy. */
+/**
+ * Like `intercept`, but restores copied invocations. The handler always gets a complete invocation, and so does each
+ * interceptor that receives a plain copy.
+ */
 export function interceptOnServer(interceptors: readonly Interceptor[], handler: Handler): Handler {
   if (interceptors.length === 0) return handler;
-  const restoring: Interceptor = (next) => (call) => next(call instanceof ServerCall ? call : restored(call));
+  const restoreCopies: Interceptor = (next) => (call) =>
+    next(call instanceof ServerCall ? call : restoreCopy(call));
   return intercept(
-    interceptors.flatMap((interceptor) => [interceptor, restoring]),
+    interceptors.flatMap((interceptor) => [interceptor, restoreCopies]),
     (call) => handler(wholeCall(call)),
   );
 }
 
-/** Returns the invocation, or a stand-in for a copy that could not be restored, such as a frozen one. */
+/**
+ * Returns a complete invocation: the given object, or a substitute if it is a copy that could not be restored in place,
+ * such as a frozen copy.
+ */
 export function wholeCall(call: Invocation): Invocation {
-  if (isWhole(call)) return call;
-  // A class or a proxy may have these fields without owning them.
-  const { input, metadata, context, [ORIGINAL]: reference } = call as Invocation & Partial<Copy>;
+  if (isComplete(call)) return call;
+  // Read these fields explicitly, because a class instance or a proxy may have them as inherited properties, which a
+  // spread does not copy.
+  const { input, metadata, context, [ORIGINAL]: reference } = call as Invocation & Partial<CopiedCall>;
   if (reference === undefined) return call;
   const fields = { input, ...metadata && { metadata }, ...context && { context }, [ORIGINAL]: reference };
-  return restored({ ...call, ...fields });
+  return restoreCopy({ ...call, ...fields });
 }
 
-function isWhole(call: Invocation): boolean {
+function isComplete(call: Invocation): boolean {
   return call.context !== undefined && call.use !== undefined;
 }
 
-/** Lets a plain copy read from its call what it lacks. Each copy stays the same object, as a program may use it as a key. */
-function restored(copy: Invocation): Invocation {
-  forwarding ??= createForwarding();
+/**
+ * Makes a plain copy read its missing members from the original call. The copy is changed in place and not replaced,
+ * because a program may use it as a key.
+ */
+function restoreCopy(copy: Invocation): Invocation {
+  forwardingPrototype ??= createForwardingPrototype();
   const prototype: unknown = Object.getPrototypeOf(copy);
-  const original = (copy as Partial<Copy>)[ORIGINAL]?.read();
+  const original = (copy as Partial<CopiedCall>)[ORIGINAL]?.read();
   if (original === undefined) return copy;
-  if (prototype !== forwarding) {
-    if (prototype !== Object.prototype || isWhole(copy) || !Reflect.setPrototypeOf(copy, forwarding)) {
+  if (prototype !== forwardingPrototype) {
+    if (
+      prototype !== Object.prototype || isComplete(copy) || !Reflect.setPrototypeOf(copy, forwardingPrototype)
+    ) {
       return copy;
     }
   }
-  // The handler, and the keys of `once` and `cached`, read the metadata of the context.
+  // Write the copy's metadata back to the original call, because the handler and the keys of `once` and `cached` read
+  // the metadata from the context.
   if (Object.hasOwn(copy, "metadata") && !(Object.hasOwn(copy, "context") && copy.context)) {
     original.metadata = copy.metadata ?? original.metadata;
   }
   return copy;
 }
 
-function createForwarding(): object {
+function createForwardingPrototype(): object {
   const prototype = {};
   for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(ServerCall.prototype))) {
     if (name === "constructor") continue;
     Object.defineProperty(prototype, name, {
-      get(this: Copy): unknown {
+      get(this: CopiedCall): unknown {
         const original = this[ORIGINAL].read();
         return typeof value === "function" ? value.bind(original) : Reflect.get(original, name);
       },
-      set(this: Copy, own: unknown): void {
+      set(this: CopiedCall, newValue: unknown): void {
         Object.defineProperty(this, name, {
-          value: own,
+          value: newValue,
           writable: true,
           enumerable: true,
           configurable: true,

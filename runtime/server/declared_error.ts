@@ -15,12 +15,15 @@ import { isPromise } from "../util/async.ts";
 import { isBytes, toBase64 } from "../util/bytes.ts";
 import { writeJson } from "../util/json.ts";
 
-/** The `id` of an error of {@link declared}, until a method responds with it. */
+/**
+ * The `id` of an error that {@link declared} has created. It is replaced with the service's name when a method responds
+ * with the error.
+ */
 export const WITHOUT_METHOD = "muon.declared";
 
 /**
- * Creates a declared error in code that has no context. The method or workflow that the error reaches must declare it,
- * or its caller gets `internal`.
+ * Creates a declared error in code that has no context. The method or workflow that the error reaches must declare the
+ * error too. Otherwise its caller gets `internal`.
  *
  * @throws {MuonError} `internal`, if the name is not in `errors`, or the data does not fit its schema.
  *
@@ -41,10 +44,11 @@ export function declared<E extends ErrorDeclarations, K extends keyof E & string
 }
 
 /**
- * Returns a declared error with its data checked.
+ * Creates a declared error, and validates its data against the declared schema.
  *
- * @param given `transformedBy`: as in the detail of an error that is passed on.
- * @throws {MuonError} `internal`, if the method does not declare it, or the data cannot be sent.
+ * @param given `transformedBy` is set for an error that is passed on: the hash of the schema that has already
+ *   transformed `data`.
+ * @throws {MuonError} `internal`, if the method does not declare the error, or the data cannot be sent.
  */
 export function declaredError(
   { type, data, transformedBy }: {
@@ -62,58 +66,64 @@ export function declaredError(
     throw new MuonError("internal", `The errors of ${name} do not include "${type}"`);
   }
   const { status, data: schema, message = type } = errors[type]!;
-  const what = `data of the error ${type} of ${name}`;
-  const unsendable = (why: string): MuonError => new MuonError("internal", `The ${what} ${why}`);
-  const hasRun = schema !== undefined && transformedBy !== undefined && transformedBy === hashOf(schema);
-  const checked = hasRun ? data : schema && validate(schema, data, what, "internal");
-  if (isPromise(checked)) {
-    checked.then(undefined, () => {});
-    throw unsendable("has an asynchronous schema");
+  const dataLabel = `data of the error ${type} of ${name}`;
+  const unsendableError = (reason: string): MuonError =>
+    new MuonError("internal", `The ${dataLabel} ${reason}`);
+  const isAlreadyTransformed = schema !== undefined && transformedBy !== undefined &&
+    transformedBy === hashOf(schema);
+  const validatedData = isAlreadyTransformed ? data : schema && validate(schema, data, dataLabel, "internal");
+  if (isPromise(validatedData)) {
+    validatedData.then(undefined, () => {});
+    throw unsendableError("has an asynchronous schema");
   }
   try {
-    writeJson(checked, LIMITS.maxDepth);
+    writeJson(validatedData, LIMITS.maxDepth);
   } catch (error) {
-    throw unsendable(`cannot be sent: ${messageOf(error).replace(", or use CBOR", "")}`);
+    throw unsendableError(`cannot be sent: ${messageOf(error).replace(", or use CBOR", "")}`);
   }
-  const [json, types] = asJson(checked);
-  const sent = { type, ...json !== undefined && { data: json }, ...types !== undefined && { types } };
-  const transforms = hasRun || schema !== undefined && !keeps(schema, sent);
-  if (transforms && !hasRun && transformedBy !== undefined) {
-    throw unsendable("would be transformed twice: catch the error, and throw one of ctx.error");
+  const [json, types] = asJson(validatedData);
+  const detailValue = { type, ...json !== undefined && { data: json }, ...types !== undefined && { types } };
+  const isTransformed = isAlreadyTransformed ||
+    schema !== undefined && !leavesDataUnchanged(schema, detailValue);
+  if (isTransformed && !isAlreadyTransformed && transformedBy !== undefined) {
+    throw unsendableError("would be transformed twice: catch the error, and throw one of ctx.error");
   }
-  const value = transforms ? { ...sent, transformedBy: hashOf(schema!) } : sent;
+  const value = isTransformed ? { ...detailValue, transformedBy: hashOf(schema!) } : detailValue;
   return new MuonError(status, message, { id: service, details: [{ type: DECLARED, value }] });
 }
 
-/** Whether a schema returns the data of a detail as they are, after they have been sent. */
-function keeps(schema: AnySchema, value: object): boolean {
+/** Whether validating the data of an error detail again, as a receiver would read them, leaves them unchanged. */
+function leavesDataUnchanged(schema: AnySchema, value: object): boolean {
   const { data } = declaredOf({ details: [{ type: DECLARED, value }] }) ?? {};
   try {
-    const before = JSON.stringify(asJson(data));
-    const again = validate(schema, data, "data");
-    if (!isPromise(again)) return JSON.stringify(asJson(again)) === before;
-    again.then(undefined, () => {});
+    const originalJson = JSON.stringify(asJson(data));
+    const revalidated = validate(schema, data, "data");
+    if (!isPromise(revalidated)) return JSON.stringify(asJson(revalidated)) === originalJson;
+    revalidated.then(undefined, () => {});
   } catch {
-    // It refuses its own output.
+    // The schema rejects its own output, so it counts as changing the data.
   }
   return false;
 }
 
-const HASHES = new WeakMap<AnySchema, string>();
+const SCHEMA_HASH_CACHE = new WeakMap<AnySchema, string>();
 
-/** Returns a text that is the same for a schema in all processes. It does not cover the schema's functions. */
+/** Returns a hash of a schema that is the same in all processes. The hash does not cover the schema's functions. */
 function hashOf(schema: AnySchema): string {
-  if (!HASHES.has(schema)) {
+  if (!SCHEMA_HASH_CACHE.has(schema)) {
     const [input, output] = [jsonSchema(schema, "input").schema, jsonSchema(schema, "output").schema];
-    HASHES.set(
+    SCHEMA_HASH_CACHE.set(
       schema,
       schemaHash({ input: Object.keys(input).length > 0 ? input : fieldsOf(schema), output }),
     );
   }
-  return HASHES.get(schema)!;
+  return SCHEMA_HASH_CACHE.get(schema)!;
 }
 
-/** Without a JSON Schema, the fields of a schema tell it from others. They may refer to each other. */
+/**
+ * Serializes the fields of a schema object, to distinguish schemas that have no JSON Schema. The fields may contain
+ * cycles.
+ */
 function fieldsOf(schema: AnySchema): Record<string, unknown> {
   const seen = new Set<unknown>();
   const fields = JSON.stringify(schema, (_, value) => {
@@ -123,7 +133,10 @@ function fieldsOf(schema: AnySchema): Record<string, unknown> {
   return { fields };
 }
 
-/** Returns a value as every reader of JSON gets it whole, and how to restore it. */
+/**
+ * Converts a value to plain JSON that every JSON parser reads without loss. Also returns the types that are needed to
+ * restore its bigints, bytes and dates.
+ */
 function asJson(value: unknown): [json: unknown, types?: NativeTypes] {
   if (typeof value === "bigint") {
     return [Number.isSafeInteger(Number(value)) ? Number(value) : String(value), "bigint"];
@@ -133,13 +146,13 @@ function asJson(value: unknown): [json: unknown, types?: NativeTypes] {
   const { toJSON } = value as { readonly toJSON?: () => unknown };
   if (Object.prototype.toString.call(value) === "[object Date]") return [toJSON!.call(value), "Date"];
   if (typeof toJSON === "function") return [asJson(toJSON.call(value))[0]];
-  const parts = Object.entries(value).filter(([, item]) => item !== undefined)
+  const entries = Object.entries(value).filter(([, item]) => item !== undefined)
     .map(([key, item]) => ({ key, written: asJson(item) }));
   const json = Array.isArray(value)
-    ? parts.map(({ written }) => written[0])
-    : Object.fromEntries(parts.map(({ key, written }) => [key, written[0]]));
-  const native = parts.filter(({ written }) => written[1] !== undefined);
-  return native.length === 0
+    ? entries.map(({ written }) => written[0])
+    : Object.fromEntries(entries.map(({ key, written }) => [key, written[0]]));
+  const nonJsonEntries = entries.filter(({ written }) => written[1] !== undefined);
+  return nonJsonEntries.length === 0
     ? [json]
-    : [json, Object.fromEntries(native.map(({ key, written }) => [key, written[1]!]))];
+    : [json, Object.fromEntries(nonJsonEntries.map(({ key, written }) => [key, written[1]!]))];
 }

@@ -24,31 +24,37 @@ import type { Intercepted } from "./interceptor_needs.ts";
 export interface Description {
   /** Name of the service. */
   readonly name: string;
-  /** Its version. */
+  /** Version of the service. */
   readonly version: string;
-  /** Its edition. @default {none} */
+  /** The edition that the service has chosen. @default {none} */
   readonly edition?: number;
-  /** The rows of the edition that it has yet to settle, each with the part that it concerns. @default {none} */
+  /**
+   * The edition's changes (rows) that the service still has to deal with. `at` names the part of the service that each
+   * change concerns. @default {none}
+   */
   readonly editionRows?: readonly { readonly row: string; readonly at: string }[];
   /** Id of the node that responds, as in its record. */
   readonly node: string;
-  /** Its endpoints. */
+  /** The endpoints of the service. */
   readonly endpoints: readonly EndpointDescription[];
-  /** Its subscriptions. */
+  /** The event subscriptions of the service. */
   readonly subscriptions: readonly {
     readonly topic: string;
     readonly queue?: string;
     readonly event: Record<string, unknown>;
   }[];
-  /** Names of the resources in its `uses`. @default {none} */
+  /** Names of the resources in the service's `uses`. @default {none} */
   readonly uses?: readonly string[];
-  /** The buckets and tables that its process had declared at the start. Missing if an earlier release responds. */
+  /**
+   * The buckets and tables that the service's process had declared when it started. Missing if an earlier release of
+   * muon responds.
+   */
   readonly buckets?: readonly BucketDescription[];
-  /** Its workflows. @default {none} */
+  /** The workflows of the service. @default {none} */
   readonly workflows?: readonly WorkflowDescription[];
 }
 
-/** What the process adds to the description of a service. Its `interceptors` run for all its services. */
+/** What the process adds to the description of a service. The process's `interceptors` run for all its services. */
 export interface DescribeOptions extends Intercepted {
   /** The buckets to list. @default {those in `uses`} */
   readonly buckets?: readonly DeclaredBucket[];
@@ -105,7 +111,7 @@ function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescriptio
   );
 }
 
-/** JSON Schema cannot say that a signal has no value. */
+/** Lists the workflow signals that have no value, because JSON Schema cannot express that. */
 function voidSignalsOf(
   signals: Readonly<Record<string, AnySchema>>,
 ): { readonly voidSignals?: readonly string[] } {

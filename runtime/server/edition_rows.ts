@@ -1,6 +1,7 @@
 /**
- * Finds the rows of the edition that concern a service. With the edition, its open questions fail the start. Without it,
- * `muon check` lists what the edition would change.
+ * Finds the rows of the edition that concern a service. A row is one change of behaviour that an edition makes, and
+ * some rows require an explicit choice. A service with the edition fails to start until it has made those choices. For
+ * a service without the edition, `muon check` lists what the edition would change.
  *
  * @module
  */
@@ -24,43 +25,43 @@ import { describeGuards } from "./guards.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 import type { Handled } from "./served.ts";
 
-/** A row, and the part of a service that it concerns. */
+/** A change that the edition makes (a row), and the part of a service that the change concerns. */
 export interface Concern {
-  /** The row. */
+  /** The name of the change in `ROWS`. */
   readonly row: RowName;
-  /** The part, such as `member "rate"`. */
+  /** The part of the service, such as `member "rate"`. */
   readonly at: string;
 }
 
-/** The options of a process or of an edge, as far as rows depend on them. */
+/** The options of a process or an edge deployment that decide which of the edition's rows apply. */
 export interface ProcessOptions extends Intercepted, LeavesRows {
   /** The resources of the whole process. */
   readonly uses?: readonly object[] | undefined;
-  /** The settings in code. */
+  /** The settings that the program gives in code. */
   readonly settings?: Readonly<Record<string, string>> | undefined;
-  /** Its site. */
+  /** The process's option `web`: its website. */
   readonly web?: object | undefined;
-  /** Whether it serves gRPC. */
+  /** Whether the process serves gRPC. */
   readonly grpc?: boolean | undefined;
 }
 
 /**
- * Returns the rows that a service has yet to settle: all that concern a class without the edition, and the open questions of a
- * class with it.
+ * Returns the edition's rows that a service still has to deal with. For a class without the edition, these are all rows
+ * that concern it. For a class with the edition, they are the rows that still need an explicit choice.
  */
 export function openRowsOf(service: string, served: readonly Handled[], process: ProcessOptions): Concern[] {
   return served.filter(({ definition }) => definition.name === service).flatMap(({ definition }) =>
-    [...concernsOf(definition, process), ...spellingsOf(definition)].filter(({ row }) =>
+    [...concernsOf(definition, process), ...pathSpellingConcernsOf(definition)].filter(({ row }) =>
       ROWS[row].asks || !applies(row, definition)
     )
   );
 }
 
 /**
- * Checks that services have answered the questions of their editions. Functions belong to no class, so from the first class
- * with the edition on, they warn of every unknown option.
+ * Checks that services have made the explicit choices that their editions require. As soon as one class has the
+ * edition, muon's functions also warn about every unknown option, because they belong to no class.
  *
- * @throws {TypeError} With all open questions, and the line to add for each.
+ * @throws {TypeError} If choices are missing. The message lists each, with the line to add.
  */
 export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
   if (definitions.some((definition) => applies("knownOptions", definition))) warnOfAllNames();
@@ -72,13 +73,16 @@ export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
 }
 
 /**
- * Logs dropped interceptors, shared defaults of values, and the unknown options of a service that are close to known ones.
- * Other options may be the program's own.
+ * Logs warnings about likely mistakes: interceptors that a subclass drops, value keys whose mutable default all calls
+ * share, and unknown options whose names are close to known options. Other unknown options are not reported, because
+ * they may be the program's own.
  */
 export function warnOfMistakes(
-  { name, unknownOptions = [], [DROPPED_INTERCEPTORS]: dropped = [] }: ServiceDefinition & {
-    readonly [DROPPED_INTERCEPTORS]?: readonly string[];
-  },
+  { name, unknownOptions = [], [DROPPED_INTERCEPTORS]: membersWithDroppedInterceptors = [] }:
+    & ServiceDefinition
+    & {
+      readonly [DROPPED_INTERCEPTORS]?: readonly string[];
+    },
   log: Logger,
 ): void {
   for (const key of takeChangeableDefaults()) {
@@ -87,7 +91,7 @@ export function warnOfMistakes(
       { key },
     );
   }
-  for (const member of dropped) {
+  for (const member of membersWithDroppedInterceptors) {
     log.warn(
       "a subclass drops the interceptors of a method, including its guards: repeat them, or write interceptors: []",
       { service: name, member },
@@ -132,9 +136,9 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
   if (endpoints.some(({ input, output }) => typeOf(input) ?? typeOf(output))) {
     add("protobuf messages", ["droppedKeys"]);
   }
-  const isRefusable = (endpoint: EndpointDefinition): boolean =>
+  const mayRejectRequest = (endpoint: EndpointDefinition): boolean =>
     endpoint.input !== undefined || describeGuards([process, definition, endpoint]).length > 0;
-  if (endpoints.some((endpoint) => endpoint.http !== undefined && isRefusable(endpoint))) {
+  if (endpoints.some((endpoint) => endpoint.http !== undefined && mayRejectRequest(endpoint))) {
     add("OpenAPI", ["listedErrors"]);
   }
   for (const { topic, queue, everyNode = false, durable } of subscriptions) {
@@ -152,15 +156,18 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
   return concerns;
 }
 
-/** It converts schemas, which would slow down each start as a part of {@link concernsOf}. */
-function spellingsOf({ endpoints }: ServiceDefinition): Concern[] {
-  return endpoints.filter(hasSpellings).map(({ member }) => ({
+/**
+ * Returns the methods that the row `pathSpelling` concerns. This is not part of {@link concernsOf}, because it converts
+ * schemas, which would slow down each start.
+ */
+function pathSpellingConcernsOf({ endpoints }: ServiceDefinition): Concern[] {
+  return endpoints.filter(hasNonTextPathParameter).map(({ member }) => ({
     row: "pathSpelling",
     at: `member "${member}"`,
   }));
 }
 
-function hasSpellings({ http, input }: EndpointDefinition): boolean {
+function hasNonTextPathParameter({ http, input }: EndpointDefinition): boolean {
   return http !== undefined && parseHttpRoute(http).parameters.some((name) => {
     const field = Shape.of(jsonSchema(input, "input").schema).field(name);
     return ["integer", "number", "bigint", "boolean"].some((type) => field?.types.has(type)) ||

@@ -28,7 +28,7 @@ export type LoadProtobuf = () => Promise<{ readonly ProtobufServices: typeof Pro
 
 /** An endpoint, and the codec for its input and output. */
 export interface FoundEndpoint {
-  /** The header that names it. */
+  /** The request header that names the endpoint. */
   readonly head: RequestHeader;
   /** The endpoint. */
   readonly entry: TableEntry;
@@ -36,7 +36,10 @@ export interface FoundEndpoint {
   readonly marshal: Marshal;
 }
 
-/** Packages of gRPC's standard services. Like `Debug`, they are in no record, and interceptors do not run for them. */
+/**
+ * Packages of gRPC's standard services. Like `Debug`, they are not listed in registry records, and interceptors do not
+ * run for them.
+ */
 const STANDARD_PACKAGES = new Set(["grpc.health.v1", "grpc.reflection.v1", "grpc.reflection.v1alpha"]);
 
 const JSON_TYPE = "application/json";
@@ -53,10 +56,13 @@ export class EndpointLookup {
   readonly #packages = new Map<string, ReadonlyMap<string, TableEntry>>();
   /** Names of the handlers, by service and by protobuf package. */
   readonly #handlers = new Map<string, ReadonlySet<string>>();
-  /** The codec of each endpoint's last call. */
+  /** Caches, for each endpoint, the codec of its last call. */
   readonly #marshals = new Map<TableEntry, { readonly contentType: string; readonly marshal: Marshal }>();
-  /** The last result: connections pass the same header object for calls with equal headers. */
-  #last: FoundEndpoint | undefined;
+  /**
+   * Caches the last result of a lookup. Connections pass the same header object for calls with equal headers, so
+   * comparing identity is enough.
+   */
+  #lastFound: FoundEndpoint | undefined;
   #protobuf: ProtobufServices | undefined;
   readonly #log: Logger;
   readonly #loadProtobuf: LoadProtobuf;
@@ -78,26 +84,28 @@ export class EndpointLookup {
   }
 
   /**
-   * Adds a service and its `Debug` endpoints. If there is a service of that name already, the two become one.
+   * Adds a service and its `Debug` endpoints. If there already is a service of that name, the two are merged.
    *
-   * @throws {TypeError} If they cannot be one service.
+   * @throws {TypeError} If the two services cannot be merged.
    */
-  add({ definition, endpoints: own, unknown }: ServiceEntry): void {
+  add({ definition, endpoints: addedEndpoints, unknown }: ServiceEntry): void {
     const { name } = definition;
     checkMergeable(definition, this.#definitions);
     this.#definitions.push(definition);
-    const endpoints = new Map([...this.#services.get(name)?.endpoints ?? [], ...own]);
-    const [merged] = mergeDefinitions(this.#definitions.filter((one) => one.name === name));
+    const endpoints = new Map([...this.#services.get(name)?.endpoints ?? [], ...addedEndpoints]);
+    const [merged] = mergeDefinitions(this.#definitions.filter((added) => added.name === name));
     const service = { definition: merged!, endpoints, unknown };
     for (const [endpoint, entry] of debugEntries(service, this.#debug)) endpoints.set(endpoint, entry);
     this.#services.set(name, service);
-    const alias = packageOf(definition);
-    if (alias !== name) this.#packages.set(alias, new Map([...this.#packages.get(alias) ?? [], ...own]));
+    const packageName = packageOf(definition);
+    if (packageName !== name) {
+      this.#packages.set(packageName, new Map([...this.#packages.get(packageName) ?? [], ...addedEndpoints]));
+    }
     const handlers = [...endpoints.keys()].map((endpoint) => endpoint.slice(0, endpoint.lastIndexOf(".")));
-    for (const key of [name, alias]) {
+    for (const key of [name, packageName]) {
       this.#handlers.set(key, new Set([...this.#handlers.get(key) ?? [], ...handlers]));
     }
-    this.#last = this.#protobuf = undefined;
+    this.#lastFound = this.#protobuf = undefined;
   }
 
   /** Loads gRPC's standard services, and protobuf for endpoints with schemas. */
@@ -111,7 +119,7 @@ export class EndpointLookup {
         await this.#debug.isReady?.() ?? Object.keys(await this.#debug.failing?.() ?? {}).length === 0,
     });
     for (const { definition, implementation } of this.#protobuf.standard) {
-      // The program may implement a standard service itself.
+      // Skip a standard service that the program implements itself.
       if (this.#definitions.some(({ type }) => type === definition.type)) continue;
       const entries = [...serviceEntry(definition, implementation).endpoints];
       this.#packages.set(
@@ -121,7 +129,10 @@ export class EndpointLookup {
     }
   }
 
-  /** Whether a service has this name or this protobuf package, and the handler if one is given. */
+  /**
+   * Whether a service with this name or protobuf package is served. If `handler` is given, the service must also have
+   * that handler.
+   */
   serves(service: string, handler?: string): boolean {
     const handlers = this.#handlers.get(service);
     return handlers !== undefined && (handler === undefined || handlers.has(handler)) ||
@@ -157,27 +168,27 @@ export class EndpointLookup {
     if (packing === undefined || packer === undefined) return this.#find(head, head.contentType);
     const found = this.#find(head, CBOR);
     if (found === undefined) return undefined;
-    // This marshal is not cached: connections share their headers, but each has its own limits.
+    // Do not cache this marshal, because connections share header objects but each has its own limits.
     const json = head.contentType === PACKED_CBOR_FOR_JSON ? "writes" : undefined;
     return { head, entry: found.entry, marshal: packer.marshal(found.marshal, packing, json) };
   }
 
   #find(head: RequestHeader, contentType: string): FoundEndpoint | undefined {
-    if (this.#last?.head === head) return this.#last;
+    if (this.#lastFound?.head === head) return this.#lastFound;
     const service = head.service === "" ? this.serviceOf(head.endpoint) : head.service;
     const entry = this.entry(service, head.endpoint);
     if (entry === undefined && this.#protobuf === undefined && STANDARD_PACKAGES.has(service)) {
       return undefined;
     }
-    if (entry === undefined) throw this.#unknown(service, head.endpoint);
-    if (head.idempotentOnly === true && !entry.definition.idempotent) throw notIdempotent(head.endpoint);
-    const marshal = this.#marshal(entry, contentType);
-    return this.#last = marshal && { head, entry, marshal };
+    if (entry === undefined) throw this.#unknownEndpointError(service, head.endpoint);
+    if (head.idempotentOnly === true && !entry.definition.idempotent) throw notIdempotentError(head.endpoint);
+    const marshal = this.#marshalFor(entry, contentType);
+    return this.#lastFound = marshal && { head, entry, marshal };
   }
 
-  #marshal(entry: TableEntry, contentType: string): Marshal | undefined {
-    const last = this.#marshals.get(entry);
-    if (last?.contentType === contentType) return last.marshal;
+  #marshalFor(entry: TableEntry, contentType: string): Marshal | undefined {
+    const cached = this.#marshals.get(entry);
+    if (cached?.contentType === contentType) return cached.marshal;
     const { input, output } = entry.definition;
     const report = onDroppedKey(entry.service, this.#log);
     let marshal = this.#codecs.between(contentType, { reads: input, writes: output, report });
@@ -198,18 +209,19 @@ export class EndpointLookup {
   }
 
   /**
-   * Finds the service if the caller left it out, as Go Micro's callers may. It is the only service that has the
-   * endpoint, or the only one that is served.
+   * Finds the service of an endpoint if the caller has not named one, as Go Micro's callers may do. Returns the only
+   * service that has the endpoint, or else the only service that is served, or else an empty string.
    */
   serviceOf(endpoint: string): string {
     const names = [...this.#services.keys()];
-    const having = names.filter((name) => this.#services.get(name)!.endpoints.has(endpoint));
-    return (having.length === 1 ? having : names.length === 1 ? names : [])[0] ?? "";
+    const servicesWithEndpoint = names.filter((name) => this.#services.get(name)!.endpoints.has(endpoint));
+    return (servicesWithEndpoint.length === 1 ? servicesWithEndpoint : names.length === 1 ? names : [])[0] ??
+      "";
   }
 
-  #unknown(service: string, endpoint: string): MuonError {
-    const known = this.#services.get(service)?.endpoints ?? this.#packages.get(service);
-    if (known === undefined) {
+  #unknownEndpointError(service: string, endpoint: string): MuonError {
+    const endpoints = this.#services.get(service)?.endpoints ?? this.#packages.get(service);
+    if (endpoints === undefined) {
       const names = [...this.#services.keys()];
       return new MuonError(
         "unimplemented",
@@ -218,7 +230,7 @@ export class EndpointLookup {
         { id: "muon.server", code: 404, notProcessed: true },
       );
     }
-    const names = [...known.keys()].filter((name) => !isDebug(name));
+    const names = [...endpoints.keys()].filter((name) => !isDebug(name));
     return ownError(
       "unimplemented",
       `Service "${service}" has no endpoint "${endpoint}"; it has ${names.join(", ") || "none"}` +
@@ -228,17 +240,22 @@ export class EndpointLookup {
     );
   }
 
-  /** Returns what to check if a service from a `.proto` file lacks an endpoint; `undefined` for other services. */
+  /**
+   * Returns a hint for the error message if a service from a `.proto` file lacks an endpoint; `undefined` for other
+   * services.
+   */
   #protoAdvice(service: string, endpoint: string): string | undefined {
-    const parts = this.#definitions.filter((one) => one.name === service || packageOf(one) === service);
-    if (parts.some(({ file }) => file === undefined)) return undefined;
-    return parts.some(({ handler }) => endpoint.startsWith(`${handler}.`))
+    const definitions = this.#definitions.filter((added) =>
+      added.name === service || packageOf(added) === service
+    );
+    if (definitions.some(({ file }) => file === undefined)) return undefined;
+    return definitions.some(({ handler }) => endpoint.startsWith(`${handler}.`))
       ? ". Check that the caller and this node have the same .proto file"
-      : `. Check the address: this node serves only ${parts.map(({ type }) => type).join(", ")}`;
+      : `. Check the address: this node serves only ${definitions.map(({ type }) => type).join(", ")}`;
   }
 }
 
-function notIdempotent(endpoint: string): MuonError {
+function notIdempotentError(endpoint: string): MuonError {
   return new MuonError(
     "unimplemented",
     `${endpoint} must be called with POST: GET works only for endpoints with idempotent: true`,

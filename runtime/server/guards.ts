@@ -1,5 +1,5 @@
 /**
- * Finds the guards of a service, and the methods that lack one.
+ * Finds the guards of a service, and the methods that have no guard.
  *
  * @module
  */
@@ -12,8 +12,9 @@ import type { Logger } from "../system/log.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 
 /**
- * Returns the resources that the guards of a service use. Logs a warning if only some methods have a guard: the others
- * were probably forgotten. Also warns of public methods that another guard closes.
+ * Returns the resources that the guards of a service use. Logs a warning if only some methods have a guard, because the
+ * others were probably forgotten. Also warns about methods with `allowPublic` that a guard of the class or the process
+ * still protects.
  *
  * @param process The interceptors of the whole process, and its logger.
  */
@@ -22,11 +23,11 @@ export function checkGuards(
   process: Intercepted & { readonly log: Logger },
 ): readonly AnyResource[] {
   const { endpoints, subscriptions } = definition;
-  const open = endpoints.filter((endpoint) => ![process, definition, endpoint].some(hasGuard));
-  if (open.length > 0 && open.length < endpoints.length) {
+  const unguarded = endpoints.filter((endpoint) => ![process, definition, endpoint].some(hasGuard));
+  if (unguarded.length > 0 && unguarded.length < endpoints.length) {
     process.log.warn("anyone can call these methods; add allow(…), or allowAnyone if that is intended", {
       service: definition.name,
-      methods: open.map(({ member }) => member).join(", "),
+      methods: unguarded.map(({ member }) => member).join(", "),
     });
   }
   const overridden = endpoints.filter(ignoresToken);
@@ -41,29 +42,38 @@ export function checkGuards(
 
 /** Whether a service or a method has a guard that admits callers whose token is not valid. */
 export function ignoresToken({ interceptors }: Intercepted): boolean {
-  return Array.isArray(interceptors) && interceptors.some((one?: Partial<Guard>) => one?.ignoresToken);
+  return Array.isArray(interceptors) &&
+    interceptors.some((interceptor?: Partial<Guard>) => interceptor?.ignoresToken);
 }
 
-/** Returns what the guards of a process, a service and a method say about themselves, the outermost first. */
+/** Returns the descriptions of the guards of a process, a service and a method, the outermost first. */
 export function describeGuards(holders: readonly Intercepted[]): readonly GuardDescription[] {
-  return holders.flatMap(interceptorsOf).flatMap((one): GuardDescription | [] =>
-    (one as DescribedGuard).guardDescription ?? []
+  return holders.flatMap(interceptorsOf).flatMap((interceptor): GuardDescription | [] =>
+    (interceptor as DescribedGuard).guardDescription ?? []
   );
 }
 
-/** A guard is an interceptor of muon that checks callers, or one with a description. */
+/**
+ * Whether there is a guard among the interceptors: one of muon's interceptors that check callers, or any interceptor
+ * with a guard description.
+ */
 function hasGuard(holder: Intercepted): boolean {
   return resourcesOf(holder).length > 0 || describeGuards([holder]).length > 0;
 }
 
-/** muon's own guards refuse an expired token, even if they admit callers without a token. */
+/**
+ * Whether an interceptor may reject a caller because of its credential. muon's own guards reject an expired token, even
+ * if they admit callers without a token.
+ */
 function checksCredential(interceptor: unknown): boolean {
   const { guardDescription, checksWith }: DescribedGuard & Partial<Guard> = Object(interceptor);
   return guardDescription !== undefined && (!guardDescription.optional || checksWith !== undefined);
 }
 
 function resourcesOf({ interceptors }: Intercepted): readonly AnyResource[] {
-  // The server reports an invalid list later.
+  // Ignore an invalid list here. The server reports it later.
   if (!Array.isArray(interceptors)) return [];
-  return interceptors.flatMap((one?: Partial<Guard>): AnyResource | AnyResource[] => one?.checksWith ?? []);
+  return interceptors.flatMap((interceptor?: Partial<Guard>): AnyResource | AnyResource[] =>
+    interceptor?.checksWith ?? []
+  );
 }

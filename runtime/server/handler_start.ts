@@ -1,9 +1,9 @@
 /**
- * Tells a gateway whether a call that failed as `unauthenticated` has reached its handler. If it has not, a browser may
- * repeat the call with a new token.
+ * Reports to a gateway whether a call that failed as `unauthenticated` has reached its handler. If it has not, a
+ * browser may repeat the call with a new token.
  *
- * A trailer says so, and not `notProcessed`: with `passOn`, released services turn an error that has `notProcessed` into
- * `internal`. Unlike the details of an error, its trailer is never passed on.
+ * The report is a trailer. It cannot be `notProcessed`, because released services with `passOn` turn an error that has
+ * `notProcessed` into `internal`. Unlike the details of an error, a trailer is never passed on to other callers.
  *
  * @module
  */
@@ -17,19 +17,22 @@ export const HANDLER_STARTED = "muon-handler-started";
 
 const IS_BEFORE_HANDLER = valueKey<boolean>("before the handler", false);
 
-/** Adds to the interceptors of a method two that record whether a call has passed them all. */
+/** Wraps the interceptors of a method in two more interceptors, which record whether a call has passed all of them. */
 export function trackingHandlerStart(interceptors: readonly Interceptor[]): readonly Interceptor[] {
-  return interceptors.length === 0 ? interceptors : [marking(true), ...interceptors, marking(false)];
+  return interceptors.length === 0
+    ? interceptors
+    : [createMarkerInterceptor(true), ...interceptors, createMarkerInterceptor(false)];
 }
 
-/** Sets the trailer of a call that has failed. */
+/** Sets the {@link HANDLER_STARTED} trailer of a call that has failed. */
 export function reportHandlerStart(context: Pick<Context, "values" | "setTrailer">): void {
   context.setTrailer({ [HANDLER_STARTED]: String(!context.values.get(IS_BEFORE_HANDLER)) });
 }
 
-function marking(isBeforeHandler: boolean): Interceptor {
+function createMarkerInterceptor(isBeforeHandler: boolean): Interceptor {
   return (next) => (call) => {
-    // An invocation that an interceptor has made by hand may have only a context.
+    // Fall back to the context's values, because an invocation that an interceptor has built by hand may have only a
+    // context.
     (call.values ?? wholeCall(call).values ?? call.context!.values).set(IS_BEFORE_HANDLER, isBeforeHandler);
     return next(call);
   };

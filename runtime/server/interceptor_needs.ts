@@ -1,5 +1,5 @@
 /**
- * Interceptors that need something of their service, which is checked at its start.
+ * Lets interceptors declare what they need from their service. The needs are checked when the service starts.
  *
  * @module
  */
@@ -9,30 +9,37 @@ import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
 import type { AnyResource } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
 
-/** A process, a service, a method or a subscription. */
+/** Anything that can have interceptors: a process, a service, a method or a subscription. */
 export interface Intercepted {
-  /** Its interceptors, which nothing has checked yet. */
+  /** The interceptors as the program gave them, not yet validated. */
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
-/** What an interceptor may declare. */
+/** Optional members with which an interceptor declares what it needs. */
 export interface InterceptorNeeds {
   /**
-   * Called before each service starts that the interceptor runs in. Returns the resources that the service must open.
+   * Called before the start of each service in which the interceptor runs. Returns the resources that the service must
+   * open.
    *
-   * @throws {TypeError} If the interceptor cannot work there.
+   * @throws {TypeError} If the interceptor cannot work in that service.
    */
   prepareFor?(
     definition: ServiceDefinition,
     process: Intercepted & { readonly log: Logger },
   ): readonly AnyResource[];
-  /** Whether it needs a broker that can postpone events. @default {false} */
+  /** Whether the interceptor needs a broker that can postpone events. @default {false} */
   readonly postponesEvents?: boolean;
-  /** Called for each subscription that lists it, with the object that the contexts of its events have. */
+  /**
+   * Called for each subscription that lists the interceptor. `subscription` is the same object that the contexts of its
+   * events have.
+   */
   joinSubscription?(subscription: SubscriptionDefinition, service: string): void;
 }
 
-/** What gets the events of a subscription before all its interceptors, which are `next`. */
+/**
+ * For each subscription, a hook that gets its events before all its interceptors. The hook calls `next` to run the
+ * interceptors.
+ */
 export const BEFORE_INTERCEPTORS: WeakMap<
   SubscriptionDefinition,
   { handle(call: Invocation, next: Handler): unknown }
@@ -43,10 +50,12 @@ export function prepareInterceptors(
   definition: ServiceDefinition,
   process: Intercepted & { readonly log: Logger },
 ): readonly AnyResource[] {
-  const all = [process, definition, ...definition.endpoints, ...definition.subscriptions].flatMap(
+  const allInterceptors = [process, definition, ...definition.endpoints, ...definition.subscriptions].flatMap(
     interceptorsOf,
   );
-  return [...new Set(all)].flatMap((interceptor) => interceptor.prepareFor?.(definition, process) ?? []);
+  return [...new Set(allInterceptors)].flatMap((interceptor) =>
+    interceptor.prepareFor?.(definition, process) ?? []
+  );
 }
 
 /** Whether an interceptor of a process or of a subscription needs a broker that can postpone events. */
@@ -56,5 +65,7 @@ export function postponesEvents(holder: Intercepted): boolean {
 
 /** Returns the valid interceptors of a list. The server reports an invalid list later. */
 export function interceptorsOf({ interceptors }: Intercepted): readonly (Interceptor & InterceptorNeeds)[] {
-  return Array.isArray(interceptors) ? interceptors.filter((one) => typeof one === "function") : [];
+  return Array.isArray(interceptors)
+    ? interceptors.filter((interceptor) => typeof interceptor === "function")
+    : [];
 }

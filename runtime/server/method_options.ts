@@ -1,5 +1,6 @@
 /**
- * Tells a client the options of a service's methods. It is not a call of the program: no scope, metric or log sees it.
+ * Responds to a client's query for the options of a service's methods. The query does not count as a call of the
+ * program: no scope, metric or log sees it.
  *
  * @module
  */
@@ -9,25 +10,26 @@ import { describeOptions, type MethodOptions, ONLY_OPTIONS } from "../model/sche
 import type { IncomingCall } from "../transport/transport.ts";
 import { utf8 } from "../util/bytes.ts";
 
-const DESCRIBE = `${RESERVED_HANDLER}.Describe`;
+const DESCRIBE_ENDPOINT = `${RESERVED_HANDLER}.Describe`;
 
 /** Whether a call asks only for the options of methods. */
 export function asksForOptions(call: IncomingCall): boolean {
   const { head } = call;
-  // The body comes last, because reading it makes an HTTP call encode its fields.
-  return head.endpoint === DESCRIBE && head.metadata.has(ONLY_OPTIONS) &&
+  // Check the body last, because reading it makes an HTTP call encode its fields.
+  return head.endpoint === DESCRIBE_ENDPOINT && head.metadata.has(ONLY_OPTIONS) &&
     head.contentType === "application/json" && call.body !== undefined;
 }
 
 /**
- * Responds to such a call.
+ * Responds to a call that requests only the options of methods.
  *
- * @param service `undefined` if the node does not serve it, or not to this caller. The call that follows gets the reason.
+ * @param service `undefined` if the node does not serve the service, or not to this caller. The client learns the
+ *   reason from the real call that follows.
  */
 export function replyWithOptions(call: IncomingCall, service: ServiceDefinition | undefined): void {
   const endpoints = service?.endpoints.map((endpoint): MethodOptions => ({
     ...describeOptions(endpoint),
-    // JSON has no number for a timeout without a limit.
+    // Send the timeout as a string, because JSON has no number for `Infinity`.
     ...(endpoint.timeout === undefined ? {} : { timeout: String(endpoint.timeout) }),
   }));
   call.reply(utf8(JSON.stringify({ endpoints })));

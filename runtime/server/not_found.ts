@@ -1,5 +1,5 @@
 /**
- * The log line of a request that nothing serves.
+ * Logs HTTP requests that no route or protocol serves.
  *
  * @module
  */
@@ -8,7 +8,8 @@ import type { RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 
 /**
- * Logs requests that got a 404, at `debug`, because scanners send many. The query may contain secrets and is left out.
+ * Returns a function that logs requests that got a 404. It uses the level `debug`, because scanners send many such
+ * requests. The query string is left out, because it may contain secrets.
  */
 export function notFoundLogger(log: Logger): (request: Pick<RequestHead, "method" | "path">) => void {
   return ({ method, path }) => log.debug("nothing is served here", { method, path: path.split("?", 1)[0] });

@@ -17,19 +17,24 @@ import type { TableEntry } from "./table.ts";
 /**
  * Error texts for the caller if a call that the handler made fails. The log says which call it was, and why it failed.
  */
-const INNER: Readonly<Record<"unavailable" | "deadline_exceeded" | "canceled" | "internal", string>> = {
+const INNER_CALL_MESSAGES: Readonly<
+  Record<"unavailable" | "deadline_exceeded" | "canceled" | "internal", string>
+> = {
   unavailable: "A service that this one depends on is unavailable",
   deadline_exceeded: "The time for the call is over",
   canceled: "The call was canceled",
   internal: "A call to another service failed",
 };
 
-/** Without the key, which a handler may have made of more than its input. */
-const INVALID_KEY = "A key must be a text of 1 to 512 bytes without control characters";
+/**
+ * The message for an invalid key. It does not include the key, because a handler may have built the key from more than
+ * the caller's input.
+ */
+const INVALID_KEY_MESSAGE = "A key must be a text of 1 to 512 bytes without control characters";
 
-type Served = Pick<TableEntry, "service" | "definition">;
+type ServedEndpoint = Pick<TableEntry, "service" | "definition">;
 
-/** Whether an error says only that a call that the handler made has failed. */
+/** Whether an error reports only that an inner call has failed: a call that the handler made to another service. */
 export function isOfInnerCall(error: MuonError): boolean {
   const reason = errorReason(error);
   return reason === "dependency_unavailable" || reason === "inner_call_failed" ||
@@ -39,38 +44,41 @@ export function isOfInnerCall(error: MuonError): boolean {
 /**
  * Converts an error that a handler threw to the error that the caller gets.
  *
- * - If it has no `id`, the name of the service becomes its `id`.
+ * - If the error has no `id`, the name of the service becomes its `id`.
  * - `notProcessed` is removed, because the handler did run.
- * - The `TypeError` for a text that cannot be a key becomes `invalid_argument`.
- * - If it comes from a call that the handler made, the caller only learns whether a retry may help. The exceptions are
- *   errors that this method declares, too, and the statuses in `passOn`.
+ * - The `TypeError` for a string that is not a valid key becomes `invalid_argument`.
+ * - If the error comes from a call that the handler made, the caller learns only whether a retry may help. The
+ *   exceptions are errors that this method also declares, and the statuses in `passOn`.
  *
  * @param thrown What the handler threw.
  * @param from The endpoint, and whether the caller's own call is over.
  */
 export function asReply(
   thrown: unknown,
-  { entry, over }: { readonly entry: Served; readonly over: boolean },
+  { entry, over }: { readonly entry: ServedEndpoint; readonly over: boolean },
 ): MuonError {
   const service = entry.service.name;
-  let inner: keyof typeof INNER | undefined;
+  let innerCallStatus: keyof typeof INNER_CALL_MESSAGES | undefined;
   try {
-    const passed = passedOn(thrown, entry);
-    if (passed !== undefined) return passed;
+    const passedOnError = errorToPassOn(thrown, entry);
+    if (passedOnError !== undefined) return passedOnError;
     if (!(thrown instanceof MuonError) && givenReason(thrown) === "invalid_key") {
-      return ownError("invalid_argument", INVALID_KEY, { id: service, cause: thrown });
+      return ownError("invalid_argument", INVALID_KEY_MESSAGE, { id: service, cause: thrown });
     }
-    inner = declaredOf(thrown) === undefined ? innerStatus(thrown, over) : "internal";
+    innerCallStatus = declaredOf(thrown) === undefined ? innerStatus(thrown, over) : "internal";
   } catch {
-    // The error throws when it is read. It is converted below, as far as possible.
+    // Reading the thrown value has thrown. The code below converts it as far as possible.
   }
-  if (inner !== undefined) {
-    const reason = inner === "unavailable"
+  if (innerCallStatus !== undefined) {
+    const reason = innerCallStatus === "unavailable"
       ? "dependency_unavailable"
       : hasUnknownOutcome(thrown)
       ? "inner_outcome_unknown"
       : "inner_call_failed";
-    return withReason(new MuonError(inner, INNER[inner], { id: service, cause: thrown }), reason);
+    return withReason(
+      new MuonError(innerCallStatus, INNER_CALL_MESSAGES[innerCallStatus], { id: service, cause: thrown }),
+      reason,
+    );
   }
   const error = MuonError.from(thrown);
   if (error.id !== "muon" && !error.notProcessed) return error;
@@ -85,7 +93,10 @@ export function asReply(
 }
 
 /** Lets transports send the details of an error as the messages that the endpoint's `.proto` files declare. */
-export function typeDetails({ details = [] }: MuonError, { input, output }: Served["definition"]): void {
+export function typeDetails(
+  { details = [] }: MuonError,
+  { input, output }: ServedEndpoint["definition"],
+): void {
   for (const detail of details) {
     const encoder = typeOf(input)?.detailEncoder?.(detail?.type) ??
       typeOf(output)?.detailEncoder?.(detail?.type);
@@ -93,14 +104,18 @@ export function typeDetails({ details = [] }: MuonError, { input, output }: Serv
   }
 }
 
-/** Returns the reply if the method declares the error, or its service passes the status on. */
-function passedOn(
+/**
+ * Returns the error for the caller if the method declares the thrown error, or if the service lists its status in
+ * `passOn`. Otherwise returns `undefined`.
+ */
+function errorToPassOn(
   thrown: unknown,
-  { service: { name: service, passOn }, definition: endpoint }: Served,
+  { service: { name: service, passOn }, definition: endpoint }: ServedEndpoint,
 ): MuonError | undefined {
   if (!(thrown instanceof MuonError)) return undefined;
   const declared = declaredOf(thrown);
-  // If the method lacks an error of `declared`, `declaredError` says so.
+  // Also enter for an error from `declared` that the method does not declare, so that `declaredError` reports the
+  // mistake.
   if (
     declared !== undefined &&
     (thrown.id === WITHOUT_METHOD || Object.hasOwn(endpoint.errors ?? {}, declared.type))
@@ -110,8 +125,11 @@ function passedOn(
       const { transformedBy } = thrown.details!.find(({ type }) => type === DECLARED)!
         .value as DeclaredDetail;
       return declaredError({ ...declared, transformedBy }, { service, endpoint });
-    } catch (misfit) {
-      return new MuonError("internal", MuonError.from(misfit).detail, { id: service, cause: misfit });
+    } catch (declarationError) {
+      return new MuonError("internal", MuonError.from(declarationError).detail, {
+        id: service,
+        cause: declarationError,
+      });
     }
   }
   const name = declaredWithoutData(thrown);
@@ -120,9 +138,12 @@ function passedOn(
     const detail = `${message} (its details were left out: they were too large for a transport)`;
     return new MuonError(status, detail, { id: service, cause: thrown, details: shortDetails(thrown)! });
   }
-  // Otherwise no handler has responded: `not_found` would then mean a missing method.
-  const isReply = isOfCall(thrown) ? thrown.answered && !thrown.notProcessed : declared !== undefined;
-  if (!isReply || passOn?.includes(thrown.status) !== true) return undefined;
+  // Pass a status on only if a handler has responded with it. Otherwise `not_found`, for example, would mean a missing
+  // method.
+  const isHandlerResponse = isOfCall(thrown)
+    ? thrown.answered && !thrown.notProcessed
+    : declared !== undefined;
+  if (!isHandlerResponse || passOn?.includes(thrown.status) !== true) return undefined;
   const details = thrown.details?.filter(({ type }) => type !== DECLARED) ?? [];
   const options = { id: service, code: thrown.code, cause: thrown, ...details.length > 0 && { details } };
   return standingFor(thrown, new MuonError(thrown.status, thrown.detail, options));
@@ -132,10 +153,10 @@ function passedOn(
  * Returns the status for the caller if the error comes from a call that the handler made, or from several, as with
  * `Promise.any`. Returns `undefined` for other errors.
  */
-function innerStatus(thrown: unknown, over: boolean): keyof typeof INNER | undefined {
+function innerStatus(thrown: unknown, over: boolean): keyof typeof INNER_CALL_MESSAGES | undefined {
   if (isOfCall(thrown)) {
     const { status } = thrown;
-    // A retry would not help.
+    // Report a refused message as `internal`, because a retry would not help.
     if (thrown instanceof RefusedMessage) return "internal";
     if (status === "unavailable" || status === "resource_exhausted") return "unavailable";
     return over && (status === "deadline_exceeded" || status === "canceled") ? status : "internal";

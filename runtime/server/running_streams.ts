@@ -1,5 +1,6 @@
 /**
- * The streams that a service or a gateway is sending. A stop ends the endless ones, and names the others if it waits for them.
+ * Tracks the streams that a service or a gateway is sending. Shutdown ends the endless streams, and logs the names of
+ * the others if it has to wait for them.
  *
  * @module
  */
@@ -9,53 +10,58 @@ import type { MuonError } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 
-/** How long a stop waits before it names the streams, in ms. A process manager may kill the process before the stop's timeout. */
-const PATIENCE = 3_000;
+/**
+ * How long shutdown waits before it logs the open streams, in ms. The delay is short, because a process manager may
+ * kill the process before the shutdown times out.
+ */
+const WARNING_DELAY = 3_000;
 
 /** A stream that is being sent. */
 export interface RunningStream {
-  /** Name of its service. */
+  /** Name of the stream's service. */
   readonly service: string;
-  /** Name of its endpoint. */
+  /** Name of the stream's endpoint. */
   readonly endpoint: string;
-  /** Ends it, if it is endless. @default {a stop waits for it} */
+  /** Ends the stream with an error. Only an endless stream has this function. @default {shutdown waits for the stream} */
   readonly end?: ((error: MuonError) => void) | undefined;
 }
 
-/** The call of a stream. It may be over long before its handler has ended. */
+/** The call that a stream belongs to. The call may be over long before its handler has ended. */
 interface Call {
   readonly over?: boolean;
 }
 
-/** Knows the streams of one process. */
+/** Tracks the open streams of one process. */
 export class RunningStreams {
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #streams = new Map<Call, RunningStream>();
   #isStopping = false;
-  /** Cancels the warning, while that is due. */
-  #cancel: (() => void) | undefined;
+  /** Cancels the scheduled warning about open streams. */
+  #cancelWarning: (() => void) | undefined;
 
   constructor({ clock, log }: { readonly clock: Clock; readonly log: Logger }) {
     this.#clock = clock;
     this.#log = log;
   }
 
-  /** Adds the stream of a call, unless it is known. During a stop, an endless one is ended at once. */
+  /** Adds the stream of a call, unless the call is already tracked. During shutdown, an endless stream is ended at once. */
   add(call: Call, stream: RunningStream): void {
     if (this.#isStopping && stream.end !== undefined) stream.end(endOfEndless());
     else if (!this.#streams.has(call)) this.#streams.set(call, stream);
   }
 
-  /** Forgets a call, whether or not it has a stream. */
+  /** Removes a call, whether or not it has a stream. */
   delete(call: Call): void {
-    if (this.#streams.size > 0 && this.#streams.delete(call) && this.#streams.size === 0) this.#cancel?.();
+    if (this.#streams.size > 0 && this.#streams.delete(call) && this.#streams.size === 0) {
+      this.#cancelWarning?.();
+    }
   }
 
   /**
-   * Ends the endless streams, and warns if others are still open after a while.
+   * Ends the endless streams, and warns if other streams are still open after a while.
    *
-   * @param deadline Aborted when the stop has run out of time.
+   * @param deadline Aborted when the shutdown has run out of time.
    */
   stop(deadline: AbortSignal): void {
     if (this.#isStopping) return;
@@ -66,20 +72,25 @@ export class RunningStreams {
       end(endOfEndless());
     }
     if (this.#streams.size === 0 || deadline.aborted) return;
-    // The listeners of transports may have ended the calls before this one runs.
-    const waiting = [...this.#streams].filter(([call]) => call.over !== true);
-    const warn = (streams: typeof waiting): void => {
-      this.#cancel!();
+    // Note now which calls are still open. At the deadline, the abort listeners of transports may end the calls before
+    // the listener below runs.
+    const openStreams = [...this.#streams].filter(([call]) => call.over !== true);
+    const warn = (streams: typeof openStreams): void => {
+      this.#cancelWarning!();
       this.#warn(streams.map(([, stream]) => stream));
     };
-    const atDeadline = (): void => warn(waiting.filter(([call]) => this.#streams.has(call)));
-    const timer = this.#clock.after(PATIENCE, () => warn([...this.#streams].filter(([call]) => !call.over)), {
-      background: true,
-    });
-    deadline.addEventListener("abort", atDeadline);
-    this.#cancel = () => {
+    const warnAtDeadline = (): void => warn(openStreams.filter(([call]) => this.#streams.has(call)));
+    const timer = this.#clock.after(
+      WARNING_DELAY,
+      () => warn([...this.#streams].filter(([call]) => !call.over)),
+      {
+        background: true,
+      },
+    );
+    deadline.addEventListener("abort", warnAtDeadline);
+    this.#cancelWarning = () => {
       timer.cancel();
-      deadline.removeEventListener("abort", atDeadline);
+      deadline.removeEventListener("abort", warnAtDeadline);
     };
   }
 

@@ -1,5 +1,5 @@
 /**
- * The options of a server, which its parts share.
+ * The options of a server, which its components share.
  *
  * @module
  */
@@ -20,23 +20,26 @@ import type { ServerCallHost } from "./server_call.ts";
 
 /** Options of `createServer`. */
 export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing" | "log"> {
-  /** Captures async contexts. Calls run in the one in which the server was created. @default {none} */
+  /** Captures async contexts. Calls run in the async context in which the server was created. @default {none} */
   readonly platform?: Pick<Platform, "captureContext">;
-  /** Decode inputs and encode outputs. */
+  /** The codecs that decode inputs and encode outputs. */
   readonly codecs: Codecs;
-  /** Run around every handler, outermost first. @default {[]} */
+  /** Interceptors that run around every handler, outermost first. @default {[]} */
   readonly interceptors?: readonly Interceptor[];
-  /** Runs each call, with the logging of its error, in a new async context. @default {none} */
+  /** Runs each call, including the logging of its error, in a new async context. @default {none} */
   readonly inScope?: InScope | undefined;
   /** Maximum number of concurrent calls over all transports. Further calls are refused. @default {Infinity} */
   readonly maxConcurrentCalls?: number;
-  /** Returns why a call may reach no endpoint of its service, not even one of `Debug`. @default {all calls may} */
+  /**
+   * Returns an error if a call must not reach any endpoint of its service, not even a `Debug` endpoint.
+   * @default {no call is refused}
+   */
   readonly refusalOf?:
     | ((call: IncomingCall, service: ServiceDefinition) => MuonError | undefined)
     | undefined;
   /** Holds calls while the thread is busy. @default {each call starts when it arrives} */
   readonly queue?: Pick<CallQueue, "submit" | "ended"> | undefined;
-  /** As `CallHandler.namespace`. */
+  /** The namespace of the server. See `CallHandler.namespace`. */
   readonly namespace?: string | undefined;
   /** What the `Debug` endpoints report about the process. */
   readonly debug: DebugInfo;
@@ -44,7 +47,10 @@ export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing"
   readonly recorder?: SpanRecorder | undefined;
   /** Aborted when the service stops. @default {never} */
   readonly stopping?: AbortSignal;
-  /** Learns of the streams, for the stop. @default {the server never stops} */
+  /**
+   * Tracks the streams that the server sends, so that shutdown can end or report them.
+   * @default {the server never stops}
+   */
   readonly streams?: RunningStreams;
   /** Random numbers for trace ids, and for the ids of errors whose text is only in the log. */
   readonly entropy: Entropy;

@@ -28,45 +28,45 @@ export async function sendStream(
 ): Promise<number> {
   const { signal } = call;
   let items: AsyncIterator<unknown> | undefined;
-  let finished = false;
-  // Closes the stream when the caller has disconnected: a generator that awaits something else would not notice. Nobody can catch
-  // an error from closing, so it is logged.
-  const stop = async () => {
-    if (finished) return;
-    finished = true;
+  let isFinished = false;
+  // Closes the stream when the caller has disconnected, because a generator that awaits something else would not
+  // notice. An error from closing is logged, because no caller can catch it.
+  const closeStream = async () => {
+    if (isFinished) return;
+    isFinished = true;
     try {
       await items?.return?.();
     } catch (error) {
       context.log.warn("stream failed while closing", { error });
     }
   };
-  let running: AsyncIterator<unknown> | undefined;
-  let waiting: PromiseWithResolvers<void> | undefined;
-  const abort = () => {
-    waiting?.resolve();
-    // A running generator closes only after its next `yield`, and the loop below does that. If `return` is called
+  let runningIterator: AsyncIterator<unknown> | undefined;
+  let creditWait: PromiseWithResolvers<void> | undefined;
+  const onAbort = () => {
+    creditWait?.resolve();
+    // Leave a running generator to the loop below, which closes it after its next `yield`. If `return` is called
     // earlier, V8 15 runs the generator's `finally` without its async context.
-    if (isGenerator(running)) return;
-    void (context.streamContext === undefined ? stop() : context.streamContext(stop));
+    if (isGenerator(runningIterator)) return;
+    void (context.streamContext === undefined ? closeStream() : context.streamContext(closeStream));
   };
-  signal.addEventListener("abort", abort, { once: true });
+  signal.addEventListener("abort", onAbort, { once: true });
   try {
     items = output[Symbol.asyncIterator]();
-    if (signal.aborted) void stop();
-    // Reads the source of `MappedStream` directly and transforms the items here, which saves a promise for each item. `stop`
-    // still closes the `MappedStream`.
+    if (signal.aborted) void closeStream();
+    // Read the source of a `MappedStream` directly and transform the items here, which saves a promise for each item.
+    // `closeStream` still closes the `MappedStream`.
     const mapped = items instanceof MappedStream && !items.places
       ? items as MappedStream<unknown, unknown>
       : undefined;
     const source = mapped === undefined ? items : mapped.source;
-    let sent = 0;
-    while (!finished) {
-      running = source;
+    let sentItems = 0;
+    while (!isFinished) {
+      runningIterator = source;
       const next = source.next();
-      // A generator has now run up to its first `await`, and may have set headers.
-      if (sent === 0) call.begin?.(context.header);
+      // Begin the response only now: a generator has run up to its first `await`, and may have set headers.
+      if (sentItems === 0) call.begin?.(context.header);
       const { done, value } = await next;
-      running = undefined;
+      runningIterator = undefined;
       if (done || call.over) break;
       let item = value;
       if (mapped !== undefined) {
@@ -79,23 +79,23 @@ export async function sendStream(
       } catch (error) {
         throw unencodable(context.endpoint, error);
       }
-      if (sent === 0) context.sendHeader(call);
+      if (sentItems === 0) context.sendHeader(call);
       const credit = call.send(body);
-      sent++;
+      sentItems++;
       if (credit !== undefined) {
-        waiting = Promise.withResolvers();
-        credit.then(waiting.resolve, waiting.reject);
-        if (signal.aborted) waiting.resolve();
-        await waiting.promise;
-        // The transport may still hold the body.
+        creditWait = Promise.withResolvers();
+        credit.then(creditWait.resolve, creditWait.reject);
+        if (signal.aborted) creditWait.resolve();
+        await creditWait.promise;
+        // After an abort, do not recycle the body's buffer, because the transport may still hold it.
         if (signal.aborted) break;
       }
       giveBack(body);
     }
-    return sent;
+    return sentItems;
   } finally {
-    void stop();
-    signal.removeEventListener("abort", abort);
+    void closeStream();
+    signal.removeEventListener("abort", onAbort);
   }
 }
 

@@ -1,9 +1,10 @@
 /**
- * The order of one method's waiting calls on each connection.
+ * Keeps one method's waiting calls in order on each connection.
  *
- * A caller that cancels a call and sends a newer one relies on the newer one coming last. So an orphan runs before the
- * later calls of its connection. Only in a lasting overload with many orphans is it overtaken: the thread would otherwise
- * work only for callers that have left, and dropping it would lose the calls of senders that do not wait.
+ * A caller that cancels a call and sends a newer call relies on the newer call running last. So an orphan (a call whose
+ * caller has canceled it) runs before the later calls of its connection. Later calls overtake it only in a sustained
+ * overload with many orphans, when the thread would otherwise work only for callers that have gone. Orphans are not
+ * simply dropped, because that would lose the calls of senders that do not wait for a response.
  *
  * @module
  */
@@ -15,78 +16,94 @@ import { isCanceled, type WaitingCall } from "./waiting_calls.ts";
 /** Keeps the order of the calls of one method, from their arrival until they start or are refused. */
 export class CallOrder {
   /** The calls of each connection that no later call has overtaken. */
-  readonly #connections = new Map<object, LinkedList<WaitingCall>>();
+  readonly #callsByConnection = new Map<object, LinkedList<WaitingCall>>();
   #size = 0;
-  // The following fields are for the time since the method has last had no waiting call.
-  #largest = 0;
-  /** Number of steps of time in which the backlog was larger than before. */
-  #growth = 0;
-  #grewAt = -Infinity;
-  #passesOrphans = false;
+  // The following fields are reset whenever the method has no waiting call.
+  #peakSize = 0;
+  /** Number of time steps in which the backlog has reached a new maximum. */
+  #growthSteps = 0;
+  #lastGrowthAt = -Infinity;
+  #overtakesOrphans = false;
 
   /** Adds a call that has arrived. `now` is in ms on the steady clock. */
   add(waiting: WaitingCall, now: number): void {
     const { peer } = waiting.call;
     if (peer !== undefined) {
-      let calls = this.#connections.get(peer);
-      if (calls === undefined) this.#connections.set(peer, calls = new LinkedList());
+      let calls = this.#callsByConnection.get(peer);
+      if (calls === undefined) this.#callsByConnection.set(peer, calls = new LinkedList());
       waiting.turn = calls.add(waiting);
     }
-    if (++this.#size <= this.#largest) return;
-    this.#largest = this.#size;
-    if (now - this.#grewAt < LASTING.step) return;
-    this.#grewAt = now;
-    this.#growth++;
+    if (++this.#size <= this.#peakSize) return;
+    this.#peakSize = this.#size;
+    if (now - this.#lastGrowthAt < LASTING.step) return;
+    this.#lastGrowthAt = now;
+    this.#growthSteps++;
   }
 
-  /** Removes a call. If it starts, it overtakes the earlier calls of its connection. */
+  /**
+   * Removes a call. If `starts` is true, the earlier calls of its connection count as overtaken, and lose their place
+   * in the order.
+   */
   delete(waiting: WaitingCall, starts: boolean): void {
     if (waiting.turn !== undefined) {
       const peer = waiting.call.peer!;
-      const calls = this.#connections.get(peer)!;
+      const calls = this.#callsByConnection.get(peer)!;
       while (starts && calls.first !== waiting.turn) {
         const { value: earlier } = calls.first!;
         calls.delete(earlier.turn!);
         earlier.turn = undefined;
       }
       calls.delete(waiting.turn);
-      if (calls.size === 0) this.#connections.delete(peer);
+      if (calls.size === 0) this.#callsByConnection.delete(peer);
     }
     if (--this.#size > 0) return;
-    this.#largest = this.#growth = 0;
-    this.#grewAt = -Infinity;
-    this.#passesOrphans = false;
-  }
-
-  /** Returns the oldest call of a call's connection that is not overtaken, or else that call. */
-  firstBefore(waiting: WaitingCall): WaitingCall {
-    return waiting.turn === undefined ? waiting : this.#connections.get(waiting.call.peer!)!.first!.value;
+    this.#peakSize = this.#growthSteps = 0;
+    this.#lastGrowthAt = -Infinity;
+    this.#overtakesOrphans = false;
   }
 
   /**
-   * Returns the call that gets the turn of a waiting call: an earlier call of its connection, or that call itself.
+   * Returns the oldest call on the same connection that has not been overtaken. If the given call has no place in the
+   * order, returns the given call.
+   */
+  firstBefore(waiting: WaitingCall): WaitingCall {
+    return waiting.turn === undefined
+      ? waiting
+      : this.#callsByConnection.get(waiting.call.peer!)!.first!.value;
+  }
+
+  /**
+   * Returns the call that starts when `due` is next in the queue: an earlier call of the same connection, or `due`
+   * itself.
    *
-   * @param method Its orphans, and whether its calls miss their deadlines.
+   * @param method The method's orphans, and whether its calls miss their deadlines.
    */
   takerOf(
     due: WaitingCall,
     { orphans, isOverloaded }: { readonly orphans: LinkedList<WaitingCall>; readonly isOverloaded: boolean },
   ): WaitingCall {
-    this.#passesOrphans ||= orphans.size >= MANY_ORPHANS && (isOverloaded || this.#growth > LASTING.steps);
-    if (!this.#passesOrphans && !isOverloaded) return this.firstBefore(due);
-    if (this.#connections.size <= FEW_CONNECTIONS && isAloneAfterOrphans(due)) return this.firstBefore(due);
-    if (this.#passesOrphans) return due;
-    // The newest calls must start first, but a few orphans do not hold them up for long.
-    let taker = due;
+    this.#overtakesOrphans ||= orphans.size >= MANY_ORPHANS &&
+      (isOverloaded || this.#growthSteps > LASTING.steps);
+    if (!this.#overtakesOrphans && !isOverloaded) return this.firstBefore(due);
+    if (this.#callsByConnection.size <= FEW_CONNECTIONS && isOnlyLiveCall(due)) return this.firstBefore(due);
+    if (this.#overtakesOrphans) return due;
+    // Under overload the newest calls start first, but the orphans of the same connection still go before them, because
+    // a few orphans cause little delay.
+    let callToStart = due;
     for (const orphan of orphans.values()) {
-      if (orphan.turn && orphan.call.peer === due.call.peer && orphan.number < taker.number) taker = orphan;
+      if (orphan.turn && orphan.call.peer === due.call.peer && orphan.number < callToStart.number) {
+        callToStart = orphan;
+      }
     }
-    return taker;
+    return callToStart;
   }
 }
 
-/** Whether all other calls of a call's connection are canceled. Running them first then delays no other caller there. */
-function isAloneAfterOrphans({ turn }: WaitingCall): boolean {
+/**
+ * Whether a call is the newest on its connection, and all earlier calls there are canceled. Running those calls first
+ * then delays no other caller on that connection.
+ */
+function isOnlyLiveCall({ turn }: WaitingCall): boolean {
   if (turn === undefined || turn.next !== undefined) return false;
   for (let link = turn.previous; link !== undefined; link = link.previous) {
     if (!link.value.isOrphan && !isCanceled(link.value.call)) return false;

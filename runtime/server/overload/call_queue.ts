@@ -1,16 +1,16 @@
 /**
  * Keeps a node useful when more calls arrive than its thread can handle.
  *
- * A node that starts each call as it reads it leaves the other calls in the buffers of its sockets. It cannot see how long
- * they wait there, and ends up working only for callers that have left. So when the event loop is late, the node goes on
- * reading, and the calls wait here, where their deadlines and cancellations are known.
+ * A node that starts each call as soon as it reads it leaves the other calls in the buffers of its sockets. It cannot
+ * see how long they wait there, and ends up working only for callers that have disconnected. So when the event loop is
+ * late, the node keeps reading, and the calls wait in this queue, where their deadlines and cancellations are known.
  *
- * A call whose caller has left is an orphan. It runs when no other call waits, or before a later call of its method on its
- * connection (`call_order.ts`), unless the method is read-only. So a burst loses no call, and a lasting overload spends no
- * time on orphans.
+ * A call whose caller has canceled it or disconnected is an orphan. An orphan runs when no other call waits. Unless the
+ * method is read-only, it also runs before a later call of the same method on its connection (`call_order.ts`). So a
+ * burst loses no call, and a sustained overload spends no time on orphans.
  *
- * `slices.ts` decides when handlers have the thread, `waiting_calls.ts` which calls are refused, and `pacer.ts` how fast
- * calls start whose work comes after I/O. `tuning.ts` has their numbers.
+ * `slices.ts` decides when handlers get the thread. `waiting_calls.ts` decides which calls are refused. `pacer.ts`
+ * decides how fast calls start if they do their work after I/O. `tuning.ts` has the constants for all three.
  *
  * @module
  */
@@ -31,55 +31,58 @@ import { endingOf, mayRunLast, type QueuedCall, type WaitingCall, WaitingCalls }
 export interface CallQueueOptions {
   /** Clock. */
   readonly clock: Clock;
-  /** The event loop, and the async contexts. */
+  /** Schedules tasks on the event loop, and captures async contexts. */
   readonly platform: Pick<Platform, "endOfTurn" | "captureContext">;
 }
 
-/** What the queue keeps for one method. */
+/** The queue's state for one method. */
 interface Lane {
   readonly waiting: WaitingCalls;
   readonly orphans: LinkedList<WaitingCall>;
-  /** `undefined` if the method is read-only. */
+  /** Keeps the calls of each connection in order; `undefined` if the method is read-only. */
   readonly order: CallOrder | undefined;
   readonly pacer: Pacer;
-  /** How long its calls have had the thread, in ms. Only the differences between methods matter. */
+  /** How much thread time the method's calls have used, in ms. Only the differences between methods matter. */
   served: number;
 }
 
 /** The calls of a node that wait for its thread. */
 export class CallQueue implements SlicedWork {
-  /** Number of calls that wait, with the orphans. */
+  /** Number of waiting calls, including orphans (calls whose caller has gone). */
   size = 0;
   /** Number of calls that have ever waited. */
   added = 0;
   readonly #clock: Clock;
   readonly #platform: CallQueueOptions["platform"];
-  readonly #watch: LoopWatch<Lane>;
+  readonly #loopWatch: LoopWatch<Lane>;
   readonly #slices: Slices;
   readonly #lanes = new Map<QueuedMethod, Lane>();
-  /** The lanes in which calls wait that are no orphans. */
-  readonly #busy = new Set<Lane>();
+  /** The lanes that have waiting calls other than orphans. */
+  readonly #lanesWithCalls = new Set<Lane>();
   /** The lanes that have orphans. */
-  readonly #orphaned = new Set<Lane>();
-  /** When all orphans are dropped, and no further ones are kept. */
-  #orphansEnd = Infinity;
-  #bytes = 0;
-  /** Whether methods get equal shares of the thread. Until a call is lost or paced, they start in their order. */
-  #isSharing = false;
+  readonly #lanesWithOrphans = new Set<Lane>();
+  /** The time at which all orphans are dropped, and after which no call becomes an orphan. */
+  #orphanDeadline = Infinity;
+  #waitingBytes = 0;
+  /**
+   * Whether methods get equal shares of the thread. This begins when a call is refused or paced. Until then, calls
+   * start in the order of their arrival.
+   */
+  #sharesThreadFairly = false;
   /** The lane that was served last. */
-  #last: Lane | undefined;
-  /** Whether a handler has the thread since its start. */
+  #lastServedLane: Lane | undefined;
+  /** Whether a handler has just been started and has not yet yielded the thread. */
   #isStarting = false;
-  #swept = -Infinity;
-  #lastArrival = -Infinity;
+  #lastFullSweepAt = -Infinity;
+  #lastArrivalAt = -Infinity;
   #isClosed = false;
-  /** What waits for the calls up to a number to leave the queue. */
-  readonly #marks: { readonly number: number; readonly reached: () => void }[] = [];
+  /** The pending promises of `caughtUp`. Each resolves when all calls up to its sequence number have left the queue. */
+  readonly #catchUpWaiters: { readonly number: number; readonly reached: () => void }[] = [];
 
   constructor(options: CallQueueOptions) {
     this.#clock = options.clock;
     this.#platform = options.platform;
-    this.#watch = new LoopWatch(clockInContext(options), (sample) => this.#observe(sample));
+    this.#loopWatch = new LoopWatch(clockInContext(options), (sample) => this.#observe(sample));
     this.#slices = new Slices(this, options);
   }
 
@@ -92,14 +95,15 @@ export class CallQueue implements SlicedWork {
   submit(call: QueuedCall, method: QueuedMethod, proceed: WaitingCall["proceed"]): void {
     if (this.#isClosed) return proceed();
     const lane = this.#lanes.get(method) ?? this.#addLane(method);
-    const now = this.#lastArrival = this.#clock.now();
-    const mustWait = this.#slices.arrived(now, this.#watch.delay(now)) || lane.waiting.isOverloaded;
+    const now = this.#lastArrivalAt = this.#clock.now();
+    const mustWait = this.#slices.arrived(now, this.#loopWatch.delay(now)) || lane.waiting.isOverloaded;
     lane.pacer.arrived(call.head.timeout);
-    // Waiting could cost a pipelining caller its connection. Without a deadline, its calls can wait in the socket instead.
+    // Start the call of a pipelining caller at once if it has no deadline. Queuing could cost that caller its
+    // connection, and its further calls can wait in the socket instead.
     const mayStart = (this.size === 0 && !mustWait) ||
       (call.peer?.mayPipeline && call.deadline === undefined);
     if (mayStart && lane.pacer.isWithinBatch) {
-      this.#atOnce(now, proceed);
+      this.#startAtOnce(now, proceed);
       return lane.pacer.started(now);
     }
     const inContext = captureContext(this.#platform);
@@ -120,74 +124,78 @@ export class CallQueue implements SlicedWork {
     const lane = this.#lanes.get(method);
     if (lane === undefined) return;
     lane.pacer.ended();
-    // Reading the clock is a noticeable part of a quick call.
+    // Skip the measurement if the handler ends right after its start, because reading the clock is a noticeable part of
+    // a quick call.
     if (this.#isStarting) return;
-    this.#watch.ended(lane, this.#clock.now());
+    this.#loopWatch.ended(lane, this.#clock.now());
     this.#slices.wake();
   }
 
   /**
-   * Resolves when each call that waits now has started or is refused. It is for a stop: no orphans are kept after that.
+   * Resolves when each call that is waiting now has started or has been refused. It is meant for shutdown: afterwards,
+   * no orphans are kept.
    *
-   * @param patience How long orphans may still start, in ms. That time also ends when a later call loses its place.
+   * @param orphanTimeout How long orphans may still start, in ms. This time ends early if a call that arrived later is
+   *   refused or becomes an orphan.
    */
-  caughtUp(patience = 0): Promise<void> {
-    this.#orphansEnd = this.#clock.now() + patience;
+  caughtUp(orphanTimeout = 0): Promise<void> {
+    this.#orphanDeadline = this.#clock.now() + orphanTimeout;
     return new Promise((reached) => {
-      this.#marks.push({ number: this.added, reached });
-      this.#passMarks();
+      this.#catchUpWaiters.push({ number: this.added, reached });
+      this.#resolveCatchUpWaiters();
     });
   }
 
   /** Refuses the waiting calls, so that their callers can try another node. */
   close(): void {
     this.#isClosed = true;
-    this.#watch.stop();
-    const stopped = new MuonError("unavailable", "The service stops", {
+    this.#loopWatch.stop();
+    const stoppedError = new MuonError("unavailable", "The service stops", {
       id: "muon.server",
       notProcessed: true,
     });
-    this.#orphansEnd = -Infinity;
-    for (const lane of this.#busy) lane.waiting.refuseAll(stopped);
+    this.#orphanDeadline = -Infinity;
+    for (const lane of this.#lanesWithCalls) lane.waiting.refuseAll(stoppedError);
     this.#sweepOrphans(this.#clock.now(), "all");
   }
 
   prepare(now: number): void {
-    this.#watch.catchUp(now);
-    const isThorough = now - this.#swept >= SWEEP;
-    if (isThorough) this.#swept = now;
-    for (const { waiting, pacer } of this.#busy) {
-      waiting.sweep(now, isThorough ? "all" : "oldest");
-      if (waiting.size > 0 && pacer.review(now, waiting.size)) this.#isSharing = true;
+    this.#loopWatch.catchUp(now);
+    const isFullSweep = now - this.#lastFullSweepAt >= SWEEP;
+    if (isFullSweep) this.#lastFullSweepAt = now;
+    for (const { waiting, pacer } of this.#lanesWithCalls) {
+      waiting.sweep(now, isFullSweep ? "all" : "oldest");
+      if (waiting.size > 0 && pacer.review(now, waiting.size)) this.#sharesThreadFairly = true;
     }
-    this.#sweepOrphans(now, isThorough ? "all" : "oldest");
+    this.#sweepOrphans(now, isFullSweep ? "all" : "oldest");
   }
 
   next(now: number): boolean {
-    if (this.#busy.size === 0) return this.#nextOrphan(now);
-    const lane = this.#isSharing ? this.#leastServed(now) : this.#firstOrUrgent(now);
+    if (this.#lanesWithCalls.size === 0) return this.#startNextOrphan(now);
+    const lane = this.#sharesThreadFairly ? this.#leastServedLane(now) : this.#oldestOrUrgentLane(now);
     if (lane === undefined || !lane.pacer.admits(now)) return false;
-    this.#last = lane;
+    this.#lastServedLane = lane;
     this.#isStarting = true;
     const { waiting, orphans, order } = lane;
-    const due = waiting.nextTurn();
-    const taker = order?.takerOf(due, { orphans, isOverloaded: waiting.isOverloaded }) ?? due;
-    if (taker.isOrphan) {
-      // The call behind the orphans keeps its place, and must not hold up other connections and methods.
-      if (due === waiting.oldest) waiting.overtake();
-      this.#isSharing = true;
-      this.#releaseOrphan(lane, taker, this.#keeps(taker, now));
+    const dueCall = waiting.nextTurn();
+    const callToStart = order?.takerOf(dueCall, { orphans, isOverloaded: waiting.isOverloaded }) ?? dueCall;
+    if (callToStart.isOrphan) {
+      // An orphan runs in place of the due call, which keeps its position. Let the newest call and other methods go
+      // next, so that the due call does not hold up other connections and methods.
+      if (dueCall === waiting.oldest) waiting.overtake();
+      this.#sharesThreadFairly = true;
+      this.#releaseOrphan(lane, callToStart, this.#mayKeepAsOrphan(callToStart, now));
     } else {
-      waiting.release(taker, now);
+      waiting.release(callToStart, now);
     }
     return true;
   }
 
   returned(began: number, now: number): void {
     this.#isStarting = false;
-    this.#watch.excuse(began, now);
-    this.#last!.waiting.returned(began, now);
-    if (this.#isSharing) this.#last!.served += now - began;
+    this.#loopWatch.excuse(began, now);
+    this.#lastServedLane!.waiting.returned(began, now);
+    if (this.#sharesThreadFairly) this.#lastServedLane!.served += now - began;
   }
 
   #addLane(method: QueuedMethod): Lane {
@@ -203,119 +211,134 @@ export class CallQueue implements SlicedWork {
   }
 
   #add(lane: Lane, waiting: WaitingCall): void {
-    // A method saves up no time while it has no calls.
-    if (!this.#busy.has(lane)) lane.served = Math.max(lane.served, this.#last?.served ?? 0);
-    this.#busy.add(lane);
-    const arrival = this.#clock.now();
-    lane.waiting.add(waiting, arrival);
-    lane.order?.add(waiting, arrival);
+    // Raise the thread time of a method that was idle to that of the lane served last, so that it builds up no credit
+    // while it has no calls.
+    if (!this.#lanesWithCalls.has(lane)) {
+      lane.served = Math.max(lane.served, this.#lastServedLane?.served ?? 0);
+    }
+    this.#lanesWithCalls.add(lane);
+    const arrivedAt = this.#clock.now();
+    lane.waiting.add(waiting, arrivedAt);
+    lane.order?.add(waiting, arrivedAt);
     this.size++;
-    this.#bytes += waiting.bytes;
-    // Running handlers here keeps the node from reading, so the transport's flow control slows the callers down.
-    while (this.#bytes > MAX_WAITING_BYTES) {
+    this.#waitingBytes += waiting.bytes;
+    // Over the memory limit, drop orphans or run the oldest calls at once. Running handlers here keeps the node from
+    // reading, so the transport's flow control slows the callers down.
+    while (this.#waitingBytes > MAX_WAITING_BYTES) {
       const now = this.#clock.now();
-      const orphaned = this.#firstOrphaned();
-      if (orphaned !== undefined) this.#releaseOrphan(orphaned, orphaned.orphans.first!.value, false);
-      else this.#atOnce(now, () => this.#first()!.waiting.releaseOldest(now));
+      const orphanLane = this.#laneOfOldestOrphan();
+      if (orphanLane !== undefined) this.#releaseOrphan(orphanLane, orphanLane.orphans.first!.value, false);
+      else this.#startAtOnce(now, () => this.#laneOfOldestCall()!.waiting.releaseOldest(now));
     }
     this.#slices.wake();
   }
 
   #release(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
-    if (lane.waiting.size === 0) this.#busy.delete(lane);
-    this.#isSharing = this.#busy.size > 0 && (this.#isSharing || refusal !== undefined);
+    if (lane.waiting.size === 0) this.#lanesWithCalls.delete(lane);
+    this.#sharesThreadFairly = this.#lanesWithCalls.size > 0 &&
+      (this.#sharesThreadFairly || refusal !== undefined);
     if (refusal === undefined) return this.#proceed(lane, waiting, undefined);
-    // The overload goes on during a stop, so the orphans would not get their turn.
-    if (waiting.number > (this.#marks[0]?.number ?? Infinity)) this.#orphansEnd = -Infinity;
-    if (!this.#keeps(waiting, this.#clock.now())) return this.#proceed(lane, waiting, refusal);
+    // Drop all orphans if a call that arrived after the shutdown began is refused. The overload then continues, so the
+    // orphans would never get to run.
+    if (waiting.number > (this.#catchUpWaiters[0]?.number ?? Infinity)) this.#orphanDeadline = -Infinity;
+    if (!this.#mayKeepAsOrphan(waiting, this.#clock.now())) return this.#proceed(lane, waiting, refusal);
     waiting.place = lane.orphans.add(waiting);
     waiting.isOrphan = true;
-    this.#orphaned.add(lane);
+    this.#lanesWithOrphans.add(lane);
   }
 
   #proceed(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
-    this.#bytes -= waiting.bytes;
+    this.#waitingBytes -= waiting.bytes;
     this.size--;
     lane.order?.delete(waiting, refusal === undefined);
     waiting.proceed(refusal);
     if (refusal === undefined) lane.pacer.started(this.#clock.now());
-    this.#passMarks();
+    this.#resolveCatchUpWaiters();
   }
 
-  #passMarks(): void {
-    if (this.#marks.length === 0) return;
+  #resolveCatchUpWaiters(): void {
+    if (this.#catchUpWaiters.length === 0) return;
     const oldest = Math.min(
-      this.#first()?.waiting.oldest?.number ?? Infinity,
-      this.#firstOrphaned()?.orphans.first?.value.number ?? Infinity,
+      this.#laneOfOldestCall()?.waiting.oldest?.number ?? Infinity,
+      this.#laneOfOldestOrphan()?.orphans.first?.value.number ?? Infinity,
     );
-    while (this.#marks.length > 0 && this.#marks[0]!.number < oldest) {
-      this.#orphansEnd = -Infinity;
-      this.#marks.shift()!.reached();
+    while (this.#catchUpWaiters.length > 0 && this.#catchUpWaiters[0]!.number < oldest) {
+      this.#orphanDeadline = -Infinity;
+      this.#catchUpWaiters.shift()!.reached();
     }
   }
 
-  /** Whether a call that has lost its place may wait as an orphan. */
-  #keeps({ call }: WaitingCall, now: number): boolean {
-    return now < this.#orphansEnd && mayRunLast(call, now);
+  /** Whether a call that was removed from the waiting calls may stay in the queue as an orphan. */
+  #mayKeepAsOrphan({ call }: WaitingCall, now: number): boolean {
+    return now < this.#orphanDeadline && mayRunLast(call, now);
   }
 
-  #nextOrphan(now: number): boolean {
-    const lane = this.#firstOrphaned();
+  #startNextOrphan(now: number): boolean {
+    const lane = this.#laneOfOldestOrphan();
     if (lane === undefined) return false;
-    // Orphans whose work comes after I/O must not block the loop for the calls that arrive meanwhile.
+    // Pace orphans too, so that their work after I/O does not block the event loop for calls that arrive in the
+    // meantime.
     lane.pacer.review(now, lane.orphans.size);
     if (!lane.pacer.admits(now) || !lane.pacer.isWithinBatch) return false;
-    this.#last = lane;
+    this.#lastServedLane = lane;
     this.#isStarting = true;
-    // Callers need not leave in the order of their calls.
+    // Start the oldest call of the orphan's connection, because calls need not be canceled in the order in which they
+    // were sent.
     const first = lane.orphans.first!.value;
     const orphan = lane.order?.firstBefore(first) ?? first;
-    this.#releaseOrphan(lane, orphan, this.#keeps(orphan, now));
+    this.#releaseOrphan(lane, orphan, this.#mayKeepAsOrphan(orphan, now));
     return true;
   }
 
-  /** Drops the orphans that must not run: all of them, or those that have waited longest. */
-  #sweepOrphans(now: number, which: "all" | "oldest"): void {
-    for (const lane of this.#orphaned) {
+  /**
+   * Drops the orphans that must not run. With `oldest`, the scan of each method stops at the first orphan that may
+   * still run.
+   */
+  #sweepOrphans(now: number, scope: "all" | "oldest"): void {
+    for (const lane of this.#lanesWithOrphans) {
       for (let link = lane.orphans.first; link !== undefined;) {
         const { next } = link;
-        if (!this.#keeps(link.value, now)) this.#releaseOrphan(lane, link.value, false);
-        else if (which === "oldest") break;
-        // Its connection may have passed on a call that has pushed the next orphans out, from the oldest on.
+        if (!this.#mayKeepAsOrphan(link.value, now)) this.#releaseOrphan(lane, link.value, false);
+        else if (scope === "oldest") break;
+        // Restart from the first orphan if `next` is no longer in the list. Ending an orphan may let its connection
+        // submit another call, which can evict orphans, starting with the oldest.
         link = next === undefined || next.previous !== undefined ? next : lane.orphans.first;
       }
     }
   }
 
-  #releaseOrphan(lane: Lane, orphan: WaitingCall, runs: boolean): void {
+  #releaseOrphan(lane: Lane, orphan: WaitingCall, shouldRun: boolean): void {
     lane.orphans.delete(orphan.place!);
-    if (lane.orphans.size === 0) this.#orphaned.delete(lane);
-    this.#proceed(lane, orphan, runs ? undefined : endingOf(orphan.call));
+    if (lane.orphans.size === 0) this.#lanesWithOrphans.delete(lane);
+    this.#proceed(lane, orphan, shouldRun ? undefined : endingOf(orphan.call));
   }
 
   /** Returns the lane of the orphan that has waited longest. */
-  #firstOrphaned(): Lane | undefined {
+  #laneOfOldestOrphan(): Lane | undefined {
     let first: Lane | undefined;
-    for (const lane of this.#orphaned) {
+    for (const lane of this.#lanesWithOrphans) {
       const { number } = lane.orphans.first!.value;
       if (first === undefined || number < first.orphans.first!.value.number) first = lane;
     }
     return first;
   }
 
-  /** Starts a call outside of a slice. The pacers ignore its time, because they limit only work after I/O. */
-  #atOnce(now: number, start: () => void): void {
-    const outer = this.#isStarting;
+  /**
+   * Starts a call at once, outside a time slice. The pacers ignore the time that this takes, because they limit only
+   * work after I/O.
+   */
+  #startAtOnce(now: number, start: () => void): void {
+    const wasStarting = this.#isStarting;
     this.#isStarting = true;
     try {
       start();
     } finally {
-      this.#isStarting = outer;
+      this.#isStarting = wasStarting;
     }
-    if (!outer) this.#watch.excuse(now, this.#clock.now());
+    if (!wasStarting) this.#loopWatch.excuse(now, this.#clock.now());
   }
 
-  /** Adapts the pacers. Returns whether the event loop is still of interest. */
+  /** Passes a sample of the event loop to the pacers. Returns whether the event loop should still be monitored. */
   #observe(sample: LoopSample<Lane>): boolean {
     let isRunning = false;
     for (const [method, lane] of this.#lanes) {
@@ -324,38 +347,41 @@ export class CallQueue implements SlicedWork {
       isRunning ||= method.inflight > 0;
     }
     this.#slices.wake();
-    return this.size > 0 || (isRunning && this.#clock.now() - this.#lastArrival < WATCH);
+    return this.size > 0 || (isRunning && this.#clock.now() - this.#lastArrivalAt < WATCH);
   }
 
-  /** Returns the lane that has had the least time, of those whose calls may start. */
-  #leastServed(now: number): Lane | undefined {
+  /** Among the lanes whose calls may start, returns the lane that has used the least thread time. */
+  #leastServedLane(now: number): Lane | undefined {
     let least: Lane | undefined;
-    for (const lane of this.#busy) {
+    for (const lane of this.#lanesWithCalls) {
       if (lane.pacer.admits(now) && (least === undefined || lane.served < least.served)) least = lane;
     }
     return least;
   }
 
   /** Returns the lane of the call that has waited longest, unless a call with an earlier deadline is running out of time. */
-  #firstOrUrgent(now: number): Lane | undefined {
-    let chosen = this.#first();
-    for (const lane of this.#busy) {
+  #oldestOrUrgentLane(now: number): Lane | undefined {
+    let chosen = this.#laneOfOldestCall();
+    for (const lane of this.#lanesWithCalls) {
       if (lane.waiting.deadline < chosen!.waiting.deadline && lane.waiting.isUrgent(now)) chosen = lane;
     }
     return chosen;
   }
 
   /** Returns the lane of the call that has waited longest. */
-  #first(): Lane | undefined {
+  #laneOfOldestCall(): Lane | undefined {
     let first: Lane | undefined;
-    for (const lane of this.#busy) {
+    for (const lane of this.#lanesWithCalls) {
       if (first === undefined || lane.waiting.oldest!.number < first.waiting.oldest!.number) first = lane;
     }
     return first;
   }
 }
 
-/** Returns about how many bytes an input takes. Reading the body of an HTTP call would encode its fields. */
+/**
+ * Estimates the size of a call's input, in bytes. For an HTTP call with fields it does not read `body`, because that
+ * would encode the fields.
+ */
 function inputSizeOf(call: QueuedCall & { readonly fields?: object | undefined }): number {
   const { fields } = call;
   if (fields === undefined) return call.body?.length ?? 0;

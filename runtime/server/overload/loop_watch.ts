@@ -1,6 +1,6 @@
 /**
- * Measures how long the event loop is blocked, and by which method. The measure is a timer that fires late, because not
- * every runtime reports the load of its loop, and CPU time misses handlers that wait for a disk.
+ * Measures how long the event loop is blocked, and by which method. It measures how late a timer fires, because not
+ * every runtime reports the load of its event loop, and CPU time misses handlers that block on a disk.
  *
  * @module
  */
@@ -8,74 +8,89 @@
 import type { Clock, Timer } from "../../system/clock.ts";
 import { LOOK } from "./tuning.ts";
 
-/** What a method did to the event loop between two looks. All times are in ms. */
+/** How one method affected the event loop between two samples. All times are in ms. */
 export interface MethodSample {
   /** How long the method may have blocked the loop. */
   readonly blocked: number;
-  /** The part of that time which passed between the ends of its handlers. */
+  /**
+   * The part of `blocked` that is certainly due to the method, because it passed between the ends of the method's
+   * handlers.
+   */
   readonly certain: number;
   /** How long the loop was not blocked. */
   readonly idle: number;
 }
 
-/** Returns what a method did to the event loop since the last look. */
+/** Returns how a method affected the event loop since the previous sample. */
 export type LoopSample<Method> = (method: Method) => MethodSample;
 
-/** The times that passed before the handlers of one method ended, in ms. */
-interface Gaps {
+/** The gaps of one method, in ms. A gap is the blocked time that passed just before one of the method's handlers ended. */
+interface HandlerGaps {
   sum: number;
   longest: number;
 }
 
-/** Watches the event loop while that is wanted. All times are in ms, on the steady clock. */
+/**
+ * Samples the delay of the event loop, for as long as its callback asks for more samples. All times are in ms, on the
+ * steady clock.
+ */
 export class LoopWatch<Method> {
   readonly #clock: Clock;
-  readonly #look: (sample: LoopSample<Method>) => boolean;
-  readonly #gaps = new Map<Method, Gaps>();
+  readonly #onSample: (sample: LoopSample<Method>) => boolean;
+  readonly #gaps = new Map<Method, HandlerGaps>();
   #timer: Timer | undefined;
-  /** When the timer is due, or when the watch has ended. */
-  #due: number;
-  /** Until when the time is accounted for. */
-  #accounted = 0;
-  #excused = 0;
-  /** How late the last look was. The calls that arrived meanwhile are read only after it. */
+  /** When the timer is due, or, if no timer is set, when sampling stopped. */
+  #dueAt: number;
+  /** The time up to which blocked time has been attributed to a method or excused. */
+  #accountedUntil = 0;
+  #excusedTime = 0;
+  /**
+   * How late the last sample was. It still counts after the sample, because the calls that arrived during the delay are
+   * read only then.
+   */
   #lastDelay = 0;
 
-  /** @param look Gets each sample, and returns whether the watch goes on. */
-  constructor(clock: Clock, look: (sample: LoopSample<Method>) => boolean) {
+  /** @param onSample Receives each sample, and returns whether sampling should continue. */
+  constructor(clock: Clock, onSample: (sample: LoopSample<Method>) => boolean) {
     this.#clock = clock;
-    this.#look = look;
-    this.#due = clock.now();
+    this.#onSample = onSample;
+    this.#dueAt = clock.now();
   }
 
-  /** Returns how long the loop has been blocked, now or just before. Begins to watch, if necessary. */
+  /** Returns how long the event loop has been blocked, now or just before. Starts sampling if it is not running. */
   delay(now: number): number {
     if (this.#timer === undefined) {
-      const idle = now - this.#due;
-      this.#look(() => ({ blocked: 0, certain: 0, idle }));
+      const idle = now - this.#dueAt;
+      this.#onSample(() => ({ blocked: 0, certain: 0, idle }));
       if (idle > LOOK) this.#lastDelay = 0;
-      this.#set(now);
+      this.#scheduleSample(now);
     }
-    return Math.max(now - this.#due, this.#lastDelay);
+    return Math.max(now - this.#dueAt, this.#lastDelay);
   }
 
-  /** Takes the sample now if the loop was blocked. Its timer may fire only after the next calls have started. */
+  /**
+   * Takes the sample at once if the event loop was blocked, because the timer may not fire until the next calls have
+   * started.
+   */
   catchUp(now: number): void {
-    if (this.#timer === undefined || now - this.#due < LOOK) return;
+    if (this.#timer === undefined || now - this.#dueAt < LOOK) return;
     this.#timer.cancel();
-    this.#fire();
+    this.#takeSample();
   }
 
-  /** Reports time for which no method is to be blamed. */
+  /** Reports a period that must not be attributed to any method. */
   excuse(from: number, to: number): void {
-    this.#excused += Math.max(0, to - Math.max(from, this.#due));
-    this.#accounted = to;
+    this.#excusedTime += Math.max(0, to - Math.max(from, this.#dueAt));
+    this.#accountedUntil = to;
   }
 
-  /** Reports the end of a handler, which has probably had the thread since the last report. */
+  /**
+   * Reports the end of a handler. The time since the last report is attributed to its method, because the handler has
+   * probably held the thread.
+   */
   ended(method: Method, now: number): void {
-    const gap = now - Math.max(this.#due, this.#accounted);
-    this.#accounted = now;
+    const gap = now - Math.max(this.#dueAt, this.#accountedUntil);
+    this.#accountedUntil = now;
     if (gap <= 0 || this.#timer === undefined) return;
     const gaps = this.#gaps.get(method) ?? { sum: 0, longest: 0 };
     gaps.sum += gap;
@@ -83,35 +98,38 @@ export class LoopWatch<Method> {
     this.#gaps.set(method, gaps);
   }
 
-  /** Ends the watch. */
+  /** Stops sampling. */
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
   }
 
-  #set(now: number): void {
-    this.#due = now + LOOK;
-    this.#timer = this.#clock.after(LOOK, () => this.#fire());
+  #scheduleSample(now: number): void {
+    this.#dueAt = now + LOOK;
+    this.#timer = this.#clock.after(LOOK, () => this.#takeSample());
   }
 
-  #fire(): void {
+  #takeSample(): void {
     const now = this.#clock.now();
-    this.#lastDelay = now - this.#due;
-    let unexplained = this.#lastDelay - this.#excused;
-    for (const gaps of this.#gaps.values()) unexplained -= certainPart(gaps);
-    const goesOn = this.#look((method) => {
-      const certain = certainPart(this.#gaps.get(method));
+    this.#lastDelay = now - this.#dueAt;
+    let unexplained = this.#lastDelay - this.#excusedTime;
+    for (const gaps of this.#gaps.values()) unexplained -= certainBlockedTime(gaps);
+    const shouldContinue = this.#onSample((method) => {
+      const certain = certainBlockedTime(this.#gaps.get(method));
       return { blocked: unexplained + certain, certain, idle: LOOK };
     });
     this.#gaps.clear();
-    this.#excused = 0;
+    this.#excusedTime = 0;
     this.#timer = undefined;
-    this.#due = now;
-    if (goesOn) this.#set(now);
+    this.#dueAt = now;
+    if (shouldContinue) this.#scheduleSample(now);
   }
 }
 
-/** A single long gap proves nothing: any code may have run before the handler ended. */
-function certainPart(gaps: Gaps | undefined): number {
+/**
+ * Returns the blocked time that is certainly due to a method: all its gaps except the longest. A single long gap proves
+ * nothing, because any code may have run before the handler ended.
+ */
+function certainBlockedTime(gaps: HandlerGaps | undefined): number {
   return gaps === undefined ? 0 : gaps.sum - gaps.longest;
 }

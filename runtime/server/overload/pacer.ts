@@ -1,9 +1,10 @@
 /**
- * Spaces the starts of a method's calls, if their handlers hold the thread after I/O.
+ * Spreads out the starts of a method's calls if their handlers do heavy work on the thread after I/O.
  *
  * Starting such a handler takes no time, so a node could start thousands at once. Their work would then block the event
- * loop until all their deadlines have passed. If the turns of the loop show that the calls cannot all end in time, they
- * start only as fast as the thread does their work. `thread_cost.ts` says what counts as evidence for that.
+ * loop until all their deadlines have passed. If long ticks of the event loop show that the calls cannot all finish in
+ * time, they are paced: they start only as fast as the thread does their work. `thread_cost.ts` describes what counts
+ * as evidence for that.
  *
  * @module
  */
@@ -23,9 +24,9 @@ import type { WaitingCalls } from "./waiting_calls.ts";
 
 /** A method, as the queue sees it. */
 export interface QueuedMethod {
-  /** Number of its calls whose handler has started and not ended. */
+  /** Number of the method's calls whose handler has started and not ended. */
   readonly inflight: number;
-  /** Whether it changes nothing, so that the order of its calls does not matter. @default {false} */
+  /** Whether the method changes nothing, so that the order of its calls does not matter. @default {false} */
   readonly readOnly?: boolean | undefined;
 }
 
@@ -34,15 +35,21 @@ export class Pacer {
   readonly #method: QueuedMethod;
   readonly #cost = new ThreadCost();
   #timeout = ASSUMED_TIMEOUT;
-  #batch = FIRST_BATCH;
-  /** The calls that have started in this period and in the one before it, and the age of this period. */
+  #batchLimit = FIRST_BATCH;
+  /**
+   * The number of calls that have started in the current period and in the previous period, and the age of the current
+   * period.
+   */
   readonly #starts = { now: 0, before: 0, age: 0 };
-  /** When the thread will have done the work of the calls that have started; `undefined`: calls are not paced. */
-  #doneAt: number | undefined;
-  // The following fields are for the time since the last sample.
-  #running = 0;
-  #started = 0;
-  #ended = 0;
+  /**
+   * When the thread is expected to finish the work of the calls that have started; `undefined` while calls are not
+   * paced.
+   */
+  #workDoneAt: number | undefined;
+  // The following fields cover the time since the last sample of the event loop.
+  #peakRunning = 0;
+  #startedCalls = 0;
+  #endedCalls = 0;
   #longestTimeout = 0;
 
   constructor(method: QueuedMethod) {
@@ -50,50 +57,59 @@ export class Pacer {
   }
 
   /**
-   * Whether another call may start as soon as it is read. Calls that start together do their work together, in microtasks
-   * that nothing can interrupt. So a sudden burst goes through the slices.
+   * Whether another call may start as soon as it is read. A sudden burst must go through the time slices instead,
+   * because calls that start together do their work together, in microtasks that nothing can interrupt.
    */
   get isWithinBatch(): boolean {
-    return this.#method.inflight < this.#batch && this.#isWithinGrowth;
+    return this.#method.inflight < this.#batchLimit && this.#isWithinGrowthLimit;
   }
 
-  /** The running calls without those that began long ago, such as idle streams. These do no work that waiting could avoid. */
-  get #recent(): number {
+  /**
+   * Number of running calls, without the calls that started long ago, such as idle streams. Those do no work that
+   * pacing could avoid.
+   */
+  get #recentRunningCalls(): number {
     return Math.min(this.#method.inflight, this.#starts.now + this.#starts.before);
   }
 
-  /** The next turn will show whether the method has caused the last one. With all waiting calls, it could take many timeouts. */
-  get #isWithinGrowth(): boolean {
+  /**
+   * Whether another call stays within the limit that applies after a long tick of the event loop. The next tick will
+   * show whether this method was the cause. If all waiting calls started, that tick could last many timeouts.
+   */
+  get #isWithinGrowthLimit(): boolean {
     const { lastTurn, started } = this.#cost;
     if (lastTurn === undefined) return true;
     const limit = Math.max(FIRST_BATCH, GROWTH * lastTurn.calls);
-    return Math.min(this.#recent, started + this.#started) < limit;
+    return Math.min(this.#recentRunningCalls, started + this.#startedCalls) < limit;
   }
 
   /** Whether a waiting call may start. */
   admits(now: number): boolean {
-    if (this.#doneAt === undefined) return this.#isWithinGrowth;
-    // If the turns stay long during this pause, they are other work, and the pacing ends.
+    if (this.#workDoneAt === undefined) return this.#isWithinGrowthLimit;
+    // Pause a method that is not proven to cause the long ticks. If the ticks stay long during the pause, other work
+    // causes them, and pacing ends.
     if (this.#cost.unproven >= PAUSE_AFTER) return false;
-    return this.#doneAt - now < Math.min(WORK_AHEAD, this.#timeout * SHARE_OF_TIMEOUT);
+    return this.#workDoneAt - now < Math.min(WORK_AHEAD, this.#timeout * SHARE_OF_TIMEOUT);
   }
 
-  /** Reports that a call has arrived. A timeout of 0 is none. */
+  /** Reports that a call has arrived. A timeout of 0 means that the call has none. */
   arrived(timeout: number): void {
     this.#longestTimeout = Math.max(this.#longestTimeout, timeout || ASSUMED_TIMEOUT);
   }
 
   /** Reports that a handler has started. */
   started(now: number): void {
-    this.#started++;
+    this.#startedCalls++;
     this.#starts.now++;
-    this.#running = Math.max(this.#running, this.#recent);
-    if (this.#doneAt !== undefined) this.#doneAt = Math.max(now, this.#doneAt) + this.#cost.perCall;
+    this.#peakRunning = Math.max(this.#peakRunning, this.#recentRunningCalls);
+    if (this.#workDoneAt !== undefined) {
+      this.#workDoneAt = Math.max(now, this.#workDoneAt) + this.#cost.perCall;
+    }
   }
 
   /** Reports that a handler has ended. */
   ended(): void {
-    this.#ended++;
+    this.#endedCalls++;
   }
 
   /**
@@ -102,12 +118,12 @@ export class Pacer {
    * @param waiting Number of the method's calls that wait.
    */
   review(now: number, waiting: number): boolean {
-    const time = this.#cost.timeFor(waiting + this.#recent);
-    if (time > Math.max(this.#timeout, this.#longestTimeout)) this.#doneAt ??= now;
-    return this.#doneAt !== undefined;
+    const timeNeeded = this.#cost.timeFor(waiting + this.#recentRunningCalls);
+    if (timeNeeded > Math.max(this.#timeout, this.#longestTimeout)) this.#workDoneAt ??= now;
+    return this.#workDoneAt !== undefined;
   }
 
-  /** Adapts to the event loop. */
+  /** Updates the cost estimate and the limits with a sample of the event loop. */
   observe(
     loop: MethodSample,
     waiting: Pick<WaitingCalls, "size" | "isOverloaded">,
@@ -115,18 +131,18 @@ export class Pacer {
     if (this.#longestTimeout > 0) this.#timeout = this.#longestTimeout;
     this.#cost.observe({
       ...loop,
-      running: this.#running,
-      started: this.#started,
-      ended: this.#ended,
+      running: this.#peakRunning,
+      started: this.#startedCalls,
+      ended: this.#endedCalls,
       timeout: this.#timeout,
       isOverloaded: waiting.size > 0 && waiting.isOverloaded,
     });
-    if (!this.#cost.isKnown || waiting.size === 0) this.#doneAt = undefined;
+    if (!this.#cost.isKnown || waiting.size === 0) this.#workDoneAt = undefined;
     const starts = this.#starts;
     starts.age += Math.max(0, loop.blocked) + loop.idle;
     if (starts.age >= RECENT * this.#timeout) Object.assign(starts, { now: 0, before: starts.now, age: 0 });
-    this.#batch = Math.max(FIRST_BATCH, 2 * Math.max(this.#running, this.#method.inflight));
-    this.#running = this.#recent;
-    this.#started = this.#ended = this.#longestTimeout = 0;
+    this.#batchLimit = Math.max(FIRST_BATCH, 2 * Math.max(this.#peakRunning, this.#method.inflight));
+    this.#peakRunning = this.#recentRunningCalls;
+    this.#startedCalls = this.#endedCalls = this.#longestTimeout = 0;
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Divides the thread between the handlers of waiting calls and the rest of the event loop, which reads the sockets.
+ * Divides the thread's time between the handlers of waiting calls, which run in time slices, and the rest of the event
+ * loop, which reads the sockets.
  *
  * Each call starts in a task of its own. The runtime runs all microtasks between two tasks, so a slice includes the work
  * of `async` handlers and interceptors up to their first real I/O.
@@ -24,41 +25,44 @@ import {
 export interface SlicedWork {
   /** Number of calls that wait. */
   readonly size: number;
-  /** Called before the first call of each turn. */
+  /** Called before the first call of each tick of the event loop. */
   prepare(now: number): void;
   /** Starts or refuses the next call. Returns whether there was a call that may start now. */
   next(now: number): boolean;
-  /** Called when that call has given the thread back. */
+  /** Called when the call that `next` has started has yielded the thread. */
   returned(began: number, now: number): void;
 }
 
-/** A turn of the event loop in which calls start. */
-interface Turn {
-  /** Tasks that are scheduled and have not run. */
+/** A tick of the event loop in which waiting calls start. */
+interface SliceTick {
+  /** Number of tasks that are scheduled and have not run. */
   tasks: number;
-  /** When its first task ran. */
+  /** When the first task of this tick ran. */
   began: number | undefined;
-  /** When the previous task started a call, if it did. */
+  /** When the previous task started a call; `undefined` if it started none. */
   callBegan: number | undefined;
   started: number;
-  /** Whether calls wait of which none may start. */
+  /** Whether calls are waiting, but none of them may start. */
   isBlocked: boolean;
 }
 
-/** Starts waiting calls in slices. All times are in ms, on the steady clock. */
+/** Starts waiting calls in time slices. All times are in ms, on the steady clock. */
 export class Slices {
   readonly #work: SlicedWork;
   readonly #clock: Clock;
   readonly #platform: Pick<Platform, "endOfTurn">;
-  #state: "idle" | "reading" | Turn = "idle";
-  /** When the slice ends. */
-  #end = -Infinity;
-  /** Between two slices: when the last turn ended, and the time of other work since the last slice. */
+  #state: "idle" | "reading" | SliceTick = "idle";
+  /** When the current time slice ends. */
+  #sliceEndsAt = -Infinity;
+  /**
+   * Set between two time slices: when the last tick of the event loop ended, and how long other work has run since the
+   * last slice.
+   */
   #pause: { turnEnded: number; otherWork: number } | undefined;
-  #callsOfTurn = CALLS_OF_TURN.most;
-  #arrivals = 0;
-  #lastArrival = -Infinity;
-  #probed = -Infinity;
+  #maxCallsPerTick = CALLS_OF_TURN.most;
+  #arrivalCount = 0;
+  #lastArrivalAt = -Infinity;
+  #lastProbeAt = -Infinity;
 
   constructor(
     work: SlicedWork,
@@ -71,89 +75,96 @@ export class Slices {
 
   /** Reports that a call has arrived, and returns whether it must wait. `delay`: how late the event loop is. */
   arrived(now: number, delay: number): boolean {
-    if (now - this.#lastArrival > PROBE.gap) this.#probed = now;
-    this.#lastArrival = now;
-    this.#arrivals++;
-    return this.#state !== "idle" || delay >= SLICE || now - this.#probed >= PROBE.every;
+    if (now - this.#lastArrivalAt > PROBE.gap) this.#lastProbeAt = now;
+    this.#lastArrivalAt = now;
+    this.#arrivalCount++;
+    return this.#state !== "idle" || delay >= SLICE || now - this.#lastProbeAt >= PROBE.every;
   }
 
-  /** Starts calls at the end of this turn. Call it after adding a call, and whenever a call may be able to start. */
+  /**
+   * Schedules waiting calls to start at the end of this tick of the event loop. Call it after adding a call, and
+   * whenever a call may have become able to start.
+   */
   wake(): void {
     if (this.#state === "reading" || this.#work.size === 0) return;
     if (this.#state !== "idle") return this.#addTasks(this.#state);
     const now = this.#clock.now();
-    if (now >= this.#end) this.#pause = { turnEnded: now, otherWork: 0 };
-    this.#scheduleTurn();
+    if (now >= this.#sliceEndsAt) this.#pause = { turnEnded: now, otherWork: 0 };
+    this.#scheduleTick();
   }
 
-  /** Leaves turns to the sockets: the given number, and those in which calls arrive. */
-  #read(turns: number, until: number): void {
-    const arrivals = this.#arrivals;
+  /** Lets the event loop read its sockets for the given number of ticks. Ticks in which calls arrive do not count. */
+  #yieldToSockets(ticks: number, until: number): void {
+    const arrivals = this.#arrivalCount;
     this.#state = "reading";
     this.#platform.endOfTurn(() => {
       const now = this.#clock.now();
-      const left = this.#arrivals > arrivals ? turns : turns - 1;
-      if (this.#otherWork(now) < SLICE && left > 0 && now < until) this.#read(left, until);
-      else this.#scheduleTurn();
+      const ticksLeft = this.#arrivalCount > arrivals ? ticks : ticks - 1;
+      if (this.#measureOtherWork(now) < SLICE && ticksLeft > 0 && now < until) {
+        this.#yieldToSockets(ticksLeft, until);
+      } else this.#scheduleTick();
     });
   }
 
-  /** Reports the end of a turn between two slices. Returns the time of other work since the last slice. */
-  #otherWork(now: number): number {
+  /** Records the end of a tick between two time slices. Returns how long other work has run since the last slice. */
+  #measureOtherWork(now: number): number {
     const pause = this.#pause!;
     if (now - pause.turnEnded >= OTHER_WORK) pause.otherWork += now - pause.turnEnded;
     pause.turnEnded = now;
     return pause.otherWork;
   }
 
-  #scheduleTurn(): void {
+  #scheduleTick(): void {
     this.#state = { tasks: 0, began: undefined, callBegan: undefined, started: 0, isBlocked: false };
     this.#addTasks(this.#state);
   }
 
-  /** Schedules a task for each call, and a last one that ends the turn. */
-  #addTasks(turn: Turn): void {
-    if (turn.began !== undefined) return;
-    for (; turn.tasks <= Math.min(this.#work.size, this.#callsOfTurn); turn.tasks++) {
-      this.#platform.endOfTurn(() => this.#runTask(turn));
+  /** Schedules a task for each waiting call, and a final task that ends the tick. */
+  #addTasks(tick: SliceTick): void {
+    if (tick.began !== undefined) return;
+    for (; tick.tasks <= Math.min(this.#work.size, this.#maxCallsPerTick); tick.tasks++) {
+      this.#platform.endOfTurn(() => this.#runTask(tick));
     }
   }
 
-  #runTask(turn: Turn): void {
-    if (turn.began === undefined) this.#begin(turn);
+  #runTask(tick: SliceTick): void {
+    if (tick.began === undefined) this.#beginTick(tick);
     const now = this.#clock.now();
-    if (turn.callBegan !== undefined) this.#work.returned(turn.callBegan, now);
-    turn.callBegan = undefined;
-    if (--turn.tasks === 0) return this.#finish(turn, now);
-    if (turn.isBlocked || (now >= this.#end && turn.started > 0)) return;
-    turn.isBlocked = !this.#work.next(now);
-    if (turn.isBlocked) return;
-    turn.callBegan = now;
-    turn.started++;
+    if (tick.callBegan !== undefined) this.#work.returned(tick.callBegan, now);
+    tick.callBegan = undefined;
+    if (--tick.tasks === 0) return this.#finishTick(tick, now);
+    if (tick.isBlocked || (now >= this.#sliceEndsAt && tick.started > 0)) return;
+    tick.isBlocked = !this.#work.next(now);
+    if (tick.isBlocked) return;
+    tick.callBegan = now;
+    tick.started++;
   }
 
-  #begin(turn: Turn): void {
-    const now = turn.began = this.#clock.now();
+  #beginTick(tick: SliceTick): void {
+    const now = tick.began = this.#clock.now();
     this.#work.prepare(now);
     if (this.#pause === undefined) return;
-    const length = Math.min(LONGEST_SLICE, Math.max(SLICE, SLICE_PER_WORK * this.#otherWork(now)));
-    this.#end = this.#clock.now() + length;
+    const sliceLength = Math.min(
+      LONGEST_SLICE,
+      Math.max(SLICE, SLICE_PER_WORK * this.#measureOtherWork(now)),
+    );
+    this.#sliceEndsAt = this.#clock.now() + sliceLength;
     this.#pause = undefined;
   }
 
-  #finish({ began, started, isBlocked }: Turn, now: number): void {
+  #finishTick({ began, started, isBlocked }: SliceTick, now: number): void {
     const { size } = this.#work;
     const { fewest, most } = CALLS_OF_TURN;
-    this.#callsOfTurn = size === 0 ? most : Math.min(most, Math.max(fewest, 2 * started));
-    const isProbe = now - this.#probed >= PROBE.every;
-    if (isProbe) this.#probed = now;
+    this.#maxCallsPerTick = size === 0 ? most : Math.min(most, Math.max(fewest, 2 * started));
+    const isProbe = now - this.#lastProbeAt >= PROBE.every;
+    if (isProbe) this.#lastProbeAt = now;
     const hasMore = size > 0 && !isBlocked;
-    if (hasMore ? now >= this.#end : isProbe && now - began! >= PROBE.costly) {
+    if (hasMore ? now >= this.#sliceEndsAt : isProbe && now - began! >= PROBE.costly) {
       this.#pause = { turnEnded: now, otherWork: 0 };
       const slices = Math.max(1, Math.floor(Math.min(now - began!, LONGEST_SLICE) / SLICE));
-      this.#read(slices * READING_TURNS, now + LONGEST_READING);
+      this.#yieldToSockets(slices * READING_TURNS, now + LONGEST_READING);
     } else if (hasMore) {
-      this.#scheduleTurn();
+      this.#scheduleTick();
     } else {
       this.#state = "idle";
     }

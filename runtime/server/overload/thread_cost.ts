@@ -1,12 +1,15 @@
 /**
  * Measures how long a call of a method holds the thread after its handler's first I/O.
  *
- * No runtime reports that time, and any other code may have caused a long turn of the event loop. So only these facts count:
+ * No runtime reports that time, and any other code may have caused a long tick of the event loop. So only this evidence
+ * counts:
  *
- * - Time that passes between the ends of a method's handlers is that method's.
- * - A turn without recent calls of the method is other work, and is taken off the turns that follow it without a break.
- * - A call costs at most a turn divided by the calls that have passed through it. One turn may be a stall of the machine, so
- *   the lower of two such bounds counts. For calls that only wait, that bound never shows more work than time.
+ * - Time that passes between the ends of a method's handlers is attributed to that method.
+ * - A long tick without recent calls of the method is other work. Its length is subtracted from the long ticks that
+ *   directly follow it.
+ * - A call costs at most the length of a tick divided by the calls that ran in it. A single tick may be a stall of the
+ *   machine, so the lower bound of two ticks is used. For calls that only wait, that bound never suggests more work
+ *   than there is time.
  * - Calls that stay open, as idle streams do, have no known cost.
  *
  * @module
@@ -15,119 +18,131 @@
 import type { MethodSample } from "./loop_watch.ts";
 import { CERTAIN_SHARE, ENDED_SHARE, HALF_LIFE, LONG_TURN, MEMORY, QUIET } from "./tuning.ts";
 
-/** What a method did between two looks at the event loop. All times are in ms. */
+/** What a method did between two samples of the event loop. All times are in ms. */
 export interface CostSample extends MethodSample {
-  /** The most recent calls that ran at a time. */
+  /** The highest number of recently started calls that ran at the same time. */
   readonly running: number;
-  /** The calls that started. */
+  /** Number of calls that started. */
   readonly started: number;
-  /** The calls that ended. */
+  /** Number of calls that ended. */
   readonly ended: number;
-  /** Timeout of its calls. */
+  /** The timeout of the method's calls. */
   readonly timeout: number;
-  /** Whether its calls miss their deadlines. */
+  /** Whether the method's calls miss their deadlines. */
   readonly isOverloaded: boolean;
 }
 
-/** A long turn that a method may have caused. */
+/** A long tick of the event loop that a method may have caused. */
 export interface LongTurn {
-  /** Its length without other work, in ms. */
+  /** The length of the tick without other work, in ms. */
   readonly blocked: number;
-  /** The calls that may have done their work in it. */
+  /** Number of calls that may have done their work in the tick. */
   readonly calls: number;
 }
 
-/** How long the calls of one method hold the thread. All times are in ms. */
+/** Estimates how long the calls of one method hold the thread. All times are in ms. */
 export class ThreadCost {
-  /** The last long turn; `undefined` if it is forgotten. */
+  /** The last long tick of the event loop; `undefined` if there was none, or the estimate has been reset. */
   lastTurn: LongTurn | undefined = undefined;
-  /** The calls that have started since that turn. */
+  /** Number of calls that have started since the last long tick. */
   started = 0;
-  /** For how long turns were long without a break, and without proof that the method is their cause. */
+  /** How long the ticks of the event loop have been continuously long, without proof that this method is the cause. */
   unproven = 0;
-  #ended = 0;
+  #endedSinceLongTick = 0;
   #isCertain = false;
-  /** The time of a call that the last two long turns support. */
-  #bound = 0;
-  #otherWork = 0;
-  /** Recent time in which the loop was blocked, and the calls that share it. */
-  #work = 0;
-  #calls = 0;
-  /** Those of these calls that have ended. */
-  #ends = 0;
-  /** Idle time after which all is forgotten. */
-  #memory = 0;
-  /** How long calls have run without a long turn. */
-  #quiet = 0;
+  /** The upper bound for the thread time of one call, from the last two long ticks. */
+  #maxCostPerCall = 0;
+  #otherWorkTime = 0;
+  /** Decaying sums of the recent time in which the event loop was blocked, and of the calls that share that time. */
+  #recentBlockedTime = 0;
+  #recentCalls = 0;
+  /** A decaying sum of the calls that have ended recently. */
+  #recentEndedCalls = 0;
+  /** The idle time that remains until the estimate is reset. */
+  #idleTimeUntilReset = 0;
+  /** How long calls have run without a long tick. */
+  #timeWithoutLongTick = 0;
 
-  /** The time of one call, as an average over the recent turns. */
+  /** The thread time of one call, as an average over the recent ticks. */
   get perCall(): number {
-    return this.#work / Math.max(1, this.#calls);
+    return this.#recentBlockedTime / Math.max(1, this.#recentCalls);
   }
 
-  /** Whether there are long turns, and calls that end to explain them. */
+  /** Whether there is an estimate: a long tick was seen, and enough calls have ended to explain it. */
   get isKnown(): boolean {
-    return this.lastTurn !== undefined && this.#ends >= ENDED_SHARE * this.#calls;
+    return this.lastTurn !== undefined && this.#recentEndedCalls >= ENDED_SHARE * this.#recentCalls;
   }
 
-  /** Returns how long it takes to answer so many calls, with the last turn, which they may have spent in their sockets. */
+  /**
+   * Estimates how long it takes to respond to a number of calls. The estimate includes the last long tick, during which
+   * the calls may have waited in their sockets.
+   */
   timeFor(calls: number): number {
     if (!this.isKnown) return 0;
-    const last = this.lastTurn!;
-    return Math.min(last.blocked, last.calls * this.#bound) + calls * this.#bound;
+    const lastLongTick = this.lastTurn!;
+    return Math.min(lastLongTick.blocked, lastLongTick.calls * this.#maxCostPerCall) +
+      calls * this.#maxCostPerCall;
   }
 
-  /** Adapts the measurement. */
+  /** Updates the estimate with a sample. */
   observe(sample: CostSample): void {
     const { idle, running, started, ended, certain } = sample;
     const isCertain = certain > 0 && certain >= CERTAIN_SHARE * sample.blocked;
-    const all = Math.max(0, sample.blocked);
-    this.#otherWork = isCertain ? 0 : running === 0 ? all : Math.min(this.#otherWork, all);
-    const blocked = all - this.#otherWork;
+    const totalBlocked = Math.max(0, sample.blocked);
+    this.#otherWorkTime = isCertain
+      ? 0
+      : running === 0
+      ? totalBlocked
+      : Math.min(this.#otherWorkTime, totalBlocked);
+    const blocked = totalBlocked - this.#otherWorkTime;
     const isLong = blocked >= LONG_TURN;
     this.#isCertain ||= isLong && isCertain;
     this.started += started;
-    this.#ended += ended;
-    this.#quiet = isLong || running === 0 ? 0 : this.#quiet + idle;
+    this.#endedSinceLongTick += ended;
+    this.#timeWithoutLongTick = isLong || running === 0 ? 0 : this.#timeWithoutLongTick + idle;
     this.unproven = isLong && !this.#isCertain ? this.unproven + blocked + idle : 0;
 
     const work = isLong ? blocked : 0;
-    const weight = 2 ** (-(work + idle) / HALF_LIFE);
-    this.#work = this.#work * weight + work;
-    this.#ends = this.#ends * weight + ended;
-    // Without proof, most calls may merely wait. Then their ends are few, and would make each of them look costly.
-    this.#calls = this.#calls * weight + (this.#isCertain ? ended : Math.max(started, ended));
+    const decay = 2 ** (-(work + idle) / HALF_LIFE);
+    this.#recentBlockedTime = this.#recentBlockedTime * decay + work;
+    this.#recentEndedCalls = this.#recentEndedCalls * decay + ended;
+    // Without proof that the method is the cause, count started calls too. Most calls may only be waiting, and dividing
+    // by the few that ended would make each call look costly.
+    this.#recentCalls = this.#recentCalls * decay + (this.#isCertain ? ended : Math.max(started, ended));
 
-    if (isLong) return this.#remember(blocked, isCertain ? ended : undefined, running);
-    const isAcquitted = running === 0 && all >= LONG_TURN;
-    const isCheap = this.#quiet >= QUIET * sample.timeout && !sample.isOverloaded;
-    if (idle >= this.#memory || isAcquitted || isCheap) return this.#forget();
-    // The thread has time to spare, so the average may be too high.
-    this.#work *= 2 ** (-idle / this.#memory);
-    this.#memory -= idle;
+    if (isLong) return this.#recordLongTick(blocked, isCertain ? ended : undefined, running);
+    const isCausedByOtherWork = running === 0 && totalBlocked >= LONG_TURN;
+    const isCheap = this.#timeWithoutLongTick >= QUIET * sample.timeout && !sample.isOverloaded;
+    if (idle >= this.#idleTimeUntilReset || isCausedByOtherWork || isCheap) return this.#reset();
+    // Lower the average, because the thread has idle time, so the average may be too high.
+    this.#recentBlockedTime *= 2 ** (-idle / this.#idleTimeUntilReset);
+    this.#idleTimeUntilReset -= idle;
   }
 
-  /** @param proven The calls that surely did the work of the turn, if that is known. */
-  #remember(blocked: number, proven: number | undefined, running: number): void {
-    const before = this.lastTurn;
-    // If more calls have ended than were running just now, the others did their work in an earlier turn.
-    const calls = proven ?? Math.max(this.started, Math.min(this.#ended, running), 1);
-    const boundBefore = before === undefined ? 0 : before.blocked / before.calls;
-    this.#bound = proven === undefined ? Math.min(blocked / calls, boundBefore) : blocked / calls;
+  /** @param provenCalls Number of calls that certainly did the work of the tick, if that is known. */
+  #recordLongTick(blocked: number, provenCalls: number | undefined, running: number): void {
+    const previousTick = this.lastTurn;
+    // Count at most the running calls among those that ended. If more calls have ended than were running, the others
+    // did their work in an earlier tick.
+    const calls = provenCalls ?? Math.max(this.started, Math.min(this.#endedSinceLongTick, running), 1);
+    const previousBound = previousTick === undefined ? 0 : previousTick.blocked / previousTick.calls;
+    this.#maxCostPerCall = provenCalls === undefined
+      ? Math.min(blocked / calls, previousBound)
+      : blocked / calls;
     this.lastTurn = { blocked, calls };
-    this.started = this.#ended = 0;
-    this.#memory = Math.min(MEMORY.most, this.#memory + MEMORY.share * blocked);
+    this.started = this.#endedSinceLongTick = 0;
+    this.#idleTimeUntilReset = Math.min(MEMORY.most, this.#idleTimeUntilReset + MEMORY.share * blocked);
   }
 
-  #forget(): void {
+  #reset(): void {
     this.lastTurn = undefined;
     this.#isCertain = false;
     this.started =
-      this.#ended =
-      this.#work =
-      this.#calls =
-      this.#ends =
-      this.#memory =
+      this.#endedSinceLongTick =
+      this.#recentBlockedTime =
+      this.#recentCalls =
+      this.#recentEndedCalls =
+      this.#idleTimeUntilReset =
         0;
   }
 }

@@ -1,9 +1,10 @@
 /**
  * The waiting calls of one method: which call starts next, and which calls are refused.
  *
- * Calls start in the order of their arrival, and none is refused, until a call has missed its deadline while it waited.
- * From then until it has caught up, the method is overloaded. Each call would now start just before its deadline and be
- * answered just after it. So the newest calls start first, and the oldest are refused in time to try another node.
+ * Calls start in the order of their arrival, and none is refused, until a call misses its deadline while it waits. From
+ * then until the queue has caught up, the method is overloaded. In arrival order, each call would start just before its
+ * deadline and get its response just after it. So the newest calls start first, and the oldest calls are refused early
+ * enough to try another node.
  *
  * Source of this "adaptive LIFO": Ben Maurer, {@link https://queue.acm.org/detail.cfm?id=2839461 | Fail at Scale}.
  *
@@ -18,13 +19,16 @@ import { HEAD_START, MOST_OVERTAKERS, OVERTAKERS, RESERVE, URGENT, WATCHED_AFTER
 
 /** What the queue needs to know about a call. */
 export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over"> {
-  /** Aborted when the caller has given up. */
+  /** Aborted when the caller has canceled the call or disconnected. */
   readonly signal: { readonly aborted: boolean; readonly reason?: unknown };
-  /** Has its timeout. */
+  /** The request header, for the call's timeout. */
   readonly head: Pick<IncomingCall["head"], "timeout">;
-  /** Who calls, if that is known. The calls of one connection have the same object. */
+  /** The caller, if it is known. All calls of one connection have the same object. */
   readonly peer?: PipeliningPeer;
-  /** Whether further calls of its connection wait until this call, which is over, has been settled. @default {false} */
+  /**
+   * Whether this call is over but still blocks the later calls of its connection, until it has been settled.
+   * @default {false}
+   */
   readonly isInTheWay?: boolean;
 }
 
@@ -32,23 +36,26 @@ export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | 
 export interface WaitingCall {
   /** The call. */
   readonly call: QueuedCall;
-  /** When it arrived, in ms on the steady clock. */
+  /** When the call arrived, in ms on the steady clock. */
   readonly arrived: number;
-  /** Its place among the waiting calls of all methods. */
+  /** The call's sequence number among the waiting calls of all methods. */
   readonly number: number;
-  /** The memory that it counts, in bytes. */
+  /** The memory that the call is charged, in bytes. */
   readonly bytes: number;
-  /** Starts its handler, or ends the call with an error. */
+  /** Starts the call's handler, or, if `refusal` is given, ends the call with that error. */
   readonly proceed: (refusal?: MuonError) => void;
-  /** Its place among the waiting calls or the orphans of its method. */
+  /** The call's entry in its method's list of waiting calls, or in its list of orphans. */
   place: Link<WaitingCall> | undefined;
-  /** Whether it is among the orphans. */
+  /** Whether the call is an orphan: its caller has gone, but it may still run. */
   isOrphan: boolean;
-  /** Its place among the calls of its method on its connection, until it is overtaken. */
+  /**
+   * The call's entry in the list that orders its method's calls on its connection; `undefined` once a later call has
+   * overtaken it.
+   */
   turn: Link<WaitingCall> | undefined;
 }
 
-/** Receives a call that waits no longer, with an error if its handler must not run. */
+/** Receives a call that leaves the waiting calls, with an error if its handler must not run. */
 export type Release = (waiting: WaitingCall, refusal: MuonError | undefined) => void;
 
 /** The waiting calls of one method. All times are in ms on the steady clock. */
@@ -57,9 +64,9 @@ export class WaitingCalls {
   readonly #release: Release;
   /** The longest timeout of a call that has missed its deadline, in ms; 0 if the method is not overloaded. */
   #missedTimeout = 0;
-  #overtakers = 0;
+  #newestFirstCount = 0;
   #lastReleased: WaitingCall | undefined;
-  #lastReturned = -Infinity;
+  #lastReturnedAt = -Infinity;
 
   constructor(release: Release) {
     this.#release = release;
@@ -80,12 +87,12 @@ export class WaitingCalls {
     return this.#missedTimeout > 0;
   }
 
-  /** The deadline of the oldest call. There must be a call. */
+  /** The deadline of the oldest call. Read it only if a call is waiting. */
   get deadline(): number {
     return this.oldest!.call.deadline ?? Infinity;
   }
 
-  /** Whether the oldest call has used up much of its timeout. There must be a call. */
+  /** Whether the oldest call has used up much of its timeout. Call this only if a call is waiting. */
   isUrgent(now: number): boolean {
     const { arrived } = this.oldest!;
     return now - arrived >= URGENT * (this.deadline - arrived);
@@ -94,60 +101,67 @@ export class WaitingCalls {
   /** Adds a call. */
   add(waiting: WaitingCall, now: number): void {
     if (this.#calls.size === 0) {
-      this.#overtakers = 0;
-      // Large inputs wait at their sender. So the overload goes on if calls arrive late while the thread is busy.
+      this.#newestFirstCount = 0;
+      // An empty queue ends the overload, unless this call has arrived late while the thread was busy. Large inputs
+      // wait at their sender, so the queue can be empty during an overload.
       const isFresh = now - waiting.arrived <= this.#missedTimeout * RESERVE;
-      if (isFresh || now - this.#lastReturned > this.#missedTimeout) this.#missedTimeout = 0;
+      if (isFresh || now - this.#lastReturnedAt > this.#missedTimeout) this.#missedTimeout = 0;
     }
     waiting.place = this.#calls.add(waiting);
   }
 
-  /** Returns the call whose turn it is. There must be a call. */
+  /** Returns the call that is to start next. Call this only if a call is waiting. */
   nextTurn(): WaitingCall {
-    if (this.#overtakers === 0) return this.#calls.first!.value;
-    this.#overtakers--;
+    if (this.#newestFirstCount === 0) return this.#calls.first!.value;
+    this.#newestFirstCount--;
     return this.#calls.last!.value;
   }
 
-  /** Gives the next turn to the newest call. */
+  /** Makes the newest call start next. */
   overtake(): void {
-    this.#overtakers ||= 1;
+    this.#newestFirstCount ||= 1;
   }
 
-  /** Releases a call whose turn has come. */
+  /** Removes a call that is due to start, and passes it on, with an error if it must not run. */
   release(waiting: WaitingCall, now: number): void {
     const link = waiting.place!;
-    const refusal = this.#judge(link, now);
+    const refusal = this.#refusalFor(link, now);
     this.#lastReleased = refusal === undefined ? link.value : undefined;
     this.#remove(link, refusal);
   }
 
-  /** Reports that the released call has given the thread back. If its wait has made it too late, that is a miss. */
+  /**
+   * Reports that the last released call has yielded the thread. If the call has passed its deadline because it waited
+   * so long, the method becomes overloaded.
+   */
   returned(began: number, now: number): void {
     if (this.#lastReleased === undefined) return;
     const { call: { deadline = Infinity }, arrived } = this.#lastReleased;
     this.#lastReleased = undefined;
-    this.#lastReturned = now;
+    this.#lastReturnedAt = now;
     const timeout = deadline - arrived;
     if (now >= deadline && deadline - began < timeout * RESERVE) {
       this.#missedTimeout = Math.max(this.#missedTimeout, timeout);
     }
   }
 
-  /** Releases the oldest call to make room. Under overload, the call is refused if it has a deadline. */
+  /** Releases the oldest call to free memory. Under overload, the call is refused if it has a deadline. */
   releaseOldest(now: number): void {
     const link = this.#calls.first!;
-    const isDoomed = this.isOverloaded && link.value.call.deadline !== undefined;
-    this.#remove(link, this.#judge(link, now) ?? (isDoomed ? overloaded() : undefined));
+    const wouldMissDeadline = this.isOverloaded && link.value.call.deadline !== undefined;
+    this.#remove(link, this.#refusalFor(link, now) ?? (wouldMissDeadline ? overloadedError() : undefined));
   }
 
-  /** Refuses the calls that are over or will be too late: all of them, or those that have waited longest. */
-  sweep(now: number, which: "all" | "oldest"): void {
+  /**
+   * Refuses the calls that are over or would finish too late. With `oldest`, the scan stops at the first call that may
+   * still start.
+   */
+  sweep(now: number, scope: "all" | "oldest"): void {
     for (let link = this.#calls.first; link !== undefined;) {
       const { next } = link;
-      const refusal = this.#judge(link, now);
+      const refusal = this.#refusalFor(link, now);
       if (refusal !== undefined) this.#remove(link, refusal);
-      else if (which === "oldest") return;
+      else if (scope === "oldest") return;
       link = next;
     }
   }
@@ -157,26 +171,27 @@ export class WaitingCalls {
     while (this.#calls.first !== undefined) this.#remove(this.#calls.first, refusal);
   }
 
-  /** Returns why a call must not start, if so. */
-  #judge(link: Link<WaitingCall>, now: number): MuonError | undefined {
+  /** Returns the error with which a call must be refused, or `undefined` if it may start. */
+  #refusalFor(link: Link<WaitingCall>, now: number): MuonError | undefined {
     const { call, arrived } = link.value;
-    const isWatched = now - arrived > WATCHED_AFTER;
-    if (!isWatched && !this.isOverloaded) return undefined;
+    const isPastCheckDelay = now - arrived > WATCHED_AFTER;
+    if (!isPastCheckDelay && !this.isOverloaded) return undefined;
     const { deadline = Infinity } = call;
     const timeout = deadline - arrived;
-    const ending = isWatched ? endingOf(call) : undefined;
-    const isOver = ending !== undefined;
+    const endError = isPastCheckDelay ? endingOf(call) : undefined;
+    const isOver = endError !== undefined;
     const isLate = now >= deadline || (isOver && deadline - now < timeout * HEAD_START);
-    if (isLate || (ending?.status === "deadline_exceeded" && deadline !== Infinity)) {
+    if (isLate || (endError?.status === "deadline_exceeded" && deadline !== Infinity)) {
       this.#missedTimeout = Math.max(this.#missedTimeout, timeout);
     } else if (!isOver && deadline - now >= Math.min(timeout, this.#missedTimeout) * RESERVE) {
       return undefined;
     }
-    // This also serves callers that name no deadline and leave after a time of their own, as HTTP clients do.
+    // Let the newest calls start first whenever the oldest call is refused, even without a missed deadline. This also
+    // helps callers that send no deadline and disconnect after their own timeout, as HTTP clients do.
     if (link === this.#calls.first) {
-      this.#overtakers = Math.min(MOST_OVERTAKERS, this.#overtakers + OVERTAKERS);
+      this.#newestFirstCount = Math.min(MOST_OVERTAKERS, this.#newestFirstCount + OVERTAKERS);
     }
-    return ending ?? overloaded();
+    return endError ?? overloadedError();
   }
 
   #remove(link: Link<WaitingCall>, refusal: MuonError | undefined): void {
@@ -185,15 +200,16 @@ export class WaitingCalls {
   }
 }
 
-/** Returns why a call is over, if it is. */
+/** Returns the error with which a call has ended, or `undefined` if the call is not over. */
 export function endingOf(call: QueuedCall): MuonError | undefined {
   if (!call.over && !call.signal.aborted) return undefined;
   return MuonError.from(call.signal.reason, { status: "canceled" });
 }
 
 /**
- * Whether a call that has lost its place should still run, as an orphan. Its caller has left, but may count on
- * its effect, as the sender of a webhook does. A call that has missed its deadline, or lacks its input, never runs.
+ * Whether a call that was removed from the waiting calls should still run, as an orphan. Its caller has gone, but may
+ * rely on the call's effect, as the sender of a webhook does. A call that has missed its deadline, or whose input is
+ * missing, never runs.
  */
 export function mayRunLast(call: QueuedCall, now: number): boolean {
   const { body, deadline = Infinity, isInTheWay } = call;
@@ -201,16 +217,19 @@ export function mayRunLast(call: QueuedCall, now: number): boolean {
   return isCanceled(call);
 }
 
-/** Whether the caller has left, and not because of the deadline. */
+/** Whether the caller has canceled the call or disconnected, for a reason other than the deadline. */
 export function isCanceled(call: QueuedCall): boolean {
-  const ending = endingOf(call);
-  return ending !== undefined && ending.status !== "deadline_exceeded";
+  const endError = endingOf(call);
+  return endError !== undefined && endError.status !== "deadline_exceeded";
 }
 
 let sharedError: MuonError | undefined;
 
-/** One error serves all calls, because creating an error can cost more than the rest of a refusal. */
-function overloaded(): MuonError {
+/**
+ * Returns the error for calls that are refused because of overload. All calls share one instance, because creating an
+ * error can cost more than the rest of a refusal.
+ */
+function overloadedError(): MuonError {
   return sharedError ??= new MuonError(
     "resource_exhausted",
     "This node is overloaded: the call would not be answered before its deadline",
