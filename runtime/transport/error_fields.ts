@@ -17,13 +17,16 @@ import { LIMITS } from "../model/policy.ts";
 import { fromBase64, isBytes, toBase64 } from "../util/bytes.ts";
 import { writeJson } from "../util/json.ts";
 
-/** Name of the metadata for the fields of an error that Connect and gRPC do not have. */
+/** Name of the metadata entry that carries the fields of a muon error that Connect and gRPC do not have. */
 export const MUON_ERROR = "muon-error";
 
-/** Most characters of an error's id that are sent. */
+/** Maximum number of characters of an error's id that are sent. */
 export const MAX_ID = 256;
 
-/** Source: {@link https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md | gRPC's mapping}. */
+/**
+ * The status for each HTTP status code. Source:
+ * {@link https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md | gRPC's mapping}.
+ */
 const STATUS_OF_HTTP: Readonly<Record<number, Status>> = {
   400: "internal",
   401: "unauthenticated",
@@ -35,9 +38,12 @@ const STATUS_OF_HTTP: Readonly<Record<number, Status>> = {
   504: "unavailable",
 };
 
-/** Returns the status for an HTTP response that has no error of the protocol, as proxies send it. */
-export function statusOfHttp(http: number): Status {
-  return STATUS_OF_HTTP[http] ?? "unknown";
+/**
+ * Returns the status for an HTTP response that carries no error in the protocol's format, such as a response from a
+ * proxy.
+ */
+export function statusOfHttp(httpStatus: number): Status {
+  return STATUS_OF_HTTP[httpStatus] ?? "unknown";
 }
 
 /**
@@ -56,7 +62,7 @@ export function writeErrorFields(
   return fields.toString();
 }
 
-/** Reads the value of {@link MUON_ERROR}. Fields that it does not have are left out. */
+/** Parses the value of {@link MUON_ERROR}. Fields that are missing from the value are left out of the result. */
 export function readErrorFields(value: string | null | undefined): MuonErrorOptions {
   const fields = new URLSearchParams(value ?? "");
   const id = fields.get("id");
@@ -68,7 +74,10 @@ export function readErrorFields(value: string | null | undefined): MuonErrorOpti
   };
 }
 
-/** Returns the value of an error detail as JSON. A value that JSON cannot write becomes text, so the error is not lost. */
+/**
+ * Returns the value of an error detail as JSON. A value that JSON cannot represent is converted to a string, so that
+ * the error is not lost.
+ */
 export function detailJson(value: unknown): string {
   try {
     return writeJson(value, LIMITS.maxDepth) ?? "null";

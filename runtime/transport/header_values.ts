@@ -7,23 +7,25 @@
 import { isValue } from "../model/metadata.ts";
 import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 
-const APPLICATION = "application/";
+const APPLICATION_PREFIX = "application/";
 const PROTOBUF = "application/protobuf";
 
 /** Returns muon's content type for the name of a codec in Connect and gRPC, such as `json` or `proto`. */
 export function contentTypeOfCodec(name: string): string {
-  return name === "proto" ? PROTOBUF : APPLICATION + name;
+  return name === "proto" ? PROTOBUF : APPLICATION_PREFIX + name;
 }
 
 /** Returns the name of a content type's codec in Connect and gRPC, or `undefined` if it has none. */
 export function codecName(contentType: string): string | undefined {
   if (contentType === PROTOBUF) return "proto";
-  return contentType.startsWith(APPLICATION) ? contentType.slice(APPLICATION.length) : undefined;
+  return contentType.startsWith(APPLICATION_PREFIX)
+    ? contentType.slice(APPLICATION_PREFIX.length)
+    : undefined;
 }
 
-/** Header values that no proxy or runtime changes. */
-const SAFE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
-const ENCODED = /^=\?utf-8\?b\?([A-Za-z0-9+/=]*)\?=$/i;
+/** Matches header values that no proxy or runtime changes. */
+const SAFE_HEADER_VALUE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
+const ENCODED_WORD = /^=\?utf-8\?b\?([A-Za-z0-9+/=]*)\?=$/i;
 
 /**
  * Encodes a metadata value for a header. Only ASCII is safe there. A value with other characters, or with white space
@@ -37,14 +39,16 @@ const ENCODED = /^=\?utf-8\?b\?([A-Za-z0-9+/=]*)\?=$/i;
  * ```
  */
 export function encodeValue(value: string): string {
-  return SAFE.test(value) && !ENCODED.test(value) ? value : `=?UTF-8?B?${toBase64(utf8(value))}?=`;
+  return SAFE_HEADER_VALUE.test(value) && !ENCODED_WORD.test(value)
+    ? value
+    : `=?UTF-8?B?${toBase64(utf8(value))}?=`;
 }
 
 /**
  * Decodes a header value. Returns it unchanged if it is not an encoded word, or if the result is not valid metadata.
  */
 export function decodeValue(value: string): string {
-  const encoded = value.startsWith("=?") ? ENCODED.exec(value) : null;
+  const encoded = value.startsWith("=?") ? ENCODED_WORD.exec(value) : null;
   if (encoded === null) return value;
   try {
     const decoded = text(fromBase64(encoded[1]!));

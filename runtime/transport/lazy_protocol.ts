@@ -1,6 +1,6 @@
 /**
- * A protocol on the shared port whose server is loaded with its first request, so that a start does not wait for code
- * that nobody may use.
+ * A protocol on the shared port whose server is loaded with its first request, so that startup does not wait for code
+ * that may never be used.
  *
  * @module
  */
@@ -17,9 +17,9 @@ export interface LazyProtocolOptions {
   readonly name: string;
   /** Whether the protocol handles a request. */
   readonly matches: (head: RequestHead) => boolean;
-  /** Whether the routes of the program get a request first. @default {never} */
+  /** Returns whether the program's own routes get a request before this protocol does. @default {never} */
   readonly yields?: (head: RequestHead) => boolean;
-  /** Loads the server. If this fails, the request fails, and the next one tries again. */
+  /** Loads the server. If loading fails, the request fails, and the next request tries again. */
   readonly load: () => Promise<HttpProtocol>;
 }
 

@@ -1,5 +1,5 @@
 /**
- * The name under which a node is asked, where that is not its address.
+ * The authority of a node: the host name that requests to it carry, if that differs from its address.
  *
  * @module
  */
@@ -10,9 +10,10 @@ import type { Node } from "../model/record/record.ts";
 import { isAuthority } from "../system/host_port.ts";
 
 /**
- * Returns a node's authority as the URL of its root, or `undefined` if it has none besides its address.
+ * Returns a node's authority as a root URL, or `undefined` if the node has only its address.
  *
- * @throws {MuonError} `unavailable`, if it is invalid. Anybody on the network may have sent a record.
+ * @throws {MuonError} `unavailable`, if the authority is invalid. It is checked because anybody on the network may have
+ *   sent the record.
  */
 export function authorityUrlOf({ id, address, metadata }: Node): URL | undefined {
   const authority = metadata[AUTHORITY];

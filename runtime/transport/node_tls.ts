@@ -1,5 +1,5 @@
 /**
- * TLS to a node whose record has names for its certificate.
+ * Chooses the TLS options for a node whose record lists the names that its certificate must have.
  *
  * @module
  */
@@ -10,10 +10,14 @@ import { withNodeName, withServerNames } from "../system/fetch.ts";
 import type { DialTlsOptions, PeerTlsOptions } from "../system/platform.ts";
 import { authorityUrlOf } from "./node_authority.ts";
 
-/** Returns the TLS options for a node. Without `--tls_server_name` and names in its record, that is `tls` itself. */
+/**
+ * Returns the TLS options for a node. If neither `--tls_server_name` nor the node's record gives a name, the result is
+ * `tls` unchanged.
+ */
 export function tlsFor(node: Node, tls: DialTlsOptions | undefined): PeerTlsOptions | undefined {
   const name = authorityUrlOf(node)?.hostname.replace(/\.$/, "");
-  // Whoever forges an answer of DNS may well have a certificate for the IP address in it.
+  // Accept only a certificate for the name, and none for the IP address. An attacker who forges a DNS response may well
+  // have a certificate for the address in that response.
   if (name !== undefined) return withServerNames(tls, [name], { only: true });
   const names = node.metadata[SERVER_NAMES];
   return withNodeName(tls) ?? (names ? withServerNames(tls, names.split(",")) : tls);

@@ -1,7 +1,7 @@
 /**
- * Converts the details of an error for other libraries' clients of gRPC, gRPC-Web and Connect. They parse a detail as the
- * protobuf message that its type names, so JSON must not stand under such a name.
- * Source: {@link https://github.com/googleapis/googleapis/blob/master/google/rpc/error_details.proto | the standard details}.
+ * Converts the details of an error for the gRPC, gRPC-Web and Connect clients of other libraries. Those clients parse a
+ * detail as the protobuf message that its type names, so a detail with such a type must not contain JSON. Source:
+ * {@link https://github.com/googleapis/googleapis/blob/master/google/rpc/error_details.proto | the standard details}.
  *
  * @module
  */
@@ -13,19 +13,20 @@ import { readJson } from "../util/json.ts";
 import { bytesField, varintField } from "../util/protobuf_fields.ts";
 import { detailJson } from "./error_fields.ts";
 
-/** Returns a field with a number and a value. Throws if the value does not fit. */
+/** Encodes a value as the protobuf field with the given number. Throws if the value does not fit the field's type. */
 type FieldWriter = (number: number, value: unknown) => Uint8Array;
 
-const STRUCT = "google.protobuf.Struct";
+const STRUCT_TYPE = "google.protobuf.Struct";
 
 /**
- * Returns a detail as the message that it names. If it names a protobuf type and cannot be written as one, returns a `Struct`.
- * A name that is not known as a protobuf type is the program's own, or muon's: clients read its JSON, so the detail stays.
+ * Encodes a detail as the protobuf message that its type names. If the detail names a protobuf type but cannot be
+ * encoded as that type, returns it as a `Struct`. A detail whose type is not a known protobuf type is returned
+ * unchanged: it is the program's own or muon's, and clients read its JSON.
  */
 export function asMessage(detail: ErrorDetail): ErrorDetail {
   const { type, value } = detail;
   if (isBytes(value)) return detail;
-  const encode = detailType(detail) ?? standardType(type);
+  const encode = detailType(detail) ?? standardEncoder(type);
   if (encode === undefined) {
     return String(type).startsWith("google.") || Object(value).$typeName === type ? asStruct(detail) : detail;
   }
@@ -37,24 +38,25 @@ export function asMessage(detail: ErrorDetail): ErrorDetail {
 }
 
 /**
- * Returns a detail that does not fit its message as that message, with only the fields that fit. If none is known to fit, the
- * detail stays as it is: an empty message would pass its default values off as data.
+ * Encodes a detail that does not fully fit its protobuf message, with only the fields that fit. If no field is known to
+ * fit, the detail is returned unchanged, because the default values of an empty message would look like real data.
  */
 export function asPartialMessage(detail: ErrorDetail): ErrorDetail {
   const { type, value } = detail;
-  const encode = detailType(detail) ?? standardType(type);
+  const encode = detailType(detail) ?? standardEncoder(type);
   if (encode === undefined || !hasFields(value)) return detail;
-  // Messages that follow each other are read as one.
-  const fitting = concat(
-    Object.entries(value).flatMap(([name, inner]) => {
+  // Encode each field separately and concatenate the results, because protobuf reads concatenated messages as one
+  // message.
+  const encodedFields = concat(
+    Object.entries(value).flatMap(([name, fieldValue]) => {
       try {
-        return [encode({ [name]: inner })];
+        return [encode({ [name]: fieldValue })];
       } catch {
         return [];
       }
     }),
   );
-  return fitting.length === 0 ? detail : { type, value: fitting };
+  return encodedFields.length === 0 ? detail : { type, value: encodedFields };
 }
 
 /** Returns an error whose details are converted by {@link asMessage}. */
@@ -65,72 +67,87 @@ export function withProtobufDetails(error: MuonError): MuonError {
 }
 
 function asStruct({ type, value }: ErrorDetail): ErrorDetail {
-  return { type: STRUCT, value: writeStruct({ type, value: readJson(detailJson(value)) }) };
+  return { type: STRUCT_TYPE, value: writeStruct({ type, value: readJson(detailJson(value)) }) };
 }
 
-function nested(number: number, bytes: Uint8Array): Uint8Array {
+function lengthDelimitedField(number: number, bytes: Uint8Array): Uint8Array {
   return bytesField(number << 3 | 2, bytes);
 }
 
 function writeStruct(fields: object): Uint8Array {
-  return map((number, value) => nested(number, writeValue(value)))(1, fields);
+  return mapField((number, value) => lengthDelimitedField(number, writeValue(value)))(1, fields);
 }
 
-/** Writes a `google.protobuf.Value`. A double cannot hold every bigint, so that becomes a text. */
+/** Writes a `google.protobuf.Value`. A bigint is written as a string, because a double cannot hold every bigint. */
 function writeValue(value: unknown): Uint8Array {
   if (value === null || value === undefined) return varintField(1 << 3, 0);
   if (typeof value === "boolean") return varintField(4 << 3, Number(value));
-  if (Array.isArray(value)) return nested(6, concat(value.map((item) => nested(1, writeValue(item)))));
-  if (typeof value === "object") return nested(5, writeStruct(value));
-  if (typeof value !== "number") return string(3, String(value));
+  if (Array.isArray(value)) {
+    return lengthDelimitedField(
+      6,
+      concat(value.map((item) => lengthDelimitedField(1, writeValue(item)))),
+    );
+  }
+  if (typeof value === "object") return lengthDelimitedField(5, writeStruct(value));
+  if (typeof value !== "number") return stringField(3, String(value));
   const field = new Uint8Array(9).fill(2 << 3 | 1);
   new DataView(field.buffer).setFloat64(1, value, true);
   return field;
 }
 
-function string(number: number, value: unknown): Uint8Array {
+function stringField(number: number, value: unknown): Uint8Array {
   if (typeof value !== "string") throw new TypeError("The field must be a string");
-  return nested(number, utf8(value));
+  return lengthDelimitedField(number, utf8(value));
 }
 
-function integer(number: number, value: unknown): Uint8Array {
+function integerField(number: number, value: unknown): Uint8Array {
   return varintField(number << 3, Number(value));
 }
 
-/** Takes the JSON form, such as `1.5s`, or a generated message. */
-function duration(number: number, value: unknown): Uint8Array {
+/**
+ * Writes a `google.protobuf.Duration` field. The value may be in the JSON format, such as `1.5s`, or a generated
+ * message.
+ */
+function durationField(number: number, value: unknown): Uint8Array {
   const parts = typeof value === "string" ? /^(\d+)(?:\.(\d{1,9}))?s$/.exec(value) : null;
   const { seconds, nanos = 0 } = parts === null
     ? Object(value)
     : { seconds: parts[1], nanos: (parts[2] ?? "").padEnd(9, "0") };
-  return nested(number, concat([varintField(1 << 3, Number(seconds)), varintField(2 << 3, Number(nanos))]));
+  return lengthDelimitedField(
+    number,
+    concat([varintField(1 << 3, Number(seconds)), varintField(2 << 3, Number(nanos))]),
+  );
 }
 
-function list(write: FieldWriter): FieldWriter {
+function repeatedField(write: FieldWriter): FieldWriter {
   return (number, items) => concat((items as unknown[]).map((item) => write(number, item)));
 }
 
-function map(write: FieldWriter): FieldWriter {
+function mapField(write: FieldWriter): FieldWriter {
   return (number, entries) =>
     concat(
-      entriesOf(entries).map(([key, value]) => nested(number, concat([string(1, key), write(2, value)]))),
+      entriesOf(entries).map(([key, value]) =>
+        lengthDelimitedField(number, concat([stringField(1, key), write(2, value)]))
+      ),
     );
 }
 
-function message(fields: Fields): FieldWriter {
-  return (number, value) => nested(number, writeMessage(fields, value));
+function messageField(fields: MessageFields): FieldWriter {
+  return (number, value) => lengthDelimitedField(number, writeMessage(fields, value));
 }
 
 /** The fields of a message, in the order of their numbers, which begin at 1. */
-type Fields = Readonly<Record<string, FieldWriter>>;
+type MessageFields = Readonly<Record<string, FieldWriter>>;
 
-function writeMessage(fields: Fields, value: unknown): Uint8Array {
-  const given = entriesOf(value).filter(([key, inner]) => key !== "$typeName" && (inner ?? null) !== null);
-  return concat(given.map(([name, inner]) => {
-    // The JSON form also allows the name from the .proto file.
+function writeMessage(fields: MessageFields, value: unknown): Uint8Array {
+  const presentFields = entriesOf(value).filter(([key, fieldValue]) =>
+    key !== "$typeName" && (fieldValue ?? null) !== null
+  );
+  return concat(presentFields.map(([name, fieldValue]) => {
+    // Convert the name to camel case, because protobuf's JSON format also allows the field's name from the .proto file.
     const key = name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
     if (!Object.hasOwn(fields, key)) throw new TypeError(`The message has no field ${key}`);
-    return fields[key]!(Object.keys(fields).indexOf(key) + 1, inner);
+    return fields[key]!(Object.keys(fields).indexOf(key) + 1, fieldValue);
   }));
 }
 
@@ -143,49 +160,53 @@ function hasFields(value: unknown): value is object {
   return typeof value === "object" && value !== null && !(Symbol.iterator in value);
 }
 
-function standardType(type: string): ((value: unknown) => Uint8Array) | undefined {
+function standardEncoder(type: string): ((value: unknown) => Uint8Array) | undefined {
   const fields = standardFields(type);
   return fields && ((value) => writeMessage(fields, value));
 }
 
-function standardFields(type: string): Fields | undefined {
-  const description = string;
+function standardFields(type: string): MessageFields | undefined {
+  const description = stringField;
   switch (type) {
     case "google.rpc.ErrorInfo":
-      return { reason: string, domain: string, metadata: map(string) };
+      return { reason: stringField, domain: stringField, metadata: mapField(stringField) };
     case "google.rpc.RetryInfo":
-      return { retryDelay: duration };
+      return { retryDelay: durationField };
     case "google.rpc.DebugInfo":
-      return { stackEntries: list(string), detail: string };
+      return { stackEntries: repeatedField(stringField), detail: stringField };
     case "google.rpc.QuotaFailure":
       return {
-        violations: list(message({
-          subject: string,
+        violations: repeatedField(messageField({
+          subject: stringField,
           description,
-          apiService: string,
-          quotaMetric: string,
-          quotaId: string,
-          quotaDimensions: map(string),
-          quotaValue: integer,
-          futureQuotaValue: integer,
+          apiService: stringField,
+          quotaMetric: stringField,
+          quotaId: stringField,
+          quotaDimensions: mapField(stringField),
+          quotaValue: integerField,
+          futureQuotaValue: integerField,
         })),
       };
     case "google.rpc.PreconditionFailure":
-      return { violations: list(message({ type: string, subject: string, description })) };
-    case "google.rpc.BadRequest": {
-      const localizedMessage = message({ locale: string, message: string });
       return {
-        fieldViolations: list(message({ field: string, description, reason: string, localizedMessage })),
+        violations: repeatedField(messageField({ type: stringField, subject: stringField, description })),
+      };
+    case "google.rpc.BadRequest": {
+      const localizedMessage = messageField({ locale: stringField, message: stringField });
+      return {
+        fieldViolations: repeatedField(
+          messageField({ field: stringField, description, reason: stringField, localizedMessage }),
+        ),
       };
     }
     case "google.rpc.RequestInfo":
-      return { requestId: string, servingData: string };
+      return { requestId: stringField, servingData: stringField };
     case "google.rpc.ResourceInfo":
-      return { resourceType: string, resourceName: string, owner: string, description };
+      return { resourceType: stringField, resourceName: stringField, owner: stringField, description };
     case "google.rpc.Help":
-      return { links: list(message({ description, url: string })) };
+      return { links: repeatedField(messageField({ description, url: stringField })) };
     case "google.rpc.LocalizedMessage":
-      return { locale: string, message: string };
+      return { locale: stringField, message: stringField };
     default:
       return undefined;
   }

@@ -1,41 +1,47 @@
 /**
- * The room for calls of the transports that make an HTTP request for each. On Node and Bun, `fetch` lets further requests
- * wait once 256 are open, so the calls of one method could stop all others.
+ * Limits the concurrent calls of transports that make one HTTP request for each call. On Node and Bun, `fetch` queues
+ * further requests once 256 are open, so the calls of one method could block all others.
  *
  * @module
  */
 
 import type { ExtraDial } from "./transport.ts";
 
-/** Requests that a transport makes with the shared `fetch`. The rest is left to registries, brokers and the program. */
+/**
+ * Maximum number of concurrent requests that a transport makes with the shared `fetch`. The remaining capacity is left
+ * to registries, brokers and the program.
+ */
 export const SHARED_REQUESTS = 192;
-/** Most TCP connections of an extra connection. A burst of calls must not flood a server, but each stream needs one. */
+/**
+ * Maximum number of TCP connections behind one extra connection to a node. It is low for unary calls, so that a burst
+ * does not flood the server, and high for streams, because each stream needs its own TCP connection.
+ */
 export const EXTRA_SOCKETS: { readonly forCalls: number; readonly forStreams: number } = {
   forCalls: 256,
   forStreams: 4_096,
 };
 
-/** Counts the open requests of one `fetch`. */
+/** Counts the open requests of one `fetch`, to measure how much of its capacity is used. */
 export class RequestRoom {
-  /** Number of open requests. The connections that use the `fetch` add and subtract theirs. */
+  /** Number of open requests. Each connection that uses this `fetch` adds and subtracts its own requests. */
   open = 0;
-  readonly #size: number;
+  readonly #capacity: number;
 
-  /** @param size Number of requests from which the client is to use another `fetch`; `Infinity`: never. */
-  constructor(size: number) {
-    this.#size = size;
+  /** @param capacity Number of open requests at which the client should switch to another `fetch`; `Infinity` for never. */
+  constructor(capacity: number) {
+    this.#capacity = capacity;
   }
 
-  /** The `load` of the connections that use the `fetch`. */
+  /** The used fraction of the capacity. All connections that use this `fetch` report it as their `load`. */
   get load(): number {
-    return this.open / this.#size;
+    return this.open / this.#capacity;
   }
 }
 
-/** Returns the room of an extra connection, and how many TCP connections its `fetch` may have. */
+/** Returns the request counter for an extra connection, and the number of TCP connections that its `fetch` may open. */
 export function extraRoom({ streams }: ExtraDial): { readonly room: RequestRoom; readonly sockets: number } {
   return streams
     ? { room: new RequestRoom(EXTRA_SOCKETS.forStreams), sockets: EXTRA_SOCKETS.forStreams }
-    // Further calls of the method wait in its `fetch`.
+    // Unary calls never count as full: further calls of the method wait inside its `fetch`.
     : { room: new RequestRoom(Infinity), sockets: EXTRA_SOCKETS.forCalls };
 }

@@ -1,31 +1,34 @@
 /**
- * Decides when new calls leave a silent connection, for protocols in which a caller must not ping early. There, a slow
- * call looks like a lost connection, so the calls that wait are left alone.
+ * Decides when new calls should stop using a silent connection, for protocols in which a caller must not ping early.
+ * Without pings, a slow call looks like a lost connection, so the calls that already wait are not disturbed.
  *
  * @module
  */
 
-/** So many calls must have timed out, and the first of them must have begun so many ms ago. */
+/**
+ * A connection counts as silent when at least `calls` calls have timed out, and the first of them began at least `time`
+ * ms ago.
+ */
 export const SILENCE = { calls: 3, time: 1_000 } as const;
 
 /** Counts the calls of a connection that have timed out since the peer last sent something. */
 export class SilentTimeouts {
-  #count = 0;
-  #since = 0;
+  #timeoutCount = 0;
+  #firstCallStartedAt = 0;
 
-  /** Called when something arrives. */
+  /** Called when anything arrives from the peer. */
   heard(): void {
-    this.#count = 0;
+    this.#timeoutCount = 0;
   }
 
   /**
    * Counts a call that was sent and has timed out. Returns whether new calls should use a new connection.
    *
    * @param timeout The call's timeout, in ms.
-   * @param now The steady clock.
+   * @param now The current time, in ms on the steady clock.
    */
   timedOut(timeout: number, now: number): boolean {
-    if (this.#count++ === 0) this.#since = now - timeout;
-    return this.#count >= SILENCE.calls && now - this.#since >= SILENCE.time;
+    if (this.#timeoutCount++ === 0) this.#firstCallStartedAt = now - timeout;
+    return this.#timeoutCount >= SILENCE.calls && now - this.#firstCallStartedAt >= SILENCE.time;
   }
 }

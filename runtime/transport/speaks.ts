@@ -1,5 +1,5 @@
 /**
- * Which transports a node's record lists.
+ * Checks which transports a node's record lists.
  *
  * @module
  */

@@ -28,7 +28,7 @@ import { RequestWriter } from "./request_writer.ts";
 import type { ResponseHead } from "./response.ts";
 
 /** How long a server has to send its settings, in ms. */
-const HANDSHAKE = 20_000;
+const HANDSHAKE_TIMEOUT = 20_000;
 
 /** Makes calls over one HTTP/2 connection. Calls beyond the server's limit of streams wait. */
 export class GrpcConnection implements Connection, CallCarrier {
@@ -43,18 +43,21 @@ export class GrpcConnection implements Connection, CallCarrier {
   readonly #socket: ByteSocket;
   readonly #http2: ClientConnection;
   readonly #requests: RequestWriter;
-  readonly #waiting = new Set<OutboundCall>();
+  readonly #waitingCalls = new Set<OutboundCall>();
   readonly #ready = new LazyPromise<void>();
   readonly #closed = new LazyPromise<MuonError | undefined>();
-  readonly #timeouts = new SilentTimeouts();
-  /** The time between pings that the user has set, in ms. */
+  readonly #silentTimeouts = new SilentTimeouts();
+  /**
+   * The keepalive interval for this connection, in ms: the user's setting, or a longer interval if the server has
+   * refused that setting.
+   */
   readonly #keepaliveTime: number | undefined;
   /** Whether new calls use another connection, because nothing has arrived on this one. */
-  #silent = false;
-  #handshake: Timer | undefined;
-  /** Exists once the connection drains. */
+  #isSilent = false;
+  #handshakeTimer: Timer | undefined;
+  /** Resolves when no call is in flight. It is created when the connection begins to drain. */
   #idle: LazyPromise<void> | undefined;
-  #scheduled = false;
+  #isStartScheduled = false;
 
   constructor(
     socket: ByteSocket,
@@ -72,9 +75,9 @@ export class GrpcConnection implements Connection, CallCarrier {
     this.#requests = new RequestWriter(node, limits.maxMetadata);
     this.#isMuon = node.metadata.server === "muon";
     this.#socket = socket;
-    this.#handshake = clock.after(
-      HANDSHAKE,
-      () => this.#http2.terminate(`no response within ${HANDSHAKE} ms`),
+    this.#handshakeTimer = clock.after(
+      HANDSHAKE_TIMEOUT,
+      () => this.#http2.terminate(`no response within ${HANDSHAKE_TIMEOUT} ms`),
     );
     this.#http2 = new ClientConnection(socket, {
       clock,
@@ -84,7 +87,7 @@ export class GrpcConnection implements Connection, CallCarrier {
       backlog: beside instanceof GrpcConnection ? beside.#http2.flow.inbound : undefined,
       report: (error) =>
         platform.writeError(`muon: the gRPC connection to ${node.address} failed: ${messageOf(error)}\n`),
-      changed: () => this.#changed(),
+      changed: () => this.#onFramesReceived(),
       closed: (reason) => this.#onClose(reason),
     });
   }
@@ -119,7 +122,10 @@ export class GrpcConnection implements Connection, CallCarrier {
     return this.#http2.peerIsMuon;
   }
 
-  /** A muon service sends GOAWAY when it stops, unless it says that the connection has its maximum age. */
+  /**
+   * Whether the server's GOAWAY only renews the connection. From a muon service, a GOAWAY means shutdown unless it says
+   * that the connection has reached its maximum age.
+   */
   get renewed(): boolean {
     return this.peerIsMuon ? this.#http2.aged : this.#http2.retired;
   }
@@ -128,8 +134,8 @@ export class GrpcConnection implements Connection, CallCarrier {
     return this.#http2.retired && !this.renewed;
   }
 
-  #closing(): MuonError {
-    if (this.renewed || this.#silent) return renewalError(ID);
+  #closingError(): MuonError {
+    if (this.renewed || this.#isSilent) return renewalError(ID);
     return new MuonError("unavailable", "the connection accepts no more calls", {
       id: ID,
       notProcessed: true,
@@ -148,9 +154,9 @@ export class GrpcConnection implements Connection, CallCarrier {
 
   #add(call: OutboundCall): OutboundCall {
     if (this.inflight++ === 0) this.#socket.hold?.(true);
-    if (!this.accepting) refuse(call, this.#closing());
-    else if (this.#waiting.size === 0 && this.#http2.hasRoom) this.#start(call, call.head.timeout);
-    else this.#waiting.add(call);
+    if (!this.accepting) failAsynchronously(call, this.#closingError());
+    else if (this.#waitingCalls.size === 0 && this.#http2.hasRoom) this.#start(call, call.head.timeout);
+    else this.#waitingCalls.add(call);
     return call;
   }
 
@@ -162,15 +168,17 @@ export class GrpcConnection implements Connection, CallCarrier {
       const detail = `the headers have ${
         sizeOfList(fields)
       } bytes, and the server accepts ${maxHeaders}: send less metadata`;
-      refuse(call, new MuonError("resource_exhausted", detail, { id: ID, notProcessed: true }));
+      failAsynchronously(call, new MuonError("resource_exhausted", detail, { id: ID, notProcessed: true }));
     } catch (error) {
-      refuse(call, MuonError.from(error));
+      failAsynchronously(call, MuonError.from(error));
     }
   }
 
   timedOut({ head }: OutboundCall): void {
-    if (!this.#http2.accepting || !this.#timeouts.timedOut(head.timeout, this.context.clock.now())) return;
-    this.#silent = true;
+    if (!this.#http2.accepting || !this.#silentTimeouts.timedOut(head.timeout, this.context.clock.now())) {
+      return;
+    }
+    this.#isSilent = true;
     this.#http2.leave();
   }
 
@@ -179,22 +187,22 @@ export class GrpcConnection implements Connection, CallCarrier {
       this.#socket.hold?.(false);
       this.#idle?.resolve();
     }
-    if (this.#waiting.size === 0 || this.#waiting.delete(call) || this.#scheduled) return;
-    // Not at once: the waiting calls may be about to be canceled, too.
-    this.#scheduled = true;
+    if (this.#waitingCalls.size === 0 || this.#waitingCalls.delete(call) || this.#isStartScheduled) return;
+    // Start the waiting calls at the end of the tick instead of at once, because they may be about to be canceled too.
+    this.#isStartScheduled = true;
     this.context.platform.endOfTurn(() => {
-      this.#scheduled = false;
+      this.#isStartScheduled = false;
       this.#startWaiting();
     });
   }
 
-  #changed(): void {
-    this.#timeouts.heard();
-    if (this.#handshake !== undefined && this.#http2.ready) {
-      this.#handshake.cancel();
-      this.#handshake = undefined;
+  #onFramesReceived(): void {
+    this.#silentTimeouts.heard();
+    if (this.#handshakeTimer !== undefined && this.#http2.ready) {
+      this.#handshakeTimer.cancel();
+      this.#handshakeTimer = undefined;
       this.#socket.hold?.(false);
-      // A proxy would change the ids of streams.
+      // Derive traces from stream ids only if the peer is muon itself, because a proxy would change the stream ids.
       if (this.#http2.peerIsMuon) {
         const seed = toHex(this.context.entropy.fill(new Uint8Array(8)));
         this.traceSeed = indexedField(TRACE_SEED, this.#http2.peerMixesTraces ? seed + MIXED : seed);
@@ -205,26 +213,26 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   #startWaiting(): void {
-    for (const call of this.#waiting) {
+    for (const call of this.#waitingCalls) {
       const { accepting, hasRoom } = this.#http2;
       if (accepting && !hasRoom) return;
-      this.#waiting.delete(call);
-      const left = Math.ceil((call.deadline ?? Infinity) - this.context.clock.now());
-      if (!accepting) call.cancel(this.#closing());
-      else if (left <= 0) call.fire();
-      else this.#start(call, left === Infinity ? 0 : left);
+      this.#waitingCalls.delete(call);
+      const timeLeft = Math.ceil((call.deadline ?? Infinity) - this.context.clock.now());
+      if (!accepting) call.cancel(this.#closingError());
+      else if (timeLeft <= 0) call.fire();
+      else this.#start(call, timeLeft === Infinity ? 0 : timeLeft);
     }
   }
 
   #onClose(reason: string | undefined): void {
     const options = { id: ID, where: this.peer };
-    if (this.#handshake !== undefined) {
-      this.#handshake.cancel();
+    if (this.#handshakeTimer !== undefined) {
+      this.#handshakeTimer.cancel();
       const detail = `cannot start HTTP/2 with ${this.peer.address}: ${reason}. ` +
         "Check that it serves gRPC (in muon, --enable_grpc), and whether it needs TLS (grpcs://)";
       this.#ready.reject(new MuonError("unavailable", detail, { ...options, notProcessed: true }));
     }
-    // As gRPC's own clients do.
+    // Double the keepalive interval if the server has complained about too many pings, as gRPC's own clients do.
     if (this.#http2.pingedTooOften && this.#keepaliveTime !== undefined) {
       this.context.slowerPings?.set(this.peer.address, 2 * this.#keepaliveTime);
     }
@@ -243,7 +251,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 }
 
-/** A sink must not be called before `unary` has returned. */
-function refuse(call: OutboundCall, error: MuonError): void {
+/** Fails a call in a microtask, because a reply sink must not be called before `unary` has returned. */
+function failAsynchronously(call: OutboundCall, error: MuonError): void {
   void Promise.resolve().then(() => call.cancel(error));
 }

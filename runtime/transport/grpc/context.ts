@@ -16,7 +16,7 @@ export interface GrpcContext
   extends
     Pick<System, "clock" | "platform" | "entropy">,
     Pick<PluginContext, "limits" | "connectionTimes" | "tls"> {
-  /** The time between pings for the addresses of servers that have refused `keepaliveTime`, in ms. */
+  /** Longer keepalive intervals, in ms, by the address of each server that has refused pings at `keepaliveTime`. */
   readonly slowerPings?: Map<string, number>;
   /** Timers for deadlines. */
   readonly wheel: TimerWheel;

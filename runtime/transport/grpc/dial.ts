@@ -40,7 +40,7 @@ export async function dialGrpc(
   const connection = new GrpcConnection(socket, { node, context, beside: extra?.beside });
   try {
     await untilAborted(connection.ready, signal);
-    return muon === undefined && protocol === "mucp" ? await tunnel(connection, node) : connection;
+    return muon === undefined && protocol === "mucp" ? await openMucpTunnel(connection, node) : connection;
   } catch (error) {
     socket.terminate();
     throw error;
@@ -48,25 +48,27 @@ export async function dialGrpc(
 }
 
 /** Returns a connection for a Go Micro node that uses its gRPC transport. */
-async function tunnel(carrier: GrpcConnection, node: Node): Promise<Connection> {
+async function openMucpTunnel(carrier: GrpcConnection, node: Node): Promise<Connection> {
   const { context, peer, closed } = carrier;
   const fetch = (await import("./mucp_tunnel.ts")).tunnelFetch(carrier);
-  const calls = await createMucpTransport({ system: context, limits: context.limits, fetch }).dial(node);
+  const mucpConnection = await createMucpTransport({ system: context, limits: context.limits, fetch }).dial(
+    node,
+  );
   return {
     peer,
     closed,
     contentType: "application/json",
     get inflight() {
-      return calls.inflight;
+      return mucpConnection.inflight;
     },
     get accepting() {
-      return calls.accepting && carrier.accepting;
+      return mucpConnection.accepting && carrier.accepting;
     },
-    unary: (head, body, sink) => calls.unary(head, body, sink),
-    open: (head, signal) => calls.open(head, signal),
-    drain: (signal) => calls.drain(signal),
+    unary: (head, body, sink) => mucpConnection.unary(head, body, sink),
+    open: (head, signal) => mucpConnection.open(head, signal),
+    drain: (signal) => mucpConnection.drain(signal),
     async [Symbol.asyncDispose]() {
-      await calls[Symbol.asyncDispose]();
+      await mucpConnection[Symbol.asyncDispose]();
       await carrier[Symbol.asyncDispose]();
     },
   };

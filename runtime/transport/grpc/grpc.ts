@@ -25,7 +25,7 @@ import { loadOnce } from "../../util/async.ts";
 const NAME = "grpc";
 const CONTENT_TYPE = /^application\/grpc(?:$|[+; ])/i;
 
-// Kept, because a repeated `import()` takes real time, which a simulation does not wait for.
+// Cache the imports, because a repeated `import()` takes real time, which a simulation does not wait for.
 const loadClient = loadOnce(() => import("./dial.ts"));
 const loadServer = loadOnce(() => import("./server.ts"));
 
@@ -35,9 +35,12 @@ export interface GrpcOptions {
   readonly system: Pick<System, "clock" | "platform" | "entropy">;
   /** Limits of this process. @default {LIMITS} */
   readonly limits?: Partial<Limits>;
-  /** Keepalive of outgoing connections. The host has that of incoming ones. @default {none is set} */
+  /**
+   * Keepalive settings for outgoing connections. Those for incoming connections are options of the host.
+   * @default {none is set}
+   */
   readonly connectionTimes?: ConnectionTimes | undefined;
-  /** TLS options for nodes whose record says `secure`. @default {the system's authorities} */
+  /** TLS options for nodes whose record says `secure`. @default {the system's certificate authorities} */
   readonly tls?: DialTlsOptions | undefined;
 }
 
@@ -58,13 +61,13 @@ export function createGrpcTransport(options: GrpcOptions): Transport {
     of: "createGrpcTransport",
     takesMore: true,
   });
-  const { system, limits: given, connectionTimes, tls } = options;
+  const { system, limits: givenLimits, connectionTimes, tls } = options;
   const { platform, entropy } = system;
   const clock = clockInContext(system);
-  const limits = limitsOf(given);
-  let shared: GrpcContext | undefined;
+  const limits = limitsOf(givenLimits);
+  let sharedContext: GrpcContext | undefined;
   const context = () =>
-    shared ??= {
+    sharedContext ??= {
       clock,
       platform,
       entropy,
@@ -84,7 +87,10 @@ export function createGrpcTransport(options: GrpcOptions): Transport {
   };
 }
 
-/** Go Micro's nodes say `protocol=grpc` for its gRPC server, and `transport=grpc` for its gRPC transport. */
+/**
+ * Whether a node accepts this transport. Go Micro's nodes say `protocol=grpc` for its gRPC server, and `transport=grpc`
+ * for its gRPC transport.
+ */
 function speaks(node: Node): boolean {
   const { muon, protocol, transport } = node.metadata;
   return muon === undefined ? protocol === NAME || transport === NAME : speaksOf(node, NAME);
@@ -95,28 +101,31 @@ class GrpcProtocol implements ServedProtocol {
   readonly #load: () => Promise<GrpcServer>;
   #loading: Promise<GrpcServer> | undefined;
   #server: GrpcServer | undefined;
-  #drained: AbortSignal | undefined;
+  #drainSignal: AbortSignal | undefined;
 
   constructor(load: () => Promise<GrpcServer>) {
     this.#load = loadOnce(load);
   }
 
   matches(head: RequestHead): boolean {
-    // Go Micro uses the same content types over mucp, at the path "/".
+    // Exclude the path "/", where Go Micro uses the same content types for mucp.
     return head.path !== "/" && CONTENT_TYPE.test(head.header("content-type") ?? "");
   }
 
   stream(stream: HttpStream, peer: Peer): Promise<void> | undefined {
     if (this.#server !== undefined) return void this.#server.serve(stream, peer);
-    const drained = this.#drained;
+    const drainSignal = this.#drainSignal;
     return (this.#loading = this.#load()).then((server) => {
       this.#server = server;
-      if (drained !== undefined) void server.drain(drained);
+      if (drainSignal !== undefined) void server.drain(drainSignal);
       if (!stream.closed) server.serve(stream, peer);
     });
   }
 
-  /** Gets only the requests that cannot be served. gRPC's clients show the message. */
+  /**
+   * Responds with an error to a gRPC request that cannot be served. Only such requests reach this method. gRPC clients
+   * show the message to the user.
+   */
   fetch(request: Request): Response {
     request.body?.cancel().catch(() => {});
     return new Response(null, {
@@ -129,7 +138,7 @@ class GrpcProtocol implements ServedProtocol {
   }
 
   async drain(signal: AbortSignal): Promise<void> {
-    this.#drained = signal;
+    this.#drainSignal = signal;
     await (await this.#loading?.catch((): undefined => undefined))?.drain(signal);
   }
 }

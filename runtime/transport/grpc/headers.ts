@@ -12,28 +12,35 @@ import { headersRefusal } from "../metadata_limit.ts";
 import { ID } from "./context.ts";
 import { type HeaderFields, metadataFields, reservedKeyError } from "./wire.ts";
 
-/** Identifies muon's client. The headers below count only with it, because other servers may forward them. */
+/**
+ * Identifies muon's client. muon's other headers are honoured only together with this one, because other servers may
+ * forward them.
+ */
 export const USER_AGENT: HeaderField = indexedField("user-agent", "grpc-muon");
-/** The input is a stream. muon's callers need no `.proto` file that says so. */
+/** Says that the call's input is a stream, so that muon's callers need no `.proto` file. */
 export const INPUT_STREAM: HeaderField = indexedField("muon-input", "stream");
-/** The output is a stream. */
+/** Says that the call's output is a stream. */
 export const OUTPUT_STREAM: HeaderField = indexedField("muon-output", "stream");
-/** The output is a single value. */
+/** Says that the call's output is a single value. */
 export const OUTPUT_VALUE: HeaderField = indexedField("muon-output", "value");
-/** Like `grpc-timeout`, but only until the first message of a stream. */
+/** Name of a header like `grpc-timeout` whose timeout applies only until the first message of a stream. */
 export const FIRST_MESSAGE_TIMEOUT = "muon-timeout";
 /**
- * Replaces `traceparent` for a call that starts a trace and is not sampled. Its value is the same for a whole connection,
- * and both sides derive the trace from it and the stream's id. This halves the CPU time of a small call.
+ * Name of the header that replaces `traceparent` for a call that starts a trace and is not sampled. Its value is the
+ * same for a whole connection, and both sides derive the trace from that value and the stream's id. This halves the CPU
+ * time of a small call.
  */
 export const TRACE_SEED = "muon-trace";
 
-/** The namespaces in which a call may run. With this prefix, no server takes the header for metadata. */
+/**
+ * Name of the header with the namespaces in which a call may run. Because of the prefix `grpc-`, no server treats the
+ * header as metadata.
+ */
 export const NAMESPACES = "grpc-muon-namespaces";
 
-/** Messages may be compressed with gzip. */
+/** Says that this side's messages may be compressed with gzip. */
 export const GZIP: HeaderField = indexedField("grpc-encoding", "gzip");
-/** This side reads gzip. */
+/** Says that this side accepts messages that are compressed with gzip. */
 export const ACCEPT_GZIP: HeaderField = indexedField("grpc-accept-encoding", "gzip");
 
 /** Appends alternating names and values to a list. Returns the list. */
@@ -52,14 +59,17 @@ export function withFields(fields: readonly HeaderField[], metadata: Metadata): 
   return metadata.size === 0 ? fields : appendPairs([...fields], metadataFields(metadata));
 }
 
-/** Returns an error if metadata cannot be sent. gRPC's peers do not tell their limit, so that of this process applies. */
+/**
+ * Returns an error if metadata cannot be sent. This process's size limit applies, because gRPC peers do not announce
+ * theirs.
+ */
 export function metadataRefusal(
   metadata: Metadata,
   limit: number,
-  of: "request" | "response",
+  direction: "request" | "response",
 ): MuonError | undefined {
   if (metadata.size === 0) return undefined;
-  const notProcessed = of === "request";
+  const notProcessed = direction === "request";
   return reservedKeyError(metadata, notProcessed) ??
     headersRefusal(metadata, { limit, id: ID, notProcessed });
 }

@@ -27,19 +27,22 @@ import {
 import type { GrpcRequest } from "./request.ts";
 import { statusFields } from "./wire.ts";
 
-const OK = [indexedField("grpc-status", "0")];
-/** Most characters of an error's text and details. gRPC's libraries for Java and C accept 8 KiB of trailers. */
-const MAX_ERROR = 7_000;
+const OK_TRAILERS = [indexedField("grpc-status", "0")];
+/**
+ * Maximum number of characters of an error's message and details together. gRPC's libraries for Java and C accept 8 KiB
+ * of trailers.
+ */
+const MAX_ERROR_LENGTH = 7_000;
 
 /** What a call needs of its server. */
 export interface CallOwner {
   /** Clock, timers and limits. */
   readonly context: GrpcContext;
-  /** Reads inputs. */
+  /** Reads the input messages of calls. */
   readonly reader: MessageReader;
   /** Handles the calls. */
   readonly accept: CallHandler;
-  /** Calls with a stream that are not over. */
+  /** The running calls whose input or output is a stream. */
   readonly streaming: Set<InboundCall>;
   /** Called once for each call, when it is over. */
   finished(): void;
@@ -64,7 +67,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   #messages: MessageIterator | undefined = undefined;
   #controller: AbortController | undefined = undefined;
   /** The error, if the call ended early. */
-  #aborted: MuonError | undefined = undefined;
+  #abortError: MuonError | undefined = undefined;
 
   constructor(owner: CallOwner, stream: HttpStream, head: GrpcRequest, peer: Peer) {
     super();
@@ -77,16 +80,17 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     stream.events = this;
   }
 
-  /** Passes the call to the handler: at once if the input is a stream, otherwise when it has arrived. */
+  /** Passes the call to the handler: at once if the input is a stream, otherwise when the input has arrived. */
   start(): void {
     const { error, timeout, client, inputStream, service, endpoint } = this.head;
     const { accept, context, streaming } = this.#owner;
     if (error !== undefined) return this.stop(error);
     if (timeout > 0) this.deadline = this.arrived + timeout;
-    // An unknown endpoint counts as a stream: its caller may wait for a response before it ends the input.
+    // Treat an unknown endpoint as taking a stream, so that the call fails at once. Its caller may wait for a response
+    // before it ends the input.
     if (client === "muon" ? inputStream : accept.takesStream?.(service, endpoint) ?? true) {
       streaming.add(this);
-      this.#handle(undefined);
+      this.#passToHandler(undefined);
     } else this.readable();
     if (!this.over && this.deadline !== undefined) context.wheel.set(this, this.deadline);
   }
@@ -110,7 +114,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   get signal(): AbortSignal {
     this.#controller ??= new AbortController();
-    if (this.#aborted !== undefined) this.#controller.abort(this.#aborted);
+    if (this.#abortError !== undefined) this.#controller.abort(this.#abortError);
     return this.#controller.signal;
   }
 
@@ -121,34 +125,36 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   readable(): void {
     if (this.#phase !== "reading" || this.over) return this.#messages?.wake();
     try {
-      const input = this.#singleInput();
+      const input = this.#readSingleInput();
       if (input === undefined) return;
-      if (input instanceof Uint8Array) return this.#handle(input);
+      if (input instanceof Uint8Array) return this.#passToHandler(input);
       this.#phase = "decompressing";
-      input.then((body) => this.#handle(body), (error) => this.stop(MuonError.from(error)));
+      input.then((body) => this.#passToHandler(body), (error) => this.stop(MuonError.from(error)));
     } catch (error) {
       this.stop(MuonError.from(error));
     }
   }
 
-  #singleInput(): Message | undefined {
+  #readSingleInput(): Message | undefined {
     const stream = this.#stream;
     const { reader } = this.#owner;
     const { endpoint, client, gzip } = this.head;
     const size = reader.sizeOfNext(stream);
     if (stream.available > size || (stream.ended && stream.available === 0)) {
-      const sent = stream.available === 0 ? "none" : "several";
-      throw new MuonError("unimplemented", `${endpoint} takes one input, and the caller sent ${sent}`, {
+      const inputCount = stream.available === 0 ? "none" : "several";
+      throw new MuonError("unimplemented", `${endpoint} takes one input, and the caller sent ${inputCount}`, {
         id: ID,
       });
     }
-    // Go Micro's clients do not end the input of a server stream.
+    // Do not wait for the end of the input from a Go Micro client, because it does not end the input of a
+    // server-streaming call.
     if (stream.ended || client === "go-micro") return reader.take(stream, gzip);
-    // One byte more: some clients end a stream only while its window is open.
+    // Ask for one byte more than the message, because some clients end a stream only while its flow-control window is
+    // open.
     return void stream.want(size + 1);
   }
 
-  #handle(body: Uint8Array | undefined): void {
+  #passToHandler(body: Uint8Array | undefined): void {
     if (this.over) return;
     this.#phase = "handled";
     this.body = body;
@@ -156,15 +162,15 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   }
 
   poll(): Message | undefined | null {
-    if (this.#aborted !== undefined) throw this.#aborted;
+    if (this.#abortError !== undefined) throw this.#abortError;
     if (this.over) return null;
     return this.#owner.reader.take(this.#stream, this.head.gzip) ?? (this.#stream.ended ? null : undefined);
   }
 
   readFailed(error: MuonError): MuonError {
-    // A new error without `notProcessed`, because the handler is running.
+    // Create a new error without `notProcessed`, because the handler is already running.
     this.stop(withReason(new MuonError(error.status, error.detail, { id: ID }), givenReason(error)));
-    return this.#aborted ?? error;
+    return this.#abortError ?? error;
   }
 
   header(metadata: Metadata): void {
@@ -175,7 +181,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     if (!this.#canSend(trailer)) return;
     this.#sendHeaders(this.head.format.value);
     void this.#writer.send(body);
-    this.#finish(withFields(OK, trailer));
+    this.#finish(withFields(OK_TRAILERS, trailer));
   }
 
   begin(): void {
@@ -184,11 +190,12 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   send(body: Uint8Array): Promise<void> | undefined {
     if (this.over) {
-      return rejected(this.#aborted ?? new MuonError("canceled", "the call is over", { id: ID }));
+      return rejected(this.#abortError ?? new MuonError("canceled", "the call is over", { id: ID }));
     }
     if (!this.#headersSent) {
       this.#sendHeaders(this.head.format.stream);
-      // gRPC's deadline is for the whole call, muon's for the first message.
+      // For muon's client, remove the deadline with the first message. gRPC's deadline covers the whole call, but
+      // muon's covers only the wait for the first message.
       if (this.head.client === "muon") {
         this.deadline = undefined;
         this.#owner.context.wheel.cancel(this);
@@ -200,28 +207,29 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   end(trailer: Metadata = Metadata.EMPTY): void {
     if (!this.#canSend(trailer)) return;
     this.#sendHeaders(this.head.format.stream);
-    this.#finish(withFields(OK, trailer));
+    this.#finish(withFields(OK_TRAILERS, trailer));
   }
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
     if (this.over) return;
     const { client, format: { plain } } = this.head;
-    // Go Micro's client reads its own JSON from the message, and panics on details of other types.
+    // For Go Micro's client, put the error as Go Micro's JSON into the message and send no details. That client panics
+    // on details of other types.
     const status = client === "go-micro"
-      ? statusFields(new MuonError(error.status, writeError(error)), 4 * MAX_ERROR)
+      ? statusFields(new MuonError(error.status, writeError(error)), 4 * MAX_ERROR_LENGTH)
       : client === "muon"
-      ? statusFields(error, MAX_ERROR, givenReason(error))
-      : statusFields(this.head.mentionsMuon ? error : withProtobufDetails(error), MAX_ERROR);
+      ? statusFields(error, MAX_ERROR_LENGTH, givenReason(error))
+      : statusFields(this.head.mentionsMuon ? error : withProtobufDetails(error), MAX_ERROR_LENGTH);
     if (this.#header.size > 0) this.#sendHeaders(plain);
     const fields = appendPairs(this.#headersSent ? [] : [...plain], status);
-    // A trailer that cannot be sent must not hide the error.
-    this.#finish(this.#refusal(trailer) === undefined ? withFields(fields, trailer) : fields);
+    // Leave out a trailer that cannot be sent, so that the caller still gets the original error.
+    this.#finish(this.#metadataError(trailer) === undefined ? withFields(fields, trailer) : fields);
   }
 
   /** Ends the call early: the caller gets the error, and the handler's signal is aborted. */
   stop(error: MuonError): void {
     if (this.over) return;
-    this.#aborted = error;
+    this.#abortError = error;
     if (this.#phase === "handled") this.watcher?.ended(error.status, error.detail);
     else {
       const { head: { service, endpoint, metadata }, peer } = this;
@@ -258,22 +266,22 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     );
   }
 
-  #refusal(metadata: Metadata): MuonError | undefined {
+  #metadataError(metadata: Metadata): MuonError | undefined {
     return metadataRefusal(metadata, this.#owner.context.limits.maxMetadata, "response");
   }
 
   /** Fails the call if the metadata cannot be sent. Returns whether the call goes on. */
   #canSend(metadata: Metadata): boolean {
-    const refusal = this.#refusal(metadata);
+    const refusal = this.#metadataError(metadata);
     if (refusal !== undefined) this.stop(refusal);
     return !this.over;
   }
 
-  #sendHeaders(forMuon: readonly HeaderField[]): void {
+  #sendHeaders(headersForMuonClient: readonly HeaderField[]): void {
     if (this.#headersSent) return;
     this.#headersSent = true;
     const { client, format, gzip } = this.head;
-    const fields = client === "muon" ? forMuon : format.plain;
+    const fields = client === "muon" ? headersForMuonClient : format.plain;
     this.#stream.writeHeaders(withFields(gzip ? [...fields, GZIP] : fields, this.#header), false);
   }
 

@@ -13,27 +13,34 @@ import { gunzip, gzip } from "../../util/compression.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import { ID } from "./context.ts";
 
-/** Bytes of a message before its content. */
+/** Size of the prefix that precedes the content of each message, in bytes. */
 export const PREFIX = 5;
-/** Shorter messages are not compressed: gzip would cost more than it saves. */
-const MIN_COMPRESSED = 1_024;
+/** Minimum size of a message that is compressed, in bytes. For shorter messages, gzip would cost more than it saves. */
+const MIN_SIZE_TO_COMPRESS = 1_024;
 
 /** A message, or a promise of it while it is decompressed. */
 export type Message = Uint8Array | Promise<Uint8Array>;
 
-/** Takes messages from streams. They stay in the stream until then, where flow control limits them. */
+/**
+ * Reads messages from streams. A message stays in the stream's buffer until it is read, so that flow control limits the
+ * unread messages.
+ */
 export class MessageReader {
-  readonly #reading: Reading;
-  /** One message is decompressed at a time, so that many small ones cannot all grow to the limit at once. */
+  readonly #readOptions: Reading;
+  /**
+   * The last decompression. Messages are decompressed one at a time, so that many small messages cannot all expand to
+   * the size limit at once.
+   */
   #decompressing: Promise<unknown> = Promise.resolve();
 
-  /** @param limit Largest message, in bytes. */
-  constructor(what: "input" | "output", limit: number) {
-    this.#reading = { what, limit, id: ID };
+  /** @param limit Maximum size of a message, in bytes. */
+  constructor(direction: "input" | "output", limit: number) {
+    this.#readOptions = { what: direction, limit, id: ID };
   }
 
   /**
-   * Returns the size of the next message with its prefix. If not even the prefix has arrived, the size of that.
+   * Returns the size of the next message, including its prefix. If the prefix has not arrived completely, returns the
+   * size of the prefix.
    *
    * @throws {MuonError} If the message is too large, or the stream ends within it.
    */
@@ -41,7 +48,7 @@ export class MessageReader {
     const { available } = stream;
     let length = 0;
     if (available >= PREFIX) { for (let at = 1; at < PREFIX; at++) length = length * 256 + stream.peek(at); }
-    if (length > this.#reading.limit) throw tooLarge(length, this.#reading);
+    if (length > this.#readOptions.limit) throw tooLarge(length, this.#readOptions);
     if (stream.ended && available > 0 && available < PREFIX + length) {
       throw this.#malformed("ends within a message");
     }
@@ -63,31 +70,34 @@ export class MessageReader {
     if (flag === 0) return content;
     if (flag !== 1) throw this.#malformed(`has a message with the unknown flag ${flag}`);
     if (!compressed) throw this.#malformed("has a compressed message, but no grpc-encoding");
-    const message = this.#decompressing.then(() => gunzip(content, this.#reading));
+    const message = this.#decompressing.then(() => gunzip(content, this.#readOptions));
     this.#decompressing = message.then(() => {}, () => {});
     return message;
   }
 
   #malformed(problem: string): MuonError {
-    return new MuonError("internal", `the ${this.#reading.what} ${problem}`, { id: ID });
+    return new MuonError("internal", `the ${this.#readOptions.what} ${problem}`, { id: ID });
   }
 }
 
-/** A call as {@link MessageIterator} reads it. */
+/** The call from which a {@link MessageIterator} reads its messages. */
 export interface MessageSource {
   /** Returns the next message; `undefined` if it has not arrived; `null` at the end. Throws the call's error. */
   poll(): Message | undefined | null;
   /** Ends the call because reading failed. Returns the error for the reader. */
   readFailed(error: MuonError): MuonError;
-  /** The reader has left its loop. */
+  /** Called when the reader has left its loop before the end of the messages. */
   readerLeft?(): void;
 }
 
-/** The messages of a call. It is not a generator, which would cost three promises for each message. */
+/**
+ * Iterates over the messages of a call. It is not a generator, because a generator would cost three promises for each
+ * message.
+ */
 export class MessageIterator implements AsyncIterableIterator<Uint8Array, undefined> {
   readonly #source: MessageSource;
-  #waiting: PromiseWithResolvers<void> | undefined;
-  #done = false;
+  #wakeUp: PromiseWithResolvers<void> | undefined;
+  #isDone = false;
 
   constructor(source: MessageSource) {
     this.#source = source;
@@ -95,32 +105,32 @@ export class MessageIterator implements AsyncIterableIterator<Uint8Array, undefi
 
   async next(): Promise<IteratorResult<Uint8Array, undefined>> {
     try {
-      while (!this.#done) {
+      while (!this.#isDone) {
         const message = this.#source.poll();
         if (message === null) break;
         if (message !== undefined) {
           return { done: false, value: message instanceof Uint8Array ? message : await message };
         }
-        await (this.#waiting ??= Promise.withResolvers()).promise;
+        await (this.#wakeUp ??= Promise.withResolvers()).promise;
       }
       return { done: true, value: undefined };
     } catch (error) {
-      this.#done = true;
+      this.#isDone = true;
       throw this.#source.readFailed(MuonError.from(error));
     }
   }
 
   return(): Promise<IteratorResult<Uint8Array, undefined>> {
-    this.#done = true;
+    this.#isDone = true;
     this.#source.readerLeft?.();
     this.wake();
     return this.next();
   }
 
-  /** Call this when the source has changed. */
+  /** Wakes a waiting reader. Call this when the source has a new message, has ended or has failed. */
   wake(): void {
-    this.#waiting?.resolve();
-    this.#waiting = undefined;
+    this.#wakeUp?.resolve();
+    this.#wakeUp = undefined;
   }
 
   [Symbol.asyncIterator](): this {
@@ -128,26 +138,26 @@ export class MessageIterator implements AsyncIterableIterator<Uint8Array, undefi
   }
 }
 
-/** Shared by all writers: a stream copies the prefix at once. */
-const prefix = new Uint8Array(PREFIX);
+/** The buffer for the prefix of a message. All writers can share it, because a stream copies the prefix at once. */
+const prefixBuffer = new Uint8Array(PREFIX);
 
 /** Writes the messages of one stream, in order. */
 export class MessageWriter {
   readonly #stream: HttpStream;
-  /** The last write, if messages are compressed. */
+  /** The last write, which the next write must wait for; `undefined` if messages are not compressed. */
   #compressing: Promise<void> | undefined;
-  #room: LazyPromise<void> | undefined;
+  #writable: LazyPromise<void> | undefined;
 
   constructor(stream: HttpStream, compress: boolean) {
     this.#stream = stream;
     this.#compressing = compress ? Promise.resolve() : undefined;
   }
 
-  /** Sends a message. If it returns a promise, the bytes are in use until that resolves. */
+  /** Sends a message. If a promise is returned, the message's bytes must not change until it resolves. */
   send(message: Uint8Array, end = false): Promise<void> | undefined {
     if (this.#compressing === undefined) return this.#write(message, 0, end);
     const sent = this.#compressing.then(async () => {
-      await (message.length < MIN_COMPRESSED
+      await (message.length < MIN_SIZE_TO_COMPRESS
         ? this.#write(message, 0, end)
         : this.#write(await gzip(message), 1, end));
     });
@@ -156,9 +166,11 @@ export class MessageWriter {
   }
 
   #write(content: Uint8Array, flag: number, end: boolean): Promise<void> | undefined {
-    prefix[0] = flag;
-    writeUint32(prefix, 1, content.length);
-    return this.#stream.write(content, end, prefix) ? undefined : (this.#room ??= new LazyPromise()).promise;
+    prefixBuffer[0] = flag;
+    writeUint32(prefixBuffer, 1, content.length);
+    return this.#stream.write(content, end, prefixBuffer)
+      ? undefined
+      : (this.#writable ??= new LazyPromise()).promise;
   }
 
   /** Ends this side of the stream, after the messages. */
@@ -172,10 +184,13 @@ export class MessageWriter {
     else this.#stream.writeHeaders(trailers, true);
   }
 
-  /** Ends the wait of `send`: the stream has sent its queue, or the call is over. */
+  /**
+   * Settles the promise that `send` has returned. Call it when the stream has sent its queued data, or when the call is
+   * over.
+   */
   release(error?: MuonError): void {
-    if (error === undefined) this.#room?.resolve();
-    else this.#room?.reject(error);
-    this.#room = undefined;
+    if (error === undefined) this.#writable?.resolve();
+    else this.#writable?.reject(error);
+    this.#writable = undefined;
   }
 }

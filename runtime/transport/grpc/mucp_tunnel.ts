@@ -1,7 +1,7 @@
 /**
- * Go Micro's gRPC transport. It does not make gRPC calls: it sends the messages of mucp, headers and a body, over one
- * bidirectional stream. This file converts them to and from the HTTP requests that muon's mucp code handles.
- * Source: go-micro v5 `transport/grpc`.
+ * Go Micro's gRPC transport. It does not make gRPC calls. It tunnels the messages of Go Micro's protocol mucp, each
+ * with headers and a body, through one bidirectional gRPC stream. This file converts those messages to and from the
+ * HTTP requests that muon's mucp code handles. Source: go-micro v5 `transport/grpc`.
  *
  * @module
  */
@@ -16,7 +16,7 @@ import { type GrpcContext, ID } from "./context.ts";
 import type { CallOwner, InboundCall } from "./inbound.ts";
 import type { MessageReader } from "./messages.ts";
 
-const TUNNEL: RequestHeader = {
+const TUNNEL_REQUEST_HEADER: RequestHeader = {
   service: "go.micro.transport.grpc",
   endpoint: "Transport.Stream",
   kind: "bidi",
@@ -26,20 +26,23 @@ const TUNNEL: RequestHeader = {
   idempotent: false,
 };
 
-// Keys of the fields of `Message { map<string, string> header = 1; bytes body = 2; }`: number << 3 | wire type.
-const HEADER = 1 << 3 | 2;
-const BODY = 2 << 3 | 2;
-const ENTRY_KEY = 1 << 3 | 2;
-const ENTRY_VALUE = 2 << 3 | 2;
-/** Most bytes of headers in a message, as over HTTP. */
-const MAX_HEADERS = 65_536;
+// The protobuf tags (field number << 3 | wire type) of `Message { map<string, string> header = 1; bytes body = 2; }`.
+const HEADER_TAG = 1 << 3 | 2;
+const BODY_TAG = 2 << 3 | 2;
+const ENTRY_KEY_TAG = 1 << 3 | 2;
+const ENTRY_VALUE_TAG = 2 << 3 | 2;
+/** Maximum size of the headers in a message, in bytes. It is the same as over HTTP. */
+const MAX_HEADER_BYTES = 65_536;
 
-/** Whether a call opens such a stream. */
+/** Whether a call opens a tunnel stream of Go Micro's gRPC transport. */
 export function isTunnel({ service, endpoint }: RequestHeader): boolean {
-  return service === TUNNEL.service && endpoint === TUNNEL.endpoint;
+  return service === TUNNEL_REQUEST_HEADER.service && endpoint === TUNNEL_REQUEST_HEADER.endpoint;
 }
 
-/** Serves these streams. Clients keep them open in a pool, so a drain waits only for the calls in them. */
+/**
+ * Serves the tunnel streams of Go Micro's gRPC transport. Clients keep these streams open in a pool, so draining waits
+ * only for the calls inside them.
+ */
 export class TunnelServer implements CallOwner {
   readonly context: GrpcContext;
   readonly reader: MessageReader;
@@ -61,7 +64,7 @@ export class TunnelServer implements CallOwner {
 
   async #serve(call: IncomingCall): Promise<void> {
     for await (const message of call.messages) {
-      // A signal of its own: a request would leave a listener on the stream's.
+      // Give each request its own signal, because each request would leave a listener on the stream's signal.
       const controller = new AbortController();
       call.watcher = { ended: () => controller.abort() };
       const request = new Request("http://localhost/", {
@@ -75,7 +78,7 @@ export class TunnelServer implements CallOwner {
     call.end();
   }
 
-  /** Waits until no more calls arrive, or for the signal. Then ends the streams. */
+  /** Waits until no more calls arrive, or until the signal is aborted. Then ends the tunnel streams. */
   async drain(signal: AbortSignal): Promise<void> {
     await this.#mucp.drain(signal);
     for (const call of this.streaming) {
@@ -89,7 +92,7 @@ export function tunnelFetch(connection: Connection): typeof globalThis.fetch {
   return async (url, init) => {
     const request = new Request(url, init);
     const message = encode(request.headers, await request.bytes());
-    const stream = connection.open(TUNNEL, init?.signal ?? undefined);
+    const stream = connection.open(TUNNEL_REQUEST_HEADER, init?.signal ?? undefined);
     await stream.send(message);
     const response = await stream.messages[Symbol.asyncIterator]().next();
     stream.end();
@@ -102,16 +105,16 @@ export function tunnelFetch(connection: Connection): typeof globalThis.fetch {
 function encode(headers: Headers, body: Uint8Array): Uint8Array {
   const bytesOf = (text: string) => Uint8Array.from(text, (character) => character.charCodeAt(0));
   const entries = Array.from(headers, ([name, value]) => {
-    // Go Micro looks keys up as they are written.
+    // Capitalize the header name as Go Micro does, because its lookups are case-sensitive.
     const key = name === "micro-id"
       ? "Micro-ID"
       : name.replace(/(?:^|-)[a-z]/g, (start) => start.toUpperCase());
     return bytesField(
-      HEADER,
-      concat([bytesField(ENTRY_KEY, bytesOf(key)), bytesField(ENTRY_VALUE, bytesOf(value))]),
+      HEADER_TAG,
+      concat([bytesField(ENTRY_KEY_TAG, bytesOf(key)), bytesField(ENTRY_VALUE_TAG, bytesOf(value))]),
     );
   });
-  return concat([...entries, bytesField(BODY, body)]);
+  return concat([...entries, bytesField(BODY_TAG, body)]);
 }
 
 function decode(message: Uint8Array): { readonly headers: Headers; readonly body: Uint8Array<ArrayBuffer> } {
@@ -122,17 +125,17 @@ function decode(message: Uint8Array): { readonly headers: Headers; readonly body
   let body = EMPTY;
   let size = 0;
   for (const [key, value] of fieldsOf(message, "the message")) {
-    if (key === BODY) body = value;
-    if (key !== HEADER) continue;
-    if ((size += value.length) > MAX_HEADERS) {
-      throw new MuonError("resource_exhausted", `the headers have more than ${MAX_HEADERS} bytes`, {
+    if (key === BODY_TAG) body = value;
+    if (key !== HEADER_TAG) continue;
+    if ((size += value.length) > MAX_HEADER_BYTES) {
+      throw new MuonError("resource_exhausted", `the headers have more than ${MAX_HEADER_BYTES} bytes`, {
         id: ID,
       });
     }
     const entry = new Map(fieldsOf(value, "a header"));
-    const name = textOf(entry.get(ENTRY_KEY));
-    // Go Micro forwards the pseudo-headers of a gRPC call as metadata.
-    if (!name.startsWith(":")) headers.set(name, textOf(entry.get(ENTRY_VALUE)));
+    const name = textOf(entry.get(ENTRY_KEY_TAG));
+    // Skip pseudo-headers, which Go Micro forwards from a gRPC call as metadata.
+    if (!name.startsWith(":")) headers.set(name, textOf(entry.get(ENTRY_VALUE_TAG)));
   }
   headers.set("content-length", String(body.length));
   return { headers, body: body as Uint8Array<ArrayBuffer> };

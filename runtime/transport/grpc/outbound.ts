@@ -31,23 +31,29 @@ export interface CallCarrier {
   readonly context: GrpcContext;
   /** The server. */
   readonly peer: Peer;
-  /** Reads outputs. */
+  /** Reads the output messages of calls. */
   readonly reader: MessageReader;
-  /** The field from which both sides derive traces, if they do. */
+  /**
+   * The header from which both sides derive the trace ids of calls; `undefined` if this connection does not derive
+   * them.
+   */
   readonly traceSeed: HeaderField | undefined;
   /** Whether the server is muon itself, which sends headers only together with an output or an error. */
   readonly peerIsMuon: boolean;
-  /** Whether the server ends the connection, and takes the calls that it has not begun on the next one. */
+  /**
+   * Whether the server is only renewing the connection, so that calls that it has not begun can move to a new
+   * connection.
+   */
   readonly renewed: boolean;
   /** The headers of the last response. */
   lastResponse: ResponseHead | undefined;
-  /** Called before {@link CallCarrier.finished} for a call that was sent, and whose caller waits no longer. */
+  /** Called when a call that was sent has timed out, before {@link CallCarrier.finished}. */
   timedOut(call: OutboundCall): void;
   /** Called once for each call, when it is over. */
   finished(call: OutboundCall): void;
 }
 
-/** The results that only a call with a stream needs. */
+/** The promises and the message iterator that only a streaming call needs. */
 class StreamResults {
   readonly header = new LazyPromise<Metadata>();
   readonly trailer = new LazyPromise<Metadata>();
@@ -61,13 +67,16 @@ class StreamResults {
   }
 }
 
-/** A call of any kind. A single input has a sink, which gets a single output or the call itself as a stream. */
+/**
+ * An outgoing gRPC call of any kind. A call with a single input has a sink, which receives either the single output or,
+ * if the output is a stream, this call.
+ */
 export class OutboundCall extends WheelTimer
   implements CallHandle, ClientStream, HttpStreamEvents, MessageSource {
   readonly head: RequestHeader;
   /** Deadline of the first message, in ms on the steady clock. */
   deadline: number | undefined = undefined;
-  /** The `traceparent` that is sent besides the call's own metadata. */
+  /** The `traceparent` that is sent in addition to the call's metadata. */
   readonly ownTrace: string | undefined;
   readonly #carrier: CallCarrier;
   #input: Uint8Array | undefined;
@@ -76,17 +85,17 @@ export class OutboundCall extends WheelTimer
   #stream: HttpStream | undefined = undefined;
   #writer: MessageWriter | undefined = undefined;
   #response: ResponseHead | undefined = undefined;
-  /** The first message, while it is not known whether more follow. */
-  #first: Message | undefined = undefined;
+  /** The first output message, held back while it is not known whether more messages follow. */
+  #firstMessage: Message | undefined = undefined;
   #inputEnded: boolean;
   /** Whether the output is a stream that has begun. */
-  #streaming = false;
-  #over = false;
-  #canceled = false;
+  #isStreaming = false;
+  #isOver = false;
+  #isCanceled = false;
   #error: MuonError | undefined = undefined;
-  #unlisten: (() => void) | undefined = undefined;
+  #removeAbortListener: (() => void) | undefined = undefined;
 
-  /** Without `input` and `sink`, the input is a stream. */
+  /** Omit `input` and `sink` if the input is a stream. */
   constructor(carrier: CallCarrier, head: RequestHeader, input?: Uint8Array, sink?: ReplySink) {
     super();
     this.#carrier = carrier;
@@ -104,7 +113,7 @@ export class OutboundCall extends WheelTimer
     if (sink?.timed !== true) wheel.set(this, this.deadline);
   }
 
-  /** Before the start: whether the input is a stream. */
+  /** Whether the input is a stream. It is valid only until {@link OutboundCall.start} is called. */
   get hasInputStream(): boolean {
     return this.#input === undefined;
   }
@@ -139,7 +148,7 @@ export class OutboundCall extends WheelTimer
     const abort = () => this.cancel(abortError(signal.reason));
     if (signal.aborted) return abort();
     signal.addEventListener("abort", abort, { once: true });
-    this.#unlisten = () => signal.removeEventListener("abort", abort);
+    this.#removeAbortListener = () => signal.removeEventListener("abort", abort);
   }
 
   /** Begins the call on a stream whose headers are sent. */
@@ -153,8 +162,10 @@ export class OutboundCall extends WheelTimer
   }
 
   send(body: Uint8Array): Promise<void> | undefined {
-    // A server may respond before it has read all of the input.
-    if (this.#over) return rejected(this.#error ?? new MuonError("canceled", "the call is over", { id: ID }));
+    // The call may already be over, because a server may respond before it has read all of the input.
+    if (this.#isOver) {
+      return rejected(this.#error ?? new MuonError("canceled", "the call is over", { id: ID }));
+    }
     if (this.#writer !== undefined) return this.#writer.send(body);
     const sent = this.#results!.started.promise.then(() => this.send(body));
     sent.catch(() => {});
@@ -168,8 +179,8 @@ export class OutboundCall extends WheelTimer
   }
 
   cancel(error?: MuonError): void {
-    if (this.#over) return;
-    this.#canceled = true;
+    if (this.#isOver) return;
+    this.#isCanceled = true;
     if (error?.status === "deadline_exceeded" && this.#stream !== undefined) this.#carrier.timedOut(this);
     this.#fail(error ?? new MuonError("canceled", "the caller has canceled the call", { id: ID }));
   }
@@ -190,7 +201,8 @@ export class OutboundCall extends WheelTimer
 
   aborted(code: number | undefined, reason: string): void {
     if (this.#stream!.ended) return;
-    // grpc-go resets a stream at its deadline, which may arrive before our timer fires.
+    // Treat a reset after the deadline as a timeout. grpc-go resets a stream at its deadline, and the reset may arrive
+    // before our timer fires.
     if (code === ErrorCode.CANCEL && this.#carrier.context.clock.now() >= (this.deadline ?? Infinity)) {
       this.fire();
     } else if (code === ErrorCode.REFUSED_STREAM && this.#carrier.renewed) this.#fail(renewalError(ID));
@@ -198,7 +210,7 @@ export class OutboundCall extends WheelTimer
   }
 
   readable(): void {
-    if (this.#over) return;
+    if (this.#isOver) return;
     const stream = this.#stream!;
     try {
       if (this.#response === undefined) {
@@ -213,10 +225,11 @@ export class OutboundCall extends WheelTimer
           carrier.lastResponse,
         );
         this.#results?.header.resolve(this.#response.metadata);
-        // A server that sends its headers early has begun a stream that may stay quiet.
+        // Treat early headers from another server as the beginning of the stream, because its first message may not
+        // come for a long time.
         if (this.#expectsStream === true && !stream.ended && !carrier.peerIsMuon) this.#beginStream();
       }
-      if (!this.#streaming && stream.available > 0) this.#readFirst(stream);
+      if (!this.#isStreaming && stream.available > 0) this.#readFirstMessage(stream);
       if (stream.ended) this.#end(readOutcome(stream.trailers ?? []));
       this.#results?.messages.wake();
     } catch (error) {
@@ -224,32 +237,32 @@ export class OutboundCall extends WheelTimer
     }
   }
 
-  /** Whether the output is a stream; `undefined` if neither the server nor the caller says it. */
+  /** Whether the output is a stream; `undefined` if neither the server nor the caller has said so. */
   get #expectsStream(): boolean | undefined {
     const { kind } = this.head;
     return this.#response?.streaming ??
       (kind === undefined ? undefined : kind === "server" || kind === "bidi");
   }
 
-  #readFirst(stream: HttpStream): void {
-    const expected = this.#expectsStream;
-    if (expected ?? !this.#inputEnded) return this.#beginStream();
-    this.#first ??= this.#carrier.reader.take(stream, this.#response!.gzip);
-    if (this.#first === undefined || stream.available === 0) return;
-    if (expected === false) throw this.#notOne("several");
+  #readFirstMessage(stream: HttpStream): void {
+    const expectsStream = this.#expectsStream;
+    if (expectsStream ?? !this.#inputEnded) return this.#beginStream();
+    this.#firstMessage ??= this.#carrier.reader.take(stream, this.#response!.gzip);
+    if (this.#firstMessage === undefined || stream.available === 0) return;
+    if (expectsStream === false) throw this.#wrongOutputCountError("several");
     this.#beginStream();
   }
 
-  #notOne(sent: string): MuonError {
+  #wrongOutputCountError(outputCount: string): MuonError {
     return new MuonError(
       "unimplemented",
-      `${this.head.endpoint} has one output, and the server sent ${sent}`,
+      `${this.head.endpoint} has one output, and the server sent ${outputCount}`,
       { id: ID },
     );
   }
 
   #beginStream(): void {
-    this.#streaming = true;
+    this.#isStreaming = true;
     if (this.head.totalTimeout !== true) this.deadline = undefined;
     this.#carrier.context.wheel.cancel(this);
     const results = this.#results ??= new StreamResults(this);
@@ -262,35 +275,38 @@ export class OutboundCall extends WheelTimer
 
   #end({ error, trailer }: Outcome): void {
     if (error !== undefined) return this.#fail(error, trailer);
-    const first = this.#first;
-    if (this.#streaming || first instanceof Uint8Array) return this.#succeed(trailer);
-    if (first !== undefined) {
-      return void first.then((output) => {
-        this.#first = output;
+    const firstMessage = this.#firstMessage;
+    if (this.#isStreaming || firstMessage instanceof Uint8Array) return this.#succeed(trailer);
+    if (firstMessage !== undefined) {
+      return void firstMessage.then((output) => {
+        this.#firstMessage = output;
         this.#succeed(trailer);
       }, (error) => this.cancel(MuonError.from(error)));
     }
-    if (this.#expectsStream === false) return this.#fail(this.#notOne("none"), trailer);
+    if (this.#expectsStream === false) return this.#fail(this.#wrongOutputCountError("none"), trailer);
     this.#beginStream();
     this.#succeed(trailer);
   }
 
   #succeed(trailer: Metadata): void {
-    if (this.#over) return;
-    this.#leave();
+    if (this.#isOver) return;
+    this.#cleanUp();
     this.#results?.streaming.resolve(false);
     this.#results?.trailer.resolve(trailer);
     if (this.#sink === undefined) return;
     this.#sink.header = this.#response!.metadata;
-    this.#sink.reply(this.#first as Uint8Array, trailer, undefined);
+    this.#sink.reply(this.#firstMessage as Uint8Array, trailer, undefined);
   }
 
   #fail(cause: MuonError, trailer?: Metadata): void {
-    if (this.#over) return;
+    if (this.#isOver) return;
     const { service, endpoint } = this.head;
-    const located = cause.at({ service, endpoint, address: this.#carrier.peer.address });
-    const error = this.#error = withMetadata(located, { header: this.#response?.metadata, trailer });
-    this.#leave();
+    const errorWithLocation = cause.at({ service, endpoint, address: this.#carrier.peer.address });
+    const error = this.#error = withMetadata(errorWithLocation, {
+      header: this.#response?.metadata,
+      trailer,
+    });
+    this.#cleanUp();
     const results = this.#results;
     if (results !== undefined) {
       for (const result of [results.started, results.header, results.streaming, results.trailer]) {
@@ -300,10 +316,10 @@ export class OutboundCall extends WheelTimer
     this.#sink?.fail(error);
   }
 
-  #leave(): void {
-    this.#over = true;
+  #cleanUp(): void {
+    this.#isOver = true;
     this.#carrier.context.wheel.cancel(this);
-    this.#unlisten?.();
+    this.#removeAbortListener?.();
     this.#stream?.reset(ErrorCode.CANCEL);
     this.#writer?.release(this.#error);
     this.#results?.messages.wake();
@@ -311,15 +327,16 @@ export class OutboundCall extends WheelTimer
   }
 
   poll(): Message | undefined | null {
-    if (!this.#streaming && !this.#over) return undefined;
-    // A stream that the server failed delivers its messages before the error.
-    if (this.#error === undefined || (this.#streaming && !this.#canceled)) {
-      const message = this.#first ?? this.#carrier.reader.take(this.#stream!, this.#response?.gzip === true);
-      this.#first = undefined;
+    if (!this.#isStreaming && !this.#isOver) return undefined;
+    // If the server has failed a stream, deliver the received messages before the error.
+    if (this.#error === undefined || (this.#isStreaming && !this.#isCanceled)) {
+      const message = this.#firstMessage ??
+        this.#carrier.reader.take(this.#stream!, this.#response?.gzip === true);
+      this.#firstMessage = undefined;
       if (message !== undefined) return message;
     }
     if (this.#error !== undefined) throw this.#error;
-    return this.#over ? null : undefined;
+    return this.#isOver ? null : undefined;
   }
 
   readFailed(error: MuonError): MuonError {

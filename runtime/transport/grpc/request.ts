@@ -24,31 +24,31 @@ import {
 } from "./headers.ts";
 import { parseContentType, parseTimeout, readMetadata } from "./wire.ts";
 
-/** What follows from a `content-type` header. */
+/** The message format and the response headers that follow from a request's `content-type` header. */
 interface Format {
   /** Content type of the messages. */
   readonly contentType: string;
-  /** Headers of the response. */
+  /** The response headers for clients other than muon's. */
   readonly plain: readonly HeaderField[];
-  /** The same for muon's client, if the output is a single value. */
+  /** The response headers for muon's client if the output is a single value. */
   readonly value: readonly HeaderField[];
-  /** The same for muon's client, if the output is a stream. */
+  /** The response headers for muon's client if the output is a stream. */
   readonly stream: readonly HeaderField[];
 }
 
 const STATUS_OK = indexedField(":status", "200");
-/** Most formats in the cache. Clients may send any number of content types. */
+/** Maximum number of cached formats. The limit is needed because clients may send any number of content types. */
 const MAX_FORMATS = 32;
-const formats = new Map<string, Format>();
+const formatCache = new Map<string, Format>();
 
 function formatOf(header: string): Format {
-  let format = formats.get(header);
+  let format = formatCache.get(header);
   if (format !== undefined) return format;
   const plain = [STATUS_OK, indexedField("content-type", header), ACCEPT_GZIP];
   const contentType = parseContentType(header)?.contentType ?? header;
   format = { contentType, plain, value: [...plain, OUTPUT_VALUE], stream: [...plain, OUTPUT_STREAM] };
-  if (formats.size >= MAX_FORMATS) formats.clear();
-  formats.set(header, format);
+  if (formatCache.size >= MAX_FORMATS) formatCache.clear();
+  formatCache.set(header, format);
   return format;
 }
 
@@ -70,15 +70,17 @@ export class GrpcRequest implements RequestHeader {
   readonly gzip: boolean;
   readonly format: Format;
   readonly fields: readonly HeaderField[];
-  /** Start of the derived trace id, in hex. */
+  /** The seed from which the call's trace id is derived: the start of that id, in hex. */
   readonly traceSeed: string | undefined;
-  /** Why the request must be refused. */
+  /** The error with which the request must be refused; `undefined` if the request is valid. */
   readonly error: MuonError | undefined;
 
-  /** @param maxMetadata Most bytes of metadata. */
+  /** @param maxMetadata Maximum size of the metadata, in bytes. */
   constructor(fields: readonly HeaderField[], maxMetadata: number) {
     let path = "", type = "", encoding = "identity";
-    let timeout: string | undefined, firstTimeout: string | undefined, others: string[] | undefined;
+    let timeout: string | undefined,
+      firstMessageTimeout: string | undefined,
+      metadataPairs: string[] | undefined;
     for (const { name, value } of fields) {
       switch (name) {
         case ":method":
@@ -108,7 +110,7 @@ export class GrpcRequest implements RequestHeader {
           if (this.client === "other") this.client = "go-micro";
           break;
         case FIRST_MESSAGE_TIMEOUT:
-          firstTimeout = value;
+          firstMessageTimeout = value;
           break;
         case TRACE_SEED:
           if (/^[\da-f]{16}m?$/.test(value)) this.traceSeed = value;
@@ -120,7 +122,7 @@ export class GrpcRequest implements RequestHeader {
           this.inputStream = true;
           break;
         default:
-          (others ??= []).push(name, value);
+          (metadataPairs ??= []).push(name, value);
       }
     }
     this.fields = fields;
@@ -131,12 +133,12 @@ export class GrpcRequest implements RequestHeader {
     this.format = formatOf(type);
     this.contentType = this.format.contentType;
     this.gzip = encoding === "gzip";
-    if (this.client === "muon") timeout ??= firstTimeout;
+    if (this.client === "muon") timeout ??= firstMessageTimeout;
     else this.traceSeed = undefined;
     try {
-      if (others !== undefined) this.metadata = checkedMetadata(others, maxMetadata);
+      if (metadataPairs !== undefined) this.metadata = checkedMetadata(metadataPairs, maxMetadata);
       if (timeout !== undefined) this.timeout = parseTimeout(timeout);
-      if (!this.gzip && encoding !== "identity") throw unknownEncoding(encoding);
+      if (!this.gzip && encoding !== "identity") throw unknownEncodingError(encoding);
     } catch (error) {
       this.error = MuonError.from(error);
     }
@@ -157,7 +159,7 @@ function checkedMetadata(pairs: readonly string[], limit: number): Metadata {
   throw tooMuchMetadata(countedBytes(metadata), { limit, id: ID, notProcessed: true });
 }
 
-function unknownEncoding(encoding: string): MuonError {
+function unknownEncodingError(encoding: string): MuonError {
   const detail = `grpc-encoding must be gzip or identity: current value is ${
     JSON.stringify(encoding.slice(0, 40))
   }`;

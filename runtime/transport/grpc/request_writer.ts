@@ -27,59 +27,70 @@ import {
 import { formatContentType, formatTimeout, metadataFields } from "./wire.ts";
 
 const POST = indexedField(":method", "POST");
-const TRAILERS = indexedField("te", "trailers");
-/** Most endpoints in the cache. A gateway may be asked for any name. */
+const TE_TRAILERS = indexedField("te", "trailers");
+/**
+ * Maximum number of endpoints whose headers are cached. The limit is needed because a gateway may be asked for any
+ * name.
+ */
 const MAX_ENDPOINTS = 1_024;
 
-/** The fields that calls of one endpoint share. */
-interface Template {
+/** The header fields that all calls of one endpoint share. */
+interface HeaderTemplate {
   readonly service: string;
   readonly contentType: string;
   readonly kind: RequestHeader["kind"];
   readonly fields: readonly HeaderField[];
-  /** The last timeout in ms, and its field once two calls in a row had it. */
+  /**
+   * The timeout of the last call, in ms. `timeoutField` caches its header once two consecutive calls have had that
+   * timeout.
+   */
   timeout: number;
   timeoutField: HeaderField | undefined;
 }
 
-/** Creates the request headers of one connection. Repeated fields are the same objects, and take one byte each. */
+/**
+ * Creates the request headers of one connection. It reuses the objects of repeated fields, so that header compression
+ * sends each of them as one byte.
+ */
 export class RequestWriter {
-  readonly #origin: readonly HeaderField[];
+  readonly #originFields: readonly HeaderField[];
   readonly #maxMetadata: number;
-  #namespaces: HeaderField | undefined;
-  readonly #templates = new Map<string, Template>();
+  #namespacesField: HeaderField | undefined;
+  readonly #templates = new Map<string, HeaderTemplate>();
 
   constructor({ address, metadata }: Node, maxMetadata: number) {
     const scheme = metadata.secure === "true" ? "https" : "http";
     const authority = metadata[AUTHORITY] ?? address;
-    this.#origin = [POST, indexedField(":scheme", scheme), indexedField(":authority", authority)];
+    this.#originFields = [POST, indexedField(":scheme", scheme), indexedField(":authority", authority)];
     this.#maxMetadata = maxMetadata;
   }
 
   /**
    * Returns the headers of a call.
    *
-   * @param timeout Time that is left, in ms; 0: no limit.
-   * @throws {MuonError} If gRPC cannot carry its metadata or content type.
+   * @param timeout Time until the call's deadline, in ms; 0 if it has none.
+   * @throws {MuonError} If gRPC cannot carry the call's metadata or content type.
    */
   fields(
     { head, hasInputStream, ownTrace }: OutboundCall,
     timeout: number,
     traceSeed: HeaderField | undefined,
   ): readonly HeaderField[] {
-    const template = this.#template(head);
+    const template = this.#templateFor(head);
     const fields = template.fields.slice();
     if (timeout > 0) {
-      const total = head.totalTimeout === true;
+      const isTotalTimeout = head.totalTimeout === true;
       fields.push(
-        total ? { name: "grpc-timeout", value: formatTimeout(timeout) } : timeoutField(template, timeout),
+        isTotalTimeout
+          ? { name: "grpc-timeout", value: formatTimeout(timeout) }
+          : timeoutField(template, timeout),
       );
     }
     if (head.namespaces !== undefined) {
-      if (this.#namespaces?.value !== head.namespaces) {
-        this.#namespaces = indexedField(NAMESPACES, head.namespaces);
+      if (this.#namespacesField?.value !== head.namespaces) {
+        this.#namespacesField = indexedField(NAMESPACES, head.namespaces);
       }
-      fields.push(this.#namespaces);
+      fields.push(this.#namespacesField);
     }
     if (hasInputStream) fields.push(INPUT_STREAM);
     if (head.compression === "gzip") fields.push(GZIP);
@@ -92,11 +103,13 @@ export class RequestWriter {
     return appendPairs(fields, metadataFields(bare));
   }
 
-  #template(head: RequestHeader): Template {
+  #templateFor(head: RequestHeader): HeaderTemplate {
     const { service, endpoint, contentType, kind } = head;
-    const known = this.#templates.get(endpoint);
-    if (known?.service === service && known.contentType === contentType && known.kind === kind) return known;
-    // Some servers know protobuf only as the default, without its suffix.
+    const cached = this.#templates.get(endpoint);
+    if (cached?.service === service && cached.contentType === contentType && cached.kind === kind) {
+      return cached;
+    }
+    // Remove the suffix `+proto`, because some servers accept protobuf only as the default `application/grpc`.
     const type = formatContentType(contentType)?.replace(/\+proto$/, "");
     if (type === undefined) {
       const detail =
@@ -104,17 +117,27 @@ export class RequestWriter {
       throw new MuonError("invalid_argument", detail, { id: ID, notProcessed: true });
     }
     const path = head.package === "" ? `/${endpoint.replace(".", "/")}` : pathOf(head);
-    const own = [indexedField(":path", path), indexedField("content-type", type)];
-    const fields = [...this.#origin, ...own, TRAILERS, USER_AGENT, ACCEPT_GZIP];
-    const template: Template = { service, contentType, kind, fields, timeout: 0, timeoutField: undefined };
+    const endpointFields = [indexedField(":path", path), indexedField("content-type", type)];
+    const fields = [...this.#originFields, ...endpointFields, TE_TRAILERS, USER_AGENT, ACCEPT_GZIP];
+    const template: HeaderTemplate = {
+      service,
+      contentType,
+      kind,
+      fields,
+      timeout: 0,
+      timeoutField: undefined,
+    };
     if (this.#templates.size >= MAX_ENDPOINTS) this.#templates.clear();
     this.#templates.set(endpoint, template);
     return template;
   }
 }
 
-/** `grpc-timeout` would end a stream of responses, for which muon's timeout limits only the first message. */
-function timeoutField(template: Template, timeout: number): HeaderField {
+/**
+ * Returns the timeout header of a call. If the response is a stream, it uses muon's own header, because muon's timeout
+ * limits only the wait for the first message, while `grpc-timeout` would end the whole stream.
+ */
+function timeoutField(template: HeaderTemplate, timeout: number): HeaderField {
   const name = template.kind === "server" || template.kind === "bidi"
     ? FIRST_MESSAGE_TIMEOUT
     : "grpc-timeout";

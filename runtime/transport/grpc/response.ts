@@ -15,7 +15,7 @@ import { ID } from "./context.ts";
 import { OUTPUT_STREAM, pairsOf } from "./headers.ts";
 import { parseContentType, readMetadata, readStatus } from "./wire.ts";
 
-/** What the headers of a response say. */
+/** The parsed headers of a gRPC response. */
 export interface ResponseHead {
   /** The fields that were read. */
   readonly fields: readonly HeaderField[];
@@ -25,7 +25,7 @@ export interface ResponseHead {
   readonly metadata: Metadata;
   /** Whether messages may be compressed. */
   readonly gzip: boolean;
-  /** Whether the output is a stream. Only muon's servers say it. */
+  /** Whether the output is a stream; `undefined` if the server does not say. Only muon's servers do. */
   readonly streaming: boolean | undefined;
 }
 
@@ -33,15 +33,16 @@ export interface ResponseHead {
  * Reads the headers of a response.
  *
  * @param contentType Content type of the call's messages.
- * @param last The connection's last result. It is returned if the fields are the same, as they mostly are.
+ * @param previous The previous result on this connection. It is returned again if the fields are the same, as they usually
+ *   are.
  * @throws {MuonError} If the response is not gRPC, or its messages cannot be read.
  */
 export function readResponseHead(
   fields: readonly HeaderField[],
   contentType: string,
-  last?: ResponseHead,
+  previous?: ResponseHead,
 ): ResponseHead {
-  if (last?.contentType === contentType && sameFields(last.fields, fields)) return last;
+  if (previous?.contentType === contentType && sameFields(previous.fields, fields)) return previous;
   const status = Number(headerOf(fields, ":status"));
   const type = headerOf(fields, "content-type") ?? "";
   const parsed = parseContentType(type);
@@ -51,7 +52,7 @@ export function readResponseHead(
     }`;
     throw new MuonError(statusOfHttp(status), detail, { id: ID });
   }
-  // grpc-js and others name protobuf, whatever the codec.
+  // Also accept protobuf as the content type, because grpc-js and others report it whatever the codec is.
   if (parsed.contentType !== contentType && parsed.contentType !== "application/protobuf") {
     throw new MuonError("internal", `the response is ${parsed.contentType} instead of ${contentType}`, {
       id: ID,
@@ -77,7 +78,7 @@ export interface Outcome {
 }
 
 const SUCCESS: Outcome = { error: undefined, trailer: Metadata.EMPTY };
-/** How the JSON of Go Micro's errors begins. */
+/** Matches the beginning of an error in Go Micro's JSON format. */
 const GO_MICRO_ERROR = /^\{(?:"id":"[^"]*",)?"code":\d+,"(?:detail|status)":/;
 
 /** Reads the trailers of a response. */
@@ -96,7 +97,10 @@ export function readOutcome(trailers: readonly HeaderField[]): Outcome {
   return { error, trailer: readMetadata(pairs) };
 }
 
-/** Source: {@link https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md#errors | gRPC over HTTP2}. */
+/**
+ * The status for each error code of a stream reset. Source:
+ * {@link https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md#errors | gRPC over HTTP2}.
+ */
 const STATUS_OF_RESET: Readonly<Record<number, Status>> = {
   [ErrorCode.REFUSED_STREAM]: "unavailable",
   [ErrorCode.CANCEL]: "canceled",
@@ -104,7 +108,7 @@ const STATUS_OF_RESET: Readonly<Record<number, Status>> = {
   [ErrorCode.INADEQUATE_SECURITY]: "permission_denied",
 };
 
-/** Returns the error for a stream that was reset, or without a code for a lost connection. */
+/** Returns the error for a stream that was reset. If `code` is `undefined`, returns the error for a lost connection. */
 export function resetError(code: number | undefined, reason: string): MuonError {
   const status = code === undefined ? "unavailable" : STATUS_OF_RESET[code] ?? "internal";
   return new MuonError(status, reason, { id: ID, notProcessed: code === ErrorCode.REFUSED_STREAM });

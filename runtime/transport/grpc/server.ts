@@ -18,7 +18,7 @@ import { MessageReader } from "./messages.ts";
 import { isTunnel, TunnelServer } from "./mucp_tunnel.ts";
 import { GrpcRequest } from "./request.ts";
 
-const ONLY_POST = appendPairs([], [":status", "405", "allow", "POST"]);
+const METHOD_NOT_ALLOWED_HEADERS = appendPairs([], [":status", "405", "allow", "POST"]);
 
 /** Turns HTTP/2 streams into calls. */
 export class GrpcServer implements CallOwner {
@@ -26,11 +26,11 @@ export class GrpcServer implements CallOwner {
   readonly reader: MessageReader;
   readonly accept: CallHandler;
   readonly streaming: Set<InboundCall> = new Set();
-  #calls = 0;
-  /** The last request. Calls in a row often have the same headers. */
-  #last: GrpcRequest | undefined;
-  #tunnels: TunnelServer | undefined;
-  /** Exists once the server drains. */
+  #runningCalls = 0;
+  /** The parsed headers of the last request. They are cached because consecutive calls often have the same headers. */
+  #lastRequest: GrpcRequest | undefined;
+  #tunnelServer: TunnelServer | undefined;
+  /** Resolves when no call is running. It is created when the server begins to drain. */
   #idle: PromiseWithResolvers<void> | undefined;
 
   constructor(context: GrpcContext, accept: CallHandler) {
@@ -41,28 +41,29 @@ export class GrpcServer implements CallOwner {
 
   /** Serves a request whose content type is gRPC's. */
   serve(stream: HttpStream, peer: Peer): void {
-    // Clients retry a refused stream on another node, also if the call is not idempotent.
+    // Refuse the stream while draining. Clients retry a refused stream on another node, even if the call is not
+    // idempotent.
     if (this.#idle !== undefined) return stream.reset(ErrorCode.REFUSED_STREAM);
-    const head = this.#last !== undefined && sameFields(this.#last.fields, stream.headers)
-      ? this.#last
-      : this.#last = new GrpcRequest(stream.headers, this.context.limits.maxMetadata);
-    if (head.method !== "POST") return stream.writeHeaders(ONLY_POST, true);
-    const owner = isTunnel(head) ? this.#tunnels ??= new TunnelServer(this) : this;
-    if (owner === this) this.#calls++;
+    const head = this.#lastRequest !== undefined && sameFields(this.#lastRequest.fields, stream.headers)
+      ? this.#lastRequest
+      : this.#lastRequest = new GrpcRequest(stream.headers, this.context.limits.maxMetadata);
+    if (head.method !== "POST") return stream.writeHeaders(METHOD_NOT_ALLOWED_HEADERS, true);
+    const owner = isTunnel(head) ? this.#tunnelServer ??= new TunnelServer(this) : this;
+    if (owner === this) this.#runningCalls++;
     new InboundCall(owner, stream, head, peer).start();
   }
 
   finished(): void {
-    if (--this.#calls === 0) this.#idle?.resolve();
+    if (--this.#runningCalls === 0) this.#idle?.resolve();
   }
 
-  /** Refuses new calls, and waits for running ones. At the signal, it ends the streams that are still open. */
+  /** Refuses new calls, and waits for running calls. When the signal is aborted, ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#idle ??= Promise.withResolvers();
-    if (this.#calls === 0) this.#idle.resolve();
+    if (this.#runningCalls === 0) this.#idle.resolve();
     await Promise.all([
       untilAborted(this.#idle.promise, signal).catch(() => {}),
-      this.#tunnels?.drain(signal),
+      this.#tunnelServer?.drain(signal),
     ]);
     for (const call of this.streaming) call.stop(new MuonError("unavailable", STOPPED, { id: ID }));
   }

@@ -28,10 +28,10 @@ import { codecName, contentTypeOfCodec, decodeValue, encodeValue } from "../head
 /** Headers or trailers: alternating names, in lower case, and values. */
 export type HeaderFields = readonly string[];
 
-const ID = "muon.grpc";
+const ERROR_ID = "muon.grpc";
 
 /**
- * Parses a `content-type` header. Returns `undefined` if it is not one of gRPC or gRPC-Web.
+ * Parses a `content-type` header. Returns `undefined` if it is not a content type of gRPC or gRPC-Web.
  *
  * @example
  * ```ts
@@ -52,8 +52,15 @@ export function formatContentType(contentType: string): string | undefined {
   return name === undefined ? undefined : `application/grpc+${name}`;
 }
 
-/** The units of a timeout, in ms. */
-const UNITS: Readonly<Record<string, number>> = { n: 1e-6, u: 1e-3, m: 1, S: 1_000, M: 60_000, H: 3_600_000 };
+/** The length of each unit of `grpc-timeout`, in ms. */
+const TIMEOUT_UNITS: Readonly<Record<string, number>> = {
+  n: 1e-6,
+  u: 1e-3,
+  m: 1,
+  S: 1_000,
+  M: 60_000,
+  H: 3_600_000,
+};
 const MAX_TIMEOUT_VALUE = 99_999_999;
 
 /**
@@ -63,26 +70,26 @@ const MAX_TIMEOUT_VALUE = 99_999_999;
  */
 export function parseTimeout(header: string): number {
   const parts = /^(\d{1,8})([HMSmun])$/.exec(header);
-  if (parts !== null) return Math.max(1, Math.round(Number(parts[1]) * UNITS[parts[2]!]!));
+  if (parts !== null) return Math.max(1, Math.round(Number(parts[1]) * TIMEOUT_UNITS[parts[2]!]!));
   throw new MuonError(
     "invalid_argument",
     `grpc-timeout must be at most eight digits and a unit, such as 500m: current value is ${
       JSON.stringify(header.slice(0, 40))
     }`,
-    { id: ID, notProcessed: true },
+    { id: ERROR_ID, notProcessed: true },
   );
 }
 
 /** Returns the `grpc-timeout` header for a timeout in ms. */
 export function formatTimeout(ms: number): string {
   for (const unit of "mSMH") {
-    const value = Math.ceil(ms / UNITS[unit]!);
+    const value = Math.ceil(ms / TIMEOUT_UNITS[unit]!);
     if (value <= MAX_TIMEOUT_VALUE) return `${value}${unit}`;
   }
   return `${MAX_TIMEOUT_VALUE}H`;
 }
 
-const RESERVED: ReadonlySet<string> = new Set([
+const RESERVED_HEADERS: ReadonlySet<string> = new Set([
   "accept-encoding",
   "connection",
   "content-encoding",
@@ -106,7 +113,7 @@ const RESERVED: ReadonlySet<string> = new Set([
 
 /** Whether HTTP/2 or gRPC uses a header itself, so that it is not metadata. */
 export function isReserved(name: string): boolean {
-  return name.startsWith(":") || name.startsWith("grpc-") || RESERVED.has(name);
+  return name.startsWith(":") || name.startsWith("grpc-") || RESERVED_HEADERS.has(name);
 }
 
 /** Returns the first value of a header. */
@@ -122,8 +129,8 @@ export function readMetadata(fields: HeaderFields): Metadata {
     const name = fields[i]!;
     if (isReserved(name) || !isKey(name) || !isValue(fields[i + 1]!)) continue;
     const value = decodeValue(fields[i + 1]!);
-    const before = (entries ??= new Map()).get(name);
-    entries.set(name, before === undefined ? value : `${before}, ${value}`);
+    const previousValue = (entries ??= new Map()).get(name);
+    entries.set(name, previousValue === undefined ? value : `${previousValue}, ${value}`);
   }
   return entries === undefined ? Metadata.EMPTY : Metadata.trusted(entries);
 }
@@ -135,7 +142,7 @@ export function reservedKeyError(metadata: Metadata, notProcessed: boolean): Muo
     return new MuonError(
       notProcessed ? "invalid_argument" : "internal",
       `metadata "${key}" cannot be sent over gRPC, which reserves that header: rename it`,
-      { id: ID, notProcessed },
+      { id: ERROR_ID, notProcessed },
     );
   }
   return undefined;
@@ -145,14 +152,17 @@ export function reservedKeyError(metadata: Metadata, notProcessed: boolean): Muo
 export function metadataFields(metadata: Metadata): string[] {
   const fields: string[] = [];
   for (const [key, value] of metadata) {
-    // grpc-go cannot decode several binary values in one header.
+    // Send each binary value as a separate header, because grpc-go cannot decode several binary values in one header.
     const values = key.endsWith("-bin") ? value.split(/, ?/) : [value];
-    for (const one of values) fields.push(key, encodeValue(one));
+    for (const singleValue of values) fields.push(key, encodeValue(singleValue));
   }
   return fields;
 }
 
-/** Percent-encodes a text for `grpc-message`. HTTP/2 allows no space at either end of a value. */
+/**
+ * Percent-encodes a text for `grpc-message`. A space at either end is encoded too, because HTTP/2 does not allow it in
+ * a value.
+ */
 export function encodeMessage(message: string): string {
   return message.toWellFormed().replace(/[^\x20-\x24\x26-\x7e]+|^ | $/g, encodeURIComponent);
 }
@@ -165,15 +175,15 @@ export function decodeMessage(message: string): string {
   );
 }
 
-const OK: HeaderFields = Object.freeze(["grpc-status", "0"]);
-const DETAILS = "grpc-status-details-bin";
+const OK_TRAILERS: HeaderFields = Object.freeze(["grpc-status", "0"]);
+const DETAILS_HEADER = "grpc-status-details-bin";
 
 /**
  * Returns the trailers that end a call: its status, and for an error its message and details.
  *
  * @param error The error; `undefined` if the call succeeded.
- * @param limit Most characters of message and details together. A message is cut at half of this. Details that do not
- * fit are left out, and the message says so.
+ * @param limit Maximum number of characters of message and details together. The message is truncated at half of this.
+ *   Details that do not fit are left out, and the message says so.
  * @param reason The reason of the error, if the caller is a client of muon.
  */
 export function statusFields(
@@ -181,22 +191,30 @@ export function statusFields(
   limit: number,
   reason?: ErrorReason,
 ): HeaderFields {
-  if (error === undefined) return OK;
+  if (error === undefined) return OK_TRAILERS;
   const code = STATUSES.indexOf(error.status) + 1;
   let message = error.detail;
-  for (let keep = limit >> 1; keep > 0 && encodeMessage(message).length > limit / 2; keep >>= 1) {
-    message = `${message.slice(0, keep - 1)}…`;
+  for (
+    let keptLength = limit >> 1;
+    keptLength > 0 && encodeMessage(message).length > limit / 2;
+    keptLength >>= 1
+  ) {
+    message = `${message.slice(0, keptLength - 1)}…`;
   }
   const fields = ["grpc-status", String(code), MUON_ERROR, writeErrorFields(error, reason)];
   if (error.details !== undefined && error.details.length > 0) {
     const details = toUnpaddedBase64(writeStatus(code, message, error.details));
-    if (details.length + encodeMessage(message).length <= limit) fields.push(DETAILS, details);
+    if (details.length + encodeMessage(message).length <= limit) fields.push(DETAILS_HEADER, details);
     else {
       message += ` (its details were left out: they have ${details.length} bytes, too many for a trailer)`;
-      const short = shortDetails(error);
-      const rest = short && toUnpaddedBase64(writeStatus(code, message, short));
-      if (rest !== undefined && rest.length + encodeMessage(message).length <= limit) {
-        fields.push(DETAILS, rest);
+      const shortenedDetails = shortDetails(error);
+      const encodedShortDetails = shortenedDetails &&
+        toUnpaddedBase64(writeStatus(code, message, shortenedDetails));
+      if (
+        encodedShortDetails !== undefined &&
+        encodedShortDetails.length + encodeMessage(message).length <= limit
+      ) {
+        fields.push(DETAILS_HEADER, encodedShortDetails);
       }
     }
   }
@@ -209,18 +227,18 @@ export function readStatus(trailers: HeaderFields, where: Where): MuonError | un
   const code = fieldValue(trailers, "grpc-status");
   if (code === "0") return undefined;
   if (code === undefined) {
-    return new MuonError("unknown", "the response ended without grpc-status", { id: ID, where });
+    return new MuonError("unknown", "the response ended without grpc-status", { id: ERROR_ID, where });
   }
   let message = decodeMessage(fieldValue(trailers, "grpc-message") ?? "");
   let details: readonly ErrorDetail[] = [];
   try {
-    details = readDetails(fromBase64(fieldValue(trailers, DETAILS) ?? ""));
+    details = readDetails(fromBase64(fieldValue(trailers, DETAILS_HEADER) ?? ""));
   } catch {
-    message += ` (its details were left out: ${DETAILS} is malformed)`;
+    message += ` (its details were left out: ${DETAILS_HEADER} is malformed)`;
   }
   const fields = fieldValue(trailers, MUON_ERROR);
   const error = new MuonError(STATUSES[Number(code) - 1] ?? "unknown", message, {
-    id: ID,
+    id: ERROR_ID,
     where,
     answered: true,
     ...readErrorFields(fields),
@@ -229,37 +247,39 @@ export function readStatus(trailers: HeaderFields, where: Where): MuonError | un
   return withReceivedReason(error, new URLSearchParams(fields).get("reason"));
 }
 
-// Keys of the fields of google.rpc.Status and google.protobuf.Any: number << 3 | wire type.
-const STATUS_CODE = 1 << 3;
-const STATUS_MESSAGE = 2 << 3 | 2;
-const STATUS_DETAIL = 3 << 3 | 2;
-const ANY_TYPE = 1 << 3 | 2;
-const ANY_VALUE = 2 << 3 | 2;
-const PROTOBUF_DETAIL = "type.googleapis.com/";
+// The protobuf tags (field number << 3 | wire type) of google.rpc.Status and google.protobuf.Any.
+const STATUS_CODE_TAG = 1 << 3;
+const STATUS_MESSAGE_TAG = 2 << 3 | 2;
+const STATUS_DETAIL_TAG = 3 << 3 | 2;
+const ANY_TYPE_TAG = 1 << 3 | 2;
+const ANY_VALUE_TAG = 2 << 3 | 2;
+const PROTOBUF_TYPE_URL_PREFIX = "type.googleapis.com/";
 /** Start of the type URL of a detail whose value is JSON instead of a protobuf message. */
-const JSON_DETAIL = "muon.json/";
+const JSON_TYPE_URL_PREFIX = "muon.json/";
 
 function writeStatus(code: number, message: string, details: readonly ErrorDetail[]): Uint8Array {
   return concat([
-    Uint8Array.of(STATUS_CODE, code),
-    bytesField(STATUS_MESSAGE, utf8(message)),
+    Uint8Array.of(STATUS_CODE_TAG, code),
+    bytesField(STATUS_MESSAGE_TAG, utf8(message)),
     ...details.map(({ type, value }) => {
       const [prefix, bytes] = isBytes(value)
-        ? [PROTOBUF_DETAIL, value]
-        : [JSON_DETAIL, utf8(detailJson(value))];
-      const any = concat([bytesField(ANY_TYPE, utf8(prefix + type)), bytesField(ANY_VALUE, bytes)]);
-      return bytesField(STATUS_DETAIL, any);
+        ? [PROTOBUF_TYPE_URL_PREFIX, value]
+        : [JSON_TYPE_URL_PREFIX, utf8(detailJson(value))];
+      const any = concat([bytesField(ANY_TYPE_TAG, utf8(prefix + type)), bytesField(ANY_VALUE_TAG, bytes)]);
+      return bytesField(STATUS_DETAIL_TAG, any);
     }),
   ]);
 }
 
 function readDetails(status: Uint8Array): ErrorDetail[] {
-  return [...fieldsOf(status, "the status")].filter(([key]) => key === STATUS_DETAIL).map(([, detail]) => {
-    const any = new Map(fieldsOf(detail, "a detail"));
-    const url = text(any.get(ANY_TYPE) ?? EMPTY);
-    const value = any.get(ANY_VALUE) ?? EMPTY;
-    return url.startsWith(JSON_DETAIL)
-      ? { type: url.slice(JSON_DETAIL.length), value: readJson(text(value)) }
-      : { type: url.slice(url.lastIndexOf("/") + 1), value };
-  });
+  return [...fieldsOf(status, "the status")].filter(([key]) => key === STATUS_DETAIL_TAG).map(
+    ([, detail]) => {
+      const any = new Map(fieldsOf(detail, "a detail"));
+      const url = text(any.get(ANY_TYPE_TAG) ?? EMPTY);
+      const value = any.get(ANY_VALUE_TAG) ?? EMPTY;
+      return url.startsWith(JSON_TYPE_URL_PREFIX)
+        ? { type: url.slice(JSON_TYPE_URL_PREFIX.length), value: readJson(text(value)) }
+        : { type: url.slice(url.lastIndexOf("/") + 1), value };
+    },
+  );
 }

@@ -13,7 +13,7 @@ export interface MediaType {
   readonly name: string;
   /** muon's content type of a message, such as `application/json`. */
   readonly contentType: string;
-  /** The protocol of the envelopes; `undefined` if the body is one message. */
+  /** The streaming protocol whose envelopes frame the messages; `undefined` if the body is a single message. */
   readonly protocol: StreamProtocol | undefined;
   /** Whether the body is base64, as in `application/grpc-web-text`. */
   readonly base64: boolean;
@@ -31,13 +31,13 @@ export function mediaType(header: string): MediaType | undefined {
   const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(header)?.[1];
   if (charset !== undefined && !/^utf-?8$/i.test(charset)) return undefined;
   const name = header.split(";", 1)[0]!.trim().toLowerCase();
-  const web = /^application\/grpc-web(-text)?(?:\+(.+))?$/.exec(name);
-  if (web !== null) {
+  const grpcWebMatch = /^application\/grpc-web(-text)?(?:\+(.+))?$/.exec(name);
+  if (grpcWebMatch !== null) {
     return {
       name,
-      contentType: contentTypeOfCodec(web[2] ?? "proto"),
+      contentType: contentTypeOfCodec(grpcWebMatch[2] ?? "proto"),
       protocol: GRPC_WEB,
-      base64: web[1] !== undefined,
+      base64: grpcWebMatch[1] !== undefined,
     };
   }
   const [, stream, codec] = /^application\/(connect\+)?(.+)$/.exec(name) ?? [];
@@ -49,7 +49,10 @@ export function mediaType(header: string): MediaType | undefined {
   };
 }
 
-/** Returns Connect's content type for one message. It differs from muon's for protobuf. */
+/**
+ * Returns Connect's content type for a body that is a single message. For protobuf, it differs from muon's content
+ * type.
+ */
 export function plainType(contentType: string): string {
   const codec = codecName(contentType);
   return codec === undefined ? contentType : `application/${codec}`;

@@ -23,20 +23,23 @@ export class HttpStream extends Outbound implements ClientStream {
   readonly #header = new LazyPromise<Metadata>();
   readonly #trailer = new LazyPromise<Metadata>();
   readonly #streaming = new LazyPromise<boolean>();
-  readonly #answer = new LazyPromise<Answers>();
+  readonly #responseMessages = new LazyPromise<ResponseMessages>();
   #writer: EnvelopeWriter | undefined;
-  #ended = false;
+  #isInputEnded = false;
   /** Headers of the response, once they have arrived. */
-  #received: Metadata | undefined;
-  /** How the call ends if the body has no last envelope; `undefined`: it must have one. */
+  #responseHeader: Metadata | undefined;
+  /**
+   * The outcome of the call according to the response headers. It is used if the body has no final envelope. If it is
+   * `undefined`, the body must have a final envelope.
+   */
   #endInHeaders: StreamEnd | undefined;
   /** How many messages have arrived. */
-  #count = 0;
+  #messageCount = 0;
   /** The first message, until it is read. */
-  #first: ReturnType<Answers["next"]> | undefined;
+  #firstMessage: ReturnType<ResponseMessages["next"]> | undefined;
   #error: MuonError | undefined;
   #signal: AbortSignal | undefined;
-  readonly #abandoned = () =>
+  readonly #onAbort = () =>
     this.cancel(abortError(this.#signal!.reason).at(this.connection.where(this.head)));
 
   get header(): Promise<Metadata> {
@@ -60,23 +63,26 @@ export class HttpStream extends Outbound implements ClientStream {
     const { head, connection } = this;
     if (signal?.aborted) return this.stop(abortError(signal.reason).at(connection.where(head)));
     this.#signal = signal;
-    signal?.addEventListener("abort", this.#abandoned, { once: true });
+    signal?.addEventListener("abort", this.#onAbort, { once: true });
     this.setTimer();
     const writer = this.#writer = new EnvelopeWriter({ window: connection.limits.window, gone: () => {} });
-    // Node's fetch sends the headers only with the first bytes of the body. So an empty envelope goes first.
+    // Send an empty envelope first, because Node's fetch sends the headers only with the first bytes of the body.
     if (connection.isMuon) writer.write(EMPTY, NOTHING);
     void this.#run(writer);
   }
 
-  /** Takes over a response in envelopes from a unary call. Resolves when the first envelope has arrived. */
+  /**
+   * Takes over the response of a unary call, when that response turns out to be in envelopes. Resolves when the first
+   * envelope has arrived.
+   */
   answered(response: Response): Promise<void> {
     return this.#begin(response, true);
   }
 
   send(body: Uint8Array): Promise<void> | undefined {
     if (this.#error !== undefined) return rejected(this.#error);
-    if (this.over) return rejected(overAlready(this));
-    if (this.#ended || this.#writer === undefined) {
+    if (this.over) return rejected(callOverError(this));
+    if (this.#isInputEnded || this.#writer === undefined) {
       throw new TypeError("A call's input has ended: nothing more can be sent");
     }
     const refusal = this.connection.refusedSize(body.length);
@@ -89,12 +95,12 @@ export class HttpStream extends Outbound implements ClientStream {
     return rejected(this.#error);
   }
 
-  /** Ends the input. Ignores a trailer: Connect has no place for one from the client, and handlers never see one. */
+  /** Ends the input. A trailer is ignored, because Connect cannot carry a client's trailer, and handlers never see one. */
   end(): void {
-    if (this.#ended || this.over) return;
-    this.#ended = true;
-    // Deno's server does not notice the end of a request body after it has begun to respond. So muon's servers also get
-    // a last message.
+    if (this.#isInputEnded || this.over) return;
+    this.#isInputEnded = true;
+    // Send muon's servers an explicit final envelope too, because Deno's server does not notice the end of a request
+    // body after it has begun to respond.
     if (this.connection.isMuon) this.#writer?.write(EMPTY, this.connection.protocol.endFlag);
     this.#writer?.close();
   }
@@ -117,9 +123,9 @@ export class HttpStream extends Outbound implements ClientStream {
     try {
       const request = { headers: envelopeHeaders(this.head, this.connection), body: writer.readable };
       const response = await this.connection.send(this.head, request, this.abort.signal);
-      const form = await this.formOf(response);
+      const format = await this.formOf(response);
       if (this.over) return;
-      await this.#begin(response, form === "enveloped");
+      await this.#begin(response, format === "enveloped");
     } catch (thrown) {
       if (!this.over) this.stop(this.errorOf(thrown));
     }
@@ -130,32 +136,38 @@ export class HttpStream extends Outbound implements ClientStream {
     const { protocol, limits: { maxMessage } } = connection;
     const { headers } = response;
     const { header, trailer } = answerMetadata(headers);
-    this.#header.resolve(this.#received = header);
-    let answers: Answers;
+    this.#header.resolve(this.#responseHeader = header);
+    let responseMessages: ResponseMessages;
     if (enveloped) {
       const gzip = isGzip(headers.get(protocol.encodingHeader), "output");
       const body = response.body ?? new Blob().stream();
-      answers = new EnvelopeReader(body, { maxMessage, what: "output", endFlag: protocol.endFlag, gzip });
+      responseMessages = new EnvelopeReader(body, {
+        maxMessage,
+        what: "output",
+        endFlag: protocol.endFlag,
+        gzip,
+      });
       if (protocol === GRPC_WEB) {
         this.#endInHeaders = endOfTrailers([...headers].flat(), connection.where(head));
       }
     } else {
-      answers = new WholeBody(response, maxMessage);
+      responseMessages = new SingleMessageReader(response, maxMessage);
       this.#endInHeaders = { error: undefined, trailer };
     }
-    // Servers may send their headers early, but the timeout runs until the first message. The reader gets any error.
-    await (this.#first = answers.next()).catch(() => {});
+    // Wait for the first message before stopping the timer, because servers may send their headers early. An error is
+    // ignored here, because the reader gets it later.
+    await (this.#firstMessage = responseMessages.next()).catch(() => {});
     this.timer?.cancel();
-    this.#answer.resolve(answers);
+    this.#responseMessages.resolve(responseMessages);
     this.#streaming.resolve(enveloped && !hasOneOutput(head, connection));
   }
 
   async *#messages(): AsyncGenerator<Uint8Array, void> {
     let done = false;
     try {
-      const answers = await this.#answer.promise;
+      const responseMessages = await this.#responseMessages.promise;
       for (;;) {
-        const item = await this.#next(answers);
+        const item = await this.#next(responseMessages);
         if (item === undefined) {
           done = true;
           return;
@@ -166,25 +178,27 @@ export class HttpStream extends Outbound implements ClientStream {
       done = true;
       throw thrown;
     } finally {
-      // The reader left the loop.
+      // Cancel the call if the reader has left its loop early.
       if (!done) this.cancel();
     }
   }
 
   /** Returns the next message, or `undefined` after the last one. */
-  async #next(answers: Answers): Promise<Uint8Array | undefined> {
+  async #next(responseMessages: ResponseMessages): Promise<Uint8Array | undefined> {
     if (this.#error !== undefined) throw this.#error;
     try {
-      const item = await (this.#first ?? answers.next());
-      this.#first = undefined;
+      const item = await (this.#firstMessage ?? responseMessages.next());
+      this.#firstMessage = undefined;
       if (this.#error !== undefined) throw this.#error;
       if (item?.end === false) {
-        if (++this.#count > 1 && hasOneOutput(this.head, this.connection)) throw notOne("several");
+        if (++this.#messageCount > 1 && hasOneOutput(this.head, this.connection)) {
+          throw wrongOutputCountError("several");
+        }
         return item.body;
       }
-      // Read to the end of the body: only then can the connection serve the next request.
-      if (item !== undefined) answers.next().catch(() => {});
-      this.#ending(item?.body);
+      // Read to the end of the body, because only then can the connection serve the next request.
+      if (item !== undefined) responseMessages.next().catch(() => {});
+      this.#handleStreamEnd(item?.body);
       if (this.#error !== undefined) throw this.#error;
       return undefined;
     } catch (thrown) {
@@ -193,55 +207,60 @@ export class HttpStream extends Outbound implements ClientStream {
     }
   }
 
-  /** Ends the call. `last` is the content of the last envelope, if the body has one. */
-  #ending(last: Uint8Array | undefined): void {
+  /**
+   * Ends the call with the outcome that the server has sent. `finalEnvelope` is the content of the final envelope, if
+   * the body has one.
+   */
+  #handleStreamEnd(finalEnvelope: Uint8Array | undefined): void {
     const { connection, head } = this;
     const { protocol } = connection;
     // gRPC-Web has the status in its headers only if the body is empty.
-    const inHeaders = protocol === GRPC_WEB && this.#count > 0 ? undefined : this.#endInHeaders;
-    const end = last === undefined ? inHeaders : readEnd(protocol, last, connection.where(head));
+    const inHeaders = protocol === GRPC_WEB && this.#messageCount > 0 ? undefined : this.#endInHeaders;
+    const end = finalEnvelope === undefined
+      ? inHeaders
+      : readEnd(protocol, finalEnvelope, connection.where(head));
     if (end === undefined) throw new TypeError("the stream was cut off");
     const { error, trailer } = end;
     if (error !== undefined) {
       connection.failed(error);
       return this.#fail(withMetadata(error, { trailer }));
     }
-    if (this.#count === 0 && hasOneOutput(head, connection)) throw notOne("none");
+    if (this.#messageCount === 0 && hasOneOutput(head, connection)) throw wrongOutputCountError("none");
     this.#finish(trailer);
   }
 
   #finish(trailer: Metadata): void {
     if (this.over) return;
     this.#trailer.resolve(trailer);
-    this.#leave();
+    this.#cleanUp();
     this.#writer?.close();
   }
 
   #fail(failure: MuonError): void {
     if (this.over) return;
-    const error = this.#error = withMetadata(failure, { header: this.#received });
+    const error = this.#error = withMetadata(failure, { header: this.#responseHeader });
     this.#header.reject(error);
     this.#streaming.reject(error);
     this.#trailer.reject(error);
-    this.#answer.reject(error);
-    this.#leave();
+    this.#responseMessages.reject(error);
+    this.#cleanUp();
     this.#writer?.break(error);
   }
 
-  #leave(): void {
-    this.#signal?.removeEventListener("abort", this.#abandoned);
+  #cleanUp(): void {
+    this.#signal?.removeEventListener("abort", this.#onAbort);
     super.leave();
   }
 }
 
 /** Source of the messages of a response. */
-interface Answers {
+interface ResponseMessages {
   /** Returns the next message, or `undefined` if there is none. */
   next(): Promise<{ readonly body: Uint8Array; readonly end: boolean } | undefined>;
 }
 
-/** A response with a single value. */
-class WholeBody implements Answers {
+/** Reads a response whose whole body is a single message. */
+class SingleMessageReader implements ResponseMessages {
   readonly #limit: number;
   #response: Response | undefined;
 
@@ -261,22 +280,25 @@ class WholeBody implements Answers {
   }
 }
 
-/** gRPC and Connect specify `unimplemented` for the wrong number of outputs. */
-function notOne(sent: "none" | "several"): MuonError {
+/**
+ * Returns the error for a call that should have one output, but has none or several. gRPC and Connect specify
+ * `unimplemented` for this.
+ */
+function wrongOutputCountError(outputCount: "none" | "several"): MuonError {
   return new MuonError(
     "unimplemented",
-    `expected one output, and the server sent ${sent}: to read a stream, call with a definition that declares the endpoint's kind`,
+    `expected one output, and the server sent ${outputCount}: to read a stream, call with a definition that declares the endpoint's kind`,
     { id: "muon.http" },
   );
 }
 
-function overAlready(call: HttpStream): MuonError {
+function callOverError(call: HttpStream): MuonError {
   return new MuonError("canceled", `the call of ${call.head.endpoint} is over: it was answered`, {
     id: "muon.http",
   });
 }
 
-/** Converts the reason of the caller's abort signal. */
+/** Converts the reason of the caller's abort signal to a `MuonError`. */
 function abortError(reason: unknown): MuonError {
   return MuonError.from(reason, {
     id: "muon.http",

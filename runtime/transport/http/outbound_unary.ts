@@ -47,30 +47,32 @@ export class UnaryCall extends Outbound implements CallHandle {
         const stream = new HttpStream(this.connection, this.head, this.abort);
         await stream.answered(response);
         if (this.over) return;
-        return hasOneOutput(this.head, this.connection) ? await this.#readOne(stream) : this.#upgrade(stream);
+        return hasOneOutput(this.head, this.connection)
+          ? await this.#readSingleOutput(stream)
+          : this.#continueAsStream(stream);
       }
       const { limits } = this.connection;
-      const answer = await readBody(response, { limit: limits.maxMessage, what: "output", id: "muon.http" });
-      this.#reply(answer, answerMetadata(response.headers));
+      const output = await readBody(response, { limit: limits.maxMessage, what: "output", id: "muon.http" });
+      this.#reply(output, answerMetadata(response.headers));
     } catch (thrown) {
       if (!this.over) this.stop(this.errorOf(thrown));
     }
   }
 
   /**
-   * Connect servers expect the input of a streaming endpoint in an envelope, even if it is a single value. They refuse
-   * other inputs with HTTP 415, without reading them. The request is then sent again with an envelope, so that callers
-   * need not know which endpoints stream.
+   * Sends the request. Connect servers expect the input of a streaming endpoint in an envelope, even if it is a single
+   * value. They refuse other inputs with HTTP 415, without reading them. The request is then sent again with an
+   * envelope, so that callers need not know which endpoints stream.
    */
   async #post(body: Uint8Array): Promise<Response> {
     const { connection, head } = this;
-    const streamed = envelopedType(head.contentType, connection.protocol);
-    const isStream = streamed !== undefined && head.kind !== undefined && head.kind !== "unary";
+    const streamContentType = envelopedType(head.contentType, connection.protocol);
+    const isStream = streamContentType !== undefined && head.kind !== undefined && head.kind !== "unary";
     const enveloped = connection.protocol === GRPC_WEB || (isStream && !connection.isMuon);
     const response = await this.#send(body, enveloped);
     if (response.status !== 415 || connection.isMuon || enveloped || head.kind !== undefined) return response;
-    const wanted = response.headers.get("accept-post") ?? streamed ?? null;
-    if (!accepts(wanted, streamed) || this.over) return response;
+    const acceptedTypes = response.headers.get("accept-post") ?? streamContentType ?? null;
+    if (!accepts(acceptedTypes, streamContentType) || this.over) return response;
     await readBody(response, ERROR_BODY);
     return await this.#send(body, true);
   }
@@ -82,7 +84,7 @@ export class UnaryCall extends Outbound implements CallHandle {
   }
 
   /** Reads a single value that comes in an envelope. */
-  async #readOne(stream: HttpStream): Promise<void> {
+  async #readSingleOutput(stream: HttpStream): Promise<void> {
     const [output] = await Array.fromAsync(stream.messages);
     this.#reply(output!, { header: await stream.header, trailer: await stream.trailer });
   }
@@ -94,8 +96,8 @@ export class UnaryCall extends Outbound implements CallHandle {
     this.#sink.reply(output, trailer, undefined);
   }
 
-  /** Continues the call as a stream, because the response is one. */
-  #upgrade(call: HttpStream): void {
+  /** Continues the call as a streaming call, because the response is a stream. */
+  #continueAsStream(call: HttpStream): void {
     this.over = true;
     this.timer?.cancel();
     this.connection.replace(this, call);

@@ -12,15 +12,21 @@ import { isGzip } from "./headers.ts";
 
 /** The input of a GET request. */
 export interface QueryInput {
-  /** Its content type. */
+  /** The content type of the input. */
   readonly contentType: string;
-  /** Its bytes. */
+  /** The encoded input. */
   readonly body: Uint8Array;
   /** Whether the bytes are compressed with gzip. */
   readonly compressed: boolean;
 }
 
-const KNOWN: ReadonlySet<string> = new Set(["connect", "encoding", "message", "base64", "compression"]);
+const KNOWN_PARAMETERS: ReadonlySet<string> = new Set([
+  "connect",
+  "encoding",
+  "message",
+  "base64",
+  "compression",
+]);
 
 /**
  * Reads the input of a GET request.
@@ -37,22 +43,25 @@ export function inputOfQuery(
   const start = path.indexOf("?");
   const query = new URLSearchParams(start < 0 ? "" : path.slice(start + 1));
   for (const name of query.keys()) {
-    // Connect's clients always send `encoding`, and may add parameters. Without it, `?name=John` is likely a mistake.
-    if (KNOWN.has(name) || query.has("encoding")) continue;
-    throw wrong(
+    // Reject an unknown parameter only if `encoding` is missing, because `?name=John` is then likely a mistake.
+    // Connect's clients always send `encoding`, and may add other parameters.
+    if (KNOWN_PARAMETERS.has(name) || query.has("encoding")) continue;
+    throw invalidQueryError(
       `unknown query parameter ${JSON.stringify(name.slice(0, 100))}: the input goes into "message", as ` +
         `?message=${encodeURIComponent('{"name":"John"}')}`,
     );
   }
   const compressed = isGzip(query.get("compression"), "input");
   const version = query.get("connect") ?? "v1";
-  if (version !== "v1") throw wrong(`connect must be v1: current value is ${JSON.stringify(version)}`);
+  if (version !== "v1") {
+    throw invalidQueryError(`connect must be v1: current value is ${JSON.stringify(version)}`);
+  }
   const message = query.get("message") ?? "";
   let body: Uint8Array;
   try {
     body = query.get("base64") === "1" ? fromBase64Url(message.replace(/=+$/, "")) : utf8(message);
   } catch {
-    throw wrong(`"message" is not base64`);
+    throw invalidQueryError(`"message" is not base64`);
   }
   if (body.length > maxMessage) {
     const error = new MuonError(
@@ -65,7 +74,7 @@ export function inputOfQuery(
   return { contentType: contentTypeOfCodec(query.get("encoding") ?? "json"), body, compressed };
 }
 
-/** Returns the query for an input, with `?`; `undefined` if Connect has no name for its codec. */
+/** Returns the query string for an input, including `?`; `undefined` if Connect has no name for the input's codec. */
 export function queryOfInput({ contentType, body, compressed }: QueryInput): string | undefined {
   const codec = codecName(contentType);
   if (codec === undefined) return undefined;
@@ -74,6 +83,6 @@ export function queryOfInput({ contentType, body, compressed }: QueryInput): str
   return `?connect=v1&base64=1${compression}&encoding=${encodeURIComponent(codec)}&message=${message}`;
 }
 
-function wrong(why: string): MuonError {
-  return new MuonError("invalid_argument", why, { id: "muon.http", notProcessed: true });
+function invalidQueryError(detail: string): MuonError {
+  return new MuonError("invalid_argument", detail, { id: "muon.http", notProcessed: true });
 }

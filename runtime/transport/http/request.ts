@@ -15,24 +15,24 @@ import { GRPC_WEB, type StreamProtocol } from "./stream_protocol.ts";
 
 /** What a client knows about a server. */
 export interface KnownServer {
-  /** Whether it is muon, which accepts more than the Connect protocol defines. */
+  /** Whether the server is muon, which accepts more than the Connect protocol defines. */
   readonly isMuon: boolean;
-  /** Its protocol for messages in envelopes. With gRPC-Web, all messages are in envelopes. */
+  /** The server's protocol for messages in envelopes. With gRPC-Web, all messages are in envelopes. */
   readonly protocol: StreamProtocol;
 }
 
 /** An HTTP request to the path of an endpoint. */
 export interface HttpRequest {
-  /** Its headers. */
+  /** The request headers. */
   readonly headers: Record<string, string>;
-  /** Its query, with `?`. @default {none} */
+  /** The query string, including `?`. @default {none} */
   readonly query?: string;
   /** The body of a POST request; `null` for GET. */
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null;
 }
 
 /** Longest query of a GET request, in characters. Proxies commonly accept request lines of 8 KiB. */
-const MAX_QUERY = 7_000;
+const MAX_QUERY_LENGTH = 7_000;
 
 /** Returns the request for a call with one input. */
 export async function singleRequest(
@@ -50,9 +50,9 @@ export async function singleRequest(
   }
   const headers = commonHeaders(head, server, head.timeout);
   headers["accept-encoding"] = head.compression ?? "identity";
-  if (head.idempotentOnly === true && body.length <= MAX_QUERY) {
+  if (head.idempotentOnly === true && body.length <= MAX_QUERY_LENGTH) {
     const query = queryOfInput({ contentType: head.contentType, body, compressed });
-    if (query !== undefined && query.length <= MAX_QUERY) return { headers, query, body: null };
+    if (query !== undefined && query.length <= MAX_QUERY_LENGTH) return { headers, query, body: null };
   }
   headers["content-type"] = plainType(head.contentType);
   if (compressed) headers["content-encoding"] = "gzip";
@@ -62,7 +62,8 @@ export async function singleRequest(
 /** Returns the headers of a request whose messages are in envelopes. */
 export function envelopeHeaders(head: RequestHeader, server: KnownServer): Record<string, string> {
   const { protocol, isMuon } = server;
-  // In Connect and gRPC-Web, a timeout limits the whole stream. muon's limits only the wait for its first message.
+  // Send other servers the timeout only if it is meant for the whole call. In Connect and gRPC-Web, a timeout limits
+  // the whole stream, while muon's limits only the wait for the first message.
   const sendsTimeout = isMuon || head.totalTimeout === true || hasOneOutput(head, server);
   const headers = commonHeaders(head, server, sendsTimeout ? head.timeout : 0);
   headers["content-type"] = envelopedType(head.contentType, protocol)!;
@@ -74,8 +75,9 @@ export function envelopeHeaders(head: RequestHeader, server: KnownServer): Recor
 }
 
 /**
- * Whether a response in envelopes holds a single value. The wire does not say. If the endpoint's kind is unknown, the
- * likely one is assumed: Connect uses envelopes only for streams, gRPC-Web for all calls.
+ * Whether a response in envelopes holds a single value. The response itself does not show this. If the endpoint's kind
+ * is unknown, the likelier case is assumed: Connect uses envelopes only for streams, and gRPC-Web uses them for all
+ * calls.
  */
 export function hasOneOutput({ kind }: RequestHeader, { isMuon, protocol }: KnownServer): boolean {
   return !isMuon && (kind === undefined ? protocol === GRPC_WEB : kind === "unary" || kind === "client");
@@ -94,9 +96,10 @@ function commonHeaders(
     headers["connect-protocol-version"] = "1";
     if (timeout > 0) headers["connect-timeout-ms"] = String(Math.min(Math.ceil(timeout), 9_999_999_999));
   }
-  // muon may respond with one value or with a stream, so accept both. Other servers respond in the form of the request.
-  const streamed = isMuon ? envelopedType(contentType, protocol) : undefined;
-  if (streamed !== undefined) headers.accept = `${plainType(contentType)}, ${streamed}`;
+  // A muon server may respond with one value or with a stream, so accept both. Other servers respond in the format of
+  // the request.
+  const streamContentType = isMuon ? envelopedType(contentType, protocol) : undefined;
+  if (streamContentType !== undefined) headers.accept = `${plainType(contentType)}, ${streamContentType}`;
   if (metadata.size > 0) writeMetadata(metadata, headers);
   return headers;
 }

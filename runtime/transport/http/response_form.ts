@@ -1,5 +1,5 @@
 /**
- * Which responses a caller can read: one value, a stream in envelopes, or a stream as text.
+ * Decides which response formats a caller can read: one value, a stream in envelopes, or a stream as text.
  *
  * @module
  */
@@ -12,11 +12,11 @@ import { envelopeFormat, type StreamFormat } from "./stream_format.ts";
 import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
 import { textStreamOf, wantsEventsAlone } from "./text_stream.ts";
 
-/** Which responses the caller can read. It has `plain`, `stream` or both. */
+/** The response formats that a caller can read. At least one of `plain` and `stream` is set. */
 export interface AnswerForm {
-  /** Headers of a response with one value; `undefined` if the caller does not accept one. */
+  /** Headers of a response with a single value; `undefined` if the caller does not accept such a response. */
   readonly plain: Readonly<Record<string, string>> | undefined;
-  /** Format of a stream; `undefined` if the caller does not accept one. */
+  /** Format of a streamed response; `undefined` if the caller does not accept a stream. */
   readonly stream: StreamFormat | undefined;
   /** Whether the caller reads an empty body as no value. @default {it gets `{}` if the content type is JSON} */
   readonly empty?: boolean;
@@ -26,15 +26,21 @@ export interface AnswerForm {
   readonly errorText?: (error: MuonError) => string;
 }
 
-/** Content type of a request, and the responses that belong to it. */
+/** The content type of a request, and the response formats that go with it. */
 export interface KnownType extends MediaType {
-  /** What the caller can read if it sends no `Accept` header. */
+  /** The response formats that the caller can read if it sends no `Accept` header. */
   readonly form: AnswerForm;
-  /** Connect's other content type for the same codec, and what a caller can read if `Accept` names it. */
+  /**
+   * Connect's other content type for the same codec (streaming instead of unary, or the reverse), and the response
+   * formats that a caller can read if `Accept` names that type.
+   */
   readonly other: { readonly name: string; readonly form: AnswerForm } | undefined;
 }
 
-/** Parses a `Content-Type` header. Returns `undefined` if the charset is not UTF-8. */
+/**
+ * Parses a `Content-Type` header, and adds the response formats for it. Returns `undefined` if the charset is not
+ * UTF-8.
+ */
 export function knownType(header: string): KnownType | undefined {
   const type = mediaType(header);
   if (type === undefined) return undefined;
@@ -45,20 +51,25 @@ export function knownType(header: string): KnownType | undefined {
       stream: contentType === "application/json" ? textStreamOf(null) : undefined,
     }
     : { plain: undefined, stream: envelopeFormat(protocol, type) };
-  const streamed = envelopedType(contentType, CONNECT_STREAM);
-  if (protocol === GRPC_WEB || streamed === undefined) return { ...type, form, other: undefined };
+  const streamContentType = envelopedType(contentType, CONNECT_STREAM);
+  if (protocol === GRPC_WEB || streamContentType === undefined) return { ...type, form, other: undefined };
   const plain = plainType(contentType);
-  const both: AnswerForm = {
+  const valueOrStream: AnswerForm = {
     plain: { "content-type": plain },
-    stream: envelopeFormat(CONNECT_STREAM, { name: streamed, base64: false }),
+    stream: envelopeFormat(CONNECT_STREAM, { name: streamContentType, base64: false }),
     empty: true,
   };
-  return { ...type, form, other: { name: protocol === undefined ? streamed : plain, form: both } };
+  return {
+    ...type,
+    form,
+    other: { name: protocol === undefined ? streamContentType : plain, form: valueOrStream },
+  };
 }
 
 /**
- * Returns which responses the caller can read: the form of its request, and also the other form if `Accept` names it.
- * If it reads both, the response decides whether the call streams. So muon's clients need not know it in advance.
+ * Returns the response formats that the caller can read: the format of its request, and also the other format if
+ * `Accept` names it. If the caller reads both, the response decides whether the call streams, so muon's clients need
+ * not know that in advance.
  */
 export function formOf({ protocol, form, other }: KnownType, accept: string | null): AnswerForm {
   if (accept === null || accept === "*/*") return form;
@@ -70,8 +81,9 @@ export function formOf({ protocol, form, other }: KnownType, accept: string | nu
 }
 
 /**
- * Returns how errors are written for a caller. Connect's clients get no fields that Connect lacks: they name its version,
- * or use GET. muon's clients name the version, too, but accept a stream besides a value.
+ * Returns the function that writes errors for a caller. Connect's clients get only the fields that Connect defines.
+ * They are recognized by Connect's version header, or by using GET. muon's clients send that header too, but accept
+ * both a stream and a single value.
  */
 export function errorWriterFor(
   method: string,

@@ -18,45 +18,46 @@ import { joinVary } from "./vary.ts";
 
 const RETRY_INFO = "google.rpc.RetryInfo";
 
-/** The HTTP methods of endpoints. */
+/** The value of the `Allow` header: the HTTP methods that endpoints accept. */
 export const ALLOW = "POST, GET, OPTIONS";
 
 /** HTTP headers by their names in lower case. */
 export type HeaderRecord = Readonly<Record<string, string>>;
 
-/** The sources of a response's headers, besides its format. */
+/** The sources of a response's headers, other than the headers that describe its body. */
 export interface ResponseParts extends Partial<ResponseMetadata> {
   /** Headers that the server adds, such as those of CORS. */
   readonly headers?: HeaderRecord | undefined;
 }
 
-/** Returns all headers of a response. `format` has those that describe its body. */
+/** Returns all headers of a response. `format` holds the headers that describe the body. */
 export function responseHeaders(
   format: HeaderRecord,
   { headers, header = Metadata.EMPTY, trailer = Metadata.EMPTY }: ResponseParts,
 ): HeaderRecord {
   if (headers === undefined && header.size + trailer.size === 0) return format;
-  const all: Record<string, string> = { ...headers, ...format };
+  const merged: Record<string, string> = { ...headers, ...format };
   for (const [key, value] of header) {
-    // Caches must still keep the responses for different origins apart.
-    all[key] = key === "vary" ? joinVary(all.vary, encodeValue(value)) : encodeValue(value);
+    // Merge a handler's `vary` with the server's instead of replacing it, because caches must still keep the responses
+    // for different origins apart.
+    merged[key] = key === "vary" ? joinVary(merged.vary, encodeValue(value)) : encodeValue(value);
   }
-  writeTrailer(trailer, all);
-  exposeHeaders(all);
-  return all;
+  writeTrailer(trailer, merged);
+  exposeHeaders(merged);
+  return merged;
 }
 
-/** Gives each cookie that a handler has set a header of its own. */
-export function withCookies(answer: BareAnswer, header: Metadata): BareAnswer {
-  const all = header.size === 0 ? undefined : header.get(SET_COOKIE);
-  if (all?.includes(NEXT_COOKIE) !== true) return answer;
-  const [first, ...cookies] = all.split(NEXT_COOKIE).map(encodeValue);
-  return { ...answer, headers: { ...answer.headers, [SET_COOKIE]: first! }, cookies };
+/** Splits the cookies that a handler has set, so that each cookie gets its own `Set-Cookie` header. */
+export function withCookies(response: BareAnswer, header: Metadata): BareAnswer {
+  const joinedCookies = header.size === 0 ? undefined : header.get(SET_COOKIE);
+  if (joinedCookies?.includes(NEXT_COOKIE) !== true) return response;
+  const [first, ...cookies] = joinedCookies.split(NEXT_COOKIE).map(encodeValue);
+  return { ...response, headers: { ...response.headers, [SET_COOKIE]: first! }, cookies };
 }
 
 /** How to respond with an error. */
 export interface ErrorResponseOptions extends ResponseParts {
-  /** What the caller can read. @default {Connect's unary responses} */
+  /** The response formats that the caller can read. @default {Connect's unary responses} */
   readonly form?: AnswerForm | undefined;
   /** HTTP status. @default {that of the error; 200 for a caller that reads only envelopes} */
   readonly status?: number | undefined;
@@ -90,24 +91,24 @@ export function errorResponse(error: MuonError, options: ErrorResponseOptions): 
   };
 }
 
-/** Returns the headers that belong to an error: when to try again, and how to say who calls. */
+/** Returns the HTTP headers that go with an error: `Retry-After` or `WWW-Authenticate`. */
 export function errorHeaders({ status, id, notProcessed, details = [] }: MuonError): HeaderRecord {
   if (status === "unauthenticated") return { "www-authenticate": "Bearer" };
-  // A busy node cannot know when it will have room, and this is the shortest wait that the header can ask for.
+  // Ask for the shortest wait that the header allows, because a busy node cannot know when it will have capacity again.
   if (status === "resource_exhausted" && id === "muon.server" && notProcessed) return { "retry-after": "1" };
-  const retry = details.find((detail) => detail?.type === RETRY_INFO)?.value as
+  const retryInfo = details.find((detail) => detail?.type === RETRY_INFO)?.value as
     | { retryDelay?: unknown }
     | undefined;
-  const seconds = Number.parseFloat(String(retry?.retryDelay));
+  const seconds = Number.parseFloat(String(retryInfo?.retryDelay));
   return seconds >= 0 ? { "retry-after": String(Math.ceil(seconds)) } : {};
 }
 
-/** Converts a response to the web's `Response`. */
-export function webResponse(answer: BareAnswer): Response {
-  const { status, body } = answer;
-  const headers = answer.cookies === undefined ? answer.headers : headerList(answer);
+/** Converts a response to a standard `Response` of the Fetch API. */
+export function webResponse(response: BareAnswer): Response {
+  const { status, body } = response;
+  const headers = response.cookies === undefined ? response.headers : headerList(response);
   // Without `encodeBody`, workerd would compress a compressed body again.
-  const init = "content-encoding" in answer.headers
+  const init = "content-encoding" in response.headers
     ? { status, headers, encodeBody: "manual" }
     : { status, headers };
   return new Response(body as BodyInit | null, init);

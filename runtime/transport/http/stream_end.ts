@@ -1,5 +1,5 @@
 /**
- * Reads how a response in envelopes has ended. Only clients need it.
+ * Reads the outcome at the end of a response in envelopes. Only clients need this file.
  *
  * @module
  */
@@ -54,13 +54,13 @@ function endOfGrpcWeb(body: Uint8Array, where: Where): StreamEnd {
   return endOfTrailers(fields, where);
 }
 
-/** Ignores entries that are not valid metadata. */
+/** Reads the trailers from the final envelope of a Connect stream. Ignores entries that are not valid metadata. */
 function readTrailerRecord(record: unknown): Map<string, string> {
   const entries = new Map<string, string>();
   for (const [name, values] of Object.entries(record ?? {})) {
     if (!Array.isArray(values)) continue;
     const key = name.toLowerCase();
-    const value = values.filter((one) => typeof one === "string").join(", ");
+    const value = values.filter((item) => typeof item === "string").join(", ");
     if (isKey(key) && isValue(value)) entries.set(key, decodeValue(value));
   }
   return entries;

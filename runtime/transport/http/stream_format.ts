@@ -19,7 +19,7 @@ export interface StreamFormat {
   readonly eager?: boolean;
   /** Bytes that clients ignore. They keep proxies from closing a silent connection. @default {none} */
   readonly heartbeat?: Uint8Array;
-  /** Whether it has no place for an error, so that the response is cut off instead. @default {false} */
+  /** Whether the format cannot carry an error, so that the response is cut off if the call fails. @default {false} */
   readonly cutsOff?: boolean;
   /** Formats a message. */
   item(message: Uint8Array, compressed: boolean): Uint8Array;

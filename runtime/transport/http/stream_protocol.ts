@@ -24,13 +24,13 @@ export interface StreamEnd {
 
 /** What differs between Connect's streams and gRPC-Web. */
 export interface StreamProtocol {
-  /** Start of its content types. The name of the codec follows. */
+  /** The prefix of the protocol's content types. The name of the codec follows it. */
   readonly typePrefix: string;
   /** Header that names the compression of the messages. */
   readonly encodingHeader: string;
   /** Header that names the compressions that the sender can read. */
   readonly acceptEncodingHeader: string;
-  /** Flag of the last envelope. */
+  /** The flag that marks the last envelope of a response. */
   readonly endFlag: number;
   /** Returns an error if the protocol cannot carry these trailers. */
   trailerError?(trailer: Metadata): MuonError | undefined;
@@ -68,7 +68,7 @@ export const GRPC_WEB: StreamProtocol = {
   },
 };
 
-/** Returns trailers as in the last envelope of a Connect stream: a list of values for each key. */
+/** Returns trailers in the format of the last envelope of a Connect stream: a list of values for each key. */
 export function trailerRecord(trailer: Metadata): Record<string, string[]> {
   return Object.fromEntries(Array.from(trailer, ([key, value]) => [key, [encodeValue(value)]]));
 }

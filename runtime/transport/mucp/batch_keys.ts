@@ -1,5 +1,5 @@
 /**
- * Gives each call of a batch its own idempotency key. The HTTP request has only one.
+ * Gives each call of a batch its own idempotency key, because the HTTP request carries only one key.
  *
  * @module
  */
@@ -10,13 +10,15 @@ import { toBase64, utf8 } from "../../util/bytes.ts";
 import { sha256 } from "../../util/sha256.ts";
 
 /**
- * Returns the metadata for a call of a batch. The first call keeps the request's key, under which older nodes store it.
+ * Returns the metadata for one call of a batch, with an idempotency key derived from the request's key. The first call
+ * keeps the request's key, because older nodes store its result under that key.
  *
- * @param position Counts the calls that honour keys, from 0. Their ids do not count: clients create new ids for a retry.
+ * @param position The index of the call among the batch's calls that honour idempotency keys, from 0. The calls' ids
+ *   cannot serve instead, because clients create new ids for a retry.
  */
 export function withKeyForPosition(metadata: Metadata, position: number): Metadata {
   if (position === 0) return metadata;
-  // The quotes are optional. An invalid key stays, so that each call refuses it.
+  // Remove the optional quotes around the key. Leave an invalid key unchanged, so that each call refuses it.
   const key = metadata.get(IDEMPOTENCY_KEY)?.replace(/^"(.*)"$/, "$1");
   if (!isIdempotencyKey(key)) return metadata;
   return metadata.with({ [IDEMPOTENCY_KEY]: `batch-${position}-${toBase64(sha256(utf8(key)))}` });

@@ -1,7 +1,6 @@
 /**
- * BSON-RPC, the envelope of Go Micro's plugin `bsonrpc`: a document `{ServiceMethod, Seq, Error}`, then the input or the
- * output as a second one.
- * Source: go-plugins v2 `codec/bsonrpc`.
+ * BSON-RPC, the envelope of Go Micro's plugin `bsonrpc`: a document `{ServiceMethod, Seq, Error}`, followed by the
+ * input or the output as a second document. Source: go-plugins v2 `codec/bsonrpc`.
  *
  * @module
  */
@@ -12,10 +11,13 @@ import { type Fields, readDocument, writeDocument } from "../../util/go_bson.ts"
 import { BSON_RPC_TYPE } from "./content_types.ts";
 import type { RpcEnvelope } from "./envelope.ts";
 
-/** Go always reads a second document. */
-const NOTHING = Uint8Array.of(5, 0, 0, 0, 0);
+/** An empty BSON document. It is sent if there is no payload, because Go always reads a second document. */
+const EMPTY_DOCUMENT = Uint8Array.of(5, 0, 0, 0, 0);
 
-/** The response repeats `Seq` as it came, as a text or as a number. The id of a call is that value in JSON. */
+/**
+ * The BSON-RPC envelope. A response repeats the request's `Seq` with the same type, string or number. The id of a call
+ * is that value as JSON.
+ */
 export const BSON_RPC: RpcEnvelope = {
   contentType: BSON_RPC_TYPE,
   payload: BSON_RPC_TYPE,
@@ -23,12 +25,12 @@ export const BSON_RPC: RpcEnvelope = {
   readCall(body) {
     const { fields: { ServiceMethod: method, Seq: seq }, rest } = read(body, "call");
     if (typeof method !== "string" || method === "") {
-      throw unreadable("call", new TypeError("it names no method"));
+      throw unreadableError("call", new TypeError("it names no method"));
     }
-    const isWhole = typeof seq === "bigint" || Number.isSafeInteger(seq);
+    const isInteger = typeof seq === "bigint" || Number.isSafeInteger(seq);
     return {
       endpoint: method,
-      id: isWhole ? String(seq) : JSON.stringify(typeof seq === "string" ? seq : ""),
+      id: isInteger ? String(seq) : JSON.stringify(typeof seq === "string" ? seq : ""),
       input: rest,
     };
   },
@@ -43,12 +45,12 @@ export const BSON_RPC: RpcEnvelope = {
 
   readAnswer(body) {
     const { fields: { Error: error }, rest } = read(body, "answer");
-    const said = error instanceof Uint8Array ? looseText(error) : error;
-    return said ? { output: EMPTY, error: String(said) } : { output: rest, error: undefined };
+    const errorText = error instanceof Uint8Array ? looseText(error) : error;
+    return errorText ? { output: EMPTY, error: String(errorText) } : { output: rest, error: undefined };
   },
 };
 
-/** Whether a body has more than one document. Plain BSON has one. */
+/** Whether a body has more than one BSON document, and so is BSON-RPC. Plain BSON has a single document. */
 export function hasTwoDocuments(body: Uint8Array): boolean {
   return body.length >= 10 &&
     new DataView(body.buffer, body.byteOffset).getUint32(0, true) <= body.length - 5;
@@ -59,22 +61,22 @@ function seqOf(id: string): string | bigint {
 }
 
 function write(header: Fields, payload: Uint8Array): Uint8Array {
-  return concat([writeDocument(header), payload.length === 0 ? NOTHING : payload]);
+  return concat([writeDocument(header), payload.length === 0 ? EMPTY_DOCUMENT : payload]);
 }
 
-function read(body: Uint8Array, what: "call" | "answer"): ReturnType<typeof readDocument> {
+function read(body: Uint8Array, messageKind: "call" | "answer"): ReturnType<typeof readDocument> {
   try {
     return readDocument(body, 1);
   } catch (cause) {
-    throw unreadable(what, cause);
+    throw unreadableError(messageKind, cause);
   }
 }
 
-function unreadable(what: "call" | "answer", cause: unknown): MuonError {
+function unreadableError(messageKind: "call" | "answer", cause: unknown): MuonError {
   return new MuonError(
-    what === "call" ? "invalid_argument" : "internal",
-    `cannot read the ${what} as BSON-RPC: ${messageOf(cause)}; the body must be two documents: ` +
+    messageKind === "call" ? "invalid_argument" : "internal",
+    `cannot read the ${messageKind} as BSON-RPC: ${messageOf(cause)}; the body must be two documents: ` +
       "{ServiceMethod, Seq}, and the message",
-    { id: "muon.mucp", notProcessed: what === "call", cause },
+    { id: "muon.mucp", notProcessed: messageKind === "call", cause },
   );
 }

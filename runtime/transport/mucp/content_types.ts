@@ -8,7 +8,7 @@
 export const JSON_TYPE = "application/json";
 /** Protobuf messages. */
 export const PROTOBUF_TYPE = "application/protobuf";
-/** Bytes. */
+/** Raw bytes. */
 export const BYTES_TYPE = "application/octet-stream";
 /** JSON in an envelope that names the endpoint. */
 export const JSON_RPC_TYPE = "application/json-rpc";

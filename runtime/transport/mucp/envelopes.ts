@@ -12,7 +12,7 @@ import { JSON_RPC } from "./json_rpc.ts";
 import { PROTO_RPC } from "./proto_rpc.ts";
 
 /** Content types that always have an envelope. */
-const ALWAYS: ReadonlyMap<string, Envelope> = new Map<string, Envelope>([
+const ALWAYS_ENVELOPED: ReadonlyMap<string, Envelope> = new Map<string, Envelope>([
   [JSON_RPC.contentType, JSON_RPC],
   [PROTO_RPC.contentType, PROTO_RPC],
   [BSON_RPC.contentType, BSON_RPC],
@@ -22,8 +22,8 @@ const ALWAYS: ReadonlyMap<string, Envelope> = new Map<string, Envelope>([
   ["application/grpc+json", GRPC_JSON_FRAME],
 ]);
 
-/** Content types that have an envelope only in the first generation. */
-const FIRST: ReadonlyMap<string, RpcEnvelope> = new Map<string, RpcEnvelope>([
+/** Content types that have an envelope only in the first generation of Go Micro's protocol. */
+const FIRST_GENERATION_ENVELOPES: ReadonlyMap<string, RpcEnvelope> = new Map<string, RpcEnvelope>([
   [JSON_TYPE, JSON_RPC],
   [PROTOBUF_TYPE, PROTO_RPC],
   [BYTES_TYPE, PROTO_RPC],
@@ -33,13 +33,18 @@ const FIRST: ReadonlyMap<string, RpcEnvelope> = new Map<string, RpcEnvelope>([
  * Returns the envelope of a body; `undefined` if the body is the input itself.
  *
  * @param contentType Content type without parameters.
- * @param first Whether the message is from the first generation, where the body names the endpoint.
+ * @param isFirstGeneration Whether the message uses the first generation of Go Micro's protocol, in which the body names the
+ *   endpoint.
  */
-export function envelopeOf(contentType: string, first: boolean): Envelope | undefined {
-  return ALWAYS.get(contentType) ?? (first ? FIRST.get(contentType) : undefined);
+export function envelopeOf(contentType: string, isFirstGeneration: boolean): Envelope | undefined {
+  return ALWAYS_ENVELOPED.get(contentType) ??
+    (isFirstGeneration ? FIRST_GENERATION_ENVELOPES.get(contentType) : undefined);
 }
 
-/** Returns the first generation's envelope for a content type; `undefined` if it does not know the type. */
+/**
+ * Returns the envelope that the first generation of Go Micro's protocol uses for a content type; `undefined` if that
+ * generation does not support the type.
+ */
 export function firstEnvelopeOf(contentType: string): RpcEnvelope | undefined {
-  return FIRST.get(contentType);
+  return FIRST_GENERATION_ENVELOPES.get(contentType);
 }

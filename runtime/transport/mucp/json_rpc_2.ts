@@ -1,6 +1,6 @@
 /**
- * Serves {@link https://www.jsonrpc.org/specification | JSON-RPC 2.0}. It has the content types of version 1.0, and its
- * requests have the member `jsonrpc`.
+ * Serves {@link https://www.jsonrpc.org/specification | JSON-RPC 2.0}. It uses the same content types as version 1.0,
+ * so its requests are recognized by the member `jsonrpc`.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { readRawJson } from "../../util/json.ts";
 import { MAX_DETAILS } from "../http/errors.ts";
 import { LONGEST, writeError } from "./errors.ts";
 
-/** Most requests in a batch. They run at the same time. */
+/** Maximum number of requests in a batch. The requests of a batch run concurrently. */
 export const MAX_BATCH = 100;
 
 const PARSE_ERROR = -32700;
@@ -22,33 +22,36 @@ const INTERNAL_ERROR = -32603;
 
 /** What {@link serveJsonRpc2} needs from its server. */
 export interface JsonRpcHost {
-  /** Whether a client of Go Micro sent the body. Those send no batches, so a bare list, or no JSON, is a wrong call of 1.0. */
+  /**
+   * Whether a Go Micro client sent the body. Those clients send no batches, so a list or invalid JSON without
+   * `"jsonrpc"` is treated as a malformed call of version 1.0.
+   */
   readonly fromGoMicro: boolean;
   /** Whether an object without `"jsonrpc": "2.0"` is a call of version 1.0. */
   readonly takesVersion1: boolean;
-  /** Most bytes of the outputs and errors of a batch together. */
+  /** Maximum total size of the outputs and errors of a batch, in bytes. */
   readonly maxMessage: number;
   /**
-   * Runs a call, and returns what `write` makes of its output or its error. It calls `write` as soon as the handler
-   * responds, so that an output which is not sent takes no memory while the rest of a batch runs.
+   * Runs a call, and returns the result of `write` for its output or its error. It calls `write` as soon as the handler
+   * responds, so that an output that will not be sent uses no memory while the rest of the batch runs.
    */
   call(
     endpoint: string,
     input: Uint8Array,
     write: (result: Uint8Array | MuonError) => string,
   ): Promise<string>;
-  /** Told of a request that no handler gets. */
+  /** Called for a request that is refused before it reaches a handler. */
   refused(error: MuonError): void;
 }
 
 /**
- * Runs a request or a batch, and returns the response: no bytes if there are only notifications. Returns `undefined` at
- * once if the body is not of version 2.0.
+ * Runs a request or a batch, and returns the response body, which is empty if there are only notifications. Returns
+ * `undefined` at once if the body is not JSON-RPC 2.0.
  */
 export function serveJsonRpc2(body: Uint8Array, host: JsonRpcHost): Promise<Uint8Array> | undefined {
   if (host.fromGoMicro && !looseText(body).includes('"jsonrpc"')) return undefined;
-  const refuse = (code: number, why: string) =>
-    Promise.resolve(utf8(refusal(host, { id: "null", code, why })));
+  const refuse = (code: number, detail: string) =>
+    Promise.resolve(utf8(refusalResponse(host, { id: "null", code, why: detail })));
   let json: string;
   let parsed: unknown;
   try {
@@ -67,46 +70,49 @@ export function serveJsonRpc2(body: Uint8Array, host: JsonRpcHost): Promise<Uint
     return refuse(INVALID_REQUEST, `a batch must have 1 to ${MAX_BATCH} requests, and has ${parsed.length}`);
   }
   const writer = new ResultWriter(host.maxMessage);
-  return Promise.all(parsed.map((request) => respond(request, host, writer))).then((all) => {
-    const responses = all.filter((response) => response !== undefined);
+  return Promise.all(parsed.map((request) => respond(request, host, writer))).then((results) => {
+    const responses = results.filter((response) => response !== undefined);
     return responses.length === 0 ? EMPTY : utf8(`[${responses.join(",")}]`);
   });
 }
 
 /** Returns the response to a body that could not be read. */
 export function unreadableBody(error: MuonError): Uint8Array {
-  return utf8(failure("null", { code: INVALID_REQUEST, error }));
+  return utf8(errorResponse("null", { code: INVALID_REQUEST, error }));
 }
 
-/** Writes the results of calls, within a limit for their sum. */
+/** Writes the results of calls as responses, and limits their total size. */
 class ResultWriter {
   readonly #limit: number;
-  #written = 0;
+  #bytesWritten = 0;
 
   constructor(limit: number) {
     this.#limit = limit;
   }
 
-  /** Returns the response for a result. Beyond the limit, an output becomes an error, and an error becomes short. */
+  /**
+   * Returns the response for a result. Once the size limit is reached, an output is replaced with an error, and an
+   * error is shortened.
+   */
   write(id: string, result: Uint8Array | MuonError): string {
-    const room = this.#limit - this.#written;
+    const remainingBytes = this.#limit - this.#bytesWritten;
     if (result instanceof MuonError) {
-      const response = failure(
+      const response = errorResponse(
         id,
         { code: codeOf(result), error: result },
-        room < MAX_DETAILS ? LONGEST : MAX_DETAILS,
+        remainingBytes < MAX_DETAILS ? LONGEST : MAX_DETAILS,
       );
-      this.#written += response.length;
+      this.#bytesWritten += response.length;
       return response;
     }
-    if (result.length <= room) {
-      this.#written += result.length;
+    if (result.length <= remainingBytes) {
+      this.#bytesWritten += result.length;
       return `{"jsonrpc":"2.0","id":${id},"result":${looseText(result) || "null"}}`;
     }
     const detail = `the call has run, but its output of ${result.length} bytes was left out: ` +
       `the outputs of a batch may have ${this.#limit} bytes together (limit maxMessage)`;
     const error = new MuonError("resource_exhausted", detail, { id: "muon.mucp", code: 413 });
-    return failure(id, { code: error.code, error });
+    return errorResponse(id, { code: error.code, error });
   }
 }
 
@@ -116,38 +122,41 @@ async function respond(
   host: JsonRpcHost,
   writer: ResultWriter,
 ): Promise<string | undefined> {
-  const { jsonrpc, method, params, id: given } = Object(request) as Readonly<Record<string, unknown>>;
-  const id = written(given ?? null);
-  const invalid = (why: string, to = "null") => refusal(host, { id: to, code: INVALID_REQUEST, why });
-  if (id === undefined || !/^["\dn-]/.test(id)) return invalid('"id" must be a string, a number or null');
-  if (jsonrpc !== "2.0") return invalid('a request must be an object with "jsonrpc": "2.0"', id);
+  const { jsonrpc, method, params, id: requestId } = Object(request) as Readonly<Record<string, unknown>>;
+  const id = toJsonText(requestId ?? null);
+  const invalidRequest = (detail: string, responseId = "null") =>
+    refusalResponse(host, { id: responseId, code: INVALID_REQUEST, why: detail });
+  if (id === undefined || !/^["\dn-]/.test(id)) {
+    return invalidRequest('"id" must be a string, a number or null');
+  }
+  if (jsonrpc !== "2.0") return invalidRequest('a request must be an object with "jsonrpc": "2.0"', id);
   if (typeof method !== "string" || method === "") {
-    return invalid('"method" must be a name, as "Greeter.Hello"', id);
+    return invalidRequest('"method" must be a name, as "Greeter.Hello"', id);
   }
   if (params !== undefined && typeof params !== "object") {
-    return invalid('"params" must be an object or an array', id);
+    return invalidRequest('"params" must be an object or an array', id);
   }
 
   const inputs = Array.isArray(params) ? params : params === undefined || params === null ? [] : [params];
-  const input = inputs.length === 0 ? "" : written(inputs[0]);
+  const input = inputs.length === 0 ? "" : toJsonText(inputs[0]);
   let response: string;
   if (inputs.length > 1 || input === undefined) {
-    const why = input === undefined
+    const detail = input === undefined
       ? '"params" is nested too deep'
       : `a method has one input, and "params" has ${inputs.length}: give them names`;
-    response = refusal(host, { id, code: INVALID_PARAMS, why });
+    response = refusalResponse(host, { id, code: INVALID_PARAMS, why: detail });
   } else {
     response = await host.call(
       method,
       utf8(input),
-      (result) => given === undefined ? "" : writer.write(id, result),
+      (result) => requestId === undefined ? "" : writer.write(id, result),
     );
   }
-  return given === undefined ? undefined : response;
+  return requestId === undefined ? undefined : response;
 }
 
-/** Returns a value as JSON; `undefined` if it is too deep for the stack. */
-function written(value: unknown): string | undefined {
+/** Returns a value as JSON; `undefined` if it is nested so deeply that the stack overflows. */
+function toJsonText(value: unknown): string | undefined {
   try {
     return JSON.stringify(value);
   } catch {
@@ -155,29 +164,32 @@ function written(value: unknown): string | undefined {
   }
 }
 
-/** The specification's code where it has one, otherwise the error's own, such as 404. */
+/**
+ * Returns the JSON-RPC code for an error: the specification's code if there is one, otherwise the error's own code,
+ * such as 404.
+ */
 function codeOf({ status, code }: MuonError): number {
   if (status === "unimplemented" && code === 404) return METHOD_NOT_FOUND;
   if (status === "invalid_argument") return INVALID_PARAMS;
   return status === "internal" ? INTERNAL_ERROR : code;
 }
 
-function refusal(
+function refusalResponse(
   host: JsonRpcHost,
-  { id, code, why }: { readonly id: string; readonly code: number; readonly why: string },
+  { id, code, why: detail }: { readonly id: string; readonly code: number; readonly why: string },
 ): string {
-  const error = new MuonError("invalid_argument", why, { id: "muon.mucp", notProcessed: true });
+  const error = new MuonError("invalid_argument", detail, { id: "muon.mucp", notProcessed: true });
   host.refused(error);
-  return failure(id, { code, error });
+  return errorResponse(id, { code, error });
 }
 
-function failure(
+function errorResponse(
   id: string,
   { code, error }: { readonly code: number; readonly error: MuonError },
-  longest: number = LONGEST,
+  maxLength: number = LONGEST,
 ): string {
-  const message = JSON.stringify(error.detail.slice(0, longest) || error.status);
+  const message = JSON.stringify(error.detail.slice(0, maxLength) || error.status);
   return `{"jsonrpc":"2.0","id":${id},"error":{"code":${code},"message":${message},"data":${
-    writeError(error, longest)
+    writeError(error, maxLength)
   }}}`;
 }

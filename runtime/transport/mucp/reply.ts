@@ -13,20 +13,23 @@ import type { Envelope, EnvelopedCall } from "./envelope.ts";
 import { writeError } from "./errors.ts";
 import { ENDPOINT, ERROR, ID, METHOD, REASON, SERVICE, writeTrailer } from "./headers.ts";
 
-const NOTHING = utf8("{}");
+const EMPTY_JSON_OBJECT = utf8("{}");
 
-/** The response to a request. Its status is 200: Go Micro's clients take any other for a broken transport. */
+/**
+ * Builds the response to one request. Its HTTP status is 200 even for an error, because Go Micro's clients treat any
+ * other status as a broken transport.
+ */
 export class Reply {
-  /** Envelope of the input. The output uses the same. */
+  /** The envelope of the input. The output uses the same envelope. */
   envelope: Envelope | undefined;
-  /** The call in the envelope, once it is read. */
+  /** The call that the envelope contains, once it has been read. */
   call: EnvelopedCall | undefined;
-  readonly #request: Headers;
+  readonly #requestHeaders: Headers;
   readonly #maxMetadata: number;
 
-  /** @param maxMetadata Most metadata in the response, in bytes. Callers do not tell their own limit. */
+  /** @param maxMetadata Maximum size of the response's metadata, in bytes. Callers do not announce their own limit. */
   constructor(request: Headers, maxMetadata: number) {
-    this.#request = request;
+    this.#requestHeaders = request;
     this.#maxMetadata = maxMetadata;
   }
 
@@ -34,10 +37,10 @@ export class Reply {
     output: Uint8Array,
     { contentType, trailer }: { readonly contentType: string; readonly trailer: Metadata },
   ): Response {
-    const headers = this.#headers();
+    const headers = this.#echoedHeaders();
     writeTrailer(headers, trailer);
-    // Go Micro reads an empty body as incomplete JSON.
-    let body = output.length === 0 && contentType === JSON_TYPE ? NOTHING : output;
+    // Send `{}` for an empty JSON output, because Go Micro reads an empty body as incomplete JSON.
+    let body = output.length === 0 && contentType === JSON_TYPE ? EMPTY_JSON_OBJECT : output;
     if (this.envelope !== undefined && this.call !== undefined) {
       body = this.envelope.writeResult(this.call, body);
     }
@@ -46,22 +49,25 @@ export class Reply {
   }
 
   failure(error: MuonError, trailer: Metadata = Metadata.EMPTY): Response {
-    const headers = this.#headers();
-    // A trailer that cannot be sent must not hide the error.
+    const headers = this.#echoedHeaders();
+    // Leave out a trailer that cannot be sent, so that the caller still gets the original error.
     if (this.refusal(trailer) === undefined) writeTrailer(headers, trailer);
-    const written = writeError(error);
-    headers[ERROR] = written;
-    headers[`x-${ERROR}`] = written;
+    const errorText = writeError(error);
+    headers[ERROR] = errorText;
+    headers[`x-${ERROR}`] = errorText;
     const reason = givenReason(error);
     if (reason !== undefined) headers[REASON] = reason;
-    const body = this.envelope?.writeFailure(this.call, written) ?? EMPTY;
+    const body = this.envelope?.writeFailure(this.call, errorText) ?? EMPTY;
     headers["content-length"] = String(body.length);
     return new Response(body.length === 0 ? null : body as Uint8Array<ArrayBuffer>, { headers });
   }
 
-  /** Returns a response whose body is complete. Only JSON-RPC 2.0 has them without a body, with the status 204. */
+  /**
+   * Returns a response with the given body as it is, without an envelope. An empty body, which only JSON-RPC 2.0
+   * produces, gets the status 204.
+   */
   plain(body: Uint8Array, trailer: Metadata, status = 200): Response {
-    const headers = this.#headers();
+    const headers = this.#echoedHeaders();
     if (this.refusal(trailer) === undefined) writeTrailer(headers, trailer);
     if (body.length === 0) return new Response(null, { status: 204, headers });
     headers["content-length"] = String(body.length);
@@ -75,13 +81,13 @@ export class Reply {
   }
 
   /** Returns the headers of the request that Go Micro's servers repeat in their responses. */
-  #headers(): Record<string, string> {
+  #echoedHeaders(): Record<string, string> {
     const headers: Record<string, string> = {
-      // Not `??`: if the header is empty, Bun adds a second one.
-      "content-type": this.#request.get("content-type") || JSON_TYPE,
+      // Use `||` instead of `??`, because Bun adds a second header if this header is empty.
+      "content-type": this.#requestHeaders.get("content-type") || JSON_TYPE,
     };
     for (const name of [ID, SERVICE, METHOD, ENDPOINT]) {
-      const value = this.#request.get(name);
+      const value = this.#requestHeaders.get(name);
       if (value !== null) headers[name] = value;
     }
     return headers;

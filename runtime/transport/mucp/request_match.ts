@@ -1,5 +1,5 @@
 /**
- * Recognizes the requests of Go Micro's clients. The server itself is loaded with the first one.
+ * Recognizes the requests of Go Micro's clients. The mucp server itself is loaded only with the first such request.
  *
  * @module
  */
@@ -18,10 +18,18 @@ import {
 } from "./content_types.ts";
 import { ENDPOINT, METHOD, TIMEOUT, TOPIC } from "./headers.ts";
 
-/** Content types of the first generation, which later ones also use. */
-const AMBIGUOUS: readonly string[] = [JSON_TYPE, PROTOBUF_TYPE, BYTES_TYPE, BSON_TYPE];
+/**
+ * Content types that the first generation of Go Micro's protocol uses. Later generations use them too, so they do not
+ * identify a request by themselves.
+ */
+const AMBIGUOUS_CONTENT_TYPES: readonly string[] = [JSON_TYPE, PROTOBUF_TYPE, BYTES_TYPE, BSON_TYPE];
 /** Content types whose body names the endpoint. */
-const ENVELOPED: readonly string[] = [JSON_RPC_TYPE, PROTO_RPC_TYPE, BSON_RPC_TYPE, BSON_RPC_ALIAS];
+const ENVELOPED_CONTENT_TYPES: readonly string[] = [
+  JSON_RPC_TYPE,
+  PROTO_RPC_TYPE,
+  BSON_RPC_TYPE,
+  BSON_RPC_ALIAS,
+];
 /** The headers that name an endpoint or a topic, with and without the prefix of earlier generations. */
 const TARGET_HEADERS: readonly string[] = [ENDPOINT, METHOD, TOPIC].flatMap((name) => [name, `x-${name}`]);
 
@@ -30,22 +38,25 @@ export function isServedByMucp(head: RequestHead): boolean {
   return isMucpRequest(head) || isPlainJsonPost(head);
 }
 
-/** Whether only the body can tell that a request is one of JSON-RPC. A route of the program gets such a request first. */
+/**
+ * Whether a request is a plain JSON POST to `/`, so that only its body can show whether it is JSON-RPC. The program's
+ * own routes get such a request first.
+ */
 export function isPlainJsonPost(head: RequestHead): boolean {
   return head.method === "POST" && head.path === "/" && essence(head.header("content-type")) === JSON_TYPE &&
     !isMucpRequest(head);
 }
 
 /**
- * Whether a client of Go Micro sent the request. If headers name the endpoint, Go Micro ignores method and path. muon
- * requires POST, which all clients use.
+ * Whether a Go Micro client sent the request. If headers name the endpoint, Go Micro ignores the HTTP method and path.
+ * muon requires POST, which all clients use.
  */
 export function isMucpRequest(head: RequestHead): boolean {
   if (head.method !== "POST") return false;
   for (const name of TARGET_HEADERS) if (head.header(name) !== null) return true;
   if (head.path !== "/") return false;
   const type = essence(head.header("content-type"));
-  if (ENVELOPED.includes(type)) return true;
-  // Clients of the first generation always set a timeout.
-  return AMBIGUOUS.includes(type) && head.header(TIMEOUT) !== null;
+  if (ENVELOPED_CONTENT_TYPES.includes(type)) return true;
+  // Recognize a client of the first generation by the timeout header, which those clients always send.
+  return AMBIGUOUS_CONTENT_TYPES.includes(type) && head.header(TIMEOUT) !== null;
 }

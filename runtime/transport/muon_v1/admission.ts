@@ -1,49 +1,53 @@
 /**
- * Decides which large messages may be sent at the same time. The receiver keeps the parts of a message until it is
- * complete, and its HELLO contains the limit for these bytes. The sender starts a message only if all of it fits into
- * the limit, so that every message that has started can be completed.
+ * Decides which large messages may be sent at the same time. The receiver buffers the parts of a message until it is
+ * complete, and its HELLO announces the limit for these bytes. The sender starts a message only if all of it fits
+ * within the limit, so that every message that has started can be completed.
  *
  * @module
  */
 
 import { type Link, LinkedList } from "../../util/linked_list.ts";
 
-/** A message that may have to wait before its first part is sent. */
+/** A large message, which may have to wait before its first part is sent. */
 export interface Large {
   /** Called when the message may be sent. */
   admitted(): void;
 }
 
 /** A message that waits, and its size. */
-interface Waiting {
+interface WaitingMessage {
   readonly message: Large;
   readonly bytes: number;
 }
 
-/** Messages of up to 1/16 of the receiver's limit are medium-sized. A quarter of the limit is reserved for them. */
-const MEDIUM = 16;
+/**
+ * A message is medium-sized if this many such messages fit within the receiver's limit. A quarter of the limit is
+ * reserved for medium-sized messages.
+ */
+const MEDIUM_SIZE_DIVISOR = 16;
 
-/** How many of the newest messages start first for each old message that is too late, and the most that may. */
+/** For each old message that misses its deadline, `each` of the newest messages start first, up to a total of `most`. */
 export const OVERTAKERS: { readonly each: number; readonly most: number } = { each: 8, most: 128 };
 
 /**
- * A queue for messages of similar size: first come, first served, until one misses its deadline. The connection then
- * carries less than it gets, and each message would start just too late. So the newest messages go first for a while.
+ * A queue for messages of similar size. It is first come, first served until a message misses its deadline. The
+ * connection is then overloaded, and in that order each message would start just too late. So the newest messages go
+ * first for a while.
  */
 class Lane {
   room = 0;
-  readonly #waiting = new LinkedList<Waiting>();
-  readonly #links = new Map<Large, Link<Waiting>>();
-  /** The messages that are being sent, and that were the oldest when they started after a wait. */
+  readonly #waiting = new LinkedList<WaitingMessage>();
+  readonly #links = new Map<Large, Link<WaitingMessage>>();
+  /** The messages that are being sent, and that had waited and were the oldest in the queue when they started. */
   readonly #startedInOrder = new Set<Large>();
-  #overtakers = 0;
-  #used = 0;
+  #newestFirstCount = 0;
+  #usedBytes = 0;
 
   enter(message: Large, bytes: number): boolean {
     if (this.#waiting.size === 0) {
-      this.#overtakers = 0;
-      if (this.#used + bytes <= this.room) {
-        this.#used += bytes;
+      this.#newestFirstCount = 0;
+      if (this.#usedBytes + bytes <= this.room) {
+        this.#usedBytes += bytes;
         return true;
       }
     }
@@ -53,73 +57,78 @@ class Lane {
 
   leave(message: Large, bytes: number, isLate: boolean): void {
     const link = this.#links.get(message);
-    // Only old messages count, so that a message without a deadline is not passed for ever.
-    const isOld = link === undefined ? this.#startedInOrder.delete(message) : link === this.#waiting.first;
-    if (isLate && isOld) this.#overtakers = Math.min(OVERTAKERS.most, this.#overtakers + OVERTAKERS.each);
-    if (link === undefined) this.#used -= bytes;
+    // Only a late message that was the oldest lets newer messages go first, so that a message without a deadline is not
+    // overtaken forever.
+    const wasOldest = link === undefined
+      ? this.#startedInOrder.delete(message)
+      : link === this.#waiting.first;
+    if (isLate && wasOldest) {
+      this.#newestFirstCount = Math.min(OVERTAKERS.most, this.#newestFirstCount + OVERTAKERS.each);
+    }
+    if (link === undefined) this.#usedBytes -= bytes;
     else this.#remove(link);
     this.#startWhatFits();
   }
 
   #startWhatFits(): void {
     while (this.#waiting.size > 0) {
-      const link = this.#overtakers > 0 ? this.#waiting.last! : this.#waiting.first!;
+      const link = this.#newestFirstCount > 0 ? this.#waiting.last! : this.#waiting.first!;
       const { message, bytes } = link.value;
-      if (this.#used + bytes > this.room) return;
-      if (this.#overtakers > 0) this.#overtakers--;
+      if (this.#usedBytes + bytes > this.room) return;
+      if (this.#newestFirstCount > 0) this.#newestFirstCount--;
       else this.#startedInOrder.add(message);
       this.#remove(link);
-      this.#used += bytes;
+      this.#usedBytes += bytes;
       message.admitted();
     }
   }
 
-  #remove(link: Link<Waiting>): void {
+  #remove(link: Link<WaitingMessage>): void {
     this.#links.delete(link.value.message);
     this.#waiting.delete(link);
   }
 }
 
-/** Lets large messages start when the receiver has room for their parts. */
+/** Lets large messages start when the receiver has the capacity to buffer their parts. */
 export class Admission {
-  readonly #medium = new Lane();
-  readonly #large = new Lane();
+  readonly #mediumLane = new Lane();
+  readonly #largeLane = new Lane();
   /** Messages that wait for the receiver's HELLO, which contains the limit. */
-  readonly #early = new Map<Large, number>();
-  #room = 0;
+  readonly #waitingForHello = new Map<Large, number>();
+  #capacity = 0;
 
   /**
    * Sets the receiver's limit.
    *
-   * @param room Bytes of incomplete messages that the receiver keeps: at least twice its largest message.
+   * @param capacity Number of bytes of incomplete messages that the receiver buffers: at least twice its largest message.
    */
-  open(room: number): void {
-    this.#room = room;
-    this.#medium.room = Math.floor(room / 4);
-    this.#large.room = room - this.#medium.room;
-    for (const [message, bytes] of this.#early) {
-      this.#early.delete(message);
+  open(capacity: number): void {
+    this.#capacity = capacity;
+    this.#mediumLane.room = Math.floor(capacity / 4);
+    this.#largeLane.room = capacity - this.#mediumLane.room;
+    for (const [message, bytes] of this.#waitingForHello) {
+      this.#waitingForHello.delete(message);
       if (this.enter(message, bytes)) message.admitted();
     }
   }
 
   /** Returns whether a message may start immediately. If not, {@link Large.admitted} is called when it may. */
   enter(message: Large, bytes: number): boolean {
-    if (this.#room > 0) return this.#lane(bytes).enter(message, bytes);
-    this.#early.set(message, bytes);
+    if (this.#capacity > 0) return this.#laneFor(bytes).enter(message, bytes);
+    this.#waitingForHello.set(message, bytes);
     return false;
   }
 
   /**
    * Called once for each {@link Admission.enter}, when the message is completely sent or was dropped.
    *
-   * @param isLate Whether it was dropped at its call's deadline.
+   * @param isLate Whether the message was dropped at its call's deadline.
    */
   leave(message: Large, bytes: number, isLate = false): void {
-    if (!this.#early.delete(message)) this.#lane(bytes).leave(message, bytes, isLate);
+    if (!this.#waitingForHello.delete(message)) this.#laneFor(bytes).leave(message, bytes, isLate);
   }
 
-  #lane(bytes: number): Lane {
-    return bytes * MEDIUM <= this.#room ? this.#medium : this.#large;
+  #laneFor(bytes: number): Lane {
+    return bytes * MEDIUM_SIZE_DIVISOR <= this.#capacity ? this.#mediumLane : this.#largeLane;
   }
 }

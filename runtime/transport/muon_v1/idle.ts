@@ -9,13 +9,13 @@ import type { MessageSocket } from "../../system/host.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { Connection } from "../transport.ts";
 
-/** Time between checks for open calls, in ms. */
-const LOOK = 50;
+/** Interval between checks for open calls, in ms. */
+const IDLE_CHECK_INTERVAL = 50;
 /**
- * Time without a call after which a connection is closed, in ms. It starts with `first` and doubles each time, up to
- * `longest`.
+ * How long a connection may be idle before it is closed, in ms. The time starts at `first` and doubles after each
+ * close, up to `longest`.
  */
-const CLOSE = { first: 1_000, longest: 60_000 };
+const IDLE_CLOSE_DELAYS = { first: 1_000, longest: 60_000 };
 
 /** What the connections of a transport share. */
 export interface IdleContext {
@@ -23,38 +23,38 @@ export interface IdleContext {
   readonly clock: Clock;
   /** Runs the timers. */
   readonly wheel: TimerWheel;
-  /** Time without a call after which the next connection is closed, in ms. */
+  /** How long the next idle connection stays open before it is closed, in ms. */
   closeAfter?: number;
 }
 
 /**
- * Keeps the process alive only while calls are open. Some sockets always keep the process alive. Such a socket is
- * closed when it is idle, and the next call connects again. If the process does not exit then, something else keeps it
- * alive, and the next idle connection stays open twice as long.
+ * Makes a connection keep the process alive only while calls are open. Some sockets always keep the process alive. Such
+ * a socket is closed when it is idle, and the next call connects again. If the process does not exit after that,
+ * something else keeps it alive, so the next idle connection stays open twice as long.
  */
 export class Idle extends WheelTimer {
   readonly #socket: MessageSocket;
   readonly #connection: Connection;
   readonly #context: IdleContext;
   /** Whether a call was made since the last check. */
-  #used = false;
-  #holds = true;
+  #wasUsed = false;
+  #keepsProcessAlive = true;
   /** Whether the connection was idle at the last check. */
-  #idle = false;
+  #wasIdle = false;
 
-  /** @param connection Uses the socket, and only makes calls. */
+  /** @param connection The connection that uses the socket. It must only make calls, and serve none. */
   constructor(socket: MessageSocket, connection: Connection, context: IdleContext) {
     super();
     this.#socket = socket;
     this.#connection = connection;
     this.#context = context;
-    this.#lookIn(LOOK);
+    this.#scheduleCheck(IDLE_CHECK_INTERVAL);
   }
 
   /** Called before each call is made. */
   use(): void {
-    this.#used = true;
-    if (!this.#holds) this.#hold();
+    this.#wasUsed = true;
+    if (!this.#keepsProcessAlive) this.#keepProcessAlive();
   }
 
   /** Called when the connection starts to close. The socket keeps the process alive until it is closed. */
@@ -68,34 +68,34 @@ export class Idle extends WheelTimer {
     this.#context.wheel.cancel(this);
   }
 
-  /** Checks for open calls. */
+  /** Called by the timer. Checks for open calls, and releases or closes the socket if there are none. */
   fire(): void {
-    const busy = this.#used || this.#connection.inflight > 0;
-    this.#used = false;
-    if (busy) {
-      this.#idle = false;
-      return this.#lookIn(LOOK);
+    const isBusy = this.#wasUsed || this.#connection.inflight > 0;
+    this.#wasUsed = false;
+    if (isBusy) {
+      this.#wasIdle = false;
+      return this.#scheduleCheck(IDLE_CHECK_INTERVAL);
     }
     if (this.#socket.hold!(false)) {
-      this.#holds = false;
+      this.#keepsProcessAlive = false;
       return;
     }
-    const { closeAfter = CLOSE.first } = this.#context;
-    if (!this.#idle) {
-      this.#idle = true;
-      return this.#lookIn(closeAfter);
+    const { closeAfter = IDLE_CLOSE_DELAYS.first } = this.#context;
+    if (!this.#wasIdle) {
+      this.#wasIdle = true;
+      return this.#scheduleCheck(closeAfter);
     }
-    this.#context.closeAfter = Math.min(2 * closeAfter, CLOSE.longest);
+    this.#context.closeAfter = Math.min(2 * closeAfter, IDLE_CLOSE_DELAYS.longest);
     void this.#connection[Symbol.asyncDispose]();
   }
 
-  #hold(): void {
-    this.#holds = true;
+  #keepProcessAlive(): void {
+    this.#keepsProcessAlive = true;
     this.#socket.hold?.(true);
-    this.#lookIn(LOOK);
+    this.#scheduleCheck(IDLE_CHECK_INTERVAL);
   }
 
-  #lookIn(ms: number): void {
+  #scheduleCheck(ms: number): void {
     const { clock, wheel } = this.#context;
     wheel.set(this, clock.now() + ms);
   }

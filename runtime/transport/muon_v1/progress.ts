@@ -1,5 +1,5 @@
 /**
- * PROGRESS: asks a node how many messages it has read from another of its connections.
+ * The PROGRESS frame: queries a node for the number of messages that it has read from another of its connections.
  *
  * @module
  */
@@ -9,49 +9,54 @@ import { ANSWER, readPing } from "./frames.ts";
 import type { Reader } from "./reader.ts";
 import type { Sender } from "./sender.ts";
 
-/** Returns the listener's connection whose traces begin with these 16 hex digits, if it has one. */
+/** Returns the listener's connection whose trace ids begin with the given 16 hex digits, if there is one. */
 export type FindConnection = (trace: string) => { readonly received: number } | undefined;
 
-/** Asks and answers PROGRESS on one connection. */
+/** Sends PROGRESS queries on one connection, and responds to those of the peer. */
 export class Progress {
   readonly #sender: Sender;
-  readonly #find: FindConnection | undefined;
-  /** The connection that the peer asks about. It may ask about only one, because the search is slow. */
-  #subject: { readonly trace: string; readonly connection: ReturnType<FindConnection> } | undefined;
-  #answer: PromiseWithResolvers<number | undefined> | undefined;
+  readonly #findConnection: FindConnection | undefined;
+  /**
+   * The connection that the peer's queries are about. The peer may query only one connection, because finding a
+   * connection is slow.
+   */
+  #queriedConnection: { readonly trace: string; readonly connection: ReturnType<FindConnection> } | undefined;
+  #pendingResponse: PromiseWithResolvers<number | undefined> | undefined;
 
   constructor(sender: Sender, find: FindConnection | undefined) {
     this.#sender = sender;
-    this.#find = find;
+    this.#findConnection = find;
   }
 
   /**
-   * Asks the peer. A peer that does not know the frame does not answer.
+   * Queries the peer for the number of messages that it has read from a connection. A peer that does not know the frame
+   * never responds.
    *
-   * @param trace The first 8 bytes of the trace ids of the connection in question.
-   * @returns 0 if the peer does not have that connection, and `undefined` if this connection is over.
+   * @param trace The first 8 bytes of the trace ids of that connection, which identify it.
+   * @returns The number of messages; 0 if the peer does not have that connection; `undefined` if this connection is
+   *   closed.
    */
   ask(trace: Uint8Array): Promise<number | undefined> {
-    this.#answer = Promise.withResolvers();
+    this.#pendingResponse = Promise.withResolvers();
     this.#sender.askProgress(trace);
-    return this.#answer.promise;
+    return this.#pendingResponse.promise;
   }
 
-  /** Handles a frame. */
+  /** Handles a received PROGRESS frame: a query or a response. */
   read(kind: number, reader: Reader): void {
     if ((kind & ANSWER) !== 0) {
       const messages = reader.varint();
-      return this.#answer?.resolve(messages);
+      return this.#pendingResponse?.resolve(messages);
     }
     const trace = toHex(readPing(reader));
-    const subject = this.#subject ??= { trace, connection: this.#find?.(trace) };
-    // As with PONG, a peer that does not read gets no answers.
+    const queried = this.#queriedConnection ??= { trace, connection: this.#findConnection?.(trace) };
+    // Send no response to a peer that does not read, as with PONG.
     if (this.#sender.congested) return;
-    this.#sender.answerProgress(subject.trace === trace ? subject.connection?.received ?? 0 : 0);
+    this.#sender.answerProgress(queried.trace === trace ? queried.connection?.received ?? 0 : 0);
   }
 
   /** Called when the connection is over. */
   stop(): void {
-    this.#answer?.resolve(undefined);
+    this.#pendingResponse?.resolve(undefined);
   }
 }

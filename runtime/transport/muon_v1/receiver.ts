@@ -24,7 +24,7 @@ import { InboundCall, type ServingSession } from "./server_stream.ts";
 export interface ReceivingSession extends ServingSession {
   /** The calls that this side made. */
   readonly outgoing: Outgoing;
-  /** Asks and answers PROGRESS. */
+  /** Sends PROGRESS queries, and responds to those of the peer. */
   readonly progress: Progress;
   /** Whether the peer's HELLO has arrived. */
   readonly greeted: boolean;
@@ -45,14 +45,18 @@ export class Receiver {
   readonly #session: ReceivingSession;
   readonly #served: Serving;
   readonly #keepalive: Keepalive;
-  // The tables are created on first use, because a process may have thousands of idle connections.
+  // The tables of routes and metadata keys are created on first use, because a process may have thousands of idle
+  // connections.
   #routes: RoutesIn | undefined;
   #keys: KeysIn | undefined;
 
-  constructor(session: ReceivingSession, parts: { readonly served: Serving; readonly keepalive: Keepalive }) {
+  constructor(
+    session: ReceivingSession,
+    dependencies: { readonly served: Serving; readonly keepalive: Keepalive },
+  ) {
     this.#session = session;
-    this.#served = parts.served;
-    this.#keepalive = parts.keepalive;
+    this.#served = dependencies.served;
+    this.#keepalive = dependencies.keepalive;
   }
 
   /**
@@ -66,8 +70,8 @@ export class Receiver {
     const kind = bytes[at]!;
     const length = (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
     const { fragment, maxMetadata } = this.#session.options;
-    const most = fragment + maxMetadata + SLACK;
-    if (length > most) throw new ProtocolError(`a frame has ${length} bytes, more than ${most}`);
+    const maxLength = fragment + maxMetadata + SLACK;
+    if (length > maxLength) throw new ProtocolError(`a frame has ${length} bytes, more than ${maxLength}`);
     if (at + 4 + length > size) throw new ProtocolError("a frame is cut short");
     reader.at = at + 4;
     reader.end = at + 4 + length;
@@ -82,16 +86,16 @@ export class Receiver {
       case frames.REPLY:
         return this.#onReply(id, kind, reader);
       case frames.DATA:
-        return this.#stream(id)?.onData(reader.rest(), (kind & frames.MORE) !== 0);
+        return this.#findCall(id)?.onData(reader.rest(), (kind & frames.MORE) !== 0);
       case frames.CREDIT:
-        return this.#stream(id)?.onCredit(reader.varint());
+        return this.#findCall(id)?.onCredit(reader.varint());
       case frames.END: {
-        const stream = this.#stream(id);
-        const trailer = this.#metadata(reader);
+        const stream = this.#findCall(id);
+        const trailer = this.#readMetadata(reader);
         return trailer instanceof MuonError ? stream?.refuse(trailer) : stream?.onEnd(trailer);
       }
       case frames.HEADER: {
-        const metadata = this.#metadata(reader);
+        const metadata = this.#readMetadata(reader);
         const call = this.#session.outgoing.get(id);
         return metadata instanceof MuonError ? call?.refuse(metadata) : call?.onHeader(metadata);
       }
@@ -102,7 +106,7 @@ export class Receiver {
       case frames.HELLO:
         return this.#session.onHello(id, reader);
       case frames.PING:
-        // A peer that does not read gets no PONG, because the PONGs would fill the memory.
+        // Send no PONG to a peer that does not read, because the unsent PONGs would fill the memory.
         if (!this.#session.sender.congested) this.#session.sender.ping(frames.readPing(reader), true);
         return;
       case frames.PONG:
@@ -123,37 +127,38 @@ export class Receiver {
     const routes = this.#routes ??= new RoutesIn();
     const route = routes.read(reader, this.#session.options.routes);
     const timeout = reader.varint();
-    const trace = (kind & frames.TRACED) === 0 ? -1 : reader.skip(TRACE_BYTES);
-    const metadata = this.#metadata(reader);
+    const traceOffset = (kind & frames.TRACED) === 0 ? -1 : reader.skip(TRACE_BYTES);
+    const metadata = this.#readMetadata(reader);
     if (this.#session.leaving) return;
     const body = (kind & frames.STREAM) === 0 ? reader.rest() : undefined;
     const refusal = metadata instanceof MuonError ? metadata : this.#refusal(body);
     if (metadata instanceof MuonError || refusal !== undefined) {
       this.#session.sender.error(id, unrun(refusal!), Metadata.EMPTY);
-      const own = metadata instanceof MuonError ? undefined : metadata.get(TRACEPARENT);
-      const traceparent = own ?? (trace < 0 ? this.#session.traceparent(id) : readTrace(reader.bytes, trace));
+      const metadataTraceparent = metadata instanceof MuonError ? undefined : metadata.get(TRACEPARENT);
+      const traceparent = metadataTraceparent ??
+        (traceOffset < 0 ? this.#session.traceparent(id) : readTrace(reader.bytes, traceOffset));
       return this.#session.refused(
         { service: route.service, endpoint: route.endpoint, traceparent },
         refusal!,
       );
     }
-    const more = body !== undefined && (kind & frames.MORE) !== 0;
+    const hasMoreParts = body !== undefined && (kind & frames.MORE) !== 0;
     const call = new InboundCall(this.#session, id, {
       head: routes.head(route, { metadata, timeout, idempotent: (kind & frames.IDEMPOTENT) !== 0 }),
       arrived: this.#session.now,
-      body: more ? undefined : body,
-      more,
+      body: hasMoreParts ? undefined : body,
+      more: hasMoreParts,
     });
-    if (trace >= 0) call.traced(reader.bytes, trace);
+    if (traceOffset >= 0) call.traced(reader.bytes, traceOffset);
     this.#served.add(call);
-    if (more) call.onData(body!, true);
+    if (hasMoreParts) call.onData(body!, true);
     else this.#session.accept(call);
-    // Most calls already have a response here and need no timer.
+    // Set the deadline timer last, because most calls already have their response at this point and need none.
     if (!call.over && call.deadline !== undefined) this.#session.wheel.set(call, call.deadline);
   }
 
   #onReply(id: number, kind: number, reader: Reader): void {
-    const trailer = (kind & frames.TRAILER) === 0 ? Metadata.EMPTY : this.#metadata(reader);
+    const trailer = (kind & frames.TRAILER) === 0 ? Metadata.EMPTY : this.#readMetadata(reader);
     const call = this.#session.outgoing.get(id);
     if (call === undefined) return;
     if (trailer instanceof MuonError) call.refuse(trailer);
@@ -164,21 +169,21 @@ export class Receiver {
     const call = this.#session.outgoing.get(id);
     const where = call === undefined ? {} : call.where;
     const error = frames.readError(reader, (kind & frames.NOT_RUN) !== 0, where);
-    const trailer = this.#metadata(reader);
+    const trailer = this.#readMetadata(reader);
     if ((kind & frames.REASON) !== 0) withReceivedReason(error, reader.text(Infinity, "an error's reason"));
     call?.onError(error, trailer instanceof MuonError ? Metadata.EMPTY : trailer);
   }
 
   #onCancel(id: number, reader: Reader): void {
     if (this.#session.owns(id)) throw new ProtocolError(`CANCEL came on call ${id}, which this end made`);
-    const call = this.#stream(id) as InboundCall | undefined;
+    const call = this.#findCall(id) as InboundCall | undefined;
     const status = frames.statusAt(reader.byte());
     const reason = reader.text(Infinity, "a reason");
     call?.abort(new MuonError(status, reason, { id: "muon.wire" }));
   }
 
-  /** Returns the metadata, or an error if it is too large. */
-  #metadata(reader: Reader): Metadata | MuonError {
+  /** Reads metadata from a frame. Returns an error instead if the metadata is too large. */
+  #readMetadata(reader: Reader): Metadata | MuonError {
     if (reader.skips(0)) return Metadata.EMPTY;
     const metadata = (this.#keys ??= new KeysIn()).read(reader, this.#session.options);
     if (typeof metadata !== "number") return metadata;
@@ -193,8 +198,8 @@ export class Receiver {
     return tooLarge("input", body.length, maxMessage);
   }
 
-  /** Returns the stream with this id; `undefined` if it is over. */
-  #stream(id: number): Outbound | InboundCall | undefined {
+  /** Returns the call with this stream id; `undefined` if the call is over. */
+  #findCall(id: number): Outbound | InboundCall | undefined {
     if (this.#session.owns(id) && id !== 0) return this.#session.outgoing.get(id);
     if (id === 0 || id > this.lastCall) throw new ProtocolError(`a frame came on stream ${id}, never opened`);
     return this.#served.get(id);

@@ -1,6 +1,7 @@
 /**
- * Ends a connection that has reached its maximum age, without failing a call. The first GOAWAY refuses no call, and only
- * sends the caller's next ones to a new connection. The second follows when no call can be on its way any more.
+ * Closes a connection that has reached its maximum age, without failing a call. The first GOAWAY refuses no call, and
+ * only makes the caller use a new connection for its next calls. The second GOAWAY follows when no call can still be in
+ * transit.
  *
  * @module
  */
@@ -10,14 +11,14 @@ import { WheelTimer } from "../../util/timer_wheel.ts";
 import type { MuonConnection } from "./connection.ts";
 import type { IdleContext } from "./idle.ts";
 
-/** How long calls are still accepted after the first GOAWAY, in ms. A busy caller may read it late. */
+/** How long calls are still accepted after the first GOAWAY, in ms. A busy caller may read the GOAWAY late. */
 export const GRACE = 30_000;
 
-/** The timer of one connection that a client opened. */
+/** The timer that renews one accepted connection at its maximum age. */
 export class Renewal extends WheelTimer {
   readonly #connection: MuonConnection;
   readonly #context: IdleContext & { readonly maxStreams: number };
-  #announced = false;
+  #isAnnounced = false;
 
   constructor(connection: MuonConnection, context: IdleContext & { readonly maxStreams: number }) {
     super();
@@ -25,22 +26,24 @@ export class Renewal extends WheelTimer {
     this.#context = context;
   }
 
-  /** Renews the connection after so many ms, unless it is over by then. */
+  /** Renews the connection after `age` ms, unless it is closed by then. */
   start(age: number): void {
-    this.#wait(age);
+    this.#fireAfter(age);
     void this.#connection.closed.then(() => this.#context.wheel.cancel(this));
   }
 
   fire(): void {
     const connection = this.#connection;
-    if (this.#announced) return void connection.drain().then(() => connection[Symbol.asyncDispose]());
-    if (mayHaveWaitingCalls(connection.serving, this.#context.maxStreams)) return this.#wait(RENEWAL_PAUSE);
-    this.#announced = true;
+    if (this.#isAnnounced) return void connection.drain().then(() => connection[Symbol.asyncDispose]());
+    if (mayHaveWaitingCalls(connection.serving, this.#context.maxStreams)) {
+      return this.#fireAfter(RENEWAL_PAUSE);
+    }
+    this.#isAnnounced = true;
     connection.announceRenewal();
-    this.#wait(GRACE);
+    this.#fireAfter(GRACE);
   }
 
-  #wait(ms: number): void {
+  #fireAfter(ms: number): void {
     const { wheel, clock } = this.#context;
     wheel.set(this, clock.now() + ms);
   }

@@ -1,5 +1,6 @@
 /**
- * Notices when calls wait and the peer sends nothing, not even for a PING. The client then examines the connection.
+ * Detects when calls wait and the peer sends nothing, not even a response to a PING. The client then diagnoses the
+ * connection.
  *
  * @module
  */
@@ -11,17 +12,23 @@ import type { Connection, Finding, Silence } from "../transport.ts";
 import type { Outgoing } from "./client_calls.ts";
 import type { InboxContext } from "./receive_stream.ts";
 
-/** Time for which calls wait without a message from the peer before it gets a PING, in ms, plus one round trip. */
+/** How long calls wait without any message from the peer before a PING is sent, in ms. One round trip is added. */
 export const QUIET = 500;
-/** That time is at least this share of the time since the last call, so that a call that takes hours needs few PINGs. */
-const SHARE_OF_WAIT = 1 / 16;
-/** Time that the peer has for an answer, in ms, plus two round trips. */
+/**
+ * The wait before a PING is at least this fraction of the time since the last call, so that a call that takes hours
+ * needs few PINGs.
+ */
+const PING_DELAY_FRACTION = 1 / 16;
+/** How long the peer has to respond to a PING, in ms. Two round trips are added. */
 export const ANSWER = 250;
-/** Speed of the slowest link on which a message that is still under way is not taken for lost, in bytes per ms. */
-const SLOWEST_LINK = 32;
+/**
+ * The lowest network speed that is assumed, in bytes per ms. A message that could still be in transit at this speed
+ * does not count as lost.
+ */
+const MIN_BYTES_PER_MS = 32;
 
-/** A PING with this payload measures no round trip: the peer may be blocked. */
-const UNTIMED = new Uint8Array(8);
+/** The payload of a PING that is not used to measure the round trip, because the peer may be blocked. */
+const UNTIMED_PING_PAYLOAD = new Uint8Array(8);
 
 /** The connection that a {@link SilenceWatch} watches. */
 export interface WatchedSession extends Pick<InboxContext, "clock" | "sender" | "received" | "now"> {
@@ -33,26 +40,32 @@ export interface WatchedSession extends Pick<InboxContext, "clock" | "sender" | 
 
 /** Options of a {@link SilenceWatch}. */
 export interface SilenceWatchOptions {
-  /** Runs the timer. It is not the wheel of the deadlines, whose timer it would set again and again. */
+  /** Runs the timer. It is separate from the timer wheel for deadlines, whose timer this watch would keep resetting. */
   readonly wheel: TimerWheel;
   /** Called when a silence begins. */
   readonly listener: (silence: Silence) => void;
-  /** Asks over another connection how many messages its peer has read from this one, as `Progress.ask`. */
+  /**
+   * Queries the peer of another connection for the number of messages that it has read from this connection. See
+   * `Progress.ask`.
+   */
   readonly askProgress: (over: Connection) => Promise<number | undefined>;
 }
 
-/** Watches one connection. It sets a timer only while calls are open. */
+/** Watches one connection for silence. It sets a timer only while calls are open. */
 export class SilenceWatch extends WheelTimer {
   readonly #session: WatchedSession;
   readonly #options: SilenceWatchOptions;
   #isWatching = false;
   #isOver = false;
-  /** How many messages had arrived when the last call was made. While no more have arrived, the peer owes an answer. */
-  #calledAfter = -1;
-  /** When the first call after that message was made, in ms on the steady clock. */
+  /**
+   * How many messages had arrived when the last call was made. As long as no further message has arrived, the peer owes
+   * a response.
+   */
+  #receivedAtLastCall = -1;
+  /** When the first call since the last received message was made, in ms on the steady clock. */
   #calledAt = 0;
   /** How many messages had arrived when the last PING was sent. */
-  #pingedAfter = -1;
+  #receivedAtLastPing = -1;
   #silence: AbortController | undefined;
 
   constructor(session: WatchedSession, options: SilenceWatchOptions) {
@@ -61,7 +74,7 @@ export class SilenceWatch extends WheelTimer {
     this.#options = options;
   }
 
-  /** Whether a silence lasts. */
+  /** Whether the connection is currently silent. */
   get isSilent(): boolean {
     return this.#silence !== undefined;
   }
@@ -69,11 +82,11 @@ export class SilenceWatch extends WheelTimer {
   /** Called when a call is made. */
   called(): void {
     const { received, clock } = this.#session;
-    if (this.#calledAfter === received) return;
-    this.#calledAfter = received;
+    if (this.#receivedAtLastCall === received) return;
+    this.#receivedAtLastCall = received;
     this.#calledAt = clock.now();
-    const due = this.#calledAt + QUIET + this.#session.fastest;
-    if (!this.#isWatching || this.at > due) this.#checkAt(due);
+    const dueAt = this.#calledAt + QUIET + this.#session.fastest;
+    if (!this.#isWatching || this.at > dueAt) this.#checkAt(dueAt);
   }
 
   /** Called when a message arrives. */
@@ -91,26 +104,27 @@ export class SilenceWatch extends WheelTimer {
     this.#silence?.abort();
   }
 
-  /** Sends a PING if calls have waited for long enough, or begins a silence if that PING has no answer. */
+  /** Sends a PING if calls have waited long enough, or reports a silence if that PING has had no response. */
   fire(): void {
     const { received, clock, outgoing, sender, now: heardAt } = this.#session;
-    if (this.#pingedAfter === received) return this.#begin();
-    // A call that has timed out still counts: otherwise calls with short timeouts would never find the silence.
-    const isOwed = this.#calledAfter === received;
-    const quiet = Math.max(QUIET, (heardAt - this.#calledAt) * SHARE_OF_WAIT);
-    const due = Math.max(heardAt, this.#calledAt) + quiet + this.#session.fastest;
+    if (this.#receivedAtLastPing === received) return this.#beginSilence();
+    // A response is still owed for a call that has timed out. Otherwise calls with short timeouts would never detect
+    // the silence.
+    const isResponseOwed = this.#receivedAtLastCall === received;
+    const pingDelay = Math.max(QUIET, (heardAt - this.#calledAt) * PING_DELAY_FRACTION);
+    const dueAt = Math.max(heardAt, this.#calledAt) + pingDelay + this.#session.fastest;
     const now = clock.now();
-    if (now < due && (isOwed || outgoing.size > 0)) return this.#checkAt(due);
-    if (!isOwed && !outgoing.awaitsResponse) {
+    if (now < dueAt && (isResponseOwed || outgoing.size > 0)) return this.#checkAt(dueAt);
+    if (!isResponseOwed && !outgoing.awaitsResponse) {
       this.#isWatching = false;
       return;
     }
-    this.#pingedAfter = received;
-    sender.ping(UNTIMED, false);
-    this.#checkAt(now + this.#answerTime);
+    this.#receivedAtLastPing = received;
+    sender.ping(UNTIMED_PING_PAYLOAD, false);
+    this.#checkAt(now + this.#responseTimeout);
   }
 
-  get #answerTime(): number {
+  get #responseTimeout(): number {
     return ANSWER + 2 * this.#session.fastest;
   }
 
@@ -120,12 +134,12 @@ export class SilenceWatch extends WheelTimer {
     this.#options.wheel.set(this, time);
   }
 
-  #begin(): void {
+  #beginSilence(): void {
     const session = this.#session;
     const { signal } = this.#silence = new AbortController();
     this.#options.listener({
       ended: signal,
-      answerTime: this.#answerTime,
+      answerTime: this.#responseTimeout,
       compareWith: (second) => this.#compareWith(second, signal),
       report: (finding: Finding) => session.outgoing.report(finding),
       moveUnsent: () => session.outgoing.moveUnsent(),
@@ -133,22 +147,24 @@ export class SilenceWatch extends WheelTimer {
   }
 
   /**
-   * A large message on a slow link looks like silence, too. But then the node reads the PINGs that this side sends, or,
-   * if the large message is this side's, it reads that message in the end.
+   * Finds out over a second connection whether the node still reads from this connection. A large message on a slow
+   * network also looks like silence. But then the node's count of read messages rises: it reads this side's PINGs or,
+   * if this side sends the large message, eventually reads that message.
    */
   async #compareWith(second: Connection, signal: AbortSignal): Promise<Finding | undefined> {
     const { clock, sender } = this.#session;
-    const step = this.#answerTime;
-    let before: number | undefined;
-    for (let stalled = 0;;) {
-      const read = await untilAborted(this.#options.askProgress(second), signal);
-      if (read === undefined) return undefined;
-      if (read === 0) return "unknown";
-      stalled = read === before ? stalled + step : 0;
-      // Two rounds, because a node that was blocked may read the second connection before the first.
-      if (stalled >= 2 * step + sender.largestAfter(read) / SLOWEST_LINK) return "cut_off";
-      before = read;
-      sender.ping(UNTIMED, false);
+    const step = this.#responseTimeout;
+    let previousReadCount: number | undefined;
+    for (let stalledTime = 0;;) {
+      const readCount = await untilAborted(this.#options.askProgress(second), signal);
+      if (readCount === undefined) return undefined;
+      if (readCount === 0) return "unknown";
+      stalledTime = readCount === previousReadCount ? stalledTime + step : 0;
+      // Wait for at least two rounds without progress, because a node that was blocked may read the second connection
+      // before the first.
+      if (stalledTime >= 2 * step + sender.largestAfter(readCount) / MIN_BYTES_PER_MS) return "cut_off";
+      previousReadCount = readCount;
+      sender.ping(UNTIMED_PING_PAYLOAD, false);
       await sleep(clock, step, { signal, background: true });
     }
   }

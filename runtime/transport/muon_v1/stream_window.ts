@@ -1,6 +1,6 @@
 /**
- * The window of a stream at its receiver. A stream moves at most one window in a round trip, so the window grows while
- * it is what slows down a distant peer. It shrinks again when the stream gets slower.
+ * Adapts the flow-control window of a stream at its receiver. A stream transfers at most one window per round trip, so
+ * the window grows while it limits the speed of a distant peer. It shrinks again when the stream gets slower.
  *
  * @module
  */
@@ -10,56 +10,70 @@ import type { WireOptions } from "./limits.ts";
 
 /** The largest window of a stream, in bytes. */
 export const LARGEST_WINDOW = 4_194_304;
-/** The shortest round trip at which a window grows, in ms. Below it, the default window allows more than 50 MB/s. */
+/**
+ * The shortest round-trip time at which a window may grow, in ms. With a shorter round trip, the default window already
+ * allows more than 50 MB/s.
+ */
 export const DISTANT = 5;
-/** A window doubles if it is read within `grows` round trips. It shrinks if that takes more than `shrinks`. */
-const ROUND_TRIPS = { grows: 2, shrinks: 4 };
-/** The share of the limit `held` that the windows of a connection may grow by, together. */
-const SHARE_OF_HELD = 1 / 16;
+/**
+ * A window doubles if a whole window is read within `grows` round trips. It shrinks if reading takes more than
+ * `shrinks` round trips.
+ */
+const ROUND_TRIP_THRESHOLDS = { grows: 2, shrinks: 4 };
+/** The fraction of the limit `held` by which all windows of a connection together may grow. */
+const GROWTH_BUDGET_FRACTION = 1 / 16;
 
-/** What the windows of one connection share. */
+/** The budget for growth that all stream windows of one connection share. */
 export class WindowBudget {
-  /** Bytes that they may still grow by. */
+  /** Number of bytes by which the windows may still grow. */
   left: number;
 
-  /** Only the default window grows: one that the user has set is fixed. */
+  /** The budget is 0 if the user has changed the window size, because only the default window grows. */
   constructor({ window, held }: Partial<Pick<WireOptions, "window">> & Pick<WireOptions, "held">) {
-    this.left = window === LIMITS.window ? Math.floor(held * SHARE_OF_HELD) : 0;
+    this.left = window === LIMITS.window ? Math.floor(held * GROWTH_BUDGET_FRACTION) : 0;
   }
 }
 
-/** The bytes by which the default window of one stream has grown. Times are in ms on the steady clock. */
+/**
+ * Tracks the number of bytes by which one stream's window has grown beyond the default. Times are in ms on the steady
+ * clock.
+ */
 export class WindowGrowth {
   bytes = 0;
-  /** Whether the reader has found no message since it began with the current window. Otherwise more credit is no use. */
+  /**
+   * Whether the reader has had to wait for a message since it began to read the current window. If it has not, more
+   * credit would not help.
+   */
   readerWaited = false;
   readonly #budget: WindowBudget;
-  /** When the reader began with the current window, and how much of it is read. */
-  #since: number;
-  #read = 0;
+  /** When the reader began to read the current window, and how many of its bytes are read. */
+  #windowStartedAt: number;
+  #bytesRead = 0;
 
   constructor(budget: WindowBudget, now: number) {
     this.#budget = budget;
-    this.#since = now;
+    this.#windowStartedAt = now;
   }
 
   /**
-   * Returns the credit for bytes that were read: more if the window grows, and less if it shrinks.
+   * Returns the credit to grant for bytes that were read: more than those bytes if the window grows, and less if it
+   * shrinks.
    *
-   * @param times `rtt`: the shortest round trip so far. Longer ones include queues, which a larger window would prolong.
+   * @param times `rtt`: the shortest round trip so far. Longer round trips include time in queues, which a larger
+   *   window would only increase.
    */
   creditFor(read: number, { now, rtt }: { readonly now: number; readonly rtt: number }): number {
     const budget = this.#budget;
     const window = LIMITS.window + this.bytes;
-    const roundTrips = (now - this.#since) / rtt;
-    let change = roundTrips > ROUND_TRIPS.shrinks ? -Math.min(read, this.bytes) : 0;
-    this.#read += read;
-    if (this.#read >= window) {
-      if (this.readerWaited && roundTrips < ROUND_TRIPS.grows) {
+    const roundTrips = (now - this.#windowStartedAt) / rtt;
+    let change = roundTrips > ROUND_TRIP_THRESHOLDS.shrinks ? -Math.min(read, this.bytes) : 0;
+    this.#bytesRead += read;
+    if (this.#bytesRead >= window) {
+      if (this.readerWaited && roundTrips < ROUND_TRIP_THRESHOLDS.grows) {
         change = Math.min(window, LARGEST_WINDOW - window, budget.left);
       }
-      this.#since = now;
-      this.#read = 0;
+      this.#windowStartedAt = now;
+      this.#bytesRead = 0;
       this.readerWaited = false;
     }
     this.bytes += change;
@@ -67,7 +81,7 @@ export class WindowGrowth {
     return read + change;
   }
 
-  /** Called when the stream has ended. */
+  /** Returns the window's growth to the budget. Call it when the stream has ended. */
   close(): void {
     this.#budget.left += this.bytes;
     this.bytes = 0;

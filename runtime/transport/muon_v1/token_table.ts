@@ -1,7 +1,7 @@
 /**
- * A caller's token is sent once per connection. After that, a number refers to it, so neither side encodes, decodes or
- * checks it again. The table only shortens frames: guards decide about each call as before. See "Stored tokens" in
- * `contributing/protocol.md`.
+ * Sends a caller's authorization token only once per connection. After that, a number refers to the token, so neither
+ * side encodes, decodes or validates its text again. The table only shortens frames: guards still decide about each
+ * call. See "Stored tokens" in `contributing/protocol.md`.
  *
  * @module
  */
@@ -12,52 +12,59 @@ import { OVERHEAD } from "./limits.ts";
 import { ProtocolError, type Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";
 
-/** A command looks like a text of this length that is a control character. No metadata value is such a text. */
-const COMMAND_LENGTH = 1;
-const REFER = 0;
-const STORE = 1;
-const RESTART = 2;
-
-/** Shortest token that is stored, in UTF-16 units. Shorter ones cost little to send. */
-const SHORTEST = 128;
 /**
- * A full table restarts after this many tokens did not fit, for each token that it has. Replacing a token at each miss
- * would cost more than it saves if a connection has many more users than the table has room for.
+ * A table command is encoded as a string of this length that consists of a control character. No valid metadata value
+ * looks like that.
+ */
+const COMMAND_LENGTH = 1;
+const REFER_COMMAND = 0;
+const STORE_COMMAND = 1;
+const RESTART_COMMAND = 2;
+
+/** Minimum length of a token that is stored, in UTF-16 units. Shorter tokens cost little to send. */
+const MIN_STORED_TOKEN_LENGTH = 128;
+/**
+ * A full table is cleared after this many misses for each token that it holds. A miss is a token that does not fit.
+ * Replacing a token at each miss would cost more than it saves if a connection has many more users than the table can
+ * hold.
  */
 const MISSES_PER_TOKEN = 16;
 
 /** The tokens that this side has stored at the peer. */
 export class TokensOut {
-  readonly #numbers = new Map<string, number>();
-  /** May exceed the size of the map, because texts with unpaired surrogates can have the same UTF-8. */
+  readonly #numbersByToken = new Map<string, number>();
+  /**
+   * Number of tokens that the peer has stored. It may exceed the size of the map, because different strings with
+   * unpaired surrogates can have the same UTF-8.
+   */
   #count = 0;
   #bytes = 0;
   #misses = 0;
 
   /**
-   * Writes a token as a metadata value. It takes at most two bytes more than its text.
+   * Writes a token as a metadata value. This takes at most two bytes more than writing the token as plain text.
    *
-   * @param limit Most bytes of the table.
+   * @param limit Maximum size of the table, in bytes.
    */
   write(writer: Writer, token: string, limit: number): void {
-    if (token.length < SHORTEST) return writer.text(token);
-    const number = this.#numbers.get(token);
+    if (token.length < MIN_STORED_TOKEN_LENGTH) return writer.text(token);
+    const number = this.#numbersByToken.get(token);
     if (number !== undefined) {
-      writeCommand(writer, REFER);
+      writeCommand(writer, REFER_COMMAND);
       return writer.varint(number);
     }
     const cost = utf8Length(token) + OVERHEAD;
     if (this.#bytes + cost <= limit) {
-      writeCommand(writer, STORE);
+      writeCommand(writer, STORE_COMMAND);
     } else if (cost <= limit && ++this.#misses >= MISSES_PER_TOKEN * this.#count) {
-      writeCommand(writer, RESTART);
-      this.#numbers.clear();
+      writeCommand(writer, RESTART_COMMAND);
+      this.#numbersByToken.clear();
       this.#count = this.#bytes = this.#misses = 0;
     } else {
       return writer.text(token);
     }
-    // A copy, because the token may be a slice that keeps a much longer text in memory.
-    this.#numbers.set(text(utf8(token)), this.#count++);
+    // Store a copy, because the token may be a slice that keeps a much longer string in memory.
+    this.#numbersByToken.set(text(utf8(token)), this.#count++);
     this.#bytes += cost;
     writer.text(token);
   }
@@ -68,48 +75,48 @@ function writeCommand(writer: Writer, command: number): void {
   writer.byte(command);
 }
 
-/** Whether a command of the table comes next, in place of the text of a metadata value. */
+/** Whether the next bytes are a command of the token table, instead of the text of a metadata value. */
 export function isTokenCommand({ bytes, at }: Reader): boolean {
-  return bytes[at] === COMMAND_LENGTH && bytes[at + 1]! <= RESTART;
+  return bytes[at] === COMMAND_LENGTH && bytes[at + 1]! <= RESTART_COMMAND;
 }
 
 /** A token in the table. */
 export interface StoredToken {
   /** The whole metadata value. */
   readonly value: string;
-  /** Its size in UTF-8, in bytes. */
+  /** The size of the value in UTF-8, in bytes. */
   readonly size: number;
 }
 
-/** The tokens that the peer has stored. */
+/** The tokens that the peer has stored on this side. */
 export class TokensIn {
-  /** Counts the changes. After a change, the same bytes may mean another token. */
+  /** Number of changes to the table. After a change, the same bytes in a frame may refer to another token. */
   changes = 0;
   #tokens: StoredToken[] = [];
   #bytes = 0;
 
   /**
-   * Reads a command, which {@link isTokenCommand} has found.
+   * Reads a command that {@link isTokenCommand} has found, and returns the token that it stores or refers to.
    *
-   * @param limit Most bytes of the table.
-   * @throws {ProtocolError} If the token is unknown, is no valid value, or does not fit into the table.
+   * @param limit Maximum size of the table, in bytes.
+   * @throws {ProtocolError} If the token is unknown, is not a valid metadata value, or does not fit into the table.
    */
   read(reader: Reader, limit: number): StoredToken {
     reader.skip(1);
     const command = reader.byte();
-    if (command === REFER) {
+    if (command === REFER_COMMAND) {
       const number = reader.varint();
-      const known = this.#tokens[number];
-      if (known === undefined) throw new ProtocolError(`token ${number} is not stored`);
-      return known;
+      const stored = this.#tokens[number];
+      if (stored === undefined) throw new ProtocolError(`token ${number} is not stored`);
+      return stored;
     }
-    if (command === RESTART) {
+    if (command === RESTART_COMMAND) {
       this.#tokens = [];
       this.#bytes = 0;
     }
-    const room = limit - this.#bytes - OVERHEAD;
-    if (room < 0) throw new ProtocolError(`more than ${limit} bytes of tokens are stored`);
-    const value = reader.text(room, "a token to store");
+    const remainingBytes = limit - this.#bytes - OVERHEAD;
+    if (remainingBytes < 0) throw new ProtocolError(`more than ${limit} bytes of tokens are stored`);
+    const value = reader.text(remainingBytes, "a token to store");
     if (!isValue(value)) throw new ProtocolError("a token to store holds a control character");
     const token = { value, size: reader.length };
     this.#tokens.push(token);

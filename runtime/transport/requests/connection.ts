@@ -16,37 +16,37 @@ import { untilAborted } from "../../util/async.ts";
 import { OutboundCall, type OutboundHost } from "./outbound.ts";
 import type { RequestTransport, TransportResponse } from "./request_transport.ts";
 
-/** What a {@link RequestConnection} is made of. */
+/** Options of a {@link RequestConnection}. */
 export interface RequestConnectionOptions {
   /** Sends the requests. */
   readonly transport: RequestTransport;
-  /** Where they go. */
+  /** The node that receives the requests. */
   readonly node: Node;
-  /** Time. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
-  /** Largest messages and metadata. */
+  /** Size limits for messages and metadata. */
   readonly limits: Limits;
 }
 
 /**
- * A {@link Connection} without a socket of its own. It closes when the node is unavailable: the next call makes another
- * one, maybe to another node.
+ * A {@link Connection} without a socket of its own. It closes when the node is unavailable. The next call then creates
+ * a new connection, perhaps to another node.
  */
 export class RequestConnection implements Connection, OutboundHost {
   readonly peer: Peer;
   readonly closed: Promise<MuonError | undefined>;
   readonly #options: RequestConnectionOptions;
   readonly #calls = new Set<OutboundCall>();
-  readonly #close: (why: MuonError | undefined) => void;
-  #accepting = true;
-  #why: MuonError | undefined;
+  readonly #resolveClosed: (reason: MuonError | undefined) => void;
+  #isAccepting = true;
+  #closeReason: MuonError | undefined;
 
   constructor(options: RequestConnectionOptions) {
     this.#options = options;
     this.peer = { address: options.node.address };
     const { promise, resolve } = Promise.withResolvers<MuonError | undefined>();
     this.closed = promise;
-    this.#close = resolve;
+    this.#resolveClosed = resolve;
   }
 
   get inflight(): number {
@@ -54,7 +54,7 @@ export class RequestConnection implements Connection, OutboundHost {
   }
 
   get accepting(): boolean {
-    return this.#accepting;
+    return this.#isAccepting;
   }
 
   get clock(): Clock {
@@ -75,7 +75,7 @@ export class RequestConnection implements Connection, OutboundHost {
 
   async send(call: OutboundCall): Promise<TransportResponse> {
     const { transport, node, limits } = this.#options;
-    const refusal = this.#accepting
+    const refusal = this.#isAccepting
       ? headersRefusal(call.head.metadata, {
         limit: limits.maxMetadata,
         id: "muon.transport",
@@ -104,18 +104,18 @@ export class RequestConnection implements Connection, OutboundHost {
 
   leave(call: OutboundCall, error: MuonError | undefined): void {
     this.#calls.delete(call);
-    if (error?.status === "unavailable" && this.#accepting) this.#stop(error);
-    else this.#settle();
+    if (error?.status === "unavailable" && this.#isAccepting) this.#stopAccepting(error);
+    else this.#closeIfIdle();
   }
 
   async drain(signal?: AbortSignal): Promise<void> {
-    this.#stop(undefined);
+    this.#stopAccepting(undefined);
     if (this.#calls.size === 0 || signal?.aborted) return;
     await untilAborted(this.closed, signal).catch(() => {});
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#stop(undefined);
+    this.#stopAccepting(undefined);
     const error = new MuonError("unavailable", `This side closed the connection to ${this.peer.address}`, {
       id: "muon.transport",
     });
@@ -130,20 +130,20 @@ export class RequestConnection implements Connection, OutboundHost {
   }
 
   #closedError(): MuonError {
-    const why = this.#why === undefined ? "" : `: ${this.#why.detail}`;
-    return new MuonError("unavailable", `The connection to ${this.peer.address} is closed${why}`, {
+    const reason = this.#closeReason === undefined ? "" : `: ${this.#closeReason.detail}`;
+    return new MuonError("unavailable", `The connection to ${this.peer.address} is closed${reason}`, {
       id: "muon.transport",
       notProcessed: true,
     });
   }
 
-  #stop(why: MuonError | undefined): void {
-    if (this.#accepting) this.#why = why;
-    this.#accepting = false;
-    this.#settle();
+  #stopAccepting(reason: MuonError | undefined): void {
+    if (this.#isAccepting) this.#closeReason = reason;
+    this.#isAccepting = false;
+    this.#closeIfIdle();
   }
 
-  #settle(): void {
-    if (!this.#accepting && this.#calls.size === 0) this.#close(this.#why);
+  #closeIfIdle(): void {
+    if (!this.#isAccepting && this.#calls.size === 0) this.#resolveClosed(this.#closeReason);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Errors as text, for transports that carry them.
+ * Converts errors to and from text, for transports that send errors as text.
  *
  * @module
  */
@@ -18,10 +18,10 @@ import { LIMITS } from "../../model/policy.ts";
 import { readJson, writeJson } from "../../util/json.ts";
 import { detailsFromJson, detailsToJson } from "../error_fields.ts";
 
-/** Longest text of an error that is sent, in characters. */
-const MAX_TEXT = 65_536;
-/** Longest details that are sent, in characters of JSON. */
-const MAX_DETAILS = 262_144;
+/** Maximum length of an error's message that is sent, in characters. */
+const MAX_MESSAGE_LENGTH = 65_536;
+/** Maximum length of an error's details that are sent, in characters of JSON. */
+const MAX_DETAILS_LENGTH = 262_144;
 
 /**
  * Writes an error as JSON, for `parseError` on the other side. Its stack and its cause are left out.
@@ -35,7 +35,9 @@ const MAX_DETAILS = 262_144;
 export function stringifyError(thrown: unknown): string {
   const error = MuonError.from(thrown);
   const { status, id, code, details, header, trailer } = error;
-  const detail = error.detail.length > MAX_TEXT ? `${error.detail.slice(0, MAX_TEXT)}…` : error.detail;
+  const detail = error.detail.length > MAX_MESSAGE_LENGTH
+    ? `${error.detail.slice(0, MAX_MESSAGE_LENGTH)}…`
+    : error.detail;
   const fields = {
     status,
     detail,
@@ -46,16 +48,18 @@ export function stringifyError(thrown: unknown): string {
     muonReason: givenReason(error),
   };
   if (details === undefined) return JSON.stringify(fields);
-  let why = `they are longer than ${MAX_DETAILS} characters`;
+  let omissionReason = `they are longer than ${MAX_DETAILS_LENGTH} characters`;
   try {
-    const written = writeJson(detailsToJson(details), LIMITS.maxDepth)!;
-    if (written.length <= MAX_DETAILS) return `${JSON.stringify(fields).slice(0, -1)},"details":${written}}`;
+    const detailsJson = writeJson(detailsToJson(details), LIMITS.maxDepth)!;
+    if (detailsJson.length <= MAX_DETAILS_LENGTH) {
+      return `${JSON.stringify(fields).slice(0, -1)},"details":${detailsJson}}`;
+    }
   } catch {
-    why = "JSON cannot carry them";
+    omissionReason = "JSON cannot carry them";
   }
   return JSON.stringify({
     ...fields,
-    detail: `${detail} (its details were left out: ${why})`,
+    detail: `${detail} (its details were left out: ${omissionReason})`,
     details: shortDetails(error),
   });
 }
@@ -73,11 +77,14 @@ export function parseError(text: string): MuonError {
   try {
     fields = Object(readJson(text));
   } catch {
-    // Somebody else wrote it: the text is the error.
+    // The text does not come from `stringifyError`, so the code below uses it as the error's message.
   }
   const { status, detail, id, code, details, notProcessed } = fields;
   if (!(STATUSES as readonly unknown[]).includes(status)) {
-    return new MuonError("unknown", text.slice(0, MAX_TEXT), { id: "muon.transport", answered: true });
+    return new MuonError("unknown", text.slice(0, MAX_MESSAGE_LENGTH), {
+      id: "muon.transport",
+      answered: true,
+    });
   }
   const error = new MuonError(status as Status, typeof detail === "string" ? detail : "", {
     answered: true,
@@ -90,7 +97,7 @@ export function parseError(text: string): MuonError {
   return withMetadata(error, { header: metadataOf(fields.header), trailer: metadataOf(fields.trailer) });
 }
 
-/** Invalid metadata must not hide the error. */
+/** Parses the header or trailer of an error. Invalid metadata is ignored, so that the caller still gets the error. */
 function metadataOf(field: unknown): Metadata {
   try {
     return Metadata.from(field as MetadataInit | undefined);

@@ -1,5 +1,5 @@
 /**
- * A call that came as a request.
+ * The server's side of a call over a request-based transport.
  *
  * @module
  */
@@ -18,13 +18,13 @@ import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 import { MessageQueue } from "./messages.ts";
 import type { TransportRequest, TransportResponse } from "./request_transport.ts";
 
-/** What an {@link InboundCall} is made of, beside its request. */
+/** What an {@link InboundCall} needs in addition to its request. */
 export interface InboundCallOptions {
-  /** Time. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
-  /** Largest messages and metadata. */
+  /** Size limits for messages and metadata. */
   readonly limits: Limits;
-  /** Who calls. */
+  /** The caller. */
   readonly peer: Peer;
   /** The request's headers. */
   readonly metadata: Metadata;
@@ -32,7 +32,7 @@ export interface InboundCallOptions {
   readonly finished: (call: InboundCall) => void;
 }
 
-/** A call that came as a request. */
+/** An incoming call that arrived as a request of a request-based transport. */
 export class InboundCall implements IncomingCall {
   readonly hidesUnknownErrors = true;
   readonly head: RequestHeader;
@@ -45,14 +45,18 @@ export class InboundCall implements IncomingCall {
   readonly #options: InboundCallOptions;
   readonly #response = Promise.withResolvers<Required<TransportResponse>>();
   readonly #controller = new AbortController();
-  readonly #gone = () => this.stop(new MuonError("canceled", "The caller is gone", { id: "muon.transport" }));
-  /** The input, if it is a stream. It is read ahead: so a caller that leaves is noticed while the handler does not read. */
+  readonly #onCallerGone = () =>
+    this.stop(new MuonError("canceled", "The caller is gone", { id: "muon.transport" }));
+  /**
+   * The input, if it is a stream. It is read ahead, so that a caller's disconnection is noticed even while the handler
+   * does not read.
+   */
   #input: MessageQueue | undefined;
   #timer: Timer | undefined;
   #output: MessageQueue | undefined;
   #header: Metadata = Metadata.EMPTY;
   #trailer: Metadata = Metadata.EMPTY;
-  #over = false;
+  #isOver = false;
 
   constructor(request: TransportRequest, options: InboundCallOptions) {
     const { service, endpoint, contentType, timeout, idempotent, body, signal } = request;
@@ -63,7 +67,7 @@ export class InboundCall implements IncomingCall {
     this.peer = options.peer;
     this.body = isBytes(body) ? plainBytes(body) : undefined;
     this.arrived = clock.now();
-    // The transport may look at the response later.
+    // Prevent an unhandled rejection, because the transport may await the response only later.
     this.#response.promise.catch(() => {});
     if (timeout > 0) {
       this.deadline = this.arrived + timeout;
@@ -73,9 +77,9 @@ export class InboundCall implements IncomingCall {
         );
       });
     }
-    if (signal?.aborted) this.#gone();
-    else signal?.addEventListener("abort", this.#gone, { once: true });
-    if (!isBytes(body) && !this.#over) void this.#read(body, this.#input = new MessageQueue(() => {}));
+    if (signal?.aborted) this.#onCallerGone();
+    else signal?.addEventListener("abort", this.#onCallerGone, { once: true });
+    if (!isBytes(body) && !this.#isOver) void this.#readInput(body, this.#input = new MessageQueue(() => {}));
   }
 
   /** The response; rejects with the call's error. */
@@ -84,7 +88,7 @@ export class InboundCall implements IncomingCall {
   }
 
   get over(): boolean {
-    return this.#over;
+    return this.#isOver;
   }
 
   get signal(): AbortSignal {
@@ -96,31 +100,31 @@ export class InboundCall implements IncomingCall {
   }
 
   header(metadata: Metadata): void {
-    if (!this.#over && !this.#refuses(metadata)) this.#header = metadata;
+    if (!this.#isOver && !this.#failIfTooLarge(metadata)) this.#header = metadata;
   }
 
   reply(body: Uint8Array, trailer: Metadata = Metadata.EMPTY): void {
-    if (this.#over || this.#refuses(trailer)) return;
+    if (this.#isOver || this.#failIfTooLarge(trailer)) return;
     this.#end();
     this.#response.resolve({ headers: this.#header.toJSON(), body, trailers: trailer.toJSON() });
   }
 
   send(message: Uint8Array): Promise<void> | undefined {
-    if (this.#over) return rejected(this.signal.reason ?? new MuonError("canceled", "The call is over"));
-    return this.#begin().push(message);
+    if (this.#isOver) return rejected(this.signal.reason ?? new MuonError("canceled", "The call is over"));
+    return this.#beginStream().push(message);
   }
 
   end(trailer: Metadata = Metadata.EMPTY): void {
-    if (this.#over || this.#refuses(trailer)) return;
+    if (this.#isOver || this.#failIfTooLarge(trailer)) return;
     this.#trailer = trailer;
-    this.#begin().end();
+    this.#beginStream().end();
     this.#end();
   }
 
   fail(failure: MuonError, trailer: Metadata = Metadata.EMPTY): void {
-    if (this.#over) return;
-    // A trailer that cannot be sent must not hide the error.
-    if (this.#refusal(trailer) !== undefined) trailer = Metadata.EMPTY;
+    if (this.#isOver) return;
+    // Leave out a trailer that cannot be sent, so that the caller still gets the original error.
+    if (this.#metadataError(trailer) !== undefined) trailer = Metadata.EMPTY;
     const error = withMetadata(failure, { header: this.#header, trailer });
     this.#trailer = trailer;
     this.#output?.end(error);
@@ -128,9 +132,9 @@ export class InboundCall implements IncomingCall {
     this.#response.reject(error);
   }
 
-  /** Ends the call early, on both sides. */
+  /** Ends the call early: the caller gets the error, and the handler's signal is aborted. */
   stop(error: MuonError): void {
-    if (!this.#over) this.watcher?.ended(error.status, error.detail);
+    if (!this.#isOver) this.watcher?.ended(error.status, error.detail);
     this.#end();
     this.#input?.abort(error);
     this.#output?.abort(error);
@@ -140,13 +144,13 @@ export class InboundCall implements IncomingCall {
   }
 
   /** Begins a response that is a stream. */
-  #begin(): MessageQueue {
+  #beginStream(): MessageQueue {
     if (this.#output !== undefined) return this.#output;
-    // The caller waits that long for the first message, not for the whole stream.
+    // Stop the timer, because the timeout limits only the wait for the first message, not the whole stream.
     this.#timer?.cancel();
     this.deadline = undefined;
-    const output = this.#output = new MessageQueue((early) => {
-      if (early) this.#gone();
+    const output = this.#output = new MessageQueue((isEarly) => {
+      if (isEarly) this.#onCallerGone();
       else this.#options.finished(this);
     });
     const trailers = () => this.#trailer.toJSON();
@@ -161,7 +165,7 @@ export class InboundCall implements IncomingCall {
   }
 
   /** Reads the input into a queue. It never rejects. */
-  async #read(body: AsyncIterable<Uint8Array>, input: MessageQueue): Promise<void> {
+  async #readInput(body: AsyncIterable<Uint8Array>, input: MessageQueue): Promise<void> {
     const { maxMessage } = this.#options.limits;
     try {
       for await (const message of iterateUntil(body, this.signal)) {
@@ -173,17 +177,20 @@ export class InboundCall implements IncomingCall {
       input.end();
     } catch (error) {
       if (error instanceof MuonError) input.end(error);
-      else this.#gone();
+      else this.#onCallerGone();
     }
   }
 
-  #refusal(metadata: Metadata): MuonError | undefined {
+  #metadataError(metadata: Metadata): MuonError | undefined {
     return headersRefusal(metadata, { limit: this.#options.limits.maxMetadata, id: "muon.transport" });
   }
 
-  /** Fails the call if its headers or trailers are larger than this process would accept. */
-  #refuses(metadata: Metadata): boolean {
-    const refusal = this.#refusal(metadata);
+  /**
+   * Fails the call if the given headers or trailers are larger than this process would accept. Returns whether it
+   * failed the call.
+   */
+  #failIfTooLarge(metadata: Metadata): boolean {
+    const refusal = this.#metadataError(metadata);
     if (refusal === undefined) return false;
     this.watcher?.ended(refusal.status, refusal.detail);
     this.fail(refusal);
@@ -191,12 +198,12 @@ export class InboundCall implements IncomingCall {
   }
 
   #end(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isOver) return;
+    this.#isOver = true;
     this.#timer?.cancel();
-    this.#request.signal?.removeEventListener("abort", this.#gone);
+    this.#request.signal?.removeEventListener("abort", this.#onCallerGone);
     this.#input?.abort(undefined);
-    // A stream may still wait for its reader.
+    // If the output is a stream, the call is finished only later, when the transport has read that stream.
     if (this.#output === undefined) this.#options.finished(this);
   }
 }

@@ -1,78 +1,84 @@
 /**
- * The messages of a stream, on their way from who sends them to the transport.
+ * Buffers the messages of a stream between their sender and their reader.
  *
  * @module
  */
 
-/** Bytes that may wait before the sender does. */
-const WINDOW = 65_536;
+/** Number of buffered bytes at which the sender must wait. */
+const MAX_BUFFERED_BYTES = 65_536;
 
-/** Messages that are sent on one side and read on the other, once. */
+/**
+ * A queue of messages with backpressure. One side pushes messages, and the other side reads them. It can be read only
+ * once.
+ */
 export class MessageQueue implements AsyncIterable<Uint8Array> {
-  readonly #closed: (early: boolean) => void;
-  readonly #waiting: Uint8Array[] = [];
-  #bytes = 0;
+  readonly #onClosed: (early: boolean) => void;
+  readonly #queued: Uint8Array[] = [];
+  #queuedBytes = 0;
   #end: { readonly error: unknown } | undefined;
   /** Wakes the reader. */
-  #wake: (() => void) | undefined;
-  /** Lets the sender go on. */
-  #room: PromiseWithResolvers<void> | undefined;
+  #wakeReader: (() => void) | undefined;
+  /** Resolves when the sender may continue. */
+  #writable: PromiseWithResolvers<void> | undefined;
 
-  /** @param closed Called when the reader has the end, or leaves before: `early`. */
-  constructor(closed: (early: boolean) => void) {
-    this.#closed = closed;
+  /**
+   * @param onClosed Called when the reader has stopped reading. `early` is true if it stopped before the end of the
+   *   stream.
+   */
+  constructor(onClosed: (early: boolean) => void) {
+    this.#onClosed = onClosed;
   }
 
-  /** Sends a copy of a message. Wait for the promise, if there is one, before you send more. */
+  /** Adds a copy of a message to the queue. If a promise is returned, wait for it before you push more. */
   push(message: Uint8Array): Promise<void> | undefined {
     if (this.#end !== undefined) return undefined;
-    // `Buffer.slice` would share the memory.
-    this.#waiting.push(new Uint8Array(message));
-    this.#bytes += message.length;
-    this.#wake?.();
-    if (this.#bytes < WINDOW) return undefined;
-    return (this.#room ??= Promise.withResolvers()).promise;
+    // Copy with the constructor, because `Buffer.slice` would share the memory.
+    this.#queued.push(new Uint8Array(message));
+    this.#queuedBytes += message.length;
+    this.#wakeReader?.();
+    if (this.#queuedBytes < MAX_BUFFERED_BYTES) return undefined;
+    return (this.#writable ??= Promise.withResolvers()).promise;
   }
 
-  /** Ends the stream after the messages that wait. With an error, the reader gets that last. */
+  /** Ends the stream after the queued messages. If an error is given, the reader gets it after the last message. */
   end(error?: unknown): void {
     this.#end ??= { error };
-    this.#wake?.();
+    this.#wakeReader?.();
   }
 
-  /** Ends the stream at once. */
+  /** Ends the stream at once, and drops the queued messages. */
   abort(error: unknown): void {
-    this.#waiting.length = 0;
+    this.#queued.length = 0;
     this.end(error);
-    this.#release();
+    this.#resumeSender();
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array, void> {
     try {
       for (;;) {
-        const message = this.#waiting[0];
+        const message = this.#queued[0];
         if (message !== undefined) {
           yield message;
-          // The reader wants the next one: it has sent this one.
-          if (this.#waiting[0] === message) this.#waiting.shift();
-          this.#bytes -= message.length;
-          if (this.#bytes < WINDOW) this.#release();
+          // Remove the message only now: by requesting the next message, the reader shows that it has sent this one.
+          if (this.#queued[0] === message) this.#queued.shift();
+          this.#queuedBytes -= message.length;
+          if (this.#queuedBytes < MAX_BUFFERED_BYTES) this.#resumeSender();
         } else if (this.#end === undefined) {
           const { promise, resolve } = Promise.withResolvers<void>();
-          this.#wake = resolve;
+          this.#wakeReader = resolve;
           await promise;
         } else if (this.#end.error === undefined) return;
         else throw this.#end.error;
       }
     } finally {
-      const early = this.#end === undefined || this.#waiting.length > 0;
+      const early = this.#end === undefined || this.#queued.length > 0;
       this.abort(undefined);
-      this.#closed(early);
+      this.#onClosed(early);
     }
   }
 
-  #release(): void {
-    this.#room?.resolve();
-    this.#room = undefined;
+  #resumeSender(): void {
+    this.#writable?.resolve();
+    this.#writable = undefined;
   }
 }

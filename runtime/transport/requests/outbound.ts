@@ -1,5 +1,5 @@
 /**
- * A call that a client makes as a request.
+ * The client's side of a call over a request-based transport.
  *
  * @module
  */
@@ -25,7 +25,7 @@ export interface OutboundHost {
   /**
    * Sends a call's request.
    *
-   * @throws {MuonError} If the request is refused here, or fails.
+   * @throws {MuonError} If this client refuses to send the request, or the request fails.
    */
   send(call: OutboundCall): Promise<TransportResponse>;
   /** Converts what the transport threw to the error of a call. */
@@ -36,7 +36,7 @@ export interface OutboundHost {
 
 /** A call that is made as a request: with one input and a sink for the response, or with a stream of inputs. */
 export class OutboundCall implements CallHandle, ClientStream {
-  /** What is called. */
+  /** The service, endpoint and options of the call. */
   readonly head: RequestHeader;
   readonly #connection: OutboundHost;
   readonly #sink: ReplySink | undefined;
@@ -48,19 +48,19 @@ export class OutboundCall implements CallHandle, ClientStream {
   readonly #header = new LazyPromise<Metadata>();
   readonly #trailer = new LazyPromise<Metadata>();
   readonly #streaming = new LazyPromise<boolean>();
-  readonly #abort = () =>
+  readonly #onAbort = () =>
     this.cancel(MuonError.from(this.#signal!.reason, { status: "canceled", id: "muon.transport" }));
   #timer: Timer | undefined;
-  /** Whether the sink has the result. */
-  #answered = false;
-  #over = false;
+  /** Whether the response has been passed to the sink. */
+  #hasResponded = false;
+  #isOver = false;
   #error: MuonError | undefined;
 
-  /** @param from A `body` with its `sink`, or nothing for a stream of inputs; `signal` cancels the call. */
+  /** @param options Either a `body` with its `sink`, or neither if the input is a stream. `signal` cancels the call. */
   constructor(
     connection: OutboundHost,
     head: RequestHeader,
-    from: {
+    options: {
       readonly body?: Uint8Array;
       readonly sink?: ReplySink;
       readonly signal?: AbortSignal | undefined;
@@ -68,13 +68,13 @@ export class OutboundCall implements CallHandle, ClientStream {
   ) {
     this.#connection = connection;
     this.head = head;
-    this.#sink = from.sink;
-    this.#signal = from.signal;
-    if (from.body === undefined) this.#input = new MessageQueue(() => {});
-    this.#body = from.body ?? this.#input!;
+    this.#sink = options.sink;
+    this.#signal = options.signal;
+    if (options.body === undefined) this.#input = new MessageQueue(() => {});
+    this.#body = options.body ?? this.#input!;
   }
 
-  /** The request, as the transport's author gets it. */
+  /** The request, as the transport's `send` receives it. */
   get request(): TransportRequest {
     const { service, endpoint, contentType, metadata, timeout, idempotent } = this.head;
     return {
@@ -108,24 +108,24 @@ export class OutboundCall implements CallHandle, ClientStream {
   /** Sends the request. It never rejects. */
   async start(): Promise<void> {
     try {
-      // A sink hears nothing before `unary` has returned.
+      // Wait for a microtask, because the sink must not be called before `unary` has returned.
       await undefined;
-      if (this.#over) return;
+      if (this.#isOver) return;
       const { timeout } = this.head;
       if (timeout > 0 && this.#sink?.timed !== true) {
-        const late = () => this.#fail(tooLate(timeout));
-        this.#timer = this.#connection.clock.after(Math.min(timeout, MAX_DELAY), late);
+        const onTimeout = () => this.#fail(timeoutError(timeout));
+        this.#timer = this.#connection.clock.after(Math.min(timeout, MAX_DELAY), onTimeout);
       }
-      if (this.#signal?.aborted) return this.#abort();
-      this.#signal?.addEventListener("abort", this.#abort, { once: true });
-      this.#take(await this.#connection.send(this));
+      if (this.#signal?.aborted) return this.#onAbort();
+      this.#signal?.addEventListener("abort", this.#onAbort, { once: true });
+      this.#handleResponse(await this.#connection.send(this));
     } catch (error) {
       this.#fail(MuonError.from(error));
     }
   }
 
   send(message: Uint8Array): Promise<void> | undefined {
-    if (this.#over) return rejected(this.#error ?? new MuonError("canceled", "The call is over"));
+    if (this.#isOver) return rejected(this.#error ?? new MuonError("canceled", "The call is over"));
     return this.#input!.push(message);
   }
 
@@ -137,27 +137,27 @@ export class OutboundCall implements CallHandle, ClientStream {
     this.#fail(error);
   }
 
-  #take(response: TransportResponse): void {
+  #handleResponse(response: TransportResponse): void {
     const { body, headers, trailers } = response;
-    if (this.#over) return discard(body);
+    if (this.#isOver) return discard(body);
     this.#timer?.cancel();
     const header = Metadata.from(headers);
     if (!isBytes(body)) {
       this.#header.resolve(header);
       this.#response.resolve(response);
       this.#streaming.resolve(true);
-      this.#answered = true;
+      this.#hasResponded = true;
       this.#sink?.reply(undefined, Metadata.EMPTY, this);
       return;
     }
-    this.#check(body);
+    this.#checkSize(body);
     const trailer = Metadata.from(trailers);
     this.#finish(undefined);
     this.#header.resolve(header);
     this.#response.resolve(response);
     this.#streaming.resolve(false);
     this.#trailer.resolve(trailer);
-    this.#answered = true;
+    this.#hasResponded = true;
     if (this.#sink === undefined) return;
     this.#sink.header = header;
     this.#sink.reply(plainBytes(body), trailer, undefined);
@@ -169,7 +169,7 @@ export class OutboundCall implements CallHandle, ClientStream {
     if (isBytes(body)) return yield plainBytes(body);
     try {
       for await (const message of iterateUntil(body, this.#controller.signal)) {
-        this.#check(message);
+        this.#checkSize(message);
         yield plainBytes(message);
       }
       const trailer = Metadata.from(response.trailers);
@@ -179,41 +179,43 @@ export class OutboundCall implements CallHandle, ClientStream {
       this.#fail(this.#connection.failure(error, this.head));
       throw this.#error;
     } finally {
-      // The reader left the loop.
-      if (!this.#over) this.cancel();
+      // Cancel the call if the reader has left its loop early.
+      if (!this.#isOver) this.cancel();
     }
   }
 
   /** @throws {MuonError} If a message is larger than this process accepts. */
-  #check({ length }: Uint8Array): void {
+  #checkSize({ length }: Uint8Array): void {
     const { maxMessage } = this.#connection.limits;
     if (length <= maxMessage) return;
     throw tooLarge(length, { limit: maxMessage, what: "output", id: "muon.transport" });
   }
 
   #fail(error: MuonError): void {
-    if (this.#over) return;
+    if (this.#isOver) return;
     this.#error = error;
     this.#finish(error);
-    for (const later of [this.#header, this.#response, this.#streaming, this.#trailer]) later.reject(error);
+    for (const pending of [this.#header, this.#response, this.#streaming, this.#trailer]) {
+      pending.reject(error);
+    }
     this.#controller.abort(error);
-    if (!this.#answered) this.#sink?.fail(error);
+    if (!this.#hasResponded) this.#sink?.fail(error);
   }
 
   #finish(error: MuonError | undefined): void {
-    this.#over = true;
+    this.#isOver = true;
     this.#timer?.cancel();
-    this.#signal?.removeEventListener("abort", this.#abort);
+    this.#signal?.removeEventListener("abort", this.#onAbort);
     this.#input?.abort(error);
     this.#connection.leave(this, error);
   }
 }
 
-/** Tells the transport that nobody reads a response. */
+/** Closes a response stream that will not be read, so that the transport can release it. */
 function discard(body: MessageBody): void {
   if (!isBytes(body)) void body[Symbol.asyncIterator]().return?.().catch(() => {});
 }
 
-function tooLate(timeout: number): MuonError {
+function timeoutError(timeout: number): MuonError {
   return new MuonError("deadline_exceeded", `No response within ${timeout} ms`, { id: "muon.transport" });
 }

@@ -1,5 +1,6 @@
 /**
- * What the author of a transport over requests writes: a request in, a promise of the response out.
+ * The interfaces that the author of a request-based transport implements. Such a transport takes a request and returns
+ * a promise of the response.
  *
  * @module
  */
@@ -10,15 +11,15 @@ import type { Peer } from "../../system/host.ts";
 /** One message, or a stream of messages. */
 export type MessageBody = Uint8Array | AsyncIterable<Uint8Array>;
 
-/** A request to an endpoint. All of it but `body` and `signal` is JSON. */
+/** A request to an endpoint. All its members except `body` and `signal` can be serialized as JSON. */
 export interface TransportRequest {
-  /** Name of the service, as `greeter`. */
+  /** Name of the service, such as `greeter`. */
   readonly service: string;
-  /** Name of the endpoint, as `Greeter.Hello`. */
+  /** Name of the endpoint, such as `Greeter.Hello`. */
   readonly endpoint: string;
-  /** How the messages are encoded, as `application/cbor`. */
+  /** How the messages are encoded, such as `application/cbor`. */
   readonly contentType: string;
-  /** The call's metadata. Names are in lower case; values may have any character but control characters. */
+  /** The call's metadata. Names are in lower case. Values may contain any character except control characters. */
   readonly headers: Readonly<Record<string, string>>;
   /** How long the caller waits for the response, in ms; 0: no limit. */
   readonly timeout: number;
@@ -26,11 +27,11 @@ export interface TransportRequest {
   readonly idempotent: boolean;
   /** The input. */
   readonly body: MessageBody;
-  /** Aborted when the caller cancels the call, or its time is over. */
+  /** Aborted when the caller cancels the call, or the call times out. */
   readonly signal: AbortSignal;
 }
 
-/** The response to a {@link TransportRequest}. A call that fails has none: its error is thrown. */
+/** The response to a {@link TransportRequest}. A call that fails has no response: its error is thrown instead. */
 export interface TransportResponse {
   /** Metadata that comes before the body. @default {{}} */
   readonly headers?: Readonly<Record<string, string>>;
@@ -41,33 +42,33 @@ export interface TransportResponse {
 }
 
 /**
- * Runs a request. Each of the three members of the response is set. Throws a `MuonError` if the call fails:
- * `stringifyError` and `parseError` carry it to the caller.
+ * Runs a request on the server. The response has all three of its members. Throws a `MuonError` if the call fails. Use
+ * `stringifyError` and `parseError` to carry that error to the caller.
  */
 export type RequestHandler = (request: TransportRequest, peer?: Peer) => Promise<Required<TransportResponse>>;
 
-/** What listens for requests. */
+/** A running listener for requests, as {@link RequestTransport.listen} returns it. */
 export interface RequestListener {
   /** Address that callers find in the node's record. */
   readonly address: string;
-  /** Stops listening. The responses under way must still reach their callers. */
+  /** Stops listening. Responses that are in progress must still reach their callers. */
   close(): Promise<void> | void;
 }
 
-/** What the author of a transport over requests writes. */
+/** The interface that the author of a request-based transport implements. */
 export interface RequestTransport {
-  /** Name of the transport: the one of its plugin. */
+  /** Name of the transport, which is the same as the name of its plugin. */
   readonly name: string;
   /**
-   * Sends a request to a node. Throw what goes wrong: a `MuonError` reaches the caller as it is, another error as
-   * `unavailable`. If the request was not sent, throw a `MuonError` with `notProcessed: true`, and muon tries another
-   * node; errors of Node's sockets and of `fetch` already tell that.
+   * Sends a request to a node. Throw an error if that fails: a `MuonError` reaches the caller unchanged, and any other
+   * error reaches it as `unavailable`. If the request was not sent, throw a `MuonError` with `notProcessed: true`, and
+   * muon tries another node. muon recognizes that case by itself in the errors of Node's sockets and of `fetch`.
    */
   send(request: TransportRequest, node: Node): Promise<TransportResponse>;
-  /** Listens for requests, and gives each to `handle`. @default {services cannot use the transport, callers can} */
+  /** Listens for requests, and passes each to `handle`. @default {callers can use the transport, but services cannot} */
   listen?(handle: RequestHandler): Promise<RequestListener> | RequestListener;
-  /** Whether the transport reaches a node. @default {it does if the node's record lists the transport's name} */
+  /** Whether the transport can reach a node. @default {true if the node's record lists the transport's name} */
   speaks?(node: Node): boolean;
-  /** Closes what the transport shares between its calls. */
+  /** Closes the resources that the transport shares between its calls. */
   close?(): Promise<void> | void;
 }

@@ -1,5 +1,5 @@
 /**
- * The simple way to write a transport: a request in, a promise of the response out.
+ * The simplest way to write a transport: as a function that takes a request and returns a promise of the response.
  *
  * @module
  */
@@ -12,16 +12,16 @@ import { RequestConnection } from "./connection.ts";
 import type { RequestTransport } from "./request_transport.ts";
 import { RequestServer } from "./server.ts";
 
-/** Options of {@link transportOverRequests}; the context of a plugin has them. */
+/** Options of {@link transportOverRequests}. The context that a plugin's `create` receives has these members. */
 export interface TransportContext {
-  /** Clock and machine. */
+  /** The clock and the platform. */
   readonly system: System;
   /** Largest messages and metadata that this process accepts. @default {LIMITS} */
   readonly limits?: Partial<Limits>;
 }
 
 /**
- * Creates a transport from a function that sends requests and one that listens for them. muon adds timeouts,
+ * Creates a transport from a function that sends requests and a function that listens for them. muon adds timeouts,
  * cancellation, limits, retries and a graceful shutdown.
  *
  * @example

@@ -1,5 +1,5 @@
 /**
- * The server of a transport over requests: hands them to the service, and drains.
+ * The server of a request-based transport. It passes requests to the service, and drains them at shutdown.
  *
  * @module
  */
@@ -16,23 +16,23 @@ import type { CallHandler, Listener } from "../transport.ts";
 import { InboundCall } from "./inbound.ts";
 import type { RequestListener, TransportRequest, TransportResponse } from "./request_transport.ts";
 
-/** What a {@link RequestServer} is made of. */
+/** Options of a {@link RequestServer}. */
 export interface RequestServerOptions {
   /** Name of the transport. */
   readonly name: string;
-  /** Time. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
-  /** Largest messages and metadata. */
+  /** Size limits for messages and metadata. */
   readonly limits: Limits;
-  /** Takes the calls. */
+  /** Handles the incoming calls. */
   readonly accept: CallHandler;
 }
 
-/** Takes requests. */
+/** Turns the requests of a transport into calls of the service. */
 export class RequestServer {
   readonly #options: RequestServerOptions;
   readonly #calls = new Set<InboundCall>();
-  #draining = false;
+  #isDraining = false;
   /** Resolves when no call is left. */
   #idle: PromiseWithResolvers<void> | undefined;
 
@@ -47,16 +47,16 @@ export class RequestServer {
    */
   async handle(request: TransportRequest, peer?: Peer): Promise<Required<TransportResponse>> {
     const { name, clock, limits, accept } = this.#options;
-    const from = peer ?? { address: name };
+    const caller = peer ?? { address: name };
     const { service = "", endpoint = "" } = request;
     try {
-      const metadata = this.#check(request);
+      const metadata = this.#validateRequest(request);
       const call = new InboundCall(request, {
         clock,
         limits,
-        peer: from,
+        peer: caller,
         metadata,
-        finished: (over) => this.#leave(over),
+        finished: (finishedCall) => this.#removeCall(finishedCall),
       });
       if (!call.over) {
         this.#calls.add(call);
@@ -66,11 +66,11 @@ export class RequestServer {
     } catch (thrown) {
       const error = MuonError.from(thrown);
       if (error.id === "muon.transport" && error.notProcessed) {
-        accept.refused?.({ service, endpoint, peer: from, error });
+        accept.refused?.({ service, endpoint, peer: caller, error });
       }
       const { status, detail, id, code, details, notProcessed } = error;
-      // The caller's error: this node has answered.
-      const answer = new MuonError(status, detail, {
+      // Copy the error for the caller with `answered` set, because this node has responded.
+      const responseError = new MuonError(status, detail, {
         id,
         code,
         notProcessed,
@@ -78,17 +78,20 @@ export class RequestServer {
         cause: error,
         ...(details === undefined ? {} : { details }),
       });
-      throw withReason(answer, givenReason(error));
+      throw withReason(responseError, givenReason(error));
     }
   }
 
-  /** The listener of the service: drains the calls, then closes that of the transport. */
+  /**
+   * Wraps the transport's listener for the service. The result can drain the calls, and disposing it closes the
+   * transport's listener.
+   */
   listener(listener: RequestListener): Listener {
     return {
       address: listener.address,
       drain: (signal) => this.#drain(signal),
       [Symbol.asyncDispose]: async () => {
-        this.#draining = true;
+        this.#isDraining = true;
         const error = new MuonError("unavailable", "The service stops", { id: "muon.transport" });
         for (const call of [...this.#calls]) call.stop(error);
         await listener.close();
@@ -97,10 +100,10 @@ export class RequestServer {
   }
 
   /** @throws {MuonError} If the request is refused. */
-  #check({ headers, body }: TransportRequest): Metadata {
+  #validateRequest({ headers, body }: TransportRequest): Metadata {
     const { limits } = this.#options;
     const id = "muon.transport";
-    if (this.#draining) {
+    if (this.#isDraining) {
       throw withReason(
         new MuonError("unavailable", "The service stops", { id, notProcessed: true }),
         "stopping",
@@ -120,13 +123,13 @@ export class RequestServer {
     return metadata;
   }
 
-  #leave(call: InboundCall): void {
+  #removeCall(call: InboundCall): void {
     this.#calls.delete(call);
     if (this.#calls.size === 0) this.#idle?.resolve();
   }
 
   async #drain(signal: AbortSignal): Promise<void> {
-    this.#draining = true;
+    this.#isDraining = true;
     if (this.#calls.size === 0 || signal.aborted) return;
     const { promise, resolve } = this.#idle ??= Promise.withResolvers<void>();
     const abort = () => resolve();

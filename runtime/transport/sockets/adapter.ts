@@ -1,5 +1,5 @@
 /**
- * A plugin's socket, as muon.v1 uses sockets.
+ * Adapts a plugin's socket to the socket interface that muon.v1 uses.
  *
  * @module
  */
@@ -10,20 +10,20 @@ import { plainBytes } from "../../util/bytes.ts";
 import type { TransportSocket } from "./socket_transport.ts";
 
 /** WebSocket's close codes, which muon.v1 shows in errors. */
-const NORMAL = 1000;
-const ABNORMAL = 1006;
+const NORMAL_CLOSURE = 1000;
+const ABNORMAL_CLOSURE = 1006;
 
 /** Turns the messages of a {@link TransportSocket} into events, and sends one message at a time. */
 export class SocketAdapter implements MessageSocket {
   readonly protocol = "muon.v1";
   readonly copies = false;
   readonly #socket: TransportSocket;
-  readonly #waiting: Uint8Array[] = [];
+  readonly #queuedMessages: Uint8Array[] = [];
   #buffered = 0;
-  /** Whether the socket has not sent its last message yet. */
-  #busy = false;
+  /** Whether the socket is still sending the previous message. */
+  #isSending = false;
   #events: MessageSocketEvents | undefined;
-  #closing = false;
+  #isClosing = false;
 
   constructor(socket: TransportSocket) {
     this.#socket = socket;
@@ -33,7 +33,10 @@ export class SocketAdapter implements MessageSocket {
     return this.#buffered;
   }
 
-  /** An open socket keeps the process alive: muon.v1 closes it when no call was made for a while. */
+  /**
+   * Always refuses to let the process exit, because an open plugin socket keeps the process alive. muon.v1 then closes
+   * the socket when no call was made for a while.
+   */
   hold(alive: boolean): boolean {
     return alive;
   }
@@ -44,21 +47,21 @@ export class SocketAdapter implements MessageSocket {
   }
 
   send(message: Uint8Array): void {
-    if (this.#closing) return;
-    if (!this.#busy) return this.#write(message);
-    this.#waiting.push(message);
+    if (this.#isClosing) return;
+    if (!this.#isSending) return this.#write(message);
+    this.#queuedMessages.push(message);
     this.#buffered += message.length;
   }
 
   close(): void {
-    if (this.#closing) return;
-    this.#closing = true;
-    if (!this.#busy) this.#end();
+    if (this.#isClosing) return;
+    this.#isClosing = true;
+    if (!this.#isSending) this.#closeSocket();
   }
 
   terminate(): void {
-    this.#waiting.length = 0;
-    this.#closed(ABNORMAL, "");
+    this.#queuedMessages.length = 0;
+    this.#reportClosed(ABNORMAL_CLOSURE, "");
   }
 
   async #read(): Promise<void> {
@@ -67,9 +70,9 @@ export class SocketAdapter implements MessageSocket {
         if (this.#events === undefined) return;
         this.#events.message(plainBytes(message));
       }
-      this.#closed(NORMAL, "");
+      this.#reportClosed(NORMAL_CLOSURE, "");
     } catch (error) {
-      this.#closed(ABNORMAL, messageOf(error));
+      this.#reportClosed(ABNORMAL_CLOSURE, messageOf(error));
     }
   }
 
@@ -77,42 +80,42 @@ export class SocketAdapter implements MessageSocket {
     try {
       const sent = this.#socket.send(message);
       if (sent === undefined) return;
-      this.#busy = true;
+      this.#isSending = true;
       this.#buffered += message.length;
-      Promise.resolve(sent).then(() => this.#sent(message), (error) => this.#broke(error));
+      Promise.resolve(sent).then(() => this.#onSent(message), (error) => this.#onSendFailed(error));
     } catch (error) {
-      this.#broke(error);
+      this.#onSendFailed(error);
     }
   }
 
-  #sent(message: Uint8Array): void {
-    this.#busy = false;
+  #onSent(message: Uint8Array): void {
+    this.#isSending = false;
     this.#buffered -= message.length;
-    while (!this.#busy && this.#waiting.length > 0) {
-      const next = this.#waiting.shift()!;
+    while (!this.#isSending && this.#queuedMessages.length > 0) {
+      const next = this.#queuedMessages.shift()!;
       this.#buffered -= next.length;
       this.#write(next);
     }
-    if (this.#busy) return;
-    if (this.#closing) this.#end();
+    if (this.#isSending) return;
+    if (this.#isClosing) this.#closeSocket();
     else this.#events?.drain();
   }
 
-  /** The socket cannot send. */
-  #broke(error: unknown): void {
-    this.#waiting.length = 0;
-    this.#busy = false;
-    this.#closing = true;
-    this.#end();
-    this.#closed(ABNORMAL, messageOf(error));
+  /** Closes the connection after the socket has failed to send. */
+  #onSendFailed(error: unknown): void {
+    this.#queuedMessages.length = 0;
+    this.#isSending = false;
+    this.#isClosing = true;
+    this.#closeSocket();
+    this.#reportClosed(ABNORMAL_CLOSURE, messageOf(error));
   }
 
-  #end(): void {
-    // What goes wrong now has nobody to go to: the connection is over.
+  #closeSocket(): void {
+    // Ignore errors from closing: the connection is over, so there is no caller to report them to.
     (async () => await this.#socket.close())().catch(() => {});
   }
 
-  #closed(code: number, reason: string): void {
+  #reportClosed(code: number, reason: string): void {
     const events = this.#events;
     this.#events = undefined;
     this.close();

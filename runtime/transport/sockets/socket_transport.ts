@@ -1,5 +1,5 @@
 /**
- * What the author of a transport over sockets writes.
+ * The interfaces that the author of a socket-based transport implements.
  *
  * @module
  */
@@ -10,17 +10,17 @@ import type { Peer } from "../../system/host.ts";
 /** A connection that carries binary messages, whole and in order. */
 export interface TransportSocket {
   /**
-   * The messages of the other side, each in bytes of its own. Ends when the connection is closed; throws if it breaks.
-   * muon reads it once, from the start.
+   * The messages from the peer. Each message must have its own bytes, which are not reused. The iteration ends when the
+   * connection is closed, and throws if the connection breaks. muon reads it once, from the start.
    */
   readonly messages: AsyncIterable<Uint8Array>;
-  /** Sends a message. If you return a promise, muon sends the next one when it has resolved. */
+  /** Sends a message. If you return a promise, muon sends the next message only when that promise has resolved. */
   send(message: Uint8Array): Promise<void> | void;
   /** Closes the connection, after the messages that were sent. */
   close(): Promise<void> | void;
 }
 
-/** What listens for connections. */
+/** A running listener for connections, as {@link SocketTransport.listen} returns it. */
 export interface SocketListener {
   /** Address that callers find in the node's record. */
   readonly address: string;
@@ -28,20 +28,20 @@ export interface SocketListener {
   close(): Promise<void> | void;
 }
 
-/** What the author of a transport over sockets writes. */
+/** The interface that the author of a socket-based transport implements. */
 export interface SocketTransport {
-  /** Name of the transport: the one of its plugin. */
+  /** Name of the transport, which is the same as the name of its plugin. */
   readonly name: string;
-  /** Connects to a node. `signal` ends the attempt. */
+  /** Connects to a node. Aborting `signal` cancels the attempt. */
   dial(node: Node, options: { readonly signal: AbortSignal | undefined }): Promise<TransportSocket>;
-  /** Listens for connections, and gives each to `accept`. @default {services cannot use the transport, callers can} */
+  /** Listens for connections, and passes each to `accept`. @default {callers can use the transport, but services cannot} */
   listen?(
     accept: (socket: TransportSocket, peer?: Peer) => void,
   ): Promise<SocketListener> | SocketListener;
-  /** Largest message that a socket carries, in bytes, from 131,072. @default {1_048_576} */
+  /** Largest message that a socket carries, in bytes. It must be at least 131,072. @default {1_048_576} */
   readonly maxMessage?: number;
-  /** Whether the transport reaches a node. @default {it does if the node's record lists the transport's name} */
+  /** Whether the transport can reach a node. @default {true if the node's record lists the transport's name} */
   speaks?(node: Node): boolean;
-  /** Closes what the transport shares between its connections. */
+  /** Closes the resources that the transport shares between its connections. */
   close?(): Promise<void> | void;
 }

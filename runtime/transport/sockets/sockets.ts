@@ -1,5 +1,5 @@
 /**
- * muon.v1 over any connection that carries messages in order.
+ * Runs the protocol muon.v1 over any connection that carries messages in order.
  *
  * @module
  */
@@ -15,11 +15,12 @@ import { SocketAdapter } from "./adapter.ts";
 import type { SocketTransport } from "./socket_transport.ts";
 
 /** Default of {@link SocketTransport.maxMessage}, in bytes. */
-const MAX_MESSAGE = 1_048_576;
+const DEFAULT_MAX_MESSAGE = 1_048_576;
 
 /**
- * Creates a transport from a function that connects and one that listens. muon speaks muon.v1 over the connections: many
- * calls and streams over one connection, with flow control, cancellation and checks that the other side is alive.
+ * Creates a transport from a function that connects and a function that listens. muon runs its protocol muon.v1 over
+ * the connections: many calls and streams share one connection, with flow control, cancellation and checks that the
+ * peer is alive.
  *
  * @throws {RangeError} If `maxMessage` is too small for the metadata that this process accepts.
  *
@@ -41,15 +42,16 @@ export function transportOverSockets(
   transport: SocketTransport,
   context: TransportContext,
 ): Transport & AsyncDisposable {
-  const { name, maxMessage = MAX_MESSAGE } = transport;
+  const { name, maxMessage = DEFAULT_MAX_MESSAGE } = transport;
   const { system } = context;
   const limits = limitsOf(context.limits);
-  // A batch is sent once it has `batchBytes`: one frame more may be in it by then.
+  // Leave space for a full batch in addition to one frame. A batch is sent once it has `batchBytes`, and the frame that
+  // fills it may exceed that size.
   const fragment = maxMessage - WIRE.batchBytes - limits.maxMetadata - SLACK;
   if (!Number.isSafeInteger(maxMessage) || fragment < WIRE.slice) {
-    const least = maxMessage - fragment + WIRE.slice;
+    const minimum = maxMessage - fragment + WIRE.slice;
     throw new RangeError(
-      `maxMessage of the transport "${name}" must be a whole number from ${least}: current value is ${maxMessage}`,
+      `maxMessage of the transport "${name}" must be a whole number from ${minimum}: current value is ${maxMessage}`,
     );
   }
   const connections = new ConnectionFactory({ system, limits, wire: { fragment } });
