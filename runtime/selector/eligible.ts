@@ -1,5 +1,5 @@
 /**
- * Which nodes may serve a call: filters and preferences first, then the subset.
+ * Finds the nodes that may serve a call: applies filters and preferences first, and then the subset limit.
  *
  * @module
  */
@@ -10,41 +10,44 @@ import { type NodeState, SILENCE_CHECK, type Version } from "./node_state.ts";
 import type { Filter, PickContext, Weight } from "./selector.ts";
 import { weightOf } from "./weights.ts";
 
-/** Nodes that weigh the same. Without weights there is one such class. */
+/** A group of eligible nodes that have the same weight. If no weights are configured, all nodes are in one class. */
 interface WeightClass {
   /** Weight of each node. */
   readonly weight: number;
-  /** How many eligible nodes weigh so. */
+  /** Number of eligible nodes with this weight. */
   count: number;
-  /** Those of them that the strategy chooses from: as many as the subset takes, in order of rank. */
+  /** The nodes of this class that the strategy chooses from: at most the subset size, in order of rank. */
   readonly nodes: NodeState[];
 }
 
 /** The nodes that may serve a call. */
 export interface Eligible {
-  /** Not empty, unless the filters leave no node. */
+  /** The eligible nodes, grouped by weight. The list is empty only if the filters leave no node. */
   readonly classes: readonly WeightClass[];
-  /** When an ejected node may be probed or a silent one is checked, in ms on the steady clock: then this is out of date. */
+  /**
+   * When this result expires, in ms on the steady clock: the time at which an ejected node may be probed, or a silent
+   * node is checked again.
+   */
   readonly until: number;
 }
 
-/** What {@link findEligible} chooses from, and by what. */
+/** The nodes that {@link findEligible} chooses from, and the criteria that it uses. */
 export interface EligibleOptions {
-  /** Every node, those first that are preferred where not all are taken. */
+  /** All nodes of the service. If the subset cannot include all of them, earlier nodes are preferred. */
   readonly nodes: readonly NodeState[];
-  /** The versions they are of. */
+  /** The service versions that these nodes run. */
   readonly versions: Iterable<Version>;
-  /** How many nodes of each weight to take. */
+  /** The subset size: how many nodes of each weight to take. */
   readonly limit: number;
   /** Filters of the selector and of the call. */
   readonly filters: readonly Filter[];
   /** Weights of the selector and of the call. */
   readonly weights: readonly Weight[];
-  /** Time in ms on the steady clock. Called only if a node was ejected or is silent. */
+  /** Returns the time in ms on the steady clock. It is called only if a node was ejected or is silent. */
   readonly now: () => number;
 }
 
-// What makes a node preferable to another, the most important first.
+// The bits of a node's score. Each bit makes a node preferable, and higher bits are more important.
 const LISTS_ENDPOINT = 64;
 const NOT_BREAKING = 32;
 const REACHABLE_AND_READY = 16;
@@ -56,22 +59,25 @@ const COMPATIBLE = 1;
 /**
  * Finds the nodes that may serve a call.
  *
- * A node must pass all filters. Of these, nodes are preferred that have the endpoint, then those that do not break
- * the caller, then those that are neither ejected nor silent, then those that are ready, then those that this call has not tried. A
- * preference that would leave no node is dropped. A ready node that was only slow still comes before a node that is not
- * ready, or a few timeouts would send all calls to a bad deploy. A node that is only busy also comes before a node of weight 0.
+ * A node must pass all filters. Among those nodes, the preferences are, in order: the node has the endpoint, is not
+ * incompatible with the caller, is neither ejected nor silent, is ready, and has not been tried by this call. A
+ * preference that would leave no node is ignored.
+ *
+ * A ready node that was ejected only for being slow still comes before a node that is not ready. Otherwise a few
+ * timeouts would send all calls to a bad deployment. A node that is only busy also comes before a node of weight 0.
  */
 export function findEligible(call: PickContext, options: EligibleOptions): Eligible {
   const { nodes, limit, filters, weights, now } = options;
   const { tried, ejection } = call;
-  const most = scoreVersions(call, options.versions) | REACHABLE_AND_READY | NOT_EJECTED | READY | NOT_TRIED;
+  const maxScore = scoreVersions(call, options.versions) | REACHABLE_AND_READY | NOT_EJECTED | READY |
+    NOT_TRIED;
   const classes = new Map<number, WeightClass>();
-  const silent: { readonly node: NodeState; readonly score: number }[] = [];
-  let best = -1;
+  const silentNodes: { readonly node: NodeState; readonly score: number }[] = [];
+  let bestScore = -1;
   let time: number | undefined;
-  let until = Infinity;
+  let expiresAt = Infinity;
   for (const node of nodes) {
-    if (!passes(node, { filters, call })) continue;
+    if (!passesFilters(node, { filters, call })) continue;
     let score = node.version.score | REACHABLE_AND_READY | NOT_EJECTED | READY | NOT_TRIED;
     if (node.node.metadata[LACKS] !== undefined && !hasEndpoint(node, call.endpoint)) {
       score &= ~LISTS_ENDPOINT;
@@ -83,19 +89,19 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
       score &= ~NOT_EJECTED;
       const isUnreachable = node.unreachableUntil > time;
       if (isUnreachable) score &= ~REACHABLE_AND_READY;
-      until = Math.min(until, isUnreachable ? node.unreachableUntil : ejectedUntil);
+      expiresAt = Math.min(expiresAt, isUnreachable ? node.unreachableUntil : ejectedUntil);
     }
     if (node.unready !== undefined) score &= ~(READY | REACHABLE_AND_READY);
     if (node.silence !== undefined && ejection !== false && node.isSilent()) {
-      silent.push({ node, score });
-      // It may only be busy, so it still comes before a node that is unreachable or not ready.
+      silentNodes.push({ node, score });
+      // A silent node may only be busy, so it still comes before a node that is unreachable or not ready.
       score &= ~NOT_EJECTED;
-      until = Math.min(until, (time ??= now()) + SILENCE_CHECK);
+      expiresAt = Math.min(expiresAt, (time ??= now()) + SILENCE_CHECK);
     }
     if (tried.length > 0 && tried.includes(node.node.id)) score &= ~NOT_TRIED;
-    if (score < best) continue;
-    if (score > best) {
-      best = score;
+    if (score < bestScore) continue;
+    if (score > bestScore) {
+      bestScore = score;
       classes.clear();
     }
     const weight = weights.length === 0 ? 1 : weightOf(weights, node, call);
@@ -103,39 +109,45 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
     if (group === undefined) classes.set(weight, group = { weight, count: 0, nodes: [] });
     group.count++;
     if (group.nodes.length < limit) group.nodes.push(node);
-    // With weights all nodes count, as each class gets its share by how many it has.
-    else if (score === most && weights.length === 0) break;
+    // Stop early only if there are no weights. With weights, all nodes must be counted, because the share of a class
+    // depends on its number of nodes.
+    else if (score === maxScore && weights.length === 0) break;
   }
   if (classes.size === 1 && classes.has(0)) {
-    const busy = silent.filter(({ node, score }) =>
-      score >= best && weightOf(weights, node, call) > 0 && node.silence?.isBusy?.()
+    const busyNodes = silentNodes.filter(({ node, score }) =>
+      score >= bestScore && weightOf(weights, node, call) > 0 && node.silence?.isBusy?.()
     );
-    if (busy.length > 0) return findEligible(call, { ...options, nodes: busy.map(({ node }) => node) });
+    if (busyNodes.length > 0) {
+      return findEligible(call, {
+        ...options,
+        nodes: busyNodes.map(({ node }) => node),
+      });
+    }
   }
-  return { classes: [...classes.values()], until };
+  return { classes: [...classes.values()], until: expiresAt };
 }
 
 /**
- * The nodes that a strategy chooses from: those of a class drawn at random, in proportion to the weight of all its nodes. So
- * weights mean the same under every strategy, and whatever the subset is. Nodes of weight 0 serve only where there is no
- * other.
+ * Draws a weight class at random, in proportion to the total weight of its nodes, and returns the nodes that the
+ * strategy chooses from. This way, weights mean the same with every strategy and every subset size. Nodes of weight 0
+ * are used only if there are no others.
  */
 export function drawClass({ classes }: Eligible, random: Random): readonly NodeState[] {
   if (classes.length === 1) return classes[0]!.nodes;
   let total = 0;
   for (const { weight, count } of classes) total += weight * count;
   let drawn = classes[0]!;
-  let lot = random.next() * total;
-  for (const one of classes) {
-    if (one.weight === 0) continue;
-    drawn = one;
-    lot -= one.weight * one.count;
-    if (lot < 0) break;
+  let remainingWeight = random.next() * total;
+  for (const weightClass of classes) {
+    if (weightClass.weight === 0) continue;
+    drawn = weightClass;
+    remainingWeight -= weightClass.weight * weightClass.count;
+    if (remainingWeight < 0) break;
   }
   return drawn.nodes;
 }
 
-function passes(
+function passesFilters(
   node: NodeState,
   { filters, call }: { readonly filters: readonly Filter[]; readonly call: PickContext },
 ): boolean {
@@ -143,7 +155,7 @@ function passes(
   return true;
 }
 
-/** Scores each version by what depends on it alone. Returns the highest score. */
+/** Sets the score bits that depend only on the service version, for each version. Returns the highest score. */
 function scoreVersions({ endpoint, fits }: PickContext, versions: Iterable<Version>): number {
   let highest = 0;
   for (const version of versions) {

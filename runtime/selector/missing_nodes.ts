@@ -1,6 +1,6 @@
 /**
- * Keeps nodes whose records have expired because they cannot reach the registry. A record that is gone may also have been
- * removed on purpose. Only the node knows which, so it is asked.
+ * Keeps using nodes whose records have expired only because they cannot reach the registry. A missing record may also
+ * have been removed on purpose. Only the node knows which is the case, so it gets a health check.
  *
  * @module
  */
@@ -13,121 +13,144 @@ import type { Logger } from "../system/log.ts";
 import type { NodeState } from "./node_state.ts";
 import type { AskHealth } from "./readiness_probes.ts";
 
-/** Time between two questions to a node that is kept, in ms. */
+/** Interval between health checks of a node that is retained without a record, in ms. */
 export const ASK_AGAIN = 5_000;
 /**
- * How long a node has for its answer, in ms. A question keeps the process alive, so only the last node of a service gets
- * as long as muon.v1 keeps the connection to a node that is blocked.
+ * Timeout of a health check, in ms. The last node of a service gets as long as muon.v1 keeps a connection to a blocked
+ * node. Other nodes get less, because a pending check keeps the process alive.
  */
-const ANSWER = { usual: 2_000, ofLast: 30_000 } as const;
-/** A node that needs longer for its answer was blocked, in ms. */
-const BLOCKED = 500;
-/** Time in which the record of a node that was blocked comes back, in ms. */
-const RETURN = 3_000;
+const HEALTH_CHECK_TIMEOUTS = { usual: 2_000, ofLast: 30_000 } as const;
+/** A node counts as having been blocked if its health check takes longer than this, in ms. */
+const BLOCKED_THRESHOLD = 500;
+/** How long to wait for the record of a node that was blocked to reappear, in ms. */
+const RECORD_RETURN_WAIT = 3_000;
 
 /** Options of {@link MissingNodes}. */
 export interface MissingNodesOptions {
-  /** Asks a node. */
+  /** Runs a health check on a node. */
   readonly ask: AskHealth;
-  /** Times the questions. */
+  /** The clock that schedules the health checks. */
   readonly clock: Clock;
-  /** Gets a line for each node that is kept. */
+  /** Receives a warning for each node that is retained without a record. */
   readonly log: Logger;
-  /** Whether this process cannot reach the registry, so that it would not see a record come back. */
+  /** Returns whether the registry is unreachable for this process, so that it would not see a record reappear. */
   readonly isAway: () => boolean;
-  /** Whether the service has no node left. */
+  /** Returns whether the service has no node left. */
   readonly isEmpty: () => boolean;
-  /** Called when a node is kept, or no longer is. */
+  /** Called when a node is added to the retained nodes, or removed from them. */
   readonly changed: () => void;
-  /** Ends all questions. */
+  /** Aborting this signal stops all health checks. */
   readonly signal: AbortSignal;
 }
 
 /** The nodes of one service that this client has called, and that the registry no longer lists. */
 export class MissingNodes {
   readonly #options: MissingNodesOptions;
-  /** A record for each node that is kept, by its address. */
-  readonly #kept = new Map<string, ServiceRecord>();
-  /** The nodes that were kept, and are not asked again when they are dropped. */
-  readonly #dropped = new WeakSet<Node>();
-  readonly #asking = new Set<Promise<void>>();
+  /** A record for each retained node, by the node's address. */
+  readonly #retainedRecords = new Map<string, ServiceRecord>();
+  /** The nodes that were retained and have been dropped. Their removal must not start another health check. */
+  readonly #droppedNodes = new WeakSet<Node>();
+  readonly #pendingDecisions = new Set<Promise<void>>();
 
   constructor(options: MissingNodesOptions) {
     this.#options = options;
   }
 
-  /** Resolves when one of the nodes has been decided on; `undefined` if all have. */
+  /**
+   * Resolves when the next pending decision to retain or drop a node has been made; `undefined` if no decision is
+   * pending.
+   */
   get nextAnswer(): Promise<void> | undefined {
-    return this.#asking.size === 0 ? undefined : Promise.race(this.#asking);
+    return this.#pendingDecisions.size === 0 ? undefined : Promise.race(this.#pendingDecisions);
   }
 
-  /** Asks a node that the registry has removed, if it runs muon and wrote the record itself. */
+  /**
+   * Checks whether to retain a node that the registry has removed. It applies only to a node that runs muon, has
+   * registered itself, and has responded to this client.
+   */
   add(node: NodeState): void {
     const { muon, registry } = node.node.metadata;
     if (muon === undefined || registry === undefined || node.respondedAt === -Infinity) return;
-    if (this.#dropped.delete(node.node)) return;
-    const asking: Promise<void> = this.#decide(node).catch(() => {}).finally(() =>
-      this.#asking.delete(asking)
+    if (this.#droppedNodes.delete(node.node)) return;
+    const decision: Promise<void> = this.#decideWhetherToRetain(node).catch(() => {}).finally(() =>
+      this.#pendingDecisions.delete(decision)
     );
-    this.#asking.add(asking);
+    this.#pendingDecisions.add(decision);
   }
 
-  /** Returns the registry's records together with the kept nodes. A node whose address is listed again is not kept. */
+  /**
+   * Returns the registry's records together with the retained nodes. A node is no longer retained once the registry
+   * lists its address again.
+   */
   addTo(records: readonly ServiceRecord[]): readonly ServiceRecord[] {
-    let all = records;
-    for (const [address, service] of this.#kept) {
+    let merged = records;
+    for (const [address, service] of this.#retainedRecords) {
       if (records.some(({ nodes }) => nodes.some((node) => node.address === address))) {
-        this.#kept.delete(address);
-      } else all = applyChange(all, { type: "update", service });
+        this.#retainedRecords.delete(address);
+      } else merged = applyChange(merged, { type: "update", service });
     }
-    return all;
+    return merged;
   }
 
-  async #decide(missing: NodeState): Promise<void> {
+  async #decideWhetherToRetain(missing: NodeState): Promise<void> {
     const { clock, log, isEmpty, changed, signal } = this.#options;
     const { node, service } = missing;
     const began = clock.now();
-    if (!await this.#hasLostRegistry(missing, isEmpty() ? ANSWER.ofLast : ANSWER.usual)) {
-      // Gossip removes a node that is blocked, and takes it back when it wakes up. Calls can wait for that.
-      if (isEmpty() && clock.now() - began > BLOCKED) await sleep(clock, RETURN, { signal });
+    if (
+      !await this.#hasLostRegistry(
+        missing,
+        isEmpty() ? HEALTH_CHECK_TIMEOUTS.ofLast : HEALTH_CHECK_TIMEOUTS.usual,
+      )
+    ) {
+      // If the last node was blocked, give its record time to reappear, while calls wait. Gossip removes a blocked
+      // node, and adds it again when the node wakes up.
+      if (isEmpty() && clock.now() - began > BLOCKED_THRESHOLD) {
+        await sleep(clock, RECORD_RETURN_WAIT, { signal });
+      }
       return;
     }
     const record = { ...service, nodes: [node] };
-    this.#kept.set(node.address, record);
+    this.#retainedRecords.set(node.address, record);
     changed();
-    if (this.#kept.get(node.address) !== record) return;
+    if (this.#retainedRecords.get(node.address) !== record) return;
     log.warn("node kept without a record, as it could not renew the record in time", {
       service: service.name,
       node: node.id,
       address: node.address,
     });
-    void this.#keep(missing, record).catch(() => {}).then(() => this.#drop(record));
+    void this.#monitorRetainedNode(missing, record).catch(() => {}).then(() => this.#drop(record));
   }
 
-  /** Resolves when the record is back. Also if it should be: the node has said twice that it reaches the registry. */
-  async #keep(missing: NodeState, record: ServiceRecord): Promise<void> {
+  /**
+   * Repeats the health check while a node is retained. Resolves when the record is back, or should be back because the
+   * node has reported twice in a row that it reaches the registry.
+   */
+  async #monitorRetainedNode(missing: NodeState, record: ServiceRecord): Promise<void> {
     const { clock, isAway, signal } = this.#options;
-    for (let reaches = 0; reaches < 2;) {
+    for (let registeredReports = 0; registeredReports < 2;) {
       await sleep(clock, ASK_AGAIN, { signal, background: true });
-      if (this.#kept.get(missing.node.address) !== record) return;
-      const hasLost = await this.#hasLostRegistry(missing, ANSWER.usual).catch((error) => {
-        // A node that is only busy stays. If it is gone, the question ends in another way.
-        if (MuonError.from(error).status === "deadline_exceeded") return true;
-        throw error;
-      });
-      reaches = hasLost || isAway() ? 0 : reaches + 1;
+      if (this.#retainedRecords.get(missing.node.address) !== record) return;
+      const hasLostRegistry = await this.#hasLostRegistry(missing, HEALTH_CHECK_TIMEOUTS.usual).catch(
+        (error) => {
+          // Retain the node after a timeout, because it may only be busy. If the node is gone, the check fails with
+          // another status.
+          if (MuonError.from(error).status === "deadline_exceeded") return true;
+          throw error;
+        },
+      );
+      registeredReports = hasLostRegistry || isAway() ? 0 : registeredReports + 1;
     }
   }
 
   #drop(record: ServiceRecord): void {
     const node = record.nodes[0]!;
-    if (this.#kept.get(node.address) !== record) return;
-    this.#kept.delete(node.address);
-    this.#dropped.add(node);
+    if (this.#retainedRecords.get(node.address) !== record) return;
+    this.#retainedRecords.delete(node.address);
+    this.#droppedNodes.add(node);
     this.#options.changed();
   }
 
-  /** @throws If the node does not answer, or does not want calls. */
+  /** @throws If the node does not respond, or is not ready for calls. */
   async #hasLostRegistry(missing: NodeState, timeout: number): Promise<boolean> {
     const health = await this.#options.ask(missing, { timeout, endsWhenGone: true });
     this.#options.signal.throwIfAborted();

@@ -11,13 +11,16 @@ import type { Clock } from "../system/clock.ts";
 import { type EjectionPolicy, Failures } from "./ejection.ts";
 import type { Candidate, Outcome } from "./selector.ts";
 
-/** Time constant of a node's latency, in ms: a response this long ago has 37 % of its first weight. */
+/**
+ * Time constant of the moving average of a node's latency, in ms. A response of this age has 37 % of its original
+ * weight.
+ */
 export const LATENCY_WINDOW = 10_000;
-/** Weight of a response within 1 ms of the one before. */
-const AT_ONCE = 1 - Math.exp(-1 / LATENCY_WINDOW);
-/** Latency, in ms, of a node whose first calls fail in its handler. */
-const FAILING = 1_000;
-/** Most methods of a node whose timeouts are counted. With more, the method that was added first is forgotten. */
+/** Weight in the latency average of a response that comes within 1 ms of the previous response. */
+const MIN_SAMPLE_WEIGHT = 1 - Math.exp(-1 / LATENCY_WINDOW);
+/** The latency that is assumed for a node whose first calls fail in its handler, in ms. */
+const FAILING_NODE_LATENCY = 1_000;
+/** Maximum number of methods per node whose timeouts are counted. Beyond it, the oldest entry is dropped. */
 export const MAX_SLOW = 64;
 
 /** Time after which a silent node is checked again, in ms. */
@@ -26,104 +29,120 @@ export const SILENCE_CHECK = 500;
 /** Checks whether a node is still silent. */
 export interface SilenceCheck {
   (): boolean;
-  /** Whether the node may only be busy, because its host is not found to be gone. @default {its host counts as gone} */
+  /**
+   * Returns whether the node may only be busy, because its host has not been found to be gone.
+   * @default {the host counts as gone}
+   */
   readonly isBusy?: () => boolean;
 }
 
 /** One version of a service. */
 export interface Version {
-  /** Its latest record. */
+  /** The latest registry record of this version. */
   record: ServiceRecord;
-  /** How well it suits the call for which nodes are being chosen. */
+  /** How well this version suits the call for which nodes are being chosen. Higher is better. */
   score: number;
 }
 
 /** Why a node is ejected. */
 export interface Ejected {
-  /** For how long, in ms. */
+  /** Duration of the ejection, in ms. */
   readonly ms: number;
-  /** The failure that was one too many. */
+  /** The error of the call that triggered the ejection. */
   readonly error: MuonError;
-  /** How long that call took, in ms. */
+  /** Duration of the call that triggered the ejection, in ms. */
   readonly duration: number;
-  /** The method that is ejected, unless the whole node is. */
+  /** The method for which the node is ejected, or `undefined` if it is ejected for all methods. */
   readonly endpoint: string | undefined;
   /**
-   * What is known: the node has said that it `stops`; calls to it `fail`; it is `slower` than another node; or calls have
-   * had `timeouts` that no other node is known to avoid, so they may only have had too little time.
+   * The cause. `stops`: the node has announced its shutdown. `fail`: calls to it fail. `slower`: calls time out, while
+   * another node does better. `timeouts`: calls time out, but no other node is known to do better, so their timeout may
+   * just be too short.
    */
   readonly finding: "stops" | "fail" | "slower" | "timeouts";
 }
 
-/** A call that got no answer from its handler. */
+/** A call that failed without a response from its handler. */
 interface FailedCall extends Pick<Ejected, "error" | "duration"> {
   readonly endpoint: string;
 }
 
-/** Which ejections a call probes: that of the node, that of its method, or both. */
+/**
+ * A probe is a trial call after an ejection. This says which ejections a call tests: that of the node, that of the
+ * call's method, or both.
+ */
 export interface Probe {
-  /** Whether it probes the node. */
+  /** Whether the call tests the ejection of the whole node. */
   readonly node: boolean;
-  /** Whether it probes its method. */
+  /** Whether the call tests the ejection of its method. */
   readonly method: boolean;
 }
 
-/** What a {@link NodeState} reports to, and what it needs from there. */
+/**
+ * The group of all nodes of a service, as a {@link NodeState} sees it. It provides shared settings and receives the
+ * node's events.
+ */
 export interface NodeGroup {
-  /** Time. */
+  /** The clock. */
   readonly clock: Clock;
-  /** When a node is ejected. */
+  /** The rules for when a node is ejected. */
   readonly ejection: EjectionPolicy;
-  /** All nodes. */
+  /** All nodes of the service. */
   readonly all: readonly NodeState[];
-  /** A call to one of the nodes begins. */
+  /** Called when a call to one of the nodes begins. */
   callBegan(): void;
-  /** A call has ended, to a node that mostly takes `latency` ms. */
+  /** Called when a call has ended. `latency` is the average latency of the call's node, in ms. */
   callEnded(latency: number): void;
-  /** A node was ejected, is probed, or is back. */
+  /** Called when a node is ejected, is being probed, or has recovered. */
   healthChanged(): void;
-  /** A node was ejected. */
-  ejected(node: Candidate, why: Ejected): void;
-  /** Calls avoid a node, because it is silent. */
+  /** Called when a node has been ejected. */
+  ejected(node: Candidate, ejection: Ejected): void;
+  /** Called when calls begin to avoid a node because it is silent. */
   avoided(node: Candidate): void;
 }
 
 /**
  * A node that may be picked, and its health.
  *
- * Lost connections count for the node, and any answer, a handler's error included, ends that row of failures. Timeouts count
- * for their method, and only an answer of that method ends their row. A timeout also counts for the node if the node has
- * answered nothing during the call.
+ * Consecutive failures are counted in two ways. Lost connections count against the node, and any response resets that
+ * count, even a handler's error. Timeouts count against their method, and only a response of that method resets that
+ * count. A timeout also counts against the node if the node sent no response at all during the call.
  *
- * A node or a method is ejected when its row is as long as {@link EjectionPolicy} says. A node that refuses calls is ejected
- * at once if there is another node. When the time is over, one call probes it. While that call is in flight no other
- * follows, and if it fails, the next ejection is twice as long.
+ * A node or a method is ejected when its count reaches the limit in {@link EjectionPolicy}. A node that refuses calls
+ * is ejected at once if there is another node. When the ejection expires, one call probes the node. No other call
+ * follows while the probe is in flight, and if the probe fails, the next ejection is twice as long.
  */
 export class NodeState implements Candidate {
   node: Node;
-  /** The version it belongs to. */
+  /** The service version that the node runs. */
   readonly version: Version;
-  /** Its place among the nodes that this client prefers: the lowest first. */
+  /** The node's position in this client's order of preference. Lower ranks are preferred. */
   readonly rank: number;
   inflight = 0;
   ejectedUntil = 0;
   failing = false;
-  /** Why the node is not ready, if it was asked because its record cannot say so. */
+  /**
+   * Why the node is not ready, according to a readiness probe. Nodes are probed if their record cannot report
+   * readiness.
+   */
   probedUnready: string | undefined = undefined;
-  /** Checks whether the node is still silent; `undefined` if it is not. */
+  /** A function that checks whether the node is still silent; `undefined` if the node is not marked as silent. */
   silence: SilenceCheck | undefined = undefined;
   readonly #group: NodeGroup;
   #failures: Failures | undefined = undefined;
-  /** The timeouts by endpoint. A healthy node has no map, so its calls need no look-up. */
+  /** The consecutive timeouts, by endpoint. A healthy node has no map, so its calls need no lookup. */
   #timeouts: Map<string, Failures> | undefined = undefined;
   /** Whether the node was last ejected because a call timed out, and not because it could not be reached. */
   #wasOnlySlow = false;
-  /** Whether the node has said that it stops, since its last answer. */
-  #stops = false;
+  /** Whether the node has announced its shutdown since its last response. */
+  #isStopping = false;
   #latency = 0;
-  #responses = 0;
+  #sampleCount = 0;
   #respondedAt = -Infinity;
-  /** When the node last answered a call. Unlike `#respondedAt`, failures do not change it. */
+  /**
+   * When a handler of the node last responded. Unlike `#respondedAt`, it is not updated by calls that time out or fail
+   * without a response.
+   */
   #answeredAt = -Infinity;
 
   constructor(
@@ -153,7 +172,10 @@ export class NodeState implements Candidate {
     return this.#respondedAt;
   }
 
-  /** Falls while no response comes: a node that was slow once gets another chance. */
+  /**
+   * The average latency, in ms. It decays while no response arrives, so that a node that was slow once gets another
+   * chance.
+   */
   get latency(): number {
     if (this.#latency === 0) return 0;
     const since = this.#group.clock.now() - this.#respondedAt;
@@ -175,7 +197,10 @@ export class NodeState implements Candidate {
     return !this.#group.all.includes(this);
   }
 
-  /** Marks the node as {@link Pick.avoid} says, and returns whether it is avoided. Without ejection, or without another node, none is avoided. */
+  /**
+   * Marks the node as silent (see {@link Pick.avoid}), and returns whether calls avoid it. A node is never avoided if
+   * ejection is off, or if it is the only node.
+   */
   avoid(isSilent: SilenceCheck): boolean {
     const { ejection, all } = this.#group;
     if (ejection.consecutiveFailures === Infinity || all.length < 2) return false;
@@ -186,13 +211,13 @@ export class NodeState implements Candidate {
     return true;
   }
 
-  /** Whether calls still avoid the node. */
+  /** Whether the node is still silent, so that calls avoid it. */
   isSilent(): boolean {
     if (this.silence?.() === false) this.silence = undefined;
     return this.silence !== undefined;
   }
 
-  /** Counts a call to the node. Returns what that call probes, if anything. */
+  /** Counts a call to the node as in flight. If the call is a probe after an ejection, returns which ejections it tests. */
   begin(endpoint: string): Probe | undefined {
     this.inflight++;
     this.#group.callBegan();
@@ -205,88 +230,93 @@ export class NodeState implements Candidate {
     return { node, method };
   }
 
-  /** Takes the outcome of a call. `probe` is what {@link NodeState.begin} returned. */
+  /** Records the outcome of a call. `probe` is the result of {@link NodeState.begin}. */
   end({ error, duration, at, stops }: Outcome, probe: Probe | undefined, endpoint: string): void {
     this.inflight--;
     this.#group.callEnded(this.#latency);
     if (error === undefined) {
       this.failing = false;
-      this.#observe(duration, at);
-      return this.#answered(endpoint);
+      this.#recordLatency(duration, at);
+      return this.#recordResponse(endpoint);
     }
     const failed = isNodeFailure(error);
-    // Without a response, the latency is at least as long as the call took.
-    if ((failed || error.status === "canceled") && duration > this.#latency) this.#observe(duration, at);
+    // A call without a response shows only that the latency is at least the call's duration, so it may only raise the
+    // average.
+    if ((failed || error.status === "canceled") && duration > this.#latency) {
+      this.#recordLatency(duration, at);
+    }
     if (error.status === "canceled") return;
     if (failed) {
-      this.#stops ||= stops === true || givenReason(error) === "stopping";
-      return this.#failed({ error, duration, endpoint }, probe);
+      this.#isStopping ||= stops === true || givenReason(error) === "stopping";
+      return this.#recordFailure({ error, duration, endpoint }, probe);
     }
     this.failing = !CALLER_ERRORS.has(error.status);
-    // A node that fails fast must not look fast, or it would attract calls.
-    this.#observe(Math.max(duration, this.#latency || (this.failing ? FAILING : 0)), at);
-    this.#answered(endpoint);
+    // Do not let an error lower the latency. A node that fails fast must not look fast, or it would attract calls.
+    this.#recordLatency(Math.max(duration, this.#latency || (this.failing ? FAILING_NODE_LATENCY : 0)), at);
+    this.#recordResponse(endpoint);
   }
 
-  #answered(endpoint: string): void {
+  #recordResponse(endpoint: string): void {
     this.#answeredAt = this.#respondedAt;
     if (this.#failures === undefined && this.#timeouts === undefined) return;
     const wasEjected = this.ejectedUntilFor(endpoint) > 0;
     this.#failures = undefined;
-    this.#stops = false;
+    this.#isStopping = false;
     this.#timeouts?.delete(endpoint);
     if (this.#timeouts?.size === 0) this.#timeouts = undefined;
     if (wasEjected) this.#ejectionChanged();
   }
 
-  #failed(call: FailedCall, probe: Probe | undefined): void {
+  #recordFailure(call: FailedCall, probe: Probe | undefined): void {
     const { error, duration, endpoint } = call;
     const { clock, ejection, all } = this.#group;
     const now = clock.now();
     const began = now - duration;
     const isTimeout = error.status === "deadline_exceeded";
 
-    const method = isTimeout ? this.#timeoutsOf(endpoint, began) : undefined;
-    const ejectsMethod = method?.add(now, { isProbe: probe?.method ?? false, isEnough: false });
-    const node = isTimeout && this.#answeredAt > began
+    const methodTimeouts = isTimeout ? this.#timeoutsOf(endpoint, began) : undefined;
+    const ejectsMethod = methodTimeouts?.add(now, { isProbe: probe?.method ?? false, isEnough: false });
+    const nodeFailures = isTimeout && this.#answeredAt > began
       ? undefined
       : this.#failures ??= new Failures(ejection, began);
-    // One refusal is enough where there is another node: each further call would lose time here.
+    // One refusal is enough to eject the node if there is another node, because each further call to it would lose
+    // time.
     const isEnough = isRefused(error) && all.length > 1;
-    const ejectsNode = node?.add(now, { isProbe: probe?.node ?? false, isEnough });
+    const ejectsNode = nodeFailures?.add(now, { isProbe: probe?.node ?? false, isEnough });
 
-    // A node that was ejected as slow may turn out to be gone.
+    // A node that was ejected for being slow counts as unreachable once a call fails with something other than a
+    // timeout.
     const isGoneNow = this.#wasOnlySlow && !isTimeout;
     if (ejectsNode || isGoneNow) this.#wasOnlySlow = isTimeout;
     if (ejectsNode || ejectsMethod || isGoneNow) this.#ejectionChanged();
-    if (ejectsNode) this.#report(node!, call);
-    else if (ejectsMethod) this.#report(method!, call);
+    if (ejectsNode) this.#reportEjection(nodeFailures!, call);
+    else if (ejectsMethod) this.#reportEjection(methodTimeouts!, call);
   }
 
-  #report(row: Failures, { error, duration, endpoint }: FailedCall): void {
-    let finding: Ejected["finding"] = this.#stops ? "stops" : "fail";
+  #reportEjection(failures: Failures, { error, duration, endpoint }: FailedCall): void {
+    let finding: Ejected["finding"] = this.#isStopping ? "stops" : "fail";
     if (error.status === "deadline_exceeded") {
-      finding = this.#group.all.some((other) => other.#doesBetter(endpoint, row.since))
+      finding = this.#group.all.some((other) => other.#doesBetter(endpoint, failures.since))
         ? "slower"
         : "timeouts";
     }
-    const only = row === this.#failures ? undefined : endpoint;
-    this.#group.ejected(this, { ms: row.time, error, duration, endpoint: only, finding });
+    const ejectedEndpoint = failures === this.#failures ? undefined : endpoint;
+    this.#group.ejected(this, { ms: failures.time, error, duration, endpoint: ejectedEndpoint, finding });
   }
 
   #timeoutsOf(endpoint: string, since: number): Failures {
     const timeouts = this.#timeouts ??= new Map<string, Failures>();
-    let row = timeouts.get(endpoint);
-    if (row !== undefined) return row;
-    timeouts.set(endpoint, row = new Failures(this.#group.ejection, since));
+    let failures = timeouts.get(endpoint);
+    if (failures !== undefined) return failures;
+    timeouts.set(endpoint, failures = new Failures(this.#group.ejection, since));
     if (timeouts.size > MAX_SLOW) {
       timeouts.delete(timeouts.keys().next().value!);
       this.#ejectionChanged();
     }
-    return row;
+    return failures;
   }
 
-  /** Whether the node has answered since a time, and its last call of an endpoint has not timed out. */
+  /** Whether the node has responded since the time `since`, and its last call of the endpoint has not timed out. */
   #doesBetter(endpoint: string, since: number): boolean {
     return this.#answeredAt >= since && this.#timeouts?.has(endpoint) !== true;
   }
@@ -299,19 +329,20 @@ export class NodeState implements Candidate {
     this.#group.healthChanged();
   }
 
-  #observe(duration: number, at: number | undefined): void {
+  #recordLatency(duration: number, at: number | undefined): void {
     const now = at ?? this.#group.clock.now();
-    // At least 1 ms, so that responses of one turn count too.
-    const since = now - this.#respondedAt;
-    const recent = since <= 1 ? AT_ONCE : 1 - Math.exp(-since / LATENCY_WINDOW);
-    // The first responses count alike: the very first may have waited for the connection.
-    const weight = Math.max(recent, 1 / ++this.#responses);
+    // Count at least 1 ms since the previous response, so that responses in the same tick of the event loop have some
+    // weight too.
+    const elapsed = now - this.#respondedAt;
+    const decayWeight = elapsed <= 1 ? MIN_SAMPLE_WEIGHT : 1 - Math.exp(-elapsed / LATENCY_WINDOW);
+    // Give the first responses equal weight, because the very first may have included the wait for the connection.
+    const weight = Math.max(decayWeight, 1 / ++this.#sampleCount);
     this.#latency += weight * (duration - this.#latency);
     this.#respondedAt = now;
   }
 }
 
-/** Errors that say nothing of the handler's health. */
+/** The statuses that blame the caller, and so say nothing about the health of the handler. */
 export const CALLER_ERRORS: ReadonlySet<Status> = new Set<Status>([
   "invalid_argument",
   "not_found",
@@ -324,7 +355,10 @@ export const CALLER_ERRORS: ReadonlySet<Status> = new Set<Status>([
   "unimplemented",
 ]);
 
-/** Whether an error concerns the node rather than the call: an error that a handler throws shows that the node is alive. */
+/**
+ * Whether an error shows a problem of the node rather than of the call. An error that a handler throws does not,
+ * because it shows that the node is alive.
+ */
 function isNodeFailure(error: MuonError): boolean {
   if (isMisdirected(error)) return true;
   if (error.answered && !error.notProcessed) return false;

@@ -8,12 +8,13 @@ import type { Random } from "../system/random.ts";
 import type { Candidate, Strategy } from "./selector.ts";
 import { betterOfTwo } from "./two_choices.ts";
 
-/** Latency, in ms, that a node is taken to have while it handles its first calls. */
-const UNKNOWN = 60_000;
+/** The latency that is assumed for a node that has calls in flight but has not responded yet, in ms. */
+const ASSUMED_LATENCY = 60_000;
 
 /**
- * Of two random nodes, the one that is expected to respond first: by its latency times the calls of this process in flight.
- * Fast nodes get more calls than slow ones, even where calls are rare. A node that has not been called yet is tried first.
+ * Creates the strategy "power of two choices". It draws two random nodes, and picks the node that is expected to
+ * respond first, judged by its latency times the calls that this process has in flight to it. Fast nodes get more calls
+ * than slow nodes, even if calls are rare. A node that has not been called yet is tried first.
  *
  * Source: {@link https://twitter.github.io/finagle/guide/Clients.html#power-of-two-choices-p2c-least-loaded | Finagle's p2c}.
  *
@@ -24,10 +25,10 @@ const UNKNOWN = 60_000;
  */
 export function createP2c(random: Random): Strategy {
   const choice = { random, cost };
-  return { name: "p2c", subset: true, pick: (from) => betterOfTwo(from, choice) };
+  return { name: "p2c", subset: true, pick: (candidates) => betterOfTwo(candidates, choice) };
 }
 
 function cost({ latency, inflight }: Candidate): number {
   if (latency > 0) return latency * (inflight + 1);
-  return inflight * UNKNOWN;
+  return inflight * ASSUMED_LATENCY;
 }

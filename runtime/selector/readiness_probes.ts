@@ -1,5 +1,5 @@
 /**
- * Asks nodes whether they are ready, where their registry cannot say so, as with DNS or a fixed list.
+ * Probes nodes for readiness when their registry cannot report it, as with DNS or a fixed list of addresses.
  *
  * @module
  */
@@ -13,95 +13,111 @@ import type { CandidateGroup } from "./candidates.ts";
 import type { NodeState } from "./node_state.ts";
 import type { Candidate } from "./selector.ts";
 
-/** Time between two questions to a node, in ms. */
-const INTERVAL = 1_000;
-/** The same for a node that has no `Debug.Health`. Another program may take over its address. */
-const FOREIGN_INTERVAL = 60_000;
-/** Longest time that the first call of a service waits for the responses, in ms. */
-const FIRST_WAIT = 250;
-/** For how long after a call a node outside of the subset is asked, in ms. */
-const RECENT = 60_000;
-/** Most results that are kept; with more, all are dropped. */
+/** Interval between two probes of a node, in ms. */
+const PROBE_INTERVAL = 1_000;
+/**
+ * Interval between two probes of a node that has no `Debug.Health`, in ms. It is still probed, because another program
+ * may take over its address.
+ */
+const NO_HEALTH_ENDPOINT_INTERVAL = 60_000;
+/** Maximum time that the first call to a service waits for the results of the probes, in ms. */
+const MAX_FIRST_CALL_WAIT = 250;
+/** How long a node outside the subset is still probed after its last call, in ms. */
+const RECENTLY_USED_WINDOW = 60_000;
+/** Maximum number of cached results. At the limit, the whole cache is cleared. */
 const MAX_RESULTS = 10_000;
 
-/** Why a node that has not responded counts as not ready. */
+/** The reason for not being ready that is given for a node that has not responded to a probe. */
 export const NO_RESPONSE = "no response";
 
-/** How long a question to a node waits for its answer. */
+/** How long a health check waits for the node's response. */
 export interface AskOptions {
-  /** In ms. */
+  /** The timeout, in ms. */
   readonly timeout: number;
-  /** Whether it ends earlier if the node turns out to be gone, or cannot be connected to in a second. */
+  /**
+   * Whether the check fails before its timeout if the node turns out to be gone, or cannot be connected to within a
+   * second.
+   */
   readonly endsWhenGone: boolean;
 }
 
 /** Calls `Debug.Health` of a node. */
 export type AskHealth = (node: Candidate, options?: AskOptions) => Promise<unknown>;
 
-/** What nodes have said, by service and address, and when to ask again. On the edge, it outlives a request. */
+/**
+ * The cached result of each node's last probe and the time of its next probe, by service and address. On the edge, this
+ * cache outlives a request.
+ */
 export type ProbeResults = Map<string, { unready: string | undefined; next: number }>;
 
 /** Options of {@link ReadinessProbes}. */
 export interface ReadinessProbesOptions {
   /** The nodes of one service. */
   readonly nodes: CandidateGroup;
-  /** The registry that lists them. */
+  /** The registry that lists the nodes. */
   readonly registry: Pick<Registry, "readOnly">;
-  /** Asks a node. */
+  /** Runs a health check on a node. */
   readonly ask: AskHealth;
-  /** Keeps the responses. */
+  /** The cache for the results of the probes. */
   readonly results: ProbeResults;
-  /** Times the questions. */
+  /** The clock that schedules the probes. */
   readonly clock: Clock;
 }
 
-/** Asks each new node, and once a second those that this client uses. The only node of a service is never asked. */
+/**
+ * Probes each new node, and then, once a second, the nodes that this client uses. A service with only one node is never
+ * probed.
+ */
 export class ReadinessProbes {
   readonly #options: ReadinessProbesOptions;
-  readonly #asking = new Map<NodeState, Promise<void>>();
-  readonly #seen = new WeakSet<NodeState>();
+  readonly #pendingProbes = new Map<NodeState, Promise<void>>();
+  readonly #probedNodes = new WeakSet<NodeState>();
   #timer: Timer | undefined;
-  #stopped = false;
+  #isStopped = false;
 
   constructor(options: ReadinessProbesOptions) {
     this.#options = options;
   }
 
-  /** Asks the nodes that are due, now and from then on. Call it after each change of the nodes. */
+  /** Probes the nodes that are due, and schedules the next round. Call it after each change of the nodes. */
   update(): void {
     const { nodes, clock } = this.#options;
     this.#timer?.cancel();
-    if (this.#stopped) return;
-    const unmarked = nodes.all.filter((node) => this.#mustBeAsked(node));
-    if (nodes.size < 2 || unmarked.length === 0) {
-      for (const node of unmarked) this.#set(node, undefined);
+    if (this.#isStopped) return;
+    const nodesToProbe = nodes.all.filter((node) => this.#needsProbe(node));
+    if (nodes.size < 2 || nodesToProbe.length === 0) {
+      for (const node of nodesToProbe) this.#setUnready(node, undefined);
       return;
     }
     const preferred = new Set(nodes.preferred);
     const now = clock.now();
-    for (const node of unmarked) {
-      const isUsed = preferred.has(node) || node.inflight > 0 || now - node.respondedAt < RECENT;
-      if (isUsed || node.unready !== undefined || !this.#seen.has(node)) this.#probe(node, now);
+    for (const node of nodesToProbe) {
+      const isUsed = preferred.has(node) || node.inflight > 0 ||
+        now - node.respondedAt < RECENTLY_USED_WINDOW;
+      if (isUsed || node.unready !== undefined || !this.#probedNodes.has(node)) this.#probe(node, now);
     }
-    this.#timer = clock.after(INTERVAL, () => this.update());
+    this.#timer = clock.after(PROBE_INTERVAL, () => this.update());
   }
 
-  /** Waits a short time for the questions in progress. A silent node must not hold up calls to the others. */
+  /**
+   * Waits for the probes in progress, but only for a short time, because a silent node must not delay calls to the
+   * other nodes.
+   */
   async settled(): Promise<void> {
-    if (this.#asking.size === 0) return;
-    await waitAtMost(this.#options.clock, FIRST_WAIT, Promise.all(this.#asking.values()), {
+    if (this.#pendingProbes.size === 0) return;
+    await waitAtMost(this.#options.clock, MAX_FIRST_CALL_WAIT, Promise.all(this.#pendingProbes.values()), {
       background: false,
     });
   }
 
-  /** Asks no more. */
+  /** Stops probing. */
   stop(): void {
-    this.#stopped = true;
+    this.#isStopped = true;
     this.#timer?.cancel();
   }
 
-  /** Whether a node may run muon, and has not written its record itself. */
-  #mustBeAsked({ node: { metadata }, service }: NodeState): boolean {
+  /** Whether a node needs probes: it may run muon, and has not written its registry record itself. */
+  #needsProbe({ node: { metadata }, service }: NodeState): boolean {
     if (metadata.muon === undefined) return false;
     if (service.metadata[UNLISTED] === "true") return true;
     return this.#options.registry.readOnly === true && metadata.registry === undefined;
@@ -113,33 +129,39 @@ export class ReadinessProbes {
     const result = results.get(key) ?? { unready: NO_RESPONSE, next: now };
     if (results.size >= MAX_RESULTS) results.clear();
     results.set(key, result);
-    this.#seen.add(node);
-    this.#set(node, result.unready);
-    if (now < result.next || this.#asking.has(node)) return;
-    result.next = now + INTERVAL;
-    const asking = ask(node).then(unreadyIn, (error): string | undefined => {
+    this.#probedNodes.add(node);
+    this.#setUnready(node, result.unready);
+    if (now < result.next || this.#pendingProbes.has(node)) return;
+    result.next = now + PROBE_INTERVAL;
+    const probe = ask(node).then(unreadyReasonOf, (error): string | undefined => {
       const { status } = MuonError.from(error);
       if (status === "unavailable" || status === "deadline_exceeded") return NO_RESPONSE;
-      if (status === "unimplemented" || status === "not_found") result.next = now + FOREIGN_INTERVAL;
-      // Other errors, as from a node that is overloaded, say nothing about its checks.
+      if (status === "unimplemented" || status === "not_found") {
+        result.next = now + NO_HEALTH_ENDPOINT_INTERVAL;
+      }
+      // Keep the previous result after other errors, such as overload, because they say nothing about the node's
+      // readiness checks. They do show that the node responds.
       return result.unready === NO_RESPONSE && status !== "canceled" ? undefined : result.unready;
     }).then((unready) => {
-      this.#asking.delete(node);
+      this.#pendingProbes.delete(node);
       result.unready = unready;
-      this.#set(node, unready);
+      this.#setUnready(node, unready);
     });
-    this.#asking.set(node, asking);
+    this.#pendingProbes.set(node, probe);
   }
 
-  #set(node: NodeState, unready: string | undefined): void {
+  #setUnready(node: NodeState, unready: string | undefined): void {
     if (node.probedUnready === unready) return;
     node.probedUnready = unready;
     this.#options.nodes.healthChanged();
   }
 }
 
-/** Reads the response of `Debug.Health`. A program in another language may return anything. */
-function unreadyIn(health: unknown): string | undefined {
+/**
+ * Returns why a node is not ready according to its `Debug.Health` response, or `undefined` if it is ready. A program in
+ * another language may return anything.
+ */
+function unreadyReasonOf(health: unknown): string | undefined {
   if (!isObject(health)) return undefined;
   if (health.status === "starting" || health.status === "stopping") return health.status;
   return isObject(health.unready) ? Object.keys(health.unready).sort().join(", ") : undefined;

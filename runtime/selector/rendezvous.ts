@@ -1,16 +1,17 @@
 /**
- * Rendezvous hashing: each client ranks the nodes in an order of its own, which stays the same while others come and go.
+ * Rendezvous hashing: each client ranks the nodes in its own order, and that order stays the same when nodes are added
+ * or removed.
  *
- * Source: Thaler and Ravishankar, "Using name-based mappings to increase hit rates", 1998. gRPC chooses its subsets alike:
- * {@link https://github.com/grpc/proposal/blob/master/A68-random-subsetting.md | gRFC A68}.
+ * Source: Thaler and Ravishankar, "Using name-based mappings to increase hit rates", 1998. gRPC chooses its subsets in
+ * a similar way: {@link https://github.com/grpc/proposal/blob/master/A68-random-subsetting.md | gRFC A68}.
  *
  * @module
  */
 
 /**
- * Rank of a node for a client, an integer of 32 bits: a client prefers the nodes with the lowest.
+ * Returns the rank of a node for a client, as a 32-bit integer. A client prefers the nodes with the lowest ranks.
  *
- * @param seed The client's, any 32 bits.
+ * @param seed The client's seed: any 32-bit value.
  * @param id The node's id.
  *
  * @example
@@ -19,7 +20,7 @@
  * ```
  */
 export function rankOf(seed: number, id: string): number {
-  // FNV-1a, then the finalizer of MurmurHash3, as FNV mixes its last bytes badly.
+  // Hash with FNV-1a, and then apply the finalizer of MurmurHash3, because FNV mixes its last bytes badly.
   let hash = seed | 0;
   for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193);
   hash = Math.imul(hash ^ hash >>> 16, 0x85ebca6b);
@@ -28,19 +29,20 @@ export function rankOf(seed: number, id: string): number {
 }
 
 /**
- * Returns the member that owns a key; `undefined` if there is none. Their order does not matter. If one leaves, only its
- * keys move, evenly to the others. Processes of all releases must agree on the result.
+ * Returns the member that owns a key, or `undefined` if there are no members. The order of the members does not matter.
+ * If a member leaves, only its keys move, and they spread evenly over the others. Processes of all releases must agree
+ * on the result.
  */
 export function ownerOf(key: string, members: readonly string[]): string | undefined {
   if (members.length < 2) return members[0];
   const seed = rankOf(0, key);
   let owner = "";
-  let lowest = Infinity;
+  let lowestRank = Infinity;
   for (const member of members) {
     const rank = rankOf(seed, member);
-    if (rank > lowest || rank === lowest && member > owner) continue;
+    if (rank > lowestRank || rank === lowestRank && member > owner) continue;
     owner = member;
-    lowest = rank;
+    lowestRank = rank;
   }
   return owner;
 }

@@ -1,24 +1,28 @@
 /**
- * Filters and weights that are created at each call, as in `{ filters: [byVersion("^1")] }`, but are the same.
+ * Caches filters and weights that a program creates anew for each call with the same arguments, as in `{ filters:
+ * [byVersion("^1")] }`.
  *
  * @module
  */
 
-/** Objects that are remembered; with more, all are forgotten. */
-const MAX_REMEMBERED = 1_000;
+/** Maximum number of cached objects. At the limit, the whole cache is cleared. */
+const MAX_CACHED = 1_000;
 
-/** Returns the same object for the same key, so that the nodes found with it need not be found again. */
+/**
+ * A cache that returns the same filter or weight object for the same key, so that the selector can reuse the nodes that
+ * it found with that object.
+ */
 export class Reused<T> {
-  readonly #known = new Map<string, T>();
+  readonly #cache = new Map<string, T>();
 
-  /** @param create Creates the object. What it throws is passed on. */
+  /** @param create Creates the object if it is not cached. Its errors are passed on to the caller. */
   get(key: string, create: () => T): T {
-    let known = this.#known.get(key);
-    if (known === undefined) {
-      known = create();
-      if (this.#known.size >= MAX_REMEMBERED) this.#known.clear();
-      this.#known.set(key, known);
+    let cached = this.#cache.get(key);
+    if (cached === undefined) {
+      cached = create();
+      if (this.#cache.size >= MAX_CACHED) this.#cache.clear();
+      this.#cache.set(key, cached);
     }
-    return known;
+    return cached;
   }
 }

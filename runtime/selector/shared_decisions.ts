@@ -1,6 +1,6 @@
 /**
- * Lets spans share the record of how a node was picked. A record cannot be built later, when a span is read, because it
- * describes the nodes at the time of the pick.
+ * Lets spans share one `Decision`, the record of how a node was picked. A decision cannot be built later, when a span
+ * is read, because it describes the nodes at the time of the pick.
  *
  * @module
  */
@@ -8,26 +8,29 @@
 import type { Eligible } from "./eligible.ts";
 import type { Candidate, Decision } from "./selector.ts";
 
-/** Most records that are kept for one set of eligible nodes. */
-const MAX_SHARED = 64;
+/** Maximum number of cached decisions for one set of eligible nodes. */
+const MAX_CACHED_DECISIONS = 64;
 
 /**
- * The records of earlier picks. The selector replaces its {@link Eligible} whenever a node or its health changes, and
- * has another one for other filters, weights and endpoints. So the same object and the same node mean the same record.
+ * Caches the decisions of earlier picks. The same {@link Eligible} object and the same picked node mean the same
+ * decision: the selector replaces that object whenever a node or its health changes, and has separate objects for other
+ * filters, weights and endpoints.
  */
 export class SharedDecisions {
-  readonly #known = new WeakMap<Eligible, Map<Candidate, Decision>>();
+  readonly #decisions = new WeakMap<Eligible, Map<Candidate, Decision>>();
 
-  /** Returns the record of an equal pick, if there is one. */
+  /** Returns the cached decision of an identical pick, if there is one. */
   get(eligible: Eligible, picked: Candidate, strategy: string): Decision | undefined {
-    const known = this.#known.get(eligible)?.get(picked);
-    return known?.strategy === strategy ? known : undefined;
+    const decision = this.#decisions.get(eligible)?.get(picked);
+    return decision?.strategy === strategy ? decision : undefined;
   }
 
-  /** Keeps a record, unless it counts down an ejection. */
+  /** Caches a decision, unless it contains the remaining time of an ejection, which changes from pick to pick. */
   keep(eligible: Eligible, picked: Candidate, decision: Decision): void {
     if (decision.nodes.some(({ ejectedFor }) => ejectedFor !== undefined)) return;
-    const known = this.#known.get(eligible) ?? new Map<Candidate, Decision>();
-    if (known.size < MAX_SHARED) this.#known.set(eligible, known.set(picked, decision));
+    const decisionsByNode = this.#decisions.get(eligible) ?? new Map<Candidate, Decision>();
+    if (decisionsByNode.size < MAX_CACHED_DECISIONS) {
+      this.#decisions.set(eligible, decisionsByNode.set(picked, decision));
+    }
   }
 }

@@ -12,11 +12,13 @@ import { below, type Random } from "../system/random.ts";
 import type { Candidate } from "./selector.ts";
 
 /**
- * The better of two random candidates. A node that fails fast has few calls in flight, and would win most comparisons. So
- * a failing node gets a call only if it was drawn first, which is at most its even share.
+ * Returns the better of two random candidates. A failing node gets a call only if it was drawn first, so it gets at
+ * most an even share. Without that rule, a node that fails fast would win most comparisons, because it has few calls in
+ * flight.
  *
  * @param from At least one candidate.
- * @param choice `cost`: the lower, the better; any of the two where it is the same.
+ * @param choice `cost` rates a candidate: the lower cost wins. If the costs are equal, either candidate may be
+ *   returned.
  */
 export function betterOfTwo(
   from: readonly Candidate[],
@@ -24,7 +26,7 @@ export function betterOfTwo(
 ): Candidate {
   const first = below(random, from.length);
   if (from.length === 1) return from[first]!;
-  // Any other one.
+  // Draw the second candidate from all except the first.
   const second = (first + 1 + below(random, from.length - 1)) % from.length;
   if (from[second]!.failing === true) return from[first]!;
   return cost(from[second]!) < cost(from[first]!) ? from[second]! : from[first]!;
