@@ -13,7 +13,7 @@ import { Http2Stream } from "./stream.ts";
 
 /** Options of {@link ClientConnection}. */
 export interface ClientConnectionOptions extends Http2Options {
-  /** Called after received frames, which may have changed `ready`, `hasRoom` and `accepting`. */
+  /** Called after frames were received, because they may have changed `ready`, `hasRoom` and `accepting`. */
   readonly changed: () => void;
   /** Called once, when the connection is closed. `reason` is `undefined` after a graceful shutdown. */
   readonly closed: (reason: string | undefined) => void;
@@ -25,9 +25,12 @@ export class ClientConnection extends Http2Connection {
   ready = false;
   /** Largest header list that the server accepts, in bytes. */
   maxHeaders = Infinity;
-  /** Whether the server has sent a GOAWAY without an error, after it had accepted a stream. */
+  /**
+   * Whether the server has closed gracefully: it has sent a GOAWAY without an error, after accepting at least one
+   * stream.
+   */
   retired = false;
-  /** Whether that GOAWAY says that the connection has its maximum age. */
+  /** Whether the server's graceful GOAWAY says that the connection has reached its maximum age. */
   aged = false;
   /** Whether the server has ended the connection because of too many pings. */
   pingedTooOften = false;
@@ -54,7 +57,7 @@ export class ClientConnection extends Http2Connection {
     const id = this.lastId = (this.lastId + 1) | 1;
     const stream = new Http2Stream(this, id);
     this.streams.set(id, stream);
-    // Never queued: streams must begin in the order of their ids.
+    // Write the headers at once and never queue them, because streams must begin in the order of their ids.
     this.writer.headers(id, headers, false);
     if (id === MAX_STREAM_ID) this.closeWhenIdle();
     return stream;
@@ -77,7 +80,7 @@ export class ClientConnection extends Http2Connection {
     if (kindOfList(fields) !== "response") {
       return this.reject(id, ErrorCode.PROTOCOL_ERROR, "the headers are malformed");
     }
-    // An interim response, such as 100 Continue.
+    // Ignore an interim response, such as 100 Continue.
     if (fields[0]!.value[0] === "1" && !end) return this.onIgnored();
     stream.headers = fields;
     this.deliver(stream, end);

@@ -20,45 +20,60 @@ import { MAX_WINDOW, Setting } from "./frames.ts";
 import { FloodGuard, type Http2Limits } from "./limits.ts";
 import type { Http2Stream, StreamOwner } from "./stream.ts";
 
-/** How often a connection checks whether its peer is silent, in ms. Short times of keepalive make it more often. */
+/**
+ * Interval at which a connection checks whether its peer is silent, in ms. Short keepalive settings shorten the
+ * interval.
+ */
 export const TICK = 5_000;
-/** Silence after which a peer with open streams gets a ping, in ms. gRPC's servers disconnect clients that ping sooner. */
-const KEEPALIVE = { muon: 10_000, client: 60_000, server: 300_000 };
+/**
+ * How long a peer with open streams may be silent before it gets a ping, in ms, by the kind of peer. The time is long
+ * for a server, because gRPC servers disconnect clients that ping more often.
+ */
+const KEEPALIVE_TIMES = { muon: 10_000, client: 60_000, server: 300_000 };
 /** How long a peer has to respond to a ping, in ms. The same as in gRPC's libraries. */
 const PING_TIMEOUT = 20_000;
-/** How long a peer has to close its side, in ms. Closing both sides at once could discard our last frames. */
-const LINGER = { sent: 1_000, buffered: 30_000 };
-/** Most frames that may queue up for a peer that does not read. */
-const MAX_BACKLOG = 100_000;
-/** SETTINGS counts as this many other frames in a flood, because it affects every stream. */
-const SETTINGS_COST = 50;
+/**
+ * How long a peer has to close its side after we have closed ours, in ms: `buffered` if a graceful close leaves unsent
+ * bytes in the socket, otherwise `sent`. Closing both sides at once could discard our last frames.
+ */
+const CLOSE_TIMEOUTS = { sent: 1_000, buffered: 30_000 };
+/** Maximum number of frames that may queue up for a peer that does not read. */
+const MAX_QUEUED_FRAMES = 100_000;
+/**
+ * Number of tokens that a SETTINGS frame costs in the flood guard, where other frames cost one. It costs more because
+ * it affects every stream.
+ */
+const SETTINGS_FLOOD_COST = 50;
 
 /**
- * The map of streams is replaced after about this many have closed. On V8, a long-lived map with many deletions is
- * expensive for the garbage collector: this saves a third of the CPU time of small calls.
+ * The map of streams is replaced with a copy after about this many streams have closed. On V8, a long-lived map with
+ * many deletions is expensive for the garbage collector. Replacing it saves a third of the CPU time of small calls.
  */
-const RENEWAL = 256;
+const STREAM_MAP_REBUILD_THRESHOLD = 256;
 
 /** Debug data of GOAWAY, as gRPC's libraries send it: the connection has its maximum age, or its client pings too often. */
 export const GOAWAY_DATA = { maxAge: "max_age", tooManyPings: "too_many_pings" } as const;
 
 /** Options of a connection. */
 export interface Http2Options {
-  /** Clock for keepalive and floods. */
+  /** The clock for keepalive and flood detection. */
   readonly clock: Clock;
-  /** Runs code at the end of the event loop's turn. */
+  /** Runs code at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
-  /** What the connection may cost. */
+  /** Limits on the connection's streams and memory. */
   readonly limits: Http2Limits;
-  /** Replace the times of keepalive. @default {none is set} */
+  /** Overrides the default keepalive times. @default {none is set} */
   readonly connectionTimes?: ConnectionTimes | undefined;
-  /** Counts the unread bytes of other connections, with which this one shares `maxHeld`. @default {it shares none} */
+  /**
+   * A counter of unread bytes that this connection shares with other connections, so that `maxHeld` limits them
+   * together. @default {the connection has its own counter}
+   */
   readonly backlog?: Backlog | undefined;
   /** Called if a stream's listener throws. The connection then ends with INTERNAL_ERROR. */
   readonly report: (error: unknown) => void;
 }
 
-/** The side of a connection that is the same for clients and servers. */
+/** The base class with the logic that client and server connections share. */
 export abstract class Http2Connection implements FrameHandler, StreamOwner {
   readonly isServer: boolean;
   readonly clock: Clock;
@@ -70,47 +85,53 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   streams: Map<number, Http2Stream> = new Map();
   /** Whether the peer is muon, with no proxy in between that speaks HTTP/2 itself. */
   peerIsMuon = false;
-  /** Whether it also reads a trace seed that ends in `MIXED`. */
+  /** Whether the peer is a release of muon that understands trace seeds that end in `MIXED`. */
   peerMixesTraces = false;
-  /** Highest id that the client has used. */
+  /** Highest stream id that the client has used. */
   protected lastId = 0;
   /** Highest id of the peer's streams that this side may have processed. */
   protected lastAccepted = 0;
-  /** Highest id that this side has reset. Frames of closed streams up to it may have been in transit. */
+  /**
+   * Highest stream id that this side has reset. Frames for closed streams up to this id are tolerated, because they may
+   * have been in transit during the reset.
+   */
   protected lastReset = 0;
   /** Time between two calls of {@link Http2Connection.tick}, in ms. */
   protected readonly tickTime: number;
   readonly #socket: ByteSocket;
   readonly #options: Http2Options;
   readonly #reader: FrameReader;
-  readonly #unreadHolders = (): Holder[] => Array.from(this.streams.values(), (one) => one.unreadHolder());
+  readonly #unreadHolders = (): Holder[] =>
+    Array.from(this.streams.values(), (stream) => stream.unreadHolder());
   #state: "open" | "draining" | "closed" = "open";
   #timer: Timer;
-  #removed = 0;
-  /** Time with open streams since the last bytes arrived, in ms. */
-  #silence = 0;
-  #lastIdWhenHeard = 0;
-  #pingedAt: number | undefined;
+  #removalsSinceRebuild = 0;
+  /** How long the peer has been silent, in ms. Only time with open streams counts. */
+  #silentTime = 0;
+  #lastIdAtLastReceive = 0;
+  #silentTimeAtPing: number | undefined;
 
   constructor(socket: ByteSocket, options: Http2Options, role: "client" | "server") {
     const { clock, platform, limits } = this.#options = options;
-    const server = this.isServer = role === "server";
+    const isServer = this.isServer = role === "server";
     this.#socket = socket;
     this.clock = clock;
     this.limits = limits;
     this.floods = new FloodGuard(clock, limits);
-    this.#reader = new FrameReader(this, { server, maxHeaders: limits.maxHeaders });
+    this.#reader = new FrameReader(this, { server: isServer, maxHeaders: limits.maxHeaders });
     this.writer = new FrameWriter(socket, { platform, resume: () => this.flow.resume() });
-    if (!server) this.writer.preface();
+    if (!isServer) this.writer.preface();
     this.writer.settings([
-      server ? [Setting.MAX_CONCURRENT_STREAMS, limits.maxStreams] : [Setting.ENABLE_PUSH, 0],
+      isServer ? [Setting.MAX_CONCURRENT_STREAMS, limits.maxStreams] : [Setting.ENABLE_PUSH, 0],
       [Setting.INITIAL_WINDOW_SIZE, limits.window],
       [Setting.MAX_HEADER_LIST_SIZE, limits.maxHeaders],
       [Setting.MUON, 2],
     ]);
     this.flow = new FlowControl(this.writer, limits, options.backlog);
     this.flow.inbound.sources.add(this.#unreadHolders);
-    this.flow.outbound.sources.add(() => Array.from(this.streams.values(), (one) => one.unsentHolder()));
+    this.flow.outbound.sources.add(() =>
+      Array.from(this.streams.values(), (stream) => stream.unsentHolder())
+    );
     const { keepaliveTime = Infinity, keepaliveTimeout = Infinity } = options.connectionTimes ?? {};
     this.tickTime = Math.min(TICK, keepaliveTime / 4, keepaliveTimeout / 4);
     this.#timer = clock.after(this.tickTime, () => this.tick());
@@ -123,12 +144,12 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
 
   abstract onHeaders(id: number, fields: readonly DecodedField[] | undefined, end: boolean): void;
   abstract onGoAway(lastId: number, code: number, debug: string): void;
-  /** Called after all frames of a chunk. */
+  /** Called after all frames of a received chunk have been handled. */
   protected abstract onChunk(): void;
   /** Called once, after all streams have ended. `reason` is `undefined` after a graceful shutdown. */
   protected abstract onClose(reason: string | undefined): void;
 
-  /** Whether new streams are possible. */
+  /** Whether new streams may be opened. */
   get accepting(): boolean {
     return this.#state === "open";
   }
@@ -136,15 +157,15 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   /** Processes received bytes. They must not change afterwards. */
   receive(chunk: Uint8Array): void {
     if (this.#state === "closed") return;
-    this.#silence = 0;
-    this.#pingedAt = undefined;
+    this.#silentTime = 0;
+    this.#silentTimeAtPing = undefined;
     this.flow.now = this.clock.now();
     try {
       this.#reader.read(chunk);
-      this.#lastIdWhenHeard = this.lastId;
+      this.#lastIdAtLastReceive = this.lastId;
       this.flow.resume();
       this.onChunk();
-      if (this.writer.backlog > MAX_BACKLOG) {
+      if (this.writer.backlog > MAX_QUEUED_FRAMES) {
         throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "the peer sends frames but reads none");
       }
       this.writer.flush();
@@ -182,7 +203,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     this.deliver(stream, end);
   }
 
-  /** Handles a header list on a stream that has its headers. */
+  /** Handles a header list that arrives on a stream that already has its headers. Such a list must be the trailers. */
   protected onTrailers(stream: Http2Stream, fields: readonly DecodedField[], end: boolean): void {
     if (stream.ended) {
       return this.reject(stream.id, ErrorCode.STREAM_CLOSED, "HEADERS follows the end of the stream");
@@ -194,7 +215,10 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     this.deliver(stream, end);
   }
 
-  /** Notifies the reader of a frame, unless the body contradicts its `content-length`. */
+  /**
+   * Notifies the stream's reader that a frame has arrived. Resets the stream instead if the body contradicts its
+   * `content-length`.
+   */
   protected deliver(stream: Http2Stream, end: boolean): void {
     const { expected = 0 } = stream;
     if (expected === 0 || (expected > 0 && !end)) stream.received(end);
@@ -208,15 +232,16 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   }
 
   onSettings(settings: ReadonlyMap<number, number>): void {
-    this.floods.spend("SETTINGS frames", SETTINGS_COST);
+    this.floods.spend("SETTINGS frames", SETTINGS_FLOOD_COST);
     const { flow, writer } = this;
     this.peerIsMuon ||= settings.has(Setting.MUON);
     this.peerMixesTraces ||= (settings.get(Setting.MUON) ?? 0) >= 2;
     writer.encoder.limitTable(settings.get(Setting.HEADER_TABLE_SIZE) ?? Infinity);
-    const change = (settings.get(Setting.INITIAL_WINDOW_SIZE) ?? flow.initialWindow) - flow.initialWindow;
-    flow.initialWindow += change;
+    const windowChange = (settings.get(Setting.INITIAL_WINDOW_SIZE) ?? flow.initialWindow) -
+      flow.initialWindow;
+    flow.initialWindow += windowChange;
     for (const stream of this.streams.values()) {
-      checkWindow(stream.sendWindow += change);
+      checkWindow(stream.sendWindow += windowChange);
       stream.schedule();
     }
     writer.settings();
@@ -243,14 +268,17 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   /**
    * Returns a stream, or `undefined` if it is closed.
    *
-   * @throws {ConnectionError} If it was never opened.
+   * @throws {ConnectionError} If the stream was never opened.
    */
   protected find(id: number): Http2Stream | undefined {
     if (id > this.lastId || id % 2 === 0) throw protocolError(`stream ${id} was not opened`);
     return this.streams.get(id);
   }
 
-  /** Resets a stream because of the peer. A client could use this instead of its own resets, so it counts like them. */
+  /**
+   * Resets a stream because of something that the peer has sent. The flood guard counts this like a reset by the peer,
+   * because a client could provoke such resets instead of sending its own.
+   */
   protected reject(id: number, code: number, reason: string): void {
     this.floods.spend("invalid or refused streams");
     const stream = this.streams.get(id);
@@ -260,9 +288,9 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
 
   remove(id: number, code: number | undefined): void {
     this.streams.delete(id);
-    if (++this.#removed > RENEWAL + this.streams.size) {
+    if (++this.#removalsSinceRebuild > STREAM_MAP_REBUILD_THRESHOLD + this.streams.size) {
       this.streams = new Map(this.streams);
-      this.#removed = 0;
+      this.#removalsSinceRebuild = 0;
     }
     if (code !== undefined) {
       this.lastReset = Math.max(this.lastReset, id);
@@ -271,26 +299,33 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     if (this.#state === "draining") this.closeWhenIdle();
   }
 
-  /** Allows no new streams, and closes the connection after the last one. */
+  /** Allows no new streams, and closes the connection after the last stream has ended. */
   protected closeWhenIdle(): void {
     if (this.#state === "closed") return;
     this.#state = "draining";
-    // Not at once: the listener of the last stream has yet to be notified.
+    // Close at the end of the tick instead of at once, because the listener of the last stream has not been notified
+    // yet.
     if (this.streams.size === 0) this.#options.platform.endOfTurn(() => this.close(ErrorCode.NO_ERROR));
   }
 
   /** Called every {@link Http2Connection.tickTime} ms until the connection is closed. */
   protected tick(): void {
-    const usual = this.peerIsMuon ? KEEPALIVE.muon : this.isServer ? KEEPALIVE.client : KEEPALIVE.server;
-    const { keepaliveTime = usual, keepaliveTimeout = PING_TIMEOUT } = this.#options.connectionTimes ?? {};
+    const defaultKeepaliveTime = this.peerIsMuon
+      ? KEEPALIVE_TIMES.muon
+      : this.isServer
+      ? KEEPALIVE_TIMES.client
+      : KEEPALIVE_TIMES.server;
+    const { keepaliveTime = defaultKeepaliveTime, keepaliveTimeout = PING_TIMEOUT } =
+      this.#options.connectionTimes ?? {};
     this.#timer = this.#options.clock.after(this.tickTime, () => this.tick());
-    // A call that timed out between two ticks counts, too.
-    if (this.streams.size === 0 && this.lastId === this.#lastIdWhenHeard) return;
-    this.#silence += this.tickTime;
-    if (this.#silence > keepaliveTime && this.#pingedAt === undefined) {
-      this.#pingedAt = this.#silence;
+    // Count silence only if streams are open, or were opened since the peer last sent something. The second case covers
+    // a call that timed out between two ticks.
+    if (this.streams.size === 0 && this.lastId === this.#lastIdAtLastReceive) return;
+    this.#silentTime += this.tickTime;
+    if (this.#silentTime > keepaliveTime && this.#silentTimeAtPing === undefined) {
+      this.#silentTimeAtPing = this.#silentTime;
       this.writer.ping(new Uint8Array(8), false);
-    } else if (this.#silence - (this.#pingedAt ?? Infinity) >= keepaliveTimeout) {
+    } else if (this.#silentTime - (this.#silentTimeAtPing ?? Infinity) >= keepaliveTimeout) {
       this.terminate(`the peer did not respond to a ping within ${keepaliveTimeout} ms`);
     }
   }
@@ -302,8 +337,10 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     this.writer.goAway(this.lastAccepted, code, reason);
     this.writer.flush();
     this.#timer.cancel();
-    const linger = reason === undefined && socket.buffered > 0 ? LINGER.buffered : LINGER.sent;
-    this.#timer = this.#options.clock.after(linger, () => socket.terminate());
+    const closeTimeout = reason === undefined && socket.buffered > 0
+      ? CLOSE_TIMEOUTS.buffered
+      : CLOSE_TIMEOUTS.sent;
+    this.#timer = this.#options.clock.after(closeTimeout, () => socket.terminate());
     socket.close();
     this.#end(reason);
   }

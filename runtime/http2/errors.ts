@@ -22,10 +22,13 @@ export const ErrorCode = {
 
 /** Returns the name of an error code, for messages. */
 export function nameOfCode(code: number): string {
-  return Object.entries(ErrorCode).find(([, known]) => known === code)?.[0] ?? `error code ${code}`;
+  return Object.entries(ErrorCode).find(([, value]) => value === code)?.[0] ?? `error code ${code}`;
 }
 
-/** The peer broke the protocol or a limit. The connection ends, and GOAWAY carries the code and the message. */
+/**
+ * Thrown when the peer violates the protocol or exceeds a limit. The connection then ends with a GOAWAY that carries
+ * the code and the message.
+ */
 export class ConnectionError extends Error {
   override readonly name = "ConnectionError";
   readonly code: number;
@@ -41,7 +44,10 @@ export function protocolError(message: string): ConnectionError {
   return new ConnectionError(ErrorCode.PROTOCOL_ERROR, message);
 }
 
-/** Returns the error for a header block that cannot be decoded. After it, the tables of both sides would differ. */
+/**
+ * Returns the error for a header block that cannot be decoded. It ends the connection, because the header tables of the
+ * two sides would differ from then on.
+ */
 export function compressionError(message: string): ConnectionError {
   return new ConnectionError(ErrorCode.COMPRESSION_ERROR, message);
 }

@@ -46,29 +46,29 @@ export class Http2Head implements RequestHead, BareHeaders {
     return this.header(name);
   }
 
-  forEach(each: (value: string, name: string) => void): void {
+  forEach(callback: (value: string, name: string) => void): void {
     const headers = new Map<string, string>();
     for (const field of this.#fields) {
-      const before = headers.get(field.name);
+      const previousValue = headers.get(field.name);
       if (field.name[0] !== ":") {
-        headers.set(field.name, before === undefined ? field.value : joinValues(before, field));
+        headers.set(field.name, previousValue === undefined ? field.value : joinValues(previousValue, field));
       }
     }
     const host = this.header("host");
     if (host !== null) headers.set("host", host);
-    for (const [name, value] of headers) each(value, name);
+    for (const [name, value] of headers) callback(value, name);
   }
 }
 
-/** A request and its response. */
+/** One request on an HTTP/2 stream, and its response. */
 export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamEvents {
   readonly signal: Departure = new Departure();
   readonly secure: boolean;
   readonly #stream: HttpStream;
   readonly #clock: Clock;
   #body: ReadableStream<Uint8Array<ArrayBuffer>> | null | undefined;
-  #whole: Uint8Array | undefined;
-  #responding = false;
+  #wholeBody: Uint8Array | undefined;
+  #isResponding = false;
   #wakeReader: (() => void) | undefined;
   #wakeWriter: (() => void) | undefined;
 
@@ -92,16 +92,17 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
 
   get whole(): Uint8Array | undefined {
     const stream = this.#stream;
-    return this.#whole ??= stream.ended && !this.#body ? stream.read(stream.available) : undefined;
+    return this.#wholeBody ??= stream.ended && !this.#body ? stream.read(stream.available) : undefined;
   }
 
   async bytes(): Promise<Uint8Array> {
     const stream = this.#stream;
     const length = this.header("content-length");
     if (length === null || this.#body) return this.whole ?? await new Response(this.body).bytes();
-    // One byte more: some clients end a stream only while its window is open.
+    // Ask for one byte more than the body, because some clients end a stream only while its flow-control window is
+    // open.
     stream.want(Number(length) + 1);
-    while (!stream.ended) await this.#more();
+    while (!stream.ended) await this.#waitForData();
     return this.whole!;
   }
 
@@ -111,9 +112,9 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
     let canceled = false;
     return this.#body = new ReadableStream({
       pull: async (controller) => {
-        while (stream.available === 0 && !stream.ended) await this.#more();
+        while (stream.available === 0 && !stream.ended) await this.#waitForData();
         if (canceled) return;
-        const bytes = this.#whole ?? stream.read(stream.available);
+        const bytes = this.#wholeBody ?? stream.read(stream.available);
         if (bytes.length > 0) controller.enqueue(bytes as Uint8Array<ArrayBuffer>);
         if (stream.ended && !canceled) controller.close();
       },
@@ -121,7 +122,7 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
     }, { highWaterMark: 0 });
   }
 
-  #more(): Promise<void> {
+  #waitForData(): Promise<void> {
     if (this.#stream.closed) {
       throw new TypeError("The stream was closed before the request's body was complete");
     }
@@ -134,7 +135,7 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
 
   writable(): void {
     this.#wakeWriter?.();
-    // The end of the response closes the stream.
+    // Wake the reader of the request body too, because the end of the response closes the stream.
     if (this.#stream.closed) this.readable();
   }
 
@@ -152,9 +153,12 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
     this.readable();
   }
 
-  /** Responds with an error of the host. If the response has begun, resets the stream. */
+  /**
+   * Responds with an error that the host itself has raised. If the response has already begun, resets the stream
+   * instead.
+   */
   refuse(refusal: Refusal): void {
-    if (this.#responding) this.#stream.reset(ErrorCode.INTERNAL_ERROR);
+    if (this.#isResponding) this.#stream.reset(ErrorCode.INTERNAL_ERROR);
     else void this.#respond(settle(toAnswer(refusal), this.method));
     this.readable();
   }
@@ -166,11 +170,11 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
       fields.push({ name: "date", value: new Date(this.#clock.wall()).toUTCString() });
     }
     const isStream = body instanceof BodyReader;
-    const bodiless = stream.closed || !isStream && body.length === 0;
-    this.#responding = true;
-    stream.writeHeaders(fields, bodiless);
-    if (isStream) await (bodiless ? body.cancel() : this.#pipe(body));
-    else if (!bodiless) stream.write(body, true);
+    const hasNoBody = stream.closed || !isStream && body.length === 0;
+    this.#isResponding = true;
+    stream.writeHeaders(fields, hasNoBody);
+    if (isStream) await (hasNoBody ? body.cancel() : this.#pipe(body));
+    else if (!hasNoBody) stream.write(body, true);
   }
 
   async #pipe(body: BodyReader): Promise<void> {
@@ -188,11 +192,11 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
   }
 }
 
-/** @throws {TypeError} If HTTP does not allow a header. */
+/** @throws {TypeError} If a header is not valid in HTTP. */
 function responseFields(status: number, headers: SettledAnswer["headers"]): HeaderField[] {
   const fields = [{ name: ":status", value: String(status) }];
-  for (const [given, value] of headers) {
-    const name = given.toLowerCase();
+  for (const [originalName, value] of headers) {
+    const name = originalName.toLowerCase();
     if (CONNECTION_HEADERS.has(name)) continue;
     if (!isValidField(name, value)) {
       throw new TypeError(`A response has a header that HTTP cannot carry: ${JSON.stringify(name)}`);

@@ -7,19 +7,29 @@
 
 import type { HeaderField } from "../system/host.ts";
 
-/** A received field. It is classified once, however often the peer refers to it in the header table. */
+/**
+ * A received header field with its classification. A field is classified only once, however often the peer refers to it
+ * in the header table.
+ */
 export interface DecodedField extends HeaderField {
   /** One bit that says what kind of field it is. */
   readonly kind: number;
 }
 
-/** What a header list is. */
+/** The role of a header list in a stream. */
 export type HeaderListKind = "request" | "response" | "trailers";
 
-const METHOD = 1, SCHEME = 2, PATH = 4, AUTHORITY = 8, STATUS = 16, REGULAR = 32, LENGTH = 64, INVALID = 128;
-const PSEUDO = METHOD | SCHEME | PATH | AUTHORITY | STATUS;
+const METHOD = 1,
+  SCHEME = 2,
+  PATH = 4,
+  AUTHORITY = 8,
+  STATUS = 16,
+  REGULAR_FIELD = 32,
+  CONTENT_LENGTH = 64,
+  INVALID = 128;
+const PSEUDO_HEADERS = METHOD | SCHEME | PATH | AUTHORITY | STATUS;
 
-const NAME = /^[!#$%&'*+\-.^_`|~\da-z]+$/;
+const VALID_NAME = /^[!#$%&'*+\-.^_`|~\da-z]+$/;
 const FORBIDDEN_IN_VALUE = /[\0\r\n\u0100-\uffff]/;
 
 /** Headers of an HTTP/1.1 connection, which HTTP/2 forbids. */
@@ -31,39 +41,39 @@ export const CONNECTION_HEADERS: ReadonlySet<string> = new Set([
   "upgrade",
 ]);
 
-/** Fields with rules for their value. */
-const SPECIAL: ReadonlyMap<string, readonly [kind: number, value: RegExp]> = new Map([
+/** The fields whose values must match a pattern, by name, each with its kind and its pattern. */
+const FIELD_RULES: ReadonlyMap<string, readonly [kind: number, value: RegExp]> = new Map([
   [":method", [METHOD, /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/]],
   [":scheme", [SCHEME, /^[A-Za-z][A-Za-z\d+.-]*$/]],
   [":path", [PATH, /^(?:\/[\x21-\x7e\x80-\xff]*|\*)$/]],
   [":authority", [AUTHORITY, /^[\x21-\x7e]*$/]],
   [":status", [STATUS, /^\d{3}$/]],
-  ["content-length", [LENGTH, /^\d{1,15}$/]],
-  ["te", [REGULAR, /^trailers$/i]],
+  ["content-length", [CONTENT_LENGTH, /^\d{1,15}$/]],
+  ["te", [REGULAR_FIELD, /^trailers$/i]],
 ]);
 
 /** Whether HTTP/2 can carry a field that is not a pseudo-header. */
 export function isValidField(name: string, value: string): boolean {
-  return NAME.test(name) && !FORBIDDEN_IN_VALUE.test(value) && !CONNECTION_HEADERS.has(name);
+  return VALID_NAME.test(name) && !FORBIDDEN_IN_VALUE.test(value) && !CONNECTION_HEADERS.has(name);
 }
 
 /** Classifies a received field. */
 export function decodedField(name: string, value: string): DecodedField {
-  const special = SPECIAL.get(name);
-  const valid = special === undefined ? isValidField(name, value) : special[1].test(value);
-  return { name, value, kind: valid ? special?.[0] ?? REGULAR : INVALID };
+  const rule = FIELD_RULES.get(name);
+  const valid = rule === undefined ? isValidField(name, value) : rule[1].test(value);
+  return { name, value, kind: valid ? rule?.[0] ?? REGULAR_FIELD : INVALID };
 }
 
-/** Returns what a header list is, or `undefined` if it is malformed. */
+/** Returns whether a header list is a request, a response or trailers, or `undefined` if it is malformed. */
 export function kindOfList(fields: readonly DecodedField[]): HeaderListKind | undefined {
-  let seen = 0;
+  let seenKinds = 0;
   for (const { kind } of fields) {
-    const repeated = (seen & kind & ~REGULAR) !== 0;
-    const late = (kind & PSEUDO) !== 0 && seen > PSEUDO;
-    if (kind === INVALID || repeated || late) return undefined;
-    seen |= kind;
+    const isRepeated = (seenKinds & kind & ~REGULAR_FIELD) !== 0;
+    const isLatePseudoHeader = (kind & PSEUDO_HEADERS) !== 0 && seenKinds > PSEUDO_HEADERS;
+    if (kind === INVALID || isRepeated || isLatePseudoHeader) return undefined;
+    seenKinds |= kind;
   }
-  const pseudo = seen & PSEUDO;
+  const pseudo = seenKinds & PSEUDO_HEADERS;
   if (pseudo === 0) return "trailers";
   if (pseudo === STATUS) return "response";
   return (pseudo & ~AUTHORITY) === (METHOD | SCHEME | PATH) ? "request" : undefined;
@@ -71,7 +81,7 @@ export function kindOfList(fields: readonly DecodedField[]): HeaderListKind | un
 
 /** Returns the value of `content-length`, or `undefined` if it is missing. */
 export function contentLength(fields: readonly DecodedField[]): number | undefined {
-  for (const { kind, value } of fields) if (kind === LENGTH) return Number(value);
+  for (const { kind, value } of fields) if (kind === CONTENT_LENGTH) return Number(value);
   return undefined;
 }
 
@@ -96,19 +106,25 @@ export function headerOf(fields: readonly HeaderField[], name: string): string |
   return found;
 }
 
-/** Whether two lists have the same objects. They do if a peer repeats a list from the header table. */
-export function sameFields(one: readonly HeaderField[], other: readonly HeaderField[]): boolean {
-  if (one.length !== other.length) return false;
-  for (let at = 0; at < one.length; at++) if (one[at] !== other[at]) return false;
+/**
+ * Whether two lists contain the identical field objects. That is the case if a peer repeats a list by referring to the
+ * header table.
+ */
+export function sameFields(first: readonly HeaderField[], second: readonly HeaderField[]): boolean {
+  if (first.length !== second.length) return false;
+  for (let at = 0; at < first.length; at++) if (first[at] !== second[at]) return false;
   return true;
 }
 
 /** Appends the value of a repeated field. */
-export function joinValues(before: string, { name, value }: HeaderField): string {
-  return `${before}${name === "cookie" ? ";" : ","} ${value}`;
+export function joinValues(previousValue: string, { name, value }: HeaderField): string {
+  return `${previousValue}${name === "cookie" ? ";" : ","} ${value}`;
 }
 
-/** Returns a field that is sent again and again. Keep the object: the header table recognizes it. */
+/**
+ * Creates a field that is to be sent many times, and so enters the header table. Reuse the returned object, because the
+ * table recognizes fields by identity.
+ */
 export function indexedField(name: string, value: string): HeaderField {
   return { name, value, indexed: true };
 }

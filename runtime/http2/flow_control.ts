@@ -10,48 +10,49 @@ import type { FrameWriter } from "./frame_writer.ts";
 import { DEFAULT_WINDOW } from "./frames.ts";
 import type { Http2Limits } from "./limits.ts";
 
-/** Bytes of all streams that may be in transit to this side. */
+/** Size of the connection's receive window: the bytes of all streams together that may be in transit to this side. */
 const CONNECTION_WINDOW = 16_777_216;
 
-/** A stream that waits for its connection. */
+/** A stream that waits until its connection lets it send, or receive a large message. */
 export interface WaitingStream {
-  /** Sends a part of what is queued. */
+  /** Sends a part of the stream's queued data. */
   resume(): void;
-  /** Its large message may arrive now. */
+  /** Called when memory has been reserved for the stream's large message, so that the stream can open its window. */
   admit(): void;
 }
 
 /** Shares the windows and the memory of a connection among its streams. */
 export class FlowControl {
-  /** Bytes that the peer accepts on all streams together. */
+  /** Number of bytes that the peer still accepts on all streams together. */
   sendWindow: number = DEFAULT_WINDOW;
-  /** Bytes that the peer accepts on a new stream. */
+  /** Number of bytes that the peer accepts on a new stream. */
   initialWindow: number = DEFAULT_WINDOW;
   /** Counts the bytes that open streams have received, and that were not read. */
   readonly inbound: Backlog;
-  /** Counts the bytes that streams have queued. */
+  /** Counts the bytes that streams have queued for sending. */
   readonly outbound: Backlog;
   /** When the last bytes arrived, in ms on the steady clock. */
   now = 0;
-  /** Streams that wait for the connection's window or for the socket. They take turns. */
+  /** Streams that wait to send, because the connection's window or the socket is full. They are served round-robin. */
   readonly senders: Set<WaitingStream> = new Set();
   readonly #writer: FrameWriter;
-  readonly #maxPartial: number;
-  /** Large messages that wait to be admitted, with their sizes. */
-  readonly #waiting = new Map<WaitingStream, number>();
-  #partial = 0;
-  #received = 0;
+  readonly #maxReservedBytes: number;
+  /** The streams whose large messages wait for memory, with the size of each message. */
+  readonly #waitingForMemory = new Map<WaitingStream, number>();
+  #reservedBytes = 0;
+  #bytesSinceWindowUpdate = 0;
 
   /**
    * Opens the connection's receive window.
    *
-   * @param inbound That of other connections, if this one shares their limit of unread bytes.
+   * @param inbound The counter of unread bytes. Pass the counter of other connections if this connection shares their
+   *   limit.
    */
   constructor(writer: FrameWriter, limits: Http2Limits, inbound: Backlog = new Backlog(limits.maxHeld)) {
     this.inbound = inbound;
     this.outbound = new Backlog(limits.maxHeld);
     this.#writer = writer;
-    this.#maxPartial = limits.maxPartial;
+    this.#maxReservedBytes = limits.maxPartial;
     writer.windowUpdate(0, CONNECTION_WINDOW - DEFAULT_WINDOW);
   }
 
@@ -60,19 +61,22 @@ export class FlowControl {
     return this.inbound.bytes;
   }
 
-  /** Bytes that streams have queued. */
+  /** Bytes that streams have queued for sending. */
   get unsent(): number {
     return this.outbound.bytes;
   }
 
-  /** Counts received data. The window opens again without waiting for readers, so a slow one blocks no other stream. */
+  /**
+   * Counts received data. The connection's window is reopened without waiting for readers, so that a slow reader blocks
+   * no other stream.
+   */
   received(bytes: number): void {
-    if ((this.#received += bytes) < CONNECTION_WINDOW / 4) return;
-    this.#writer.windowUpdate(0, this.#received);
-    this.#received = 0;
+    if ((this.#bytesSinceWindowUpdate += bytes) < CONNECTION_WINDOW / 4) return;
+    this.#writer.windowUpdate(0, this.#bytesSinceWindowUpdate);
+    this.#bytesSinceWindowUpdate = 0;
   }
 
-  /** Lets waiting streams send, for as long as there is room. */
+  /** Lets waiting streams send, until the connection's window is used up or the writer is congested. */
   resume(): void {
     if (this.senders.size === 0) return;
     for (const stream of this.senders) {
@@ -82,23 +86,29 @@ export class FlowControl {
     }
   }
 
-  /** Asks for room for a message that is larger than the window. A message is admitted whole, so it can always finish. */
+  /**
+   * Requests memory for a message that is larger than the stream's window. Memory is reserved for the whole message at
+   * once, so that the message can always arrive completely.
+   */
   reserve(stream: WaitingStream, bytes: number): void {
-    this.#waiting.set(stream, bytes);
-    this.#admit();
+    this.#waitingForMemory.set(stream, bytes);
+    this.#admitWaitingMessages();
   }
 
-  /** Call this once for each `reserve`, when the message is complete or its stream is closed. */
+  /**
+   * Frees the memory of a message. Call this once for each `reserve`, when the message is complete or its stream is
+   * closed.
+   */
   release(stream: WaitingStream, bytes: number): void {
-    if (!this.#waiting.delete(stream)) this.#partial -= bytes;
-    this.#admit();
+    if (!this.#waitingForMemory.delete(stream)) this.#reservedBytes -= bytes;
+    this.#admitWaitingMessages();
   }
 
-  #admit(): void {
-    for (const [stream, bytes] of this.#waiting) {
-      if (this.#partial > 0 && this.#partial + bytes > this.#maxPartial) return;
-      this.#waiting.delete(stream);
-      this.#partial += bytes;
+  #admitWaitingMessages(): void {
+    for (const [stream, bytes] of this.#waitingForMemory) {
+      if (this.#reservedBytes > 0 && this.#reservedBytes + bytes > this.#maxReservedBytes) return;
+      this.#waitingForMemory.delete(stream);
+      this.#reservedBytes += bytes;
       stream.admit();
     }
   }

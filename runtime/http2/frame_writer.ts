@@ -11,39 +11,45 @@ import { sizeOfList } from "./fields.ts";
 import { Flag, Frame, FRAME_HEADER, MAX_PAYLOAD, PREFACE, writeUint32 } from "./frames.ts";
 import { HpackEncoder } from "./hpack.ts";
 
-/** Most header lists in one write. The peer can work on the first calls while this side prepares the next ones. */
-const BATCH = 64;
-/** Streams wait while the socket buffers this many bytes, or after this many in one turn of the event loop. */
-const HIGH_WATER = 1_048_576;
+/**
+ * Maximum number of header lists in one socket write. With this limit, the peer can work on the first calls while this
+ * side prepares the next calls.
+ */
+const MAX_HEADER_LISTS_PER_WRITE = 64;
+/**
+ * Streams must wait while the socket buffers this many bytes, or once this many bytes were sent in one tick of the
+ * event loop.
+ */
+const HIGH_WATER_MARK = 1_048_576;
 /** Size of the buffers for small frames, in bytes. */
-const BUFFER = 16_384;
+const BUFFER_SIZE = 16_384;
 
 /** Options of {@link FrameWriter}. */
 export interface FrameWriterOptions {
-  /** Runs code at the end of the event loop's turn. */
+  /** Runs code at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
   /** Called when the writer is no longer {@link FrameWriter.congested}. */
   readonly resume: () => void;
 }
 
-/** Writes the frames of one connection. They are sent at the end of the event loop's turn at the latest. */
+/** Writes the frames of one connection. They are sent at the latest at the end of the current tick of the event loop. */
 export class FrameWriter {
   readonly encoder: HpackEncoder = new HpackEncoder();
-  /** Whether streams must wait. */
+  /** Whether streams must wait before they write, because too many bytes are buffered or were sent in this tick. */
   congested = false;
-  /** Frames that were written although the writer is congested. */
+  /** Number of frames that were written while the writer was congested. */
   backlog = 0;
-  /** While it is set, frames are only sent when the buffer is full. */
+  /** Whether frames are held back. While this is set, they are sent only when the buffer is full. */
   corked = false;
   readonly #socket: ByteSocket;
   readonly #options: FrameWriterOptions;
-  /** The socket gets views of it, so no part is written twice. */
+  /** The buffer into which frames are written. No part of it is ever overwritten, because the socket gets views of it. */
   #buffer = EMPTY;
-  #sent = 0;
-  #at = 0;
-  #headerLists = 0;
-  #scheduled = false;
-  #sentThisTurn = 0;
+  #sentOffset = 0;
+  #writeOffset = 0;
+  #unsentHeaderLists = 0;
+  #isFlushScheduled = false;
+  #bytesSentThisTick = 0;
 
   constructor(socket: ByteSocket, options: FrameWriterOptions) {
     this.#socket = socket;
@@ -53,77 +59,77 @@ export class FrameWriter {
   /** Writes the client's connection preface. */
   preface(): void {
     this.#reserve(PREFACE.length);
-    this.#put(PREFACE);
+    this.#putBytes(PREFACE);
   }
 
   /** Writes a header list, in as many frames as it needs. */
   headers(id: number, fields: readonly HeaderField[], end: boolean): void {
-    if (this.#headerLists >= BATCH) this.flush();
-    this.#headerLists++;
-    const most = sizeOfList(fields) + 3;
+    if (this.#unsentHeaderLists >= MAX_HEADER_LISTS_PER_WRITE) this.flush();
+    this.#unsentHeaderLists++;
+    const maxBlockSize = sizeOfList(fields) + 3;
     const flags = end ? Flag.END_STREAM : 0;
-    if (most <= MAX_PAYLOAD) {
-      this.#begin(Frame.HEADERS, flags | Flag.END_HEADERS, id, most);
-      const from = this.#at;
-      this.#at = this.encoder.encode(fields, this.#buffer, from);
-      return writeUint32(this.#buffer, from - FRAME_HEADER, (this.#at - from) << 8 | Frame.HEADERS);
+    if (maxBlockSize <= MAX_PAYLOAD) {
+      this.#beginFrame(Frame.HEADERS, flags | Flag.END_HEADERS, id, maxBlockSize);
+      const from = this.#writeOffset;
+      this.#writeOffset = this.encoder.encode(fields, this.#buffer, from);
+      return writeUint32(this.#buffer, from - FRAME_HEADER, (this.#writeOffset - from) << 8 | Frame.HEADERS);
     }
-    const block = new Uint8Array(most);
+    const block = new Uint8Array(maxBlockSize);
     const size = this.encoder.encode(fields, block, 0);
     for (let at = 0; at < size; at += MAX_PAYLOAD) {
       const to = Math.min(size, at + MAX_PAYLOAD);
-      const last = to === size ? Flag.END_HEADERS : 0;
-      if (at === 0) this.#begin(Frame.HEADERS, flags | last, id, to);
-      else this.#begin(Frame.CONTINUATION, last, id, to - at);
-      this.#put(block.subarray(at, to));
+      const endHeadersFlag = to === size ? Flag.END_HEADERS : 0;
+      if (at === 0) this.#beginFrame(Frame.HEADERS, flags | endHeadersFlag, id, to);
+      else this.#beginFrame(Frame.CONTINUATION, endHeadersFlag, id, to - at);
+      this.#putBytes(block.subarray(at, to));
     }
   }
 
   /** Copies a short prefix and data into as many frames as they need. */
   data(id: number, prefix: Uint8Array, bytes: Uint8Array, end: boolean): void {
-    let left = prefix.length + bytes.length;
-    if (left > MAX_PAYLOAD) this.#reserve(left + Math.ceil(left / MAX_PAYLOAD) * FRAME_HEADER);
+    let remaining = prefix.length + bytes.length;
+    if (remaining > MAX_PAYLOAD) this.#reserve(remaining + Math.ceil(remaining / MAX_PAYLOAD) * FRAME_HEADER);
     let at = 0;
     do {
-      const length = Math.min(left, MAX_PAYLOAD);
-      left -= length;
-      this.#begin(Frame.DATA, end && left === 0 ? Flag.END_STREAM : 0, id, length);
-      for (let i = 0; i < prefix.length; i++) this.#buffer[this.#at++] = prefix[i]!;
-      this.#put(at === 0 && left === 0 ? bytes : bytes.subarray(at, at += length - prefix.length));
+      const length = Math.min(remaining, MAX_PAYLOAD);
+      remaining -= length;
+      this.#beginFrame(Frame.DATA, end && remaining === 0 ? Flag.END_STREAM : 0, id, length);
+      for (let i = 0; i < prefix.length; i++) this.#buffer[this.#writeOffset++] = prefix[i]!;
+      this.#putBytes(at === 0 && remaining === 0 ? bytes : bytes.subarray(at, at += length - prefix.length));
       prefix = EMPTY;
-    } while (left > 0);
+    } while (remaining > 0);
   }
 
-  /** Writes SETTINGS, or without settings their acknowledgement. */
+  /** Writes a SETTINGS frame. If `settings` is empty, the frame acknowledges the peer's settings. */
   settings(settings: readonly (readonly [id: number, value: number])[] = []): void {
-    this.#begin(Frame.SETTINGS, settings.length === 0 ? Flag.ACK : 0, 0, settings.length * 6);
+    this.#beginFrame(Frame.SETTINGS, settings.length === 0 ? Flag.ACK : 0, 0, settings.length * 6);
     for (const [id, value] of settings) {
-      this.#put(Uint8Array.of(id >> 8, id));
-      this.#uint32(value);
+      this.#putBytes(Uint8Array.of(id >> 8, id));
+      this.#putUint32(value);
     }
   }
 
   ping(payload: Uint8Array, ack: boolean): void {
-    this.#begin(Frame.PING, ack ? Flag.ACK : 0, 0, payload.length);
-    this.#put(payload);
+    this.#beginFrame(Frame.PING, ack ? Flag.ACK : 0, 0, payload.length);
+    this.#putBytes(payload);
   }
 
   reset(id: number, code: number): void {
-    this.#begin(Frame.RST_STREAM, 0, id, 4);
-    this.#uint32(code);
+    this.#beginFrame(Frame.RST_STREAM, 0, id, 4);
+    this.#putUint32(code);
   }
 
   windowUpdate(id: number, increment: number): void {
-    this.#begin(Frame.WINDOW_UPDATE, 0, id, 4);
-    this.#uint32(increment);
+    this.#beginFrame(Frame.WINDOW_UPDATE, 0, id, 4);
+    this.#putUint32(increment);
   }
 
   goAway(lastId: number, code: number, debug = ""): void {
     const text = utf8(debug);
-    this.#begin(Frame.GOAWAY, 0, 0, 8 + text.length);
-    this.#uint32(lastId);
-    this.#uint32(code);
-    this.#put(text);
+    this.#beginFrame(Frame.GOAWAY, 0, 0, 8 + text.length);
+    this.#putUint32(lastId);
+    this.#putUint32(code);
+    this.#putBytes(text);
   }
 
   /** Sends the frames that were written. */
@@ -140,53 +146,53 @@ export class FrameWriter {
   }
 
   #isFull(): boolean {
-    return this.#sentThisTurn >= HIGH_WATER || this.#socket.buffered >= HIGH_WATER;
+    return this.#bytesSentThisTick >= HIGH_WATER_MARK || this.#socket.buffered >= HIGH_WATER_MARK;
   }
 
   #send(): void {
-    if (this.#at === this.#sent) return;
-    const bytes = this.#buffer.subarray(this.#sent, this.#at);
-    this.#sent = this.#at;
-    this.#headerLists = 0;
-    this.#sentThisTurn += bytes.length;
+    if (this.#writeOffset === this.#sentOffset) return;
+    const bytes = this.#buffer.subarray(this.#sentOffset, this.#writeOffset);
+    this.#sentOffset = this.#writeOffset;
+    this.#unsentHeaderLists = 0;
+    this.#bytesSentThisTick += bytes.length;
     this.#socket.send(bytes);
     this.congested ||= this.#isFull();
   }
 
-  readonly #endOfTurn = (): void => {
-    this.#scheduled = false;
+  readonly #flushAtEndOfTick = (): void => {
+    this.#isFlushScheduled = false;
     this.flush();
-    this.#sentThisTurn = 0;
+    this.#bytesSentThisTick = 0;
     this.drained();
   };
 
   #reserve(size: number): void {
-    if (this.#buffer.length - this.#at >= size) return;
+    if (this.#buffer.length - this.#writeOffset >= size) return;
     this.#send();
     // The first buffer is small: many connections never need more.
-    this.#buffer = new Uint8Array(size + (this.#buffer === EMPTY ? 512 : BUFFER));
-    this.#sent = this.#at = 0;
+    this.#buffer = new Uint8Array(size + (this.#buffer === EMPTY ? 512 : BUFFER_SIZE));
+    this.#sentOffset = this.#writeOffset = 0;
   }
 
-  #begin(type: number, flags: number, id: number, length: number): void {
+  #beginFrame(type: number, flags: number, id: number, length: number): void {
     if (this.congested) this.backlog++;
-    if (!this.#scheduled) {
-      this.#scheduled = true;
-      this.#options.platform.endOfTurn(this.#endOfTurn);
+    if (!this.#isFlushScheduled) {
+      this.#isFlushScheduled = true;
+      this.#options.platform.endOfTurn(this.#flushAtEndOfTick);
     }
     this.#reserve(FRAME_HEADER + length);
-    this.#uint32(length << 8 | type);
-    this.#buffer[this.#at++] = flags;
-    this.#uint32(id);
+    this.#putUint32(length << 8 | type);
+    this.#buffer[this.#writeOffset++] = flags;
+    this.#putUint32(id);
   }
 
-  #uint32(value: number): void {
-    writeUint32(this.#buffer, this.#at, value);
-    this.#at += 4;
+  #putUint32(value: number): void {
+    writeUint32(this.#buffer, this.#writeOffset, value);
+    this.#writeOffset += 4;
   }
 
-  #put(bytes: Uint8Array): void {
-    this.#buffer.set(bytes, this.#at);
-    this.#at += bytes.length;
+  #putBytes(bytes: Uint8Array): void {
+    this.#buffer.set(bytes, this.#writeOffset);
+    this.#writeOffset += bytes.length;
   }
 }

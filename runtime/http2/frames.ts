@@ -9,7 +9,7 @@ import { utf8 } from "../util/bytes.ts";
 
 /** The first bytes that a client sends. */
 export const PREFACE: Uint8Array = utf8("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-/** Bytes of a frame before its payload. */
+/** Size of the header that precedes the payload of each frame, in bytes. */
 export const FRAME_HEADER = 9;
 /** Largest payload that is sent or accepted, in bytes: the size that every peer supports. */
 export const MAX_PAYLOAD = 16_384;
@@ -45,7 +45,7 @@ export const Setting = {
   INITIAL_WINDOW_SIZE: 4,
   MAX_FRAME_SIZE: 5,
   MAX_HEADER_LIST_SIZE: 6,
-  /** The sender is muon. Other peers ignore this setting, and proxies do not forward it. */
+  /** A custom setting that says that the sender is muon. Other peers ignore this setting, and proxies do not forward it. */
   MUON: 0xf06d,
 } as const;
 

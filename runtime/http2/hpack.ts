@@ -14,26 +14,26 @@ import { STATIC_TABLE } from "./static_table.ts";
 
 /** Size of the dynamic table in bytes: HTTP/2's default. It holds at most 128 fields. */
 const TABLE_SIZE = 4_096;
-/** Most fields in a header list. */
+/** Maximum number of fields in a header list. */
 export const MAX_FIELDS = 256;
 
 const STATIC_FIELDS = STATIC_TABLE.map(([name, value]) => decodedField(name, value));
-const STATIC_NAMES = new Map(STATIC_TABLE.map(([name], at) => [name, at + 1]));
+const STATIC_INDEX_BY_NAME = new Map(STATIC_TABLE.map(([name], at) => [name, at + 1]));
 
 /** Decodes the header blocks of one connection. */
 export class HpackDecoder {
-  readonly #maxList: number;
+  readonly #maxListSize: number;
   /** The dynamic table, newest last. */
   readonly #table: DecodedField[] = [];
   #size = 0;
   #capacity = TABLE_SIZE;
   #bytes = EMPTY;
-  #at = 0;
+  #offset = 0;
   #end = 0;
 
-  /** @param maxList Largest header list, in bytes. */
-  constructor(maxList: number) {
-    this.#maxList = maxList;
+  /** @param maxListSize Maximum size of a header list, in bytes. */
+  constructor(maxListSize: number) {
+    this.#maxListSize = maxListSize;
   }
 
   /**
@@ -44,85 +44,90 @@ export class HpackDecoder {
    */
   decode(bytes: Uint8Array, from: number, to: number): DecodedField[] | undefined {
     this.#bytes = bytes;
-    this.#at = from;
+    this.#offset = from;
     this.#end = to;
-    while (this.#at < to && (bytes[this.#at]! & 0xe0) === 0x20) {
-      this.#capacity = this.#integer(0x1f);
+    while (this.#offset < to && (bytes[this.#offset]! & 0xe0) === 0x20) {
+      this.#capacity = this.#readInteger(0x1f);
       if (this.#capacity > TABLE_SIZE) throw compressionError("the header table is too large");
       this.#evict();
     }
     let fields: DecodedField[] | undefined = [];
     let size = 0;
-    while (this.#at < to) {
-      const field = this.#field();
+    while (this.#offset < to) {
+      const field = this.#readField();
       size += sizeOfField(field);
-      if (size > this.#maxList || fields?.length === MAX_FIELDS) fields = undefined;
-      // Short references to a long name would otherwise cost much time.
-      if (size > 4 * this.#maxList) throw compressionError("a header list is far above the limit");
+      if (size > this.#maxListSize || fields?.length === MAX_FIELDS) fields = undefined;
+      // Stop decoding a list that is far above the limit. Otherwise many short references to a long name would cost
+      // much CPU time.
+      if (size > 4 * this.#maxListSize) throw compressionError("a header list is far above the limit");
       fields?.push(field);
     }
     this.#bytes = EMPTY;
     return fields;
   }
 
-  #field(): DecodedField {
-    const first = this.#bytes[this.#at]!;
-    if (first >= 0x80) return this.#lookUp(this.#integer(0x7f));
-    if (first < 0x20) return this.#literal(0x0f);
+  #readField(): DecodedField {
+    const first = this.#bytes[this.#offset]!;
+    if (first >= 0x80) return this.#lookUp(this.#readInteger(0x7f));
+    if (first < 0x20) return this.#readLiteral(0x0f);
     if (first < 0x40) throw compressionError("a table size update follows a field");
-    const field = this.#literal(0x3f);
+    const field = this.#readLiteral(0x3f);
     this.#table.push(field);
     this.#size += sizeOfField(field);
     this.#evict();
     return field;
   }
 
-  #literal(mask: number): DecodedField {
-    const index = this.#integer(mask);
-    const name = index === 0 ? this.#string() : this.#lookUp(index).name;
-    return decodedField(name, this.#string());
+  #readLiteral(mask: number): DecodedField {
+    const index = this.#readInteger(mask);
+    const name = index === 0 ? this.#readString() : this.#lookUp(index).name;
+    return decodedField(name, this.#readString());
   }
 
   #lookUp(index: number): DecodedField {
-    const age = index - STATIC_FIELDS.length;
-    if (index === 0 || age > this.#table.length) throw compressionError("a field is not in the header table");
-    return age <= 0 ? STATIC_FIELDS[index - 1]! : this.#table[this.#table.length - age]!;
+    const dynamicIndex = index - STATIC_FIELDS.length;
+    if (index === 0 || dynamicIndex > this.#table.length) {
+      throw compressionError("a field is not in the header table");
+    }
+    return dynamicIndex <= 0 ? STATIC_FIELDS[index - 1]! : this.#table[this.#table.length - dynamicIndex]!;
   }
 
   #evict(): void {
     while (this.#size > this.#capacity) this.#size -= sizeOfField(this.#table.shift()!);
   }
 
-  #byte(): number {
-    if (this.#at >= this.#end) throw compressionError("a header block is incomplete");
-    return this.#bytes[this.#at++]!;
+  #readByte(): number {
+    if (this.#offset >= this.#end) throw compressionError("a header block is incomplete");
+    return this.#bytes[this.#offset++]!;
   }
 
-  #integer(mask: number): number {
-    let value = this.#byte() & mask;
+  #readInteger(mask: number): number {
+    let value = this.#readByte() & mask;
     if (value < mask) return value;
     for (let shift = 0; shift <= 21; shift += 7) {
-      const byte = this.#byte();
+      const byte = this.#readByte();
       value += (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
     }
     throw compressionError("an integer is too large");
   }
 
-  #string(): string {
+  #readString(): string {
     const bytes = this.#bytes;
-    const first = this.#at;
-    const length = this.#integer(0x7f);
-    const from = this.#at;
-    if ((this.#at += length) > this.#end) throw compressionError("a string is longer than its header block");
-    if (bytes[first]! >= 0x80) return stringOf(decodeHuffman(bytes, from, this.#at));
+    const first = this.#offset;
+    const length = this.#readInteger(0x7f);
+    const from = this.#offset;
+    if ((this.#offset += length) > this.#end) {
+      throw compressionError("a string is longer than its header block");
+    }
+    if (bytes[first]! >= 0x80) return stringOf(decodeHuffman(bytes, from, this.#offset));
     const codes = new Array<number>(length);
     for (let i = 0; i < length; i++) codes[i] = bytes[from + i]!;
     return stringOf(codes);
   }
 }
 
-/** Runtimes limit the number of arguments in a call. */
+/** Maximum number of arguments in one call of `String.fromCharCode`. Runtimes limit the number of arguments. */
 const MAX_ARGUMENTS = 8_192;
 
 function stringOf(codes: number[]): string {
@@ -139,52 +144,52 @@ function stringOf(codes: number[]): string {
  * reveals nothing about the secrets of other calls. Strings are not Huffman-coded, which saves CPU time on both sides.
  */
 export class HpackEncoder {
-  /** The dynamic table, oldest first. Each field has the number of insertions before it. */
+  /** The dynamic table, oldest first. It maps each field to the number of insertions before that field. */
   readonly #table = new Map<HeaderField, number>();
   #insertions = 0;
   #size = 0;
   #capacity = TABLE_SIZE;
-  #resized = false;
+  #needsSizeUpdate = false;
 
   /** Applies the peer's SETTINGS_HEADER_TABLE_SIZE. The table never grows again. */
   limitTable(size: number): void {
     if (size >= this.#capacity) return;
     this.#capacity = size;
-    this.#resized = true;
+    this.#needsSizeUpdate = true;
     this.#evict();
   }
 
   /**
    * Encodes a header list.
    *
-   * @param into Needs room for the size of the list and 3 more bytes.
+   * @param into The target buffer. It needs space for the size of the list and 3 more bytes.
    * @returns The position after the block.
    */
   encode(fields: readonly HeaderField[], into: Uint8Array, at: number): number {
-    if (this.#resized) {
+    if (this.#needsSizeUpdate) {
       into[at] = 0x20;
       at = writeInteger(into, at, 0x1f, this.#capacity);
-      this.#resized = false;
+      this.#needsSizeUpdate = false;
     }
     for (const field of fields) {
-      const known = field.indexed === true ? this.#table.get(field) : undefined;
-      if (known === undefined) at = this.#literal(field, into, at);
+      const insertionIndex = field.indexed === true ? this.#table.get(field) : undefined;
+      if (insertionIndex === undefined) at = this.#writeLiteral(field, into, at);
       else {
         into[at] = 0x80;
-        at = writeInteger(into, at, 0x7f, STATIC_FIELDS.length + this.#insertions - known);
+        at = writeInteger(into, at, 0x7f, STATIC_FIELDS.length + this.#insertions - insertionIndex);
       }
     }
     return at;
   }
 
-  #literal(field: HeaderField, into: Uint8Array, at: number): number {
+  #writeLiteral(field: HeaderField, into: Uint8Array, at: number): number {
     const { name, value, indexed = false } = field;
     if (indexed) {
       this.#table.set(field, this.#insertions++);
       this.#size += sizeOfField(field);
       this.#evict();
     }
-    const nameIndex = STATIC_NAMES.get(name) ?? 0;
+    const nameIndex = STATIC_INDEX_BY_NAME.get(name) ?? 0;
     into[at] = indexed ? 0x40 : 0;
     at = writeInteger(into, at, indexed ? 0x3f : 0x0f, nameIndex);
     if (nameIndex === 0) at = writeString(into, at, name);
@@ -200,7 +205,10 @@ export class HpackEncoder {
   }
 }
 
-/** The integer starts in the bits `mask` of a byte whose other bits are already written. */
+/**
+ * Writes an HPACK integer, and returns the position after it. The integer starts in the `mask` bits of the byte at
+ * `at`, whose other bits are already written.
+ */
 function writeInteger(into: Uint8Array, at: number, mask: number, value: number): number {
   into[at++]! |= Math.min(value, mask);
   if (value < mask) return at;

@@ -7,9 +7,12 @@
 
 import { compressionError } from "./errors.ts";
 
-/** Bits of each byte's code. The code is canonical, so the lengths define it. */
+/**
+ * The length in bits of the code of each byte value. The Huffman code is canonical, so these lengths define it
+ * completely.
+ */
 // deno-fmt-ignore
-const LENGTHS: readonly number[] = [
+const CODE_LENGTHS: readonly number[] = [
   13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,
   28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
   6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6,
@@ -27,13 +30,15 @@ const LENGTHS: readonly number[] = [
   20, 24, 20, 21, 22, 21, 21, 23, 22, 22, 25, 25, 24, 24, 26, 23,
   26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26,
 ];
-const LONGEST = 30;
+const MAX_CODE_LENGTH = 30;
 
-/** The bytes in the order of their codes. */
-const SYMBOLS = Uint8Array.from(LENGTHS.keys()).sort((a, b) => LENGTHS[a]! - LENGTHS[b]! || a - b);
+/** All byte values, sorted by their Huffman codes. */
+const SYMBOLS = Uint8Array.from(CODE_LENGTHS.keys()).sort((a, b) =>
+  CODE_LENGTHS[a]! - CODE_LENGTHS[b]! || a - b
+);
 /** Number of codes of each length. */
-const COUNTS = new Uint8Array(LONGEST + 1);
-for (const length of LENGTHS) COUNTS[length]!++;
+const CODE_COUNTS_BY_LENGTH = new Uint8Array(MAX_CODE_LENGTH + 1);
+for (const length of CODE_LENGTHS) CODE_COUNTS_BY_LENGTH[length]!++;
 
 /**
  * Decodes a string.
@@ -43,22 +48,23 @@ for (const length of LENGTHS) COUNTS[length]!++;
  */
 export function decodeHuffman(bytes: Uint8Array, from: number, to: number): number[] {
   const decoded: number[] = [];
-  // Of the current code: its bits so far, its rank among the codes of that length, and the number of shorter codes.
+  // The state of the code that is being read: its number of bits so far, its rank among the codes of that length, and
+  // the number of shorter codes.
   let length = 0;
   let rank = 0;
-  let shorter = 0;
+  let shorterCodes = 0;
   for (let at = from; at < to; at++) {
     const byte = bytes[at]!;
     for (let bit = 7; bit >= 0; bit--) {
       rank = rank << 1 | byte >> bit & 1;
-      const count = COUNTS[++length]!;
+      const count = CODE_COUNTS_BY_LENGTH[++length]!;
       if (rank < count) {
-        decoded.push(SYMBOLS[shorter + rank]!);
-        length = rank = shorter = 0;
+        decoded.push(SYMBOLS[shorterCodes + rank]!);
+        length = rank = shorterCodes = 0;
       } else {
-        if (length === LONGEST) throw compressionError("a string contains the end-of-string symbol");
+        if (length === MAX_CODE_LENGTH) throw compressionError("a string contains the end-of-string symbol");
         rank -= count;
-        shorter += count;
+        shorterCodes += count;
       }
     }
   }

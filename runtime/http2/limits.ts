@@ -1,5 +1,5 @@
 /**
- * What one HTTP/2 connection may cost.
+ * Limits on the streams, memory and control frames of one HTTP/2 connection.
  *
  * @module
  */
@@ -13,23 +13,30 @@ const MIB = 1_048_576;
 
 /** Limits of one connection. */
 export interface Http2Limits {
-  /** Streams that the peer may have open. */
+  /** Maximum number of streams that the peer may have open. */
   readonly maxStreams: number;
-  /** Bytes of a stream that may arrive before they are read. */
+  /** The receive window of a stream: the number of bytes that may arrive before they are read. */
   readonly window: number;
-  /** Bytes of a header list: names, values, and 32 for each field. */
+  /** Maximum size of a header list, in bytes. It counts names, values, and 32 bytes for each field. */
   readonly maxHeaders: number;
-  /** Bytes of messages larger than the window that arrive at the same time. Further ones wait. */
+  /**
+   * Maximum total size, in bytes, of the messages that are larger than the window and arrive at the same time. Further
+   * large messages wait.
+   */
   readonly maxPartial: number;
-  /** Unread bytes of all streams, and unsent bytes of all responses. A stream that exceeds it is reset. */
+  /**
+   * Maximum number of unread bytes of all streams, and separately of unsent bytes of all responses. A stream that
+   * exceeds the limit is reset.
+   */
   readonly maxHeld: number;
 }
 
-/** Returns the limits of a connection for those of a process. */
+/** Derives the limits of a connection from the limits of the process. */
 export function http2Limits({ maxStreams, window, maxMetadata, maxMessage }: Limits = LIMITS): Http2Limits {
   return {
     maxStreams,
-    // A peer may use the default window before it has read our settings.
+    // The window is at least HTTP/2's default, because a peer may use the default window before it has read our
+    // settings.
     window: Math.min(Math.max(window, DEFAULT_WINDOW), MAX_WINDOW),
     maxHeaders: Math.max(65_536, 2 * maxMetadata),
     maxPartial: 32 * MIB,
@@ -37,8 +44,8 @@ export function http2Limits({ maxStreams, window, maxMetadata, maxMessage }: Lim
   };
 }
 
-/** Frames without progress that a peer may send per second, for any length of time. */
-const PER_SECOND = 1_000;
+/** The sustained rate at which a peer may send frames that make no progress, per second. */
+const FLOOD_TOKENS_PER_SECOND = 1_000;
 
 /**
  * A token bucket for frames that cause work but no progress: resets, pings, settings, empty or invalid frames.
@@ -48,26 +55,29 @@ export class FloodGuard {
   readonly #clock: Clock;
   readonly #capacity: number;
   #tokens: number;
-  #refilled: number;
+  #refilledAt: number;
 
   constructor(clock: Clock, { maxStreams }: Http2Limits) {
     this.#clock = clock;
-    // A client may cancel all of its streams at once.
-    this.#tokens = this.#capacity = maxStreams + PER_SECOND;
-    this.#refilled = clock.now();
+    // The capacity includes one token for each stream, because a client may cancel all of its streams at once.
+    this.#tokens = this.#capacity = maxStreams + FLOOD_TOKENS_PER_SECOND;
+    this.#refilledAt = clock.now();
   }
 
-  /** Call this for each DATA frame that is sent: gRPC's libraries respond with a ping to measure the bandwidth. */
+  /**
+   * Adds a token. Call this for each DATA frame that is sent, because gRPC libraries respond to DATA with a ping to
+   * measure the bandwidth.
+   */
   earn(): void {
     if (this.#tokens < this.#capacity) this.#tokens++;
   }
 
   /** @throws {ConnectionError} ENHANCE_YOUR_CALM, if the bucket is empty. */
-  spend(what: string, tokens = 1): void {
+  spend(frameKind: string, tokens = 1): void {
     const now = this.#clock.now();
-    const refill = (now - this.#refilled) * PER_SECOND / 1_000;
+    const refill = (now - this.#refilledAt) * FLOOD_TOKENS_PER_SECOND / 1_000;
     this.#tokens = Math.min(this.#capacity, this.#tokens + refill) - tokens;
-    this.#refilled = now;
-    if (this.#tokens < 0) throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, `too many ${what}`);
+    this.#refilledAt = now;
+    if (this.#tokens < 0) throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, `too many ${frameKind}`);
   }
 }

@@ -18,8 +18,8 @@ import { ServerConnection } from "./server_connection.ts";
 import type { Http2Stream } from "./stream.ts";
 import { captureContext } from "../system/async_context.ts";
 
-/** After `goAway`, how long a new connection has for its first request, in ms. */
-const NEWCOMER = 250;
+/** How long a connection that is accepted after `goAway` has to send its first request, in ms. */
+const FIRST_REQUEST_TIMEOUT = 250;
 
 /** Options of {@link Http2Server}. */
 export interface Http2ServerOptions {
@@ -33,7 +33,7 @@ export interface Http2ServerOptions {
   readonly limits: Limits | undefined;
   /** Keepalive, and the maximum age of connections. @default {none is set} */
   readonly connectionTimes?: ConnectionTimes | undefined;
-  /** Varies the age of connections. @default {all have the same} */
+  /** Adds jitter to the maximum age of each connection. @default {all connections have the same maximum age} */
   readonly random?: Random | undefined;
   /** Whether the host refuses new requests. */
   readonly draining: () => boolean;
@@ -47,7 +47,7 @@ export interface Http2ServerOptions {
 export class Http2Server {
   readonly #options: Http2ServerOptions;
   readonly #connections = new Set<ServerConnection>();
-  #leaving = false;
+  #isShuttingDown = false;
 
   constructor(options: Http2ServerOptions) {
     this.#options = options;
@@ -66,24 +66,25 @@ export class Http2Server {
       report: (error) => report(`the HTTP/2 connection of ${peer.address} failed`, error),
       serve: (stream) => {
         connection.writer.corked = false;
-        if (this.#leaving) void connection.goAway();
+        if (this.#isShuttingDown) void connection.goAway();
         this.#serve(stream, peer);
       },
       closed: () => this.#connections.delete(connection),
     });
     this.#connections.add(connection);
-    if (this.#leaving) {
-      // gRPC's clients reconnect after GOAWAY, and use the node again as soon as they get its settings. So they get
-      // none. Other clients send their request without waiting, such as a probe of /readyz.
+    if (this.#isShuttingDown) {
+      // Hold back the server's settings until a request arrives. gRPC clients reconnect after GOAWAY, and would use
+      // this node again as soon as they got its settings. Other clients, such as a probe of /readyz, send their request
+      // without waiting for the settings.
       connection.writer.corked = true;
-      clock.after(NEWCOMER, () => connection.writer.corked && socket.terminate());
+      clock.after(FIRST_REQUEST_TIMEOUT, () => connection.writer.corked && socket.terminate());
     }
     if (first !== undefined) connection.receive(first);
   }
 
-  /** Tells all clients to use other nodes. Resolves when their requests in transit have arrived. */
+  /** Sends GOAWAY to all clients, so that they use other nodes. Resolves when their requests in transit have arrived. */
   async goAway(): Promise<void> {
-    this.#leaving = true;
+    this.#isShuttingDown = true;
     await Promise.all([...this.#connections].map((connection) => connection.goAway()));
   }
 
@@ -91,18 +92,19 @@ export class Http2Server {
     const { mounts, report } = this.#options;
     const head = new Http2Head(stream.headers);
     const protocol = mounts.http(head);
-    const refuses = this.#options.draining();
+    const isDraining = this.#options.draining();
     if (protocol?.stream !== undefined) {
-      if (refuses) return stream.reset(ErrorCode.REFUSED_STREAM);
+      if (isDraining) return stream.reset(ErrorCode.REFUSED_STREAM);
       return void protocol.stream(stream, peer)?.catch((error) => {
         report(`protocol "${protocol.name}" failed at ${head.method} ${head.path.split("?", 1)[0]}`, error);
         stream.reset(ErrorCode.INTERNAL_ERROR);
       });
     }
     const exchange = new Http2Exchange(stream, this.#options);
-    if (refuses) return exchange.refuse(draining(head));
+    if (isDraining) return exchange.refuse(draining(head));
     if (protocol === undefined) return exchange.refuse(mounts.notFound(head));
-    // Several requests arrive in one read, and must not see the async context that another has entered.
+    // Run each request in a captured async context. Several requests can arrive in one read, and none may see a context
+    // that another request has entered.
     captureContext(this.#options.platform)(() => exchange.serve(protocol, peer)).catch((error) => {
       if (stream.closed) return;
       const forbidden = forbiddenMethod(head);

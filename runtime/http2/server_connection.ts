@@ -14,23 +14,29 @@ import { contentLength, type DecodedField, kindOfList } from "./fields.ts";
 import { MAX_STREAM_ID } from "./frames.ts";
 import { Http2Stream } from "./stream.ts";
 
-/** How long a connection without streams is kept, in ms. muon's clients close theirs earlier. */
-const IDLE = 900_000;
-/** The same for a connection that has not sent its settings, in ms. */
-const HANDSHAKE = 10_000;
-/** How long a client has to confirm that it has seen GOAWAY, in ms. */
-const CONFIRMATION = 1_000;
-/** The same if the connection is only renewed, so that nothing waits for it. */
-const RENEWAL_CONFIRMATION = 30_000;
-/** How much of a request is ignored after its response, and for how long. Then its stream is reset. */
-const DISCARD = { bytes: 8_388_608, ms: 10_000 };
+/** How long a connection without streams stays open, in ms. muon's clients close their idle connections earlier. */
+const IDLE_TIMEOUT = 900_000;
+/** How long a connection stays open if the client has not sent its settings, in ms. */
+const HANDSHAKE_TIMEOUT = 10_000;
+/** How long a client has to confirm that it has seen the GOAWAY of a shutdown, in ms. */
+const GOAWAY_ACK_TIMEOUT = 1_000;
+/**
+ * How long a client has to confirm a GOAWAY that only renews the connection, in ms. The time is long because nothing
+ * waits for a renewal.
+ */
+const RENEWAL_ACK_TIMEOUT = 30_000;
+/**
+ * How many bytes of a request are discarded after its response is complete, and for how long. Beyond either limit, the
+ * stream is reset.
+ */
+const DISCARD_LIMITS = { bytes: 8_388_608, ms: 10_000 };
 const SHUTDOWN_PING = utf8("shutdown");
 
 /** Options of {@link ServerConnection}. */
 export interface ServerConnectionOptions extends Http2Options {
   /** Handles a request. */
   readonly serve: (stream: Http2Stream) => void;
-  /** Age at which the client is sent to a new connection, in ms. @default {none} */
+  /** Age of the connection at which the server asks the client to reconnect, in ms. @default {none} */
   readonly age?: number | undefined;
   /** Called once, when the connection is closed. */
   readonly closed: () => void;
@@ -39,16 +45,19 @@ export interface ServerConnectionOptions extends Http2Options {
 /** Accepts the streams that a client opens. */
 export class ServerConnection extends Http2Connection {
   readonly #options: ServerConnectionOptions;
-  /** Streams of the current chunk. They are served after it, when most have their whole body. */
-  #opened: Http2Stream[] = [];
+  /**
+   * The streams that were opened in the current chunk. They are served after the whole chunk is read, when most of them
+   * have their complete body.
+   */
+  #newStreams: Http2Stream[] = [];
   /** Time until the connection is closed if it has no streams, in ms. */
-  #patience = HANDSHAKE;
-  #greeted = false;
+  #idleTimeLeft = HANDSHAKE_TIMEOUT;
+  #hasReceivedSettings = false;
   #shutdown: PromiseWithResolvers<void> | undefined;
-  #confirmation: Timer | undefined;
-  #renewal: Timer | undefined;
+  #confirmationTimer: Timer | undefined;
+  #renewalTimer: Timer | undefined;
   /** The debug data of GOAWAY. */
-  #reason = "";
+  #goAwayReason = "";
 
   constructor(socket: ByteSocket, options: ServerConnectionOptions) {
     super(socket, options, "server");
@@ -58,16 +67,16 @@ export class ServerConnection extends Http2Connection {
 
   onHeaders(id: number, fields: readonly DecodedField[] | undefined, end: boolean): void {
     const isNew = id > this.lastId && id % 2 === 1;
-    const open = isNew ? undefined : this.find(id);
+    const existingStream = isNew ? undefined : this.find(id);
     if (isNew) this.lastId = id;
-    else if (open === undefined) {
+    else if (existingStream === undefined) {
       if (id > this.lastReset) throw protocolError(`stream ${id} is closed`);
       return this.onIgnored();
     }
     if (fields === undefined) {
       return this.reject(id, ErrorCode.ENHANCE_YOUR_CALM, "the headers are too large");
     }
-    if (open !== undefined) return this.onTrailers(open, fields, end);
+    if (existingStream !== undefined) return this.onTrailers(existingStream, fields, end);
     if (kindOfList(fields) !== "request") {
       return this.reject(id, ErrorCode.PROTOCOL_ERROR, "the headers are malformed");
     }
@@ -78,16 +87,16 @@ export class ServerConnection extends Http2Connection {
     stream.headers = fields;
     stream.expected = contentLength(fields);
     this.streams.set(this.lastAccepted = id, stream);
-    this.#opened.push(stream);
-    this.#patience = IDLE;
+    this.#newStreams.push(stream);
+    this.#idleTimeLeft = IDLE_TIMEOUT;
     this.deliver(stream, end);
   }
 
   protected onChunk(): void {
-    const opened = this.#opened;
-    if (opened.length === 0) return;
-    this.#opened = [];
-    for (const stream of opened) if (!stream.closed) this.#options.serve(stream);
+    const newStreams = this.#newStreams;
+    if (newStreams.length === 0) return;
+    this.#newStreams = [];
+    for (const stream of newStreams) if (!stream.closed) this.#options.serve(stream);
   }
 
   override remove(id: number, code: number | undefined): void {
@@ -97,97 +106,106 @@ export class ServerConnection extends Http2Connection {
   }
 
   /**
-   * Ignores the rest of a request whose response is complete: curl and httpx lose the response if they are reset while
-   * they send. Another stream takes the data, so that a reader of the first cannot take a part of the body for all of it.
-   * That one expects no `content-length`, as clients that see an error end their request early.
+   * Discards the rest of a request whose response is complete, because curl and httpx lose the response if the stream
+   * is reset while they send.
+   *
+   * A new stream object receives the data, so that a reader of the original stream cannot mistake a part of the body
+   * for all of it. The new stream does not check `content-length`, because clients that see an error end their request
+   * early.
    */
   #discardRest({ id, headers, receiveWindow }: Http2Stream): void {
-    const rest = new Http2Stream(this, id);
-    rest.headers = headers;
-    rest.receiveWindow = receiveWindow;
-    const giveUp = () => rest.fail(ErrorCode.NO_ERROR, "the response is complete");
-    const timer = this.#options.clock.after(DISCARD.ms, giveUp);
+    const discardStream = new Http2Stream(this, id);
+    discardStream.headers = headers;
+    discardStream.receiveWindow = receiveWindow;
+    const resetStream = () => discardStream.fail(ErrorCode.NO_ERROR, "the response is complete");
+    const timer = this.#options.clock.after(DISCARD_LIMITS.ms, resetStream);
     let length = 0;
-    rest.events = {
+    discardStream.events = {
       readable() {
-        length += rest.read(rest.available).length;
-        if (rest.ended) rest.abort(undefined, "the request is complete");
-        else if (length > DISCARD.bytes) giveUp();
+        length += discardStream.read(discardStream.available).length;
+        if (discardStream.ended) discardStream.abort(undefined, "the request is complete");
+        else if (length > DISCARD_LIMITS.bytes) resetStream();
       },
       writable() {},
       aborted: () => timer.cancel(),
     };
-    this.streams.set(id, rest);
+    this.streams.set(id, discardStream);
     // Opens the window, which the unread part of the body may have used up.
-    rest.read(0);
+    discardStream.read(0);
   }
 
   override onSettings(settings: ReadonlyMap<number, number>): void {
     super.onSettings(settings);
-    if (!this.#greeted) this.#patience = IDLE;
-    this.#greeted = true;
+    if (!this.#hasReceivedSettings) this.#idleTimeLeft = IDLE_TIMEOUT;
+    this.#hasReceivedSettings = true;
   }
 
-  /** It concerns only pushed streams. The client closes the connection itself. */
+  /** Ignores the client's GOAWAY, which concerns only pushed streams. The client closes the connection itself. */
   onGoAway(): void {
     this.onIgnored();
   }
 
   /**
-   * Shuts down gracefully: tells the client to open no more streams, serves those that are in transit, and closes after
-   * the last one. Resolves when no further stream is accepted.
-   * Source: {@link https://www.rfc-editor.org/rfc/rfc9113#section-6.8 | RFC 9113 §6.8}.
+   * Shuts down gracefully: asks the client to open no more streams, serves the streams that are in transit, and closes
+   * after the last stream. Resolves when no further stream is accepted. Source:
+   * {@link https://www.rfc-editor.org/rfc/rfc9113#section-6.8 | RFC 9113 §6.8}.
    */
   async goAway(): Promise<void> {
-    // A shutdown does not wait as long as a renewal that has begun.
-    const renews = this.#reason === GOAWAY_DATA.maxAge;
-    this.#reason = "";
-    if (this.accepting && (this.#shutdown === undefined || renews)) this.#announce(CONFIRMATION);
+    // If a renewal has already sent GOAWAY, send it again with the shorter timeout of a shutdown.
+    const isRenewing = this.#goAwayReason === GOAWAY_DATA.maxAge;
+    this.#goAwayReason = "";
+    if (this.accepting && (this.#shutdown === undefined || isRenewing)) {
+      this.#sendFirstGoAway(GOAWAY_ACK_TIMEOUT);
+    }
     await this.#shutdown?.promise;
   }
 
   #renewAfter(ms: number): void {
-    this.#renewal = this.#options.clock.after(ms, () => {
+    this.#renewalTimer = this.#options.clock.after(ms, () => {
       if (this.#shutdown !== undefined) return;
       if (mayHaveWaitingCalls(this.streams.size, this.limits.maxStreams)) {
         return this.#renewAfter(RENEWAL_PAUSE);
       }
-      this.#reason = GOAWAY_DATA.maxAge;
-      this.#announce(RENEWAL_CONFIRMATION);
+      this.#goAwayReason = GOAWAY_DATA.maxAge;
+      this.#sendFirstGoAway(RENEWAL_ACK_TIMEOUT);
     });
   }
 
-  /** Sends the GOAWAY that refuses no stream. The client has so many ms to confirm it. */
-  #announce(confirmation: number): void {
+  /**
+   * Sends the first GOAWAY, which refuses no stream, and a ping. The client has `confirmationTimeout` ms to confirm by
+   * responding to the ping.
+   */
+  #sendFirstGoAway(confirmationTimeout: number): void {
     this.#shutdown ??= Promise.withResolvers();
-    this.writer.goAway(MAX_STREAM_ID, ErrorCode.NO_ERROR, this.#reason);
+    this.writer.goAway(MAX_STREAM_ID, ErrorCode.NO_ERROR, this.#goAwayReason);
     this.writer.ping(SHUTDOWN_PING, false);
-    this.#confirmation?.cancel();
-    this.#confirmation = this.#options.clock.after(confirmation, () => this.#stopAccepting());
+    this.#confirmationTimer?.cancel();
+    this.#confirmationTimer = this.#options.clock.after(confirmationTimeout, () => this.#stopAccepting());
   }
 
   override onPing(payload: Uint8Array, ack: boolean): void {
     super.onPing(payload, ack);
     if (!ack || this.#shutdown === undefined || !hasAt(payload, 0, SHUTDOWN_PING, payload.length)) return;
-    // Clients send acknowledgements before other queued frames, so requests may follow in the same chunk.
+    // Stop accepting only at the end of the tick. Clients send acknowledgements before other queued frames, so requests
+    // may follow in the same chunk.
     this.#options.platform.endOfTurn(() => this.#stopAccepting());
   }
 
   #stopAccepting(): void {
     if (!this.accepting) return;
-    this.writer.goAway(this.lastAccepted, ErrorCode.NO_ERROR, this.#reason);
+    this.writer.goAway(this.lastAccepted, ErrorCode.NO_ERROR, this.#goAwayReason);
     this.closeWhenIdle();
     this.#shutdown?.resolve();
   }
 
   protected override tick(): void {
     super.tick();
-    if (this.streams.size === 0 && (this.#patience -= this.tickTime) <= 0) void this.goAway();
+    if (this.streams.size === 0 && (this.#idleTimeLeft -= this.tickTime) <= 0) void this.goAway();
   }
 
   protected onClose(): void {
-    this.#confirmation?.cancel();
-    this.#renewal?.cancel();
+    this.#confirmationTimer?.cancel();
+    this.#renewalTimer?.cancel();
     this.#shutdown?.resolve();
     this.#options.closed();
   }

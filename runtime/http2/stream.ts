@@ -13,37 +13,37 @@ import type { FlowControl, WaitingStream } from "./flow_control.ts";
 import type { FrameWriter } from "./frame_writer.ts";
 import type { FloodGuard, Http2Limits } from "./limits.ts";
 
-/** Bytes that a stream sends before the next one has its turn. */
-const QUANTUM = 262_144;
+/** Maximum number of bytes that a stream sends before the next waiting stream may send. */
+const MAX_BYTES_PER_ROUND = 262_144;
 const NO_FIELDS: readonly HeaderField[] = [];
 
 /** What a stream needs of its connection. */
 export interface StreamOwner {
-  /** Whether this side responds. */
+  /** Whether this side of the connection is the server. */
   readonly isServer: boolean;
   /** The clock. */
   readonly clock: Clock;
-  /** What the connection may cost. */
+  /** Limits on the connection's streams and memory. */
   readonly limits: Http2Limits;
   /** Writes the frames. */
   readonly writer: FrameWriter;
   /** Windows and memory that the streams share. */
   readonly flow: FlowControl;
-  /** Counts frames without progress. */
+  /** Limits the rate of frames that make no progress. */
   readonly floods: FloodGuard;
-  /** Forgets a closed stream. With a code, sends RST_STREAM first. */
+  /** Removes a closed stream from the connection. If `code` is given, also sends RST_STREAM with that code. */
   remove(id: number, code: number | undefined): void;
 }
 
 /** Headers or data that wait to be sent. */
-interface Queued {
+interface QueuedWrite {
   readonly fields: readonly HeaderField[] | undefined;
   bytes: Uint8Array;
   readonly end: boolean;
-  next: Queued | undefined;
+  next: QueuedWrite | undefined;
 }
 
-/** A stream. Its users see it as an {@link HttpStream}. The other members are for the connection. */
+/** One HTTP/2 stream. Protocols use it as an {@link HttpStream}. Its other members are only for the connection. */
 export class Http2Stream implements HttpStream, WaitingStream {
   readonly id: number;
   headers: readonly HeaderField[] = NO_FIELDS;
@@ -51,29 +51,32 @@ export class Http2Stream implements HttpStream, WaitingStream {
   events: HttpStreamEvents | undefined = undefined;
   ended = false;
   closed = false;
-  /** Bytes that the peer accepts. A new setting can make it negative. */
+  /** Number of bytes that the peer still accepts on this stream. A new setting can make it negative. */
   sendWindow: number;
-  /** Bytes that the peer may send. */
+  /** Number of bytes that the peer may still send on this stream. */
   receiveWindow: number;
   /** Bytes that `content-length` has announced and that have not arrived. */
   expected: number | undefined = undefined;
   /** Whether the client may go on sending after the response is complete. Otherwise the stream is reset at once. */
   discardsRest = false;
   readonly #owner: StreamOwner;
-  /** Unread data is between `#from` and `#to`. Readers keep views, so no part is written twice. */
+  /**
+   * Holds the unread data, between `#readOffset` and `#writeOffset`. No part of it is ever overwritten, because readers
+   * keep views of it.
+   */
   #buffer = EMPTY;
-  #from = 0;
-  #to = 0;
-  /** Unread bytes that the reader needs to go on; 0 if it does not wait. */
-  #wanted = 0;
-  #admitted = false;
-  /** When data was last read, or arrived in an empty buffer. */
-  #readAt = 0;
-  /** When queued data was last sent, or began an empty queue. */
-  #sentAt = 0;
-  #first: Queued | undefined = undefined;
-  #last: Queued | undefined = undefined;
-  /** Whether the end was written. It may still be queued. */
+  #readOffset = 0;
+  #writeOffset = 0;
+  /** Number of unread bytes that the reader needs in order to continue; 0 if the reader does not wait. */
+  #wantedBytes = 0;
+  #hasReservedMemory = false;
+  /** When data was last read, or when data arrived in an empty buffer. */
+  #lastReadAt = 0;
+  /** When queued data was last sent, or when data was added to an empty queue. */
+  #lastSentAt = 0;
+  #queueHead: QueuedWrite | undefined = undefined;
+  #queueTail: QueuedWrite | undefined = undefined;
+  /** Whether the end of the stream was written. The end may still be in the queue. */
   #wroteEnd = false;
   #sentEnd = false;
 
@@ -85,71 +88,78 @@ export class Http2Stream implements HttpStream, WaitingStream {
   }
 
   get available(): number {
-    return this.#to - this.#from;
+    return this.#writeOffset - this.#readOffset;
   }
 
-  /** Returns the stream as the holder of its unread data. */
+  /**
+   * Describes the stream's unread data to the memory limit: since when its reader has stalled, and how to drop the
+   * data.
+   */
   unreadHolder(): Holder {
-    // A reader that waits for the rest of a message has not stalled. A complete response can no longer be aborted.
-    const spared = this.#wanted > 0 || (this.ended && !this.#owner.isServer);
+    // Two streams never count as stalled: a stream whose reader waits for the rest of a message, and a complete
+    // response, which can no longer be aborted.
+    const isExempt = this.#wantedBytes > 0 || (this.ended && !this.#owner.isServer);
     return {
-      stalledSince: this.available === 0 || spared ? Infinity : this.#readAt,
-      shed: () => this.#shed("the stream is not read"),
+      stalledSince: this.available === 0 || isExempt ? Infinity : this.#lastReadAt,
+      shed: () => this.#resetToFreeMemory("the stream is not read"),
     };
   }
 
-  /** Returns the stream as the holder of its queued data. */
+  /**
+   * Describes the stream's unsent data to the memory limit: since when the peer has accepted none, and how to drop the
+   * data.
+   */
   unsentHolder(): Holder {
     return {
-      stalledSince: this.#first !== undefined && this.sendWindow <= 0 ? this.#sentAt : Infinity,
-      shed: () => this.#shed("the client does not read the stream"),
+      stalledSince: this.#queueHead !== undefined && this.sendWindow <= 0 ? this.#lastSentAt : Infinity,
+      shed: () => this.#resetToFreeMemory("the client does not read the stream"),
     };
   }
 
-  #shed(why: string): void {
+  #resetToFreeMemory(cause: string): void {
     if (this.closed) return;
-    const reason = `${why}, and other streams need its room within ${this.#owner.limits.maxHeld} bytes`;
+    const reason = `${cause}, and other streams need its room within ${this.#owner.limits.maxHeld} bytes`;
     this.#close(ErrorCode.ENHANCE_YOUR_CALM);
-    // A closed stream can still be read, so it would keep its data.
+    // Drop the buffer explicitly. A closed stream can still be read, so closing alone would keep its data in memory.
     this.#buffer = EMPTY;
-    this.#from = this.#to = 0;
+    this.#readOffset = this.#writeOffset = 0;
     this.events?.aborted(ErrorCode.ENHANCE_YOUR_CALM, reason);
   }
 
   peek(offset: number): number {
-    return this.#buffer[this.#from + offset]!;
+    return this.#buffer[this.#readOffset + offset]!;
   }
 
   read(count: number, skip = 0): Uint8Array {
-    const bytes = this.#buffer.subarray(this.#from + skip, this.#from += skip + count);
-    if (this.#from === this.#to) {
+    const bytes = this.#buffer.subarray(this.#readOffset + skip, this.#readOffset += skip + count);
+    if (this.#readOffset === this.#writeOffset) {
       this.#buffer = EMPTY;
-      this.#from = this.#to = 0;
+      this.#readOffset = this.#writeOffset = 0;
     }
     const { flow, clock } = this.#owner;
-    this.#readAt = flow.inbound.tight ? clock.now() : flow.now;
+    this.#lastReadAt = flow.inbound.tight ? clock.now() : flow.now;
     if (!this.closed) flow.inbound.bytes -= skip + count;
     this.#openWindow();
     return bytes;
   }
 
   want(count: number): void {
-    if (count === this.#wanted || this.ended || this.closed) return;
+    if (count === this.#wantedBytes || this.ended || this.closed) return;
     this.#stopWanting();
-    this.#wanted = count;
+    this.#wantedBytes = count;
     if (count > this.#owner.limits.window) this.#owner.flow.reserve(this, count);
     else this.#openWindow();
   }
 
   admit(): void {
-    this.#admitted = true;
+    this.#hasReservedMemory = true;
     this.#openWindow();
   }
 
   #stopWanting(): void {
-    const wanted = this.#wanted;
-    this.#wanted = 0;
-    this.#admitted = false;
+    const wanted = this.#wantedBytes;
+    this.#wantedBytes = 0;
+    this.#hasReservedMemory = false;
     if (wanted > this.#owner.limits.window) this.#owner.flow.release(this, wanted);
   }
 
@@ -157,8 +167,8 @@ export class Http2Stream implements HttpStream, WaitingStream {
     if (this.ended || this.closed) return;
     const { limits: { window }, writer } = this.#owner;
     const granted = this.available + this.receiveWindow;
-    const increment = (this.#admitted ? this.#wanted : window) - granted;
-    if (increment <= 0 || (increment < window / 2 && granted >= this.#wanted)) return;
+    const increment = (this.#hasReservedMemory ? this.#wantedBytes : window) - granted;
+    if (increment <= 0 || (increment < window / 2 && granted >= this.#wantedBytes)) return;
     this.receiveWindow += increment;
     writer.windowUpdate(this.id, increment);
   }
@@ -167,27 +177,28 @@ export class Http2Stream implements HttpStream, WaitingStream {
   receive(bytes: Uint8Array, padding: number): void {
     this.receiveWindow -= bytes.length + padding;
     this.#owner.flow.inbound.bytes += bytes.length;
-    if (this.#to === 0 || this.#wanted > 0) this.#readAt = this.#owner.flow.now;
-    // Most messages arrive in one frame, and are not copied. Further frames are: each view would keep a whole chunk.
-    if (this.#to === 0) this.#buffer = bytes;
+    if (this.#writeOffset === 0 || this.#wantedBytes > 0) this.#lastReadAt = this.#owner.flow.now;
+    // Use the first frame without copying it, since most messages arrive in one frame. Copy further frames, because
+    // each view would keep a whole received chunk in memory.
+    if (this.#writeOffset === 0) this.#buffer = bytes;
     else {
-      if (this.#to + bytes.length > this.#buffer.length) this.#grow(this.available + bytes.length);
-      this.#buffer.set(bytes, this.#to);
+      if (this.#writeOffset + bytes.length > this.#buffer.length) this.#grow(this.available + bytes.length);
+      this.#buffer.set(bytes, this.#writeOffset);
     }
-    this.#to += bytes.length;
-    if (this.#wanted > 0 && this.available >= this.#wanted) this.#stopWanting();
+    this.#writeOffset += bytes.length;
+    if (this.#wantedBytes > 0 && this.available >= this.#wantedBytes) this.#stopWanting();
     if (padding > 0) this.#openWindow();
   }
 
   #grow(needed: number): void {
-    const buffer = new Uint8Array(this.#admitted ? Math.max(needed, this.#wanted) : 2 * needed);
-    buffer.set(this.#buffer.subarray(this.#from, this.#to));
+    const buffer = new Uint8Array(this.#hasReservedMemory ? Math.max(needed, this.#wantedBytes) : 2 * needed);
+    buffer.set(this.#buffer.subarray(this.#readOffset, this.#writeOffset));
     this.#buffer = buffer;
-    this.#to -= this.#from;
-    this.#from = 0;
+    this.#writeOffset -= this.#readOffset;
+    this.#readOffset = 0;
   }
 
-  /** Notifies the reader of a frame. */
+  /** Notifies the reader that a frame has arrived. `end` says whether the frame ends the peer's side of the stream. */
   received(end: boolean): void {
     if (end) {
       this.ended = true;
@@ -201,9 +212,9 @@ export class Http2Stream implements HttpStream, WaitingStream {
     if (this.closed || this.#wroteEnd) return;
     this.#wroteEnd = end;
     const { writer } = this.#owner;
-    if (this.#first === undefined && !writer.congested) {
+    if (this.#queueHead === undefined && !writer.congested) {
       writer.headers(this.id, fields, end);
-      if (end) this.#endSent();
+      if (end) this.#onEndSent();
     } else {
       this.#enqueue({ fields, bytes: EMPTY, end, next: undefined });
       this.schedule();
@@ -214,9 +225,12 @@ export class Http2Stream implements HttpStream, WaitingStream {
     if (this.closed || this.#wroteEnd) return true;
     this.#wroteEnd = end;
     const { writer, flow, limits, isServer } = this.#owner;
-    if (this.#first === undefined && !writer.congested && prefix.length + bytes.length <= this.#room()) {
+    if (
+      this.#queueHead === undefined && !writer.congested &&
+      prefix.length + bytes.length <= this.#sendCapacity()
+    ) {
       this.#sendData(prefix, bytes, end);
-      if (end) this.#endSent();
+      if (end) this.#onEndSent();
       return true;
     }
     const fits = !isServer || flow.outbound.makeRoom(0, flow.now);
@@ -234,11 +248,11 @@ export class Http2Stream implements HttpStream, WaitingStream {
     this.#enqueue({ fields: undefined, bytes, end, next: undefined });
     this.schedule();
     flow.resume();
-    return this.#first === undefined;
+    return this.#queueHead === undefined;
   }
 
-  #room(): number {
-    return Math.max(0, Math.min(this.sendWindow, this.#owner.flow.sendWindow, QUANTUM));
+  #sendCapacity(): number {
+    return Math.max(0, Math.min(this.sendWindow, this.#owner.flow.sendWindow, MAX_BYTES_PER_ROUND));
   }
 
   #sendData(prefix: Uint8Array, bytes: Uint8Array, end: boolean): void {
@@ -246,33 +260,33 @@ export class Http2Stream implements HttpStream, WaitingStream {
     const size = prefix.length + bytes.length;
     this.sendWindow -= size;
     flow.sendWindow -= size;
-    this.#sentAt = flow.now;
+    this.#lastSentAt = flow.now;
     floods.earn();
     writer.data(this.id, prefix, bytes, end);
   }
 
-  #enqueue(item: Queued): void {
+  #enqueue(item: QueuedWrite): void {
     this.#owner.flow.outbound.bytes += item.bytes.length;
-    if (this.#last === undefined) {
-      this.#first = item;
-      this.#sentAt = this.#owner.flow.now;
-    } else this.#last.next = item;
-    this.#last = item;
+    if (this.#queueTail === undefined) {
+      this.#queueHead = item;
+      this.#lastSentAt = this.#owner.flow.now;
+    } else this.#queueTail.next = item;
+    this.#queueTail = item;
   }
 
   /** Joins the connection's waiting senders, unless the stream has nothing to send or waits for its own window. */
   schedule(): void {
-    if (this.#first === undefined) return;
-    if (this.sendWindow > 0 || this.#first.bytes.length === 0) this.#owner.flow.senders.add(this);
+    if (this.#queueHead === undefined) return;
+    if (this.sendWindow > 0 || this.#queueHead.bytes.length === 0) this.#owner.flow.senders.add(this);
   }
 
   resume(): void {
     const { writer, flow } = this.#owner;
-    let room = this.#room();
-    for (let item = this.#first; item !== undefined; item = this.#first = item.next) {
+    let capacity = this.#sendCapacity();
+    for (let item = this.#queueHead; item !== undefined; item = this.#queueHead = item.next) {
       const { fields, bytes, end } = item;
-      const size = Math.min(bytes.length, room);
-      room -= size;
+      const size = Math.min(bytes.length, capacity);
+      capacity -= size;
       flow.outbound.bytes -= size;
       item.bytes = bytes.subarray(size);
       if (size < bytes.length) {
@@ -282,18 +296,19 @@ export class Http2Stream implements HttpStream, WaitingStream {
       if (fields !== undefined) writer.headers(this.id, fields, end);
       else if (size > 0 || end) this.#sendData(EMPTY, bytes, end);
       if (end) {
-        this.#endSent();
+        this.#onEndSent();
         break;
       }
     }
-    this.#first = this.#last = undefined;
+    this.#queueHead = this.#queueTail = undefined;
     this.events?.writable();
   }
 
-  #endSent(): void {
+  #onEndSent(): void {
     this.#sentEnd = true;
     if (this.ended) this.#close(undefined);
-    // The response is complete, so the client can stop sending its request (RFC 9113 §8.1).
+    // Reset the stream without an error: the response is complete, so the client can stop sending its request (RFC 9113
+    // §8.1).
     else if (this.#owner.isServer) this.#close(ErrorCode.NO_ERROR);
   }
 
@@ -301,13 +316,16 @@ export class Http2Stream implements HttpStream, WaitingStream {
     this.#close(code);
   }
 
-  /** Resets the stream, and notifies its user. */
+  /** Resets the stream, and notifies its listener. */
   fail(code: number, reason: string): void {
     this.#close(code);
     this.events?.aborted(code, reason);
   }
 
-  /** The peer has reset the stream, or the connection is lost. */
+  /**
+   * Closes the stream without sending a reset, and notifies its listener. Called when the peer has reset the stream, or
+   * the connection is lost.
+   */
   abort(code: number | undefined, reason: string): void {
     this.#close(undefined);
     this.events?.aborted(code, reason);
@@ -319,11 +337,11 @@ export class Http2Stream implements HttpStream, WaitingStream {
     const { flow } = this.#owner;
     flow.inbound.bytes -= this.available;
     this.#stopWanting();
-    if (this.#first !== undefined) flow.senders.delete(this);
-    for (let item = this.#first; item !== undefined; item = item.next) {
+    if (this.#queueHead !== undefined) flow.senders.delete(this);
+    for (let item = this.#queueHead; item !== undefined; item = item.next) {
       flow.outbound.bytes -= item.bytes.length;
     }
-    this.#first = this.#last = undefined;
+    this.#queueHead = this.#queueTail = undefined;
     this.#owner.remove(this.id, code);
   }
 }
