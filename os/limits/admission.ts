@@ -1,11 +1,14 @@
 /**
- * Decides whether a call or an event may pass the gate of its key, and if not, when it should come again. No I/O.
+ * Decides whether a shared limit admits a call or an event, and if not, when it should try again. This module does no
+ * I/O.
  *
- * An event that must wait books a turn of its own, so a backlog does not come back all at once. A booking is no right to
- * pass: after a restart, thousands of turns may be overdue. The gate therefore also counts what really passes.
+ * An event that must wait books its own time slot, so that a backlog does not return all at once. A booking does not
+ * guarantee admission, because thousands of slots may be overdue after a restart. The limiter therefore also counts the
+ * calls and events that it really admits.
  *
- * Nor does a booking hold others back for long. If turns or leases stay unused, because events were deleted or the limit was
- * raised, the gate forgets the times that it has given out. Waiting events get earlier times at their rechecks.
+ * Unused bookings do not block other events for long. If slots or leases stay unused, because events were deleted or
+ * the limit was raised, the limiter discards the times that it has assigned. Waiting events then get earlier times at
+ * their rechecks (early redeliveries that test the limit again).
  *
  * @module
  */
@@ -20,204 +23,265 @@ import {
   type TurnCount,
 } from "./gate.ts";
 
-/** The limits of each key. */
+/** The rate limit and the concurrency limit that apply to each key. */
 export interface GateLimits {
-  /** `undefined`: any rate. */
+  /** The rate limit, or `undefined` if the rate is not limited. */
   readonly pace: GateRate | undefined;
-  /** How many handlers may run at a time. `undefined`: any number. */
+  /** How many handlers may run at a time, or `undefined` if their number is not limited. */
   readonly concurrency: number | undefined;
 }
 
-/** The stored gate of one key. It counts the turns of what has passed. Its times are in ms since the epoch. */
+/**
+ * The stored limiter state of one key. The inherited fields count the time slots of admitted calls and events. Points
+ * in time are in ms since the epoch.
+ */
 export interface Gate extends TurnCount {
-  /** As in `nextTurn`, for what has passed or has booked a turn. */
+  /**
+   * Like `restedAt` in `nextTurn`, but it counts the time slots that waiting events have booked as well as the slots
+   * that were used.
+   */
   bookedUntil: number;
-  /** The rate for which the turns were booked. @default {unknown} */
+  /** The rate limit that applied when the time slots were booked, per second. @default {unknown} */
   rate?: number;
-  /** How much time has gone unused between the booked turns, in ms. @default {0} */
+  /** How much time has gone unused between the booked time slots, in ms. @default {0} */
   unused?: number | undefined;
-  /** When the lease of each running handler ends, by a random id. */
+  /** The expiry time of each running handler's lease, by the lease's random id. */
   leases: Record<string, number>;
-  /** When the last of the events comes again that have found all leases taken. */
+  /** The latest redelivery time that was given to an event which found no free lease. */
   lastReturn: number;
   /** How long a handler usually runs, in ms. @default {none has ended yet} */
   duration?: number;
   /** When the last free lease was taken. @default {unknown} */
   filledAt?: number;
-  /** Since when a lease has been free. @default {none is free, or it is unknown} */
+  /** The time since which at least one lease has been free. @default {none is free, or it is unknown} */
   freeSince?: number | undefined;
 }
 
-/** A call or an event at a gate. */
+/** A request to a limiter to admit one call or event. */
 export interface Arrival {
-  /** The id for its lease. */
+  /** The id that the lease gets if the request is admitted. */
   readonly id: string;
-  /** Whether it comes again at the time that it is told, as an event does. */
+  /**
+   * Whether a refused request comes back at the time that the limiter assigns. This is true for events, and false for
+   * calls.
+   */
   readonly waits: boolean;
-  /** The time of the turn that it has booked, or {@link UNRECOGNIZED}. @default {it has booked none} */
+  /**
+   * The time slot that the event has already booked, or {@link UNRECOGNIZED} if the event has no id.
+   * @default {it has booked none}
+   */
   readonly booked?: number | undefined;
-  /** Work whose turn is after this time returns earlier, for a recheck. @default {Infinity} */
+  /**
+   * The latest time for which an event waits without a recheck. An event with a later time slot is redelivered early,
+   * to check the limit again. @default {Infinity}
+   */
   readonly horizon?: number;
-  /** Whether it only asks. If it may pass, it takes nothing, but its turn is booked for now. @default {false} */
+  /**
+   * Whether this is a dry run. A dry run that would be admitted takes no time slot and no lease, but it books a slot
+   * for the current time. @default {false}
+   */
   readonly onlyAsks?: boolean;
 }
 
-/** Why an arrival may not pass. */
+/** The reason why a limiter refuses a call or an event, and the time to retry. */
 export interface Refusal {
   /** The limit that is reached. */
   readonly by: "rate" | "concurrency";
-  /** When to come again, in ms since the epoch. `Infinity`: the gate has kept no time for it, so it needs a recheck. */
+  /**
+   * When to try again, in ms since the epoch. `Infinity` means that the limiter has reserved no time, so the event must
+   * be redelivered for a recheck.
+   */
   readonly until: number;
 }
 
-/** {@link Arrival.booked} of an event without an id. If such an event always counted as new, it would never reach its turn. */
+/**
+ * The value of {@link Arrival.booked} for an event without an id, whose booking cannot be looked up. The value makes
+ * the event count as due: if it counted as new at each delivery, it would never reach its time slot.
+ */
 export const UNRECOGNIZED = 0;
 /** How long a handler counts as running unless its node renews the lease, in ms. */
 export const LEASE = 30_000;
-/** How late a broker may deliver an event that still counts as on time: in ms, or as a share of the time between turns. */
-const TOLERANCE = { least: 250, share: 0.1 } as const;
-/** How much time may go unused before a gate forgets the turns that are booked, in ms. */
-const MOST_UNUSED = 2_000;
-/** Bounds of the time between the returns of two events that wait for a lease, in ms. */
-const SPACING = { least: 1, most: 1_000, mostIfUnknown: 100 } as const;
-/** The shortest wait for a lease, in ms. */
-const LEAST_WAIT = 10;
 /**
- * How long handlers are taken to run until the first has ended, in ms: for the returns of the next second, and for later
- * returns. If those were too far apart, leases would stay unused for long.
+ * How late a broker may deliver an event that still counts as on time. The larger of two values applies: `least` in ms,
+ * or `share` of the interval between time slots.
  */
-const ASSUMED_DURATION = { soon: 1_000, later: 100 } as const;
-/** How many events return in the time in which one lease usually ends. With fewer, leases would stay unused for longer. */
-const RETURNS_PER_LEASE = 3;
-/** The weight of one handler in {@link Gate.duration}, and the multiple of that duration that it counts as at most. */
-const SAMPLE = { weight: 0.25, most: 4 } as const;
+const LATE_DELIVERY_TOLERANCE = { least: 250, share: 0.1 } as const;
+/** How much time may go unused before a limiter discards its booked time slots, in ms. */
+const MAX_UNUSED_TIME = 2_000;
+/**
+ * Bounds of the interval between the redeliveries of two events that wait for a lease, in ms. `mostIfUnknown` applies
+ * until a handler's duration has been measured.
+ */
+const REDELIVERY_INTERVAL = { least: 1, most: 1_000, mostIfUnknown: 100 } as const;
+/** The shortest wait for a lease, in ms. */
+const MIN_LEASE_WAIT = 10;
+/**
+ * The handler duration that is assumed until the first handler has ended, in ms. `soon` spaces the redeliveries within
+ * the next second, and `later` spaces all others. `later` is shorter, because widely spaced redeliveries would leave
+ * leases unused for a long time.
+ */
+const ASSUMED_HANDLER_DURATION = { soon: 1_000, later: 100 } as const;
+/**
+ * How many waiting events are redelivered for each lease that is expected to end. With fewer redeliveries, free leases
+ * would stay unused for longer.
+ */
+const REDELIVERIES_PER_LEASE = 3;
+/**
+ * Parameters of the moving average {@link Gate.duration}. `weight` is the weight of one handler's run time, and `most`
+ * caps that run time at a multiple of the average.
+ */
+const DURATION_SAMPLE = { weight: 0.25, most: 4 } as const;
 
-/** Returns the gate of a key that has no entry. */
+/** Returns the initial limiter state, for a key that has no entry in the store. */
 export function newGate(): Gate {
   return { restedAt: 0, bookedUntil: 0, leases: {}, lastReturn: 0 };
 }
 
-/** Returns the time after which a gate holds nothing back, and may be deleted. */
+/** Returns the time after which a limiter state delays no call or event, and may be deleted. */
 export function idleAt({ restedAt, bookedUntil, leases, lastReturn }: Gate): number {
   return Math.max(restedAt, bookedUntil, lastReturn, ...Object.values(leases));
 }
 
-/** Changes a gate for an arrival. Returns `undefined` if the arrival has passed, or may pass if it only asks. */
+/**
+ * Tries to admit a call or an event, and updates the limiter state in place. Returns the refusal, or `undefined` if the
+ * request is admitted (or would be, in a dry run).
+ */
 export function admit(
-  gate: Gate,
-  arrival: Arrival,
+  limiter: Gate,
+  request: Arrival,
   { pace, concurrency, now }: GateLimits & { readonly now: number },
 ): Refusal | undefined {
-  const turn = pace && findTurn(gate, arrival, { pace, now });
-  if (turn !== undefined && "until" in turn) return turn;
-  const refusal = concurrency === undefined ? undefined : takeLease(gate, arrival, { concurrency, now });
+  const slot = pace && findTimeSlot(limiter, request, { pace, now });
+  if (slot !== undefined && "until" in slot) return slot;
+  const refusal = concurrency === undefined ? undefined : takeLease(limiter, request, { concurrency, now });
   if (refusal !== undefined) return refusal;
-  if (!arrival.onlyAsks) turn?.take();
-  turn?.book?.();
+  if (!request.onlyAsks) slot?.take();
+  slot?.book?.();
   return undefined;
 }
 
-/** Gives back the turn of an event that has passed, but whose handler has not run. */
-export function giveBack(gate: Gate, pace: GateRate): void {
-  returnTurn(gate, pace);
-  gate.bookedUntil -= 1_000 / pace.rate;
+/** Frees the time slot of an event that was admitted, but whose handler has not run. */
+export function giveBack(limiter: Gate, pace: GateRate): void {
+  returnTurn(limiter, pace);
+  limiter.bookedUntil -= 1_000 / pace.rate;
 }
 
-/** Ends the lease of a handler that has run for `ms`. */
+/** Releases the lease of a handler that has run for `ms`, and updates the average duration of handlers. */
 export function release(
-  gate: Gate,
+  limiter: Gate,
   id: string,
   { ms, now }: { readonly ms: number; readonly now: number },
 ): void {
-  gate.freeSince ??= now;
-  delete gate.leases[id];
-  const usual = gate.duration ?? ms;
-  // One handler that hangs must not spread a whole backlog over hours.
-  const sample = Math.min(ms, SAMPLE.most * Math.max(usual, LEAST_WAIT));
-  gate.duration = usual + SAMPLE.weight * (sample - usual);
+  limiter.freeSince ??= now;
+  delete limiter.leases[id];
+  const averageDuration = limiter.duration ?? ms;
+  // Cap the sample, so that one hanging handler cannot spread a whole backlog over hours.
+  const sample = Math.min(ms, DURATION_SAMPLE.most * Math.max(averageDuration, MIN_LEASE_WAIT));
+  limiter.duration = averageDuration + DURATION_SAMPLE.weight * (sample - averageDuration);
 }
 
-/** Returns how to count the arrival if it passes now. If the rate forbids that, an event books the next free turn. */
-function findTurn(
-  gate: Gate,
+/**
+ * Checks the rate limit. If a time slot is free now, returns functions that record its use. Otherwise returns a
+ * refusal, and books the next free slot if the request is an event.
+ */
+function findTimeSlot(
+  limiter: Gate,
   { waits, booked, horizon = Infinity }: Arrival,
   { pace, now }: RateNow,
 ): { take(): void; book?(): void } | Refusal {
-  const restedAt = restedAtFor(gate, { pace, now });
+  const restedAt = restedAtFor(limiter, { pace, now });
   const isDue = booked !== undefined && booked <= now;
   if (isDue) {
-    // Without a tolerance, each event that is a little late would cost the next event its turn.
-    const tolerance = Math.floor(Math.max(TOLERANCE.least, TOLERANCE.share * 1_000 / pace.rate));
-    const from = now - booked <= tolerance ? now - tolerance : now;
-    const turn = nextTurn(restedAt, pace, from);
-    if (turn.at <= now) {
+    // Treat a slightly late event as on time. Otherwise each such event would make the next event miss its time slot.
+    const tolerance = Math.floor(
+      Math.max(LATE_DELIVERY_TOLERANCE.least, LATE_DELIVERY_TOLERANCE.share * 1_000 / pace.rate),
+    );
+    const countedFrom = now - booked <= tolerance ? now - tolerance : now;
+    const slot = nextTurn(restedAt, pace, countedFrom);
+    if (slot.at <= now) {
       return {
         take(): void {
-          takeTurn(gate, turn.restedAt, { pace, now });
-          if (from > restedAt) gate.unused = (gate.unused ?? 0) + from - restedAt;
+          takeTurn(limiter, slot.restedAt, { pace, now });
+          if (countedFrom > restedAt) limiter.unused = (limiter.unused ?? 0) + countedFrom - restedAt;
         },
       };
     }
   }
-  // An event that has missed its turn shows that the unused turns were not abandoned: the other events are late, too.
-  if (!isDue || booked === UNRECOGNIZED) forgetIdleBookings(gate, restedAt, { pace, now });
-  const { at, restedAt: bookedUntil } = nextTurn(Math.max(restedAt, gate.bookedUntil), pace, now);
+  // Keep the bookings if this event has missed its own time slot. That shows that the unused slots were not abandoned:
+  // the other events are late, too.
+  if (!isDue || booked === UNRECOGNIZED) forgetIdleBookings(limiter, restedAt, { pace, now });
+  const { at, restedAt: bookedUntil } = nextTurn(Math.max(restedAt, limiter.bookedUntil), pace, now);
   if (at <= now) {
     return {
-      take: () => takeTurn(gate, nextTurn(restedAt, pace, now).restedAt, { pace, now }),
-      book: () => void Object.assign(gate, { bookedUntil, rate: pace.rate, unused: undefined }),
+      take: () => takeTurn(limiter, nextTurn(restedAt, pace, now).restedAt, { pace, now }),
+      book: () => void Object.assign(limiter, { bookedUntil, rate: pace.rate, unused: undefined }),
     };
   }
   if (booked !== undefined && !isDue && booked <= at) return { by: "rate", until: booked };
-  // At its recheck, an event without an id would book a second turn.
+  // Book no time slot for an event without an id that will be redelivered early for a recheck, because it would then
+  // book a second slot.
   if (booked === UNRECOGNIZED && at > horizon) return { by: "rate", until: Infinity };
-  if (waits) gate.bookedUntil = bookedUntil;
+  if (waits) limiter.bookedUntil = bookedUntil;
   return { by: "rate", until: at };
 }
 
-/** Frees all booked turns if they were booked for a lower rate, or if their events do not come. */
-function forgetIdleBookings(gate: Gate, restedAt: number, { pace, now }: RateNow): void {
-  if (gate.bookedUntil <= restedAt) return;
-  const openFor = Math.max(0, now - nextTurn(restedAt, pace, 0).at);
-  if ((gate.unused ?? 0) + openFor <= MOST_UNUSED && pace.rate <= (gate.rate ?? Infinity)) return;
-  Object.assign(gate, { bookedUntil: restedAt, rate: pace.rate, unused: undefined });
+/** Frees all booked time slots if they were booked for a lower rate, or if their events do not arrive. */
+function forgetIdleBookings(limiter: Gate, restedAt: number, { pace, now }: RateNow): void {
+  if (limiter.bookedUntil <= restedAt) return;
+  const idleTime = Math.max(0, now - nextTurn(restedAt, pace, 0).at);
+  if ((limiter.unused ?? 0) + idleTime <= MAX_UNUSED_TIME && pace.rate <= (limiter.rate ?? Infinity)) return;
+  Object.assign(limiter, { bookedUntil: restedAt, rate: pace.rate, unused: undefined });
 }
 
-/** Gives the arrival a lease if one is free. Otherwise an event gets the next time to return. */
+/**
+ * Gives the request a lease if one is free. Otherwise returns a refusal with the time to retry, and reserves that time
+ * if the request is an event.
+ */
 function takeLease(
-  gate: Gate,
+  limiter: Gate,
   { id, waits, horizon = Infinity, onlyAsks }: Arrival,
   { concurrency, now }: { readonly concurrency: number; readonly now: number },
 ): Refusal | undefined {
-  gate.leases = Object.fromEntries(Object.entries(gate.leases).filter(([, end]) => end > now));
-  const free = concurrency - Object.keys(gate.leases).length;
-  const spacing = spacingOf(gate, concurrency, now);
-  if (free <= 0) {
-    gate.freeSince = undefined;
-    const until = Math.max(waits ? gate.lastReturn : 0, now) + spacing;
-    if (until > horizon) return { by: "concurrency", until: Infinity };
-    if (waits) gate.lastReturn = until;
-    return { by: "concurrency", until: Math.max(Math.ceil(until), now + LEAST_WAIT) };
+  limiter.leases = Object.fromEntries(Object.entries(limiter.leases).filter(([, end]) => end > now));
+  const freeLeases = concurrency - Object.keys(limiter.leases).length;
+  const redeliveryInterval = redeliveryIntervalOf(limiter, concurrency, now);
+  if (freeLeases <= 0) {
+    limiter.freeSince = undefined;
+    const retryAt = Math.max(waits ? limiter.lastReturn : 0, now) + redeliveryInterval;
+    if (retryAt > horizon) return { by: "concurrency", until: Infinity };
+    if (waits) limiter.lastReturn = retryAt;
+    return { by: "concurrency", until: Math.max(Math.ceil(retryAt), now + MIN_LEASE_WAIT) };
   }
   if (onlyAsks) return undefined;
-  gate.leases[id] = now + LEASE;
-  gate.freeSince ??= now;
-  // The events that should have returned meanwhile are gone, or were spread out for slower handlers.
-  if (now - gate.freeSince > TOLERANCE.least + 2 * spacing) gate.lastReturn = Math.min(gate.lastReturn, now);
-  if (free === 1) Object.assign(gate, { filledAt: now, freeSince: undefined });
+  limiter.leases[id] = now + LEASE;
+  limiter.freeSince ??= now;
+  // Reset the redelivery schedule if a lease has been free for too long. The events that should have arrived meanwhile
+  // are gone, or were spaced for slower handlers.
+  if (now - limiter.freeSince > LATE_DELIVERY_TOLERANCE.least + 2 * redeliveryInterval) {
+    limiter.lastReturn = Math.min(limiter.lastReturn, now);
+  }
+  if (freeLeases === 1) Object.assign(limiter, { filledAt: now, freeSince: undefined });
   return undefined;
 }
 
-/** Nobody knows when a lease will end. So the events of a key return one after another, however many wait. */
-function spacingOf(
+/**
+ * Returns the interval between the redeliveries of events that wait for a lease, in ms. The end of a lease cannot be
+ * predicted, so the events of a key are redelivered one after another, however many are waiting.
+ */
+function redeliveryIntervalOf(
   { duration, filledAt, freeSince, lastReturn }: Gate,
   concurrency: number,
   now: number,
 ): number {
-  // While no lease is free, each handler has run at least since the last one was taken.
-  const running = freeSince === undefined ? now - (filledAt ?? now) : 0;
-  const assumed = lastReturn < now + 1_000 ? ASSUMED_DURATION.soon : ASSUMED_DURATION.later;
-  const expected = Math.max(duration ?? assumed, running / SAMPLE.most);
-  const most = duration === undefined ? SPACING.mostIfUnknown : SPACING.most;
-  return Math.min(most, Math.max(SPACING.least, expected / concurrency / RETURNS_PER_LEASE));
+  // While no lease is free, every handler has been running at least since the last lease was taken.
+  const minRunTime = freeSince === undefined ? now - (filledAt ?? now) : 0;
+  const assumedDuration = lastReturn < now + 1_000
+    ? ASSUMED_HANDLER_DURATION.soon
+    : ASSUMED_HANDLER_DURATION.later;
+  const expectedDuration = Math.max(duration ?? assumedDuration, minRunTime / DURATION_SAMPLE.most);
+  const maxInterval = duration === undefined ? REDELIVERY_INTERVAL.mostIfUnknown : REDELIVERY_INTERVAL.most;
+  return Math.min(
+    maxInterval,
+    Math.max(REDELIVERY_INTERVAL.least, expectedDuration / concurrency / REDELIVERIES_PER_LEASE),
+  );
 }

@@ -1,96 +1,112 @@
 /**
- * The arithmetic of limits across nodes. Each key has a gate, which is one entry in a store. Whoever passes a gate writes
- * its new value on the condition of its revision, so the nodes need no other agreement.
+ * The arithmetic of rate limits that several nodes share. Each key has a limiter state, which is one entry in a store.
+ * A node that admits a call writes the new state only if the entry's revision is unchanged, so the nodes need no other
+ * coordination.
  *
  * @module
  */
 
-/** How often the gate of one key may be passed. */
+/** The rate limit of one key. */
 export interface GateRate {
-  /** Turns a second. It may be a fraction. */
+  /** Time slots per second. Each slot admits one call or event. The rate may be a fraction. */
   readonly rate: number;
-  /** Turns that may be taken at once after a pause. */
+  /** How many time slots may be taken at once after an idle period. */
   readonly burst: number;
 }
 
-/** A turn at a gate. Its times are in ms since the epoch. */
+/** A time slot in which a rate limit admits one call or event. Its times are in ms since the epoch. */
 export interface Turn {
-  /** When the gate may be passed: now, or later. */
+  /** When the call or event may be admitted: now, or later. */
   readonly at: number;
-  /** What to store: the time when the gate allows a whole burst again. After that time, the value may be deleted. */
+  /**
+   * The time when the limiter allows a full burst again, if this slot is taken. The caller stores this value, and may
+   * delete it after that time.
+   */
   readonly restedAt: number;
 }
 
 /**
- * Returns the next free turn of a gate.
- * Source: {@link https://en.wikipedia.org/wiki/Generic_cell_rate_algorithm | the generic cell rate algorithm}.
+ * Returns the next free time slot of a rate limit. Source:
+ * {@link https://en.wikipedia.org/wiki/Generic_cell_rate_algorithm | the generic cell rate algorithm}.
  *
- * @param restedAt The stored {@link Turn.restedAt} of the last turn; 0 if there is none.
+ * @param restedAt The stored {@link Turn.restedAt} of the last slot that was taken, or 0 if there is none.
  */
 export function nextTurn(restedAt: number, { rate, burst }: GateRate, now: number): Turn {
   const interval = 1_000 / rate;
   const from = Math.max(restedAt, now);
-  // Times since the epoch lose fractions, which must not delay the last turn of a burst.
+  // Round the time, because large timestamps are imprecise in their fractions, and that error must not delay the last
+  // slot of a burst.
   const at = Math.max(now, Math.round(from - (burst - 1) * interval));
   return { at, restedAt: from + interval };
 }
 
-/** The turns that were taken at a gate, as they are stored. */
+/** The stored record of how many time slots of a rate limit have been used. */
 export interface TurnCount {
-  /** As in {@link nextTurn}. */
+  /** When the limiter allows a full burst again, in ms since the epoch. See {@link nextTurn}. */
   restedAt: number;
   /**
-   * The count of a higher rate, while `restedAt` is further ahead than that rate could have brought it. Nodes with the lower
-   * rate may still run, and would get a new burst each time if `restedAt` itself were moved back.
+   * A separate counter for nodes whose rate limit was raised. It is used while `restedAt` is further ahead than the
+   * higher rate could have moved it, and is valid only while `beside` equals `restedAt`. `restedAt` itself is not moved
+   * back, because nodes with the lower rate may still run, and would get a new burst each time.
    *
    * @default {the rate was not raised}
    */
   raised?: { readonly restedAt: number; readonly beside: number } | undefined;
 }
 
-/** A rate, and the time in ms since the epoch. */
+/** A rate limit, and the current time. */
 export interface RateNow {
-  /** The rate of this node. */
+  /** The rate limit that this node is configured with. */
   readonly pace: GateRate;
-  /** The present. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
 }
 
-/** How far the clock of another node may be ahead without being taken for a lower rate, in ms. */
-const SKEW = 1_000;
+/**
+ * How far another node's clock may be ahead, in ms, before its writes are mistaken for those of a node with a lower
+ * rate limit.
+ */
+const MAX_CLOCK_SKEW = 1_000;
 
-/** Returns the `restedAt` that holds for a rate. What a lower rate has left counts as one used burst at most. */
-export function restedAtFor(count: TurnCount, { pace, now }: RateNow): number {
-  if (!isFromLowerRate(count, { pace, now })) return count.restedAt;
-  // Each turn of a node with the lower rate changes `restedAt`, and so uses up the burst again.
-  if (count.raised?.beside !== count.restedAt || isFromLowerRate(count.raised, { pace, now })) {
-    count.raised = { restedAt: now + burstTime(pace), beside: count.restedAt };
+/**
+ * Returns the `restedAt` that applies to this node's rate limit. Usage that was recorded under a lower rate counts as
+ * one full burst at most.
+ */
+export function restedAtFor(usage: TurnCount, { pace, now }: RateNow): number {
+  if (!isFromLowerRate(usage, { pace, now })) return usage.restedAt;
+  // Restart the raised counter with its burst used up if `restedAt` has changed, which happens whenever a node with the
+  // lower rate takes a slot.
+  if (usage.raised?.beside !== usage.restedAt || isFromLowerRate(usage.raised, { pace, now })) {
+    usage.raised = { restedAt: now + burstRefillTime(pace), beside: usage.restedAt };
   }
-  return count.raised.restedAt;
+  return usage.raised.restedAt;
 }
 
-/** Counts a turn. `restedAt` is what {@link nextTurn} has returned for {@link restedAtFor}. */
-export function takeTurn(count: TurnCount, restedAt: number, { pace, now }: RateNow): void {
-  if (isFromLowerRate(count, { pace, now })) {
-    count.restedAt += 1_000 / pace.rate;
-    count.raised = { restedAt, beside: count.restedAt };
+/**
+ * Records that a time slot is used. Pass the `restedAt` that {@link nextTurn} has returned for the result of
+ * {@link restedAtFor}.
+ */
+export function takeTurn(usage: TurnCount, restedAt: number, { pace, now }: RateNow): void {
+  if (isFromLowerRate(usage, { pace, now })) {
+    usage.restedAt += 1_000 / pace.rate;
+    usage.raised = { restedAt, beside: usage.restedAt };
   } else {
-    count.restedAt = restedAt;
+    usage.restedAt = restedAt;
   }
 }
 
-/** Takes back a turn that was counted. */
-export function returnTurn(count: TurnCount, { rate }: GateRate): void {
-  const raised = count.raised?.beside === count.restedAt ? count.raised : undefined;
-  count.restedAt -= 1_000 / rate;
-  count.raised = raised && { restedAt: raised.restedAt - 1_000 / rate, beside: count.restedAt };
+/** Undoes {@link takeTurn}, so that the time slot is free again. */
+export function returnTurn(usage: TurnCount, { rate }: GateRate): void {
+  const raised = usage.raised?.beside === usage.restedAt ? usage.raised : undefined;
+  usage.restedAt -= 1_000 / rate;
+  usage.raised = raised && { restedAt: raised.restedAt - 1_000 / rate, beside: usage.restedAt };
 }
 
 function isFromLowerRate({ restedAt }: TurnCount, { pace, now }: RateNow): boolean {
-  return restedAt > now + burstTime(pace) + SKEW;
+  return restedAt > now + burstRefillTime(pace) + MAX_CLOCK_SKEW;
 }
 
-/** Returns how long a gate needs to rest after a whole burst, in ms. */
-function burstTime({ rate, burst }: GateRate): number {
+/** Returns how long a limiter needs to refill after a full burst, in ms. */
+function burstRefillTime({ rate, burst }: GateRate): number {
   return burst * 1_000 / rate;
 }

@@ -1,13 +1,14 @@
 /**
- * The entries of shared limits.
+ * Reads and writes the store entries of shared limits.
  *
  * | key                         | holds                                                |
  * | --------------------------- | ---------------------------------------------------- |
- * | `muon.limits/GATE`          | the gate of one key, as JSON                         |
- * | `muon.limits/GATE/EVENT`    | the time of the turn that the event booked           |
- * | `muon.limits/waiting/EVENT` | where an event waits that comes back early, as JSON  |
+ * | `muon.limits/GATE`          | the limiter state of one key, as JSON                |
+ * | `muon.limits/GATE/EVENT`    | the time slot that the event has booked              |
+ * | `muon.limits/waiting/EVENT` | the limiter at which a postponed event waits (JSON)  |
  *
- * Besides its gate, each delivery of an event reads up to two entries: its booked turn, and where it waits.
+ * Besides the limiter state, each delivery of an event reads up to two entries: the time slot that the event has
+ * booked, and the record of the limiter at which it waits.
  *
  * @module
  */
@@ -22,38 +23,50 @@ import { type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { type Gate, idleAt, newGate } from "./admission.ts";
 
 const BUCKET = "muon.limits";
-/** How long entries outlast their times, in ms. Events come late, and the clocks of nodes differ. */
+/**
+ * How long a limiter state (`gate`) and a booking stay in the store after they are no longer needed, in ms. The margin
+ * allows for late events, and for clocks that differ between nodes.
+ */
 export const KEPT = { gate: 10_000, booking: 600_000 } as const;
 
-/** Where an event waits that comes back for rechecks. */
+/**
+ * The stored record of the limiter at which an event waits. It is used when the event is redelivered early for a
+ * recheck.
+ */
 export interface Wait {
   /** Identifies the limit within the subscription. */
   readonly limit: string;
-  /** The name of the gate, which only the program's `by` could find again. */
+  /**
+   * The name of the limiter state. It is stored because finding it again would require a call of the program's `by`
+   * function.
+   */
   readonly gate: string;
   /** Until when the event is expected to wait, in ms since the epoch. */
   readonly until: number;
 }
 
-/** The entries to write with a gate, by their names: the time of a turn, a wait, or `undefined` to delete one. */
+/**
+ * The entries to write together with a limiter state, by name. Each value is a booked time slot, a {@link Wait}, or
+ * `undefined` to delete the entry.
+ */
 type Bookings = Map<string, number | Wait | undefined>;
 
-/** Changes a gate in place. It runs again if another node has written first. */
-type Change<T> = (gate: Gate, now: number, bookings: Bookings) => T;
+/** A function that changes a limiter state in place. It runs again if another node has written first. */
+type LimiterChange<T> = (limiter: Gate, now: number, bookings: Bookings) => T;
 
-/** Changes of one gate that share a read and a commit. */
-interface Batch {
-  readonly changes: Change<unknown>[];
+/** Changes of one limiter state that share a read and a commit. */
+interface ChangeBatch {
+  readonly changes: LimiterChange<unknown>[];
   readonly results: Promise<unknown[]>;
 }
 
-/** The gates and bookings in the store of a process. */
+/** Gives a process access to the limiter states and booked time slots in its store. */
 export class GateStore {
   readonly store: Store;
   readonly system: System;
   readonly #log: Logger;
-  /** The batches that have not read their gate yet, by its name. */
-  readonly #batches = new Map<string, Batch>();
+  /** The batches that have not read their limiter state yet, and so still accept changes, by the state's name. */
+  readonly #openBatches = new Map<string, ChangeBatch>();
   #failingSince: number | undefined;
 
   constructor({ use, system, log }: ResourceContext) {
@@ -67,48 +80,51 @@ export class GateStore {
     return this.#failingSince === undefined ? 0 : this.system.clock.now() - this.#failingSince;
   }
 
-  /** Changes a gate, together with the other changes that wait for it. So a busy key is not limited by the store's latency. */
-  async change<T>(name: string, change: Change<T>): Promise<T> {
-    const batch = this.#batches.get(name) ?? this.#begin(name);
+  /**
+   * Applies a change to a limiter state, in one batch with the other pending changes of that state. Batching keeps the
+   * store's latency from limiting the throughput of a busy key.
+   */
+  async change<T>(name: string, change: LimiterChange<T>): Promise<T> {
+    const batch = this.#openBatches.get(name) ?? this.#beginBatch(name);
     const index = batch.changes.push(change) - 1;
     return (await batch.results)[index] as T;
   }
 
-  /** Returns the time of a booked turn; `undefined` if there is no such booking. */
+  /** Returns the time slot that an event has booked, or `undefined` if there is no such booking. */
   async booked(name: string): Promise<number | undefined> {
     const entry = await this.#get(name);
     return entry && Number(text(entry.value));
   }
 
-  /** Returns where an event waits; `undefined` if that is not stored. */
+  /** Returns the record of the limiter at which an event waits, or `undefined` if none is stored. */
   async waiting(name: string): Promise<Wait | undefined> {
     const entry = await this.#get(name);
     return entry && JSON.parse(text(entry.value));
   }
 
-  #begin(name: string): Batch {
-    const changes: Change<unknown>[] = [];
-    const close = (): void => {
-      if (this.#batches.get(name)?.changes === changes) this.#batches.delete(name);
+  #beginBatch(name: string): ChangeBatch {
+    const changes: LimiterChange<unknown>[] = [];
+    const closeBatch = (): void => {
+      if (this.#openBatches.get(name)?.changes === changes) this.#openBatches.delete(name);
     };
-    const results = this.store.turns.run(keyOf(name), async () => {
-      const entry = await this.#get(name).finally(close);
-      const before = entry && text(entry.value);
-      const gate: Gate = before === undefined ? newGate() : JSON.parse(before);
+    const results = this.store.turns.run(storeKeyOf(name), async () => {
+      const entry = await this.#get(name).finally(closeBatch);
+      const jsonBefore = entry && text(entry.value);
+      const limiter: Gate = jsonBefore === undefined ? newGate() : JSON.parse(jsonBefore);
       const now = Math.floor(this.system.clock.wall());
       const bookings: Bookings = new Map();
-      const outcomes = changes.map((change) => change(gate, now, bookings));
-      const after = JSON.stringify(gate);
-      if (after === before && bookings.size === 0) return outcomes;
-      const ttl = this.#ttlUntil(idleAt(gate), KEPT.gate);
+      const outcomes = changes.map((change) => change(limiter, now, bookings));
+      const jsonAfter = JSON.stringify(limiter);
+      if (jsonAfter === jsonBefore && bookings.size === 0) return outcomes;
+      const ttl = this.#ttlUntil(idleAt(limiter), KEPT.gate);
       const steps = [
-        { key: keyOf(name), value: utf8(after), revision: entry?.revision ?? 0, ttl },
+        { key: storeKeyOf(name), value: utf8(jsonAfter), revision: entry?.revision ?? 0, ttl },
         ...Array.from(bookings, ([booking, entry]) => this.#bookingStep(booking, entry)),
       ];
       return await this.#commit(steps) ? outcomes : CONFLICT;
     });
     const batch = { changes, results };
-    this.#batches.set(name, batch);
+    this.#openBatches.set(name, batch);
     return batch;
   }
 
@@ -117,16 +133,19 @@ export class GateStore {
   }
 
   #get(name: string): Promise<KvEntry | undefined> {
-    return this.store.use((kv, options) => kv.get(keyOf(name), options), undefined, `get ${BUCKET}`);
+    return this.store.use((kv, options) => kv.get(storeKeyOf(name), options), undefined, `get ${BUCKET}`);
   }
 
   #bookingStep(name: string, entry: number | Wait | undefined): KvStep {
-    if (entry === undefined) return { key: keyOf(name), value: null };
+    if (entry === undefined) return { key: storeKeyOf(name), value: null };
     const ttl = this.#ttlUntil(typeof entry === "number" ? entry : entry.until, KEPT.booking);
-    return { key: keyOf(name), value: utf8(JSON.stringify(entry)), ttl };
+    return { key: storeKeyOf(name), value: utf8(JSON.stringify(entry)), ttl };
   }
 
-  /** Bookings that do not fit into the commit of their gate follow it. If one is lost, its event only books again. */
+  /**
+   * Commits the steps, and returns `false` after a conflict. Bookings that do not fit into the commit of their limiter
+   * state follow in further commits. Losing a booking is harmless: its event books again.
+   */
   async #commit(steps: KvStep[]): Promise<boolean> {
     while (steps.length > 0) {
       const revision = await this.store.use((kv, options) =>
@@ -139,7 +158,7 @@ export class GateStore {
     return true;
   }
 
-  /** Notes that an operation has failed. Only the first failure of an outage is logged. */
+  /** Records that a store operation has failed. Only the first failure of an outage is logged. */
   failed(error: unknown): void {
     if (this.#failingSince !== undefined) return;
     this.#failingSince = this.system.clock.now();
@@ -147,11 +166,11 @@ export class GateStore {
   }
 }
 
-function keyOf(name: string): string {
+function storeKeyOf(name: string): string {
   return `${BUCKET}/${name}`;
 }
 
-/** The entries of shared limits, as a resource. */
+/** The resource that provides the {@link GateStore} of a process. */
 export const gateStore: Resource<GateStore> = {
   name: "shared limits",
   open: (context) => new GateStore(context),

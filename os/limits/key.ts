@@ -14,11 +14,12 @@ import { ORIGINAL_PEER, type WatchedPeer } from "../../runtime/server/shortcuts.
 import { ipOf } from "../../runtime/system/peer_address.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 
-/** The option `by` of a limit. */
+/** The type of a limit's option `by`, which returns the key under which a call or an event is counted. */
 export type KeyFunction = (ctx: Context, input: never) => unknown;
 
 /**
- * Returns the key of a call or an event. It fails if `by` throws or returns no text, unless the input is to blame.
+ * Returns the key under which a call or an event is counted. Fails if `by` throws or returns a key that is not a
+ * string, unless the input is invalid: then the key is empty.
  *
  * @throws {TypeError} If the limit runs on a client.
  */
@@ -26,19 +27,24 @@ export function keyOf(call: Invocation, by: KeyFunction | undefined): string | P
   if (call.context === undefined) {
     throw new TypeError("limit belongs into interceptors, not callInterceptors");
   }
-  const checked = (key: unknown): string => withoutPort(textOfKey(key), call.context!);
+  const normalizeKey = (key: unknown): string => withoutPort(textOfKey(key), call.context!);
   try {
     const key = by?.(call.context, call.input as never);
-    return isPromise(key) ? key.then(checked).catch((error) => keyAfterFailure(call, error)) : checked(key);
+    return isPromise(key)
+      ? key.then(normalizeKey).catch((error) => keyAfterFailure(call, error))
+      : normalizeKey(key);
   } catch (error) {
     return keyAfterFailure(call, error);
   }
 }
 
-/** A client gets another port with each connection, so a limit by `ctx.peer.address` would let every request pass. */
+/**
+ * Replaces the peer's address in a key with its IP address. A client gets a new port with each connection, so a limit
+ * by `ctx.peer.address` would otherwise admit every request.
+ */
 function withoutPort(key: string, context: Context): string {
   if (!/:\d/.test(key)) return key;
-  // For a cache, this is not the handler's look at the address.
+  // Read the original peer, so that `cached` does not record this as a read of the address by the handler.
   const peer = (context.peer as WatchedPeer)[ORIGINAL_PEER] ?? context.peer;
   return key.replaceAll(peer.address, () => ipOf(peer));
 }
@@ -50,8 +56,9 @@ function textOfKey(key: unknown): string {
 }
 
 /**
- * `by` sees the input before the schema does. An input that does not fit goes on, to be refused with the schema's own error.
- * It is still counted, because an inner interceptor may repair it.
+ * Handles an error of `by`, which gets the input before the schema validates it. If the input is invalid, returns an
+ * empty key, so that the call continues and fails with the schema's own error. The call is still counted, because an
+ * inner interceptor may repair the input. Any other error is rethrown.
  */
 async function keyAfterFailure(call: Invocation, error: unknown): Promise<string> {
   const { definition, subscription } = call.context as ServerCall;

@@ -1,5 +1,5 @@
 /**
- * Keeps the lease with which a running handler counts against the `concurrency` of its key.
+ * Renews and releases the lease of a running handler. Each lease counts against the `concurrency` limit of its key.
  *
  * @module
  */
@@ -12,29 +12,35 @@ import type { GateStore } from "./gate_store.ts";
 
 /** Identifies a lease. */
 export interface LeaseAddress {
-  /** The store that has its gate. */
+  /** The store that holds the limiter state. */
   readonly gates: GateStore;
-  /** The name of its gate. */
+  /** The name of the limiter state that holds the lease. */
   readonly name: string;
-  /** Its id in that gate. */
+  /** The id of the lease within the limiter state. */
   readonly id: string;
 }
 
-/** Runs a handler that has got a lease. The lease ends with the handler, or with the stream that it returns. */
+/**
+ * Runs a handler that holds a lease. The lease is released when the handler ends, or when the stream that it returns
+ * ends.
+ */
 export async function runLeased(call: Invocation, next: Handler, address: LeaseAddress): Promise<unknown> {
   const lease = new Lease(call, address);
-  let endsLater = false;
+  let isReleasedByStream = false;
   try {
     const output = await next(call);
     if (call.kind === "event" || call.kind === "unary" || !isStream(output)) return output;
-    endsLater = true;
-    return endingWith(output, lease);
+    isReleasedByStream = true;
+    return releaseAfterStream(output, lease);
   } finally {
-    if (!endsLater) await lease.end();
+    if (!isReleasedByStream) await lease.end();
   }
 }
 
-async function* endingWith(stream: AsyncIterable<unknown>, lease: Lease): AsyncGenerator<unknown, void> {
+async function* releaseAfterStream(
+  stream: AsyncIterable<unknown>,
+  lease: Lease,
+): AsyncGenerator<unknown, void> {
   try {
     yield* stream;
   } finally {
@@ -42,54 +48,58 @@ async function* endingWith(stream: AsyncIterable<unknown>, lease: Lease): AsyncG
   }
 }
 
-/** How long a result waits for the end of its lease, in ms. A silent store must not turn a success into a timeout. */
-const PATIENCE = 250;
+/**
+ * How long a handler's result is held back while its lease is released, in ms. The wait is limited so that an
+ * unresponsive store cannot turn a success into a timeout.
+ */
+const RELEASE_TIMEOUT = 250;
 
 class Lease {
   readonly #call: Invocation;
   readonly #address: LeaseAddress;
-  readonly #began: number;
-  #timer: Timer;
+  readonly #startedAt: number;
+  #renewalTimer: Timer;
 
   constructor(call: Invocation, address: LeaseAddress) {
     this.#call = call;
     this.#address = address;
-    this.#began = address.gates.system.clock.now();
-    this.#timer = this.#renewLater();
+    this.#startedAt = address.gates.system.clock.now();
+    this.#renewalTimer = this.#scheduleRenewal();
   }
 
-  /** Never rejects: a lease that cannot be ended expires. */
+  /** Releases the lease. This never rejects, because a lease that cannot be released expires by itself. */
   async end(): Promise<void> {
-    const { gates, name, id } = this.#address;
-    const { clock } = gates.system;
+    const { gates: limiterStore, name, id } = this.#address;
+    const { clock } = limiterStore.system;
     const context = this.#call.context!;
-    const ms = clock.now() - this.#began;
-    this.#timer.cancel();
-    const released = gates.change(name, (gate, now) => release(gate, id, { ms, now })).catch((error) =>
-      gates.failed(error)
-    );
+    const ms = clock.now() - this.#startedAt;
+    this.#renewalTimer.cancel();
+    const released = limiterStore.change(name, (limiter, now) => release(limiter, id, { ms, now })).catch((
+      error,
+    ) => limiterStore.failed(error));
     context.waitUntil(released);
-    await waitAtMost(clock, Math.min(PATIENCE, context.remaining() / 2), released);
+    await waitAtMost(clock, Math.min(RELEASE_TIMEOUT, context.remaining() / 2), released);
   }
 
-  #renewLater(): Timer {
-    const { gates } = this.#address;
-    return gates.system.clock.after(LEASE / 3, () => {
-      // A handler that hangs beyond its timeout must not block its key for ever.
+  #scheduleRenewal(): Timer {
+    const { gates: limiterStore } = this.#address;
+    return limiterStore.system.clock.after(LEASE / 3, () => {
+      // Stop renewing once the call is aborted, so that a handler that hangs beyond its timeout does not block its key
+      // for ever.
       if (this.#call.signal.aborted) return;
-      this.#timer = this.#renewLater();
-      this.#renew().catch((error) => gates.failed(error));
+      this.#renewalTimer = this.#scheduleRenewal();
+      this.#renew().catch((error) => limiterStore.failed(error));
     });
   }
 
   async #renew(): Promise<void> {
-    const { gates, name, id } = this.#address;
-    const isHeld = await gates.change(name, (gate, now) => {
-      if (id in gate.leases) gate.leases[id] = now + LEASE;
-      return id in gate.leases;
+    const { gates: limiterStore, name, id } = this.#address;
+    const isHeld = await limiterStore.change(name, (limiter, now) => {
+      if (id in limiter.leases) limiter.leases[id] = now + LEASE;
+      return id in limiter.leases;
     });
     if (isHeld) return;
-    this.#timer.cancel();
+    this.#renewalTimer.cancel();
     this.#call.context!.log.warn(
       "a handler has lost its lease, so its key may exceed the limit's concurrency",
     );

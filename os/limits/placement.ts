@@ -1,5 +1,6 @@
 /**
- * Where a limit stands in a service. All nodes derive the same name for a shared limit from that.
+ * Finds the position of a shared limit among the interceptors of a service. All nodes derive the same name for the
+ * limit from that position.
  *
  * @module
  */
@@ -9,37 +10,41 @@ import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import { type Intercepted, interceptorsOf } from "../../runtime/server/interceptor_needs.ts";
 
 /** A service, and the options of its process. */
-interface Placement {
+interface ServiceInProcess {
   readonly definition: ServiceDefinition;
   readonly process: Intercepted;
 }
 
 /**
- * Names a shared limit within its service: by the first list that has it, in the order of the alphabet, and by its position
- * among the shared limits of that list. Other methods and interceptors can come and go without changing the name.
+ * Returns the name of a shared limit within its service. The name consists of the alphabetically first interceptor list
+ * that contains the limit, and the limit's index among the shared limits of that list. So adding or removing other
+ * methods and interceptors does not change the name.
  */
-export function placeOf(limit: Interceptor, { definition, process }: Placement): string {
-  const placesIn = (holder: Intercepted, label: string): string[] => {
-    const index = interceptorsOf(holder).filter((one) => one.postponesEvents).indexOf(limit);
+export function placeOf(limit: Interceptor, { definition, process }: ServiceInProcess): string {
+  const positionsIn = (holder: Intercepted, label: string): string[] => {
+    const index = interceptorsOf(holder).filter((item) => item.postponesEvents).indexOf(limit);
     return index < 0 ? [] : [`${label} ${index}`];
   };
   return [
-    ...placesIn(process, "process"),
-    ...placesIn(definition, "service"),
-    ...definition.endpoints.flatMap((one) => placesIn(one, `method ${one.name}`)),
-    ...definition.subscriptions.flatMap((one) =>
-      placesIn(one, `topic ${one.topic} ${one.queue ?? one.member}`)
+    ...positionsIn(process, "process"),
+    ...positionsIn(definition, "service"),
+    ...definition.endpoints.flatMap((item) => positionsIn(item, `method ${item.name}`)),
+    ...definition.subscriptions.flatMap((item) =>
+      positionsIn(item, `topic ${item.topic} ${item.queue ?? item.member}`)
     ),
   ].sort()[0]!;
 }
 
-/** @throws {TypeError} If a limited method shares its queue with another, which would run again whenever an event has waited. */
-export function checkOwnQueues(limit: Interceptor, { definition, process }: Placement): void {
+/**
+ * @throws {TypeError} If a method with the limit shares its queue with another method. The other method would run again
+ *   each time the limit postpones an event.
+ */
+export function checkOwnQueues(limit: Interceptor, { definition, process }: ServiceInProcess): void {
   const { name, subscriptions } = definition;
   for (const subscription of subscriptions) {
     const { topic, queue } = subscription;
     if (queue === undefined || ![process, subscription].flatMap(interceptorsOf).includes(limit)) continue;
-    if (subscriptions.filter((one) => one.topic === topic && one.queue === queue).length === 1) continue;
+    if (subscriptions.filter((item) => item.topic === topic && item.queue === queue).length === 1) continue;
     throw new TypeError(
       `Cannot subscribe "${name}" to "${topic}": several methods have the queue "${queue}", ` +
         "and a method with a shared limit needs a queue of its own",

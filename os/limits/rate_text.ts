@@ -1,12 +1,12 @@
 /**
- * Words a rate for the caller that a limit has refused.
+ * Formats a rate for the error message of a call that a limit has refused.
  *
  * @module
  */
 
 import type { GateRate } from "./gate.ts";
 
-const UNITS = [
+const TIME_UNITS = [
   { seconds: 1, one: "a second", many: "seconds" },
   { seconds: 60, one: "a minute", many: "minutes" },
   { seconds: 3_600, one: "an hour", many: "hours" },
@@ -14,7 +14,7 @@ const UNITS = [
 ] as const;
 
 /**
- * Returns a rate as people state it. A rate below one a second gets a longer unit.
+ * Returns a rate in everyday words. A rate below one per second is expressed in a longer unit of time.
  *
  * @example
  * ```ts
@@ -22,18 +22,19 @@ const UNITS = [
  * ```
  */
 export function rateText({ rate, burst }: GateRate): string {
-  if (rate >= 1) return `${requests(rate)} a second`;
-  const countIn = ({ seconds }: { readonly seconds: number }): number => rounded(rate * seconds);
-  // A quota of 24 a day has that burst, and must not become one an hour.
-  const unit = UNITS.find((one) => countIn(one) === burst) ??
-    UNITS.find((one) => Number.isInteger(countIn(one)));
-  if (unit !== undefined) return `${requests(countIn(unit))} ${unit.one}`;
+  if (rate >= 1) return `${requestCountText(rate)} a second`;
+  const requestsPer = ({ seconds }: { readonly seconds: number }): number => rounded(rate * seconds);
+  // Prefer the unit in which the count equals the burst. A quota of 24 a day has a burst of 24, and must not be shown
+  // as one an hour.
+  const unit = TIME_UNITS.find((candidate) => requestsPer(candidate) === burst) ??
+    TIME_UNITS.find((candidate) => Number.isInteger(requestsPer(candidate)));
+  if (unit !== undefined) return `${requestCountText(requestsPer(unit))} ${unit.one}`;
   const period = burst / rate;
-  const { seconds, many } = UNITS.findLast((one) => one.seconds <= period) ?? UNITS[0];
-  return `${requests(burst)} in ${rounded(period / seconds)} ${many}`;
+  const { seconds, many } = TIME_UNITS.findLast((candidate) => candidate.seconds <= period) ?? TIME_UNITS[0];
+  return `${requestCountText(burst)} in ${rounded(period / seconds)} ${many}`;
 }
 
-function requests(count: number): string {
+function requestCountText(count: number): string {
   return count === 1 ? "1 request" : `${rounded(count)} requests`;
 }
 

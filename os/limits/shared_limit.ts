@@ -21,119 +21,132 @@ import { Rechecks } from "./rechecks.ts";
 import { SubscriptionLimits } from "./subscription_limits.ts";
 import { bookingOf, nameOf, type Passage, type PlacedLimit, turnOfEvent } from "./turns.ts";
 
-/** The checked options of a shared limit. */
+/** The validated options of a shared limit. */
 export interface SharedLimit extends GateLimits {
-  /** `undefined`: everything has the same key. */
+  /** Returns the key to count under. If `undefined`, all calls and events have the same key. */
   readonly by: KeyFunction | undefined;
-  /** `undefined`: the limit is named by where it stands. */
+  /** The name of the limit. If `undefined`, the name is derived from the limit's position among the interceptors. */
   readonly name: string | undefined;
 }
 
-/** A call has no rechecks. */
-type CallPassage = Omit<Passage, "limit" | "rechecks">;
+/** A {@link Passage} without the fields that only events need, because a refused call is never rechecked. */
+type LimitedCallWithoutRechecks = Omit<Passage, "limit" | "rechecks">;
 
-/** The id of the errors of limits. */
+/** The `id` of the errors that limits throw. */
 export const ERROR_ID = "muon.limit";
 /** How long an event waits while the store fails, in ms: as long as the outage has lasted, within these bounds. */
-const OUTAGE_PAUSE = { least: 1_000, most: 30_000 } as const;
+const OUTAGE_RETRY_DELAY = { least: 1_000, most: 30_000 } as const;
 
-/** The postponements of limits, each with the time of its turn. After a handler's own postponement, its turn is used. */
-const waits = new WeakMap<object, number>();
+/**
+ * Maps each postponement that a limit has returned to the time at which the event is due. An outer limit uses it to
+ * tell these from a handler's own postponement, after which the time slot counts as used.
+ */
+const dueTimesOfPostponements = new WeakMap<object, number>();
 
-/** Creates the interceptor. */
+/** Creates the interceptor that enforces a limit across all nodes that share a store. */
 export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
-  /** Where the limit stands, by service. */
-  const places = new Map<string, string>();
+  /** The limit's position among the interceptors, by service name. */
+  const positionsByService = new Map<string, string>();
   const rechecks = new Rechecks(limits.pace);
-  const placedIn = (service: string): PlacedLimit => {
-    // A name is not enough, as two limits may share it. Their numbers tell wrapped limits apart.
-    return { limit: nameOf(name, places.get(service) ?? limits), limits, rechecks };
+  const limitInService = (service: string): PlacedLimit => {
+    // Include the position in the id, because two limits may have the same name. A limit that another interceptor wraps
+    // has no known position, so its rate and concurrency identify it.
+    return { limit: nameOf(name, positionsByService.get(service) ?? limits), limits, rechecks };
   };
   const interceptor: Interceptor = (next) => async (call) => {
     const key = await keyOf(call, by);
-    const gates = call.use(gateStore);
-    // The start does not see a limit that another interceptor wraps.
-    const scope = name ?? [call.service, places.get(call.service) ?? [call.endpoint, limits]];
-    const passage = {
+    const limiterStore = call.use(gateStore);
+    // Fall back to the endpoint and the limit's values if the position is unknown. The service's startup does not see a
+    // limit that another interceptor wraps.
+    const scope = name ?? [call.service, positionsByService.get(call.service) ?? [call.endpoint, limits]];
+    const limitedCall = {
       call,
       limits,
-      gates,
+      gates: limiterStore,
       name: nameOf(scope, key),
-      id: uuid(gates.system.entropy),
+      id: uuid(limiterStore.system.entropy),
     };
-    if (call.kind !== "event") return await passCall(passage, next, by && "limit_of_key");
-    return await passEvent({ ...passage, ...placedIn(call.service) }, next);
+    if (call.kind !== "event") return await handleCall(limitedCall, next, by && "limit_of_key");
+    return await handleEvent({ ...limitedCall, ...limitInService(call.service) }, next);
   };
   const needs: InterceptorNeeds = {
     postponesEvents: true,
     prepareFor(definition, process) {
       checkOwnQueues(interceptor, { definition, process });
-      places.set(definition.name, placeOf(interceptor, { definition, process }));
+      positionsByService.set(definition.name, placeOf(interceptor, { definition, process }));
       return [gateStore];
     },
     joinSubscription: (subscription, service) =>
-      void SubscriptionLimits.join(subscription, placedIn(service)),
+      void SubscriptionLimits.join(subscription, limitInService(service)),
   };
   return Object.assign(interceptor, needs);
 }
 
-async function passCall(
-  passage: CallPassage,
+async function handleCall(
+  limitedCall: LimitedCallWithoutRechecks,
   next: Handler,
   reason: ErrorReason | undefined,
 ): Promise<unknown> {
-  const { gates, name, id, limits } = passage;
+  const { gates: limiterStore, name, id, limits } = limitedCall;
   const { pace, concurrency } = limits;
-  const admitted = gates.change(name, (gate, now) => admit(gate, { id, waits: false }, { ...limits, now }));
-  const refusal = await admitted.catch((cause) => {
-    gates.failed(cause);
+  const admission = limiterStore.change(
+    name,
+    (limiter, now) => admit(limiter, { id, waits: false }, { ...limits, now }),
+  );
+  const refusal = await admission.catch((cause) => {
+    limiterStore.failed(cause);
     const detail = "The limit of this call cannot be checked, because its store fails";
     throw new MuonError("unavailable", detail, { id: ERROR_ID, notProcessed: true, cause });
   });
-  if (refusal === undefined) return await run(passage, next);
-  const most = refusal.by === "rate" ? rateText(pace!) : `${concurrency} requests at a time`;
-  const error = new MuonError("resource_exhausted", `more than ${most}`, {
+  if (refusal === undefined) return await runAdmitted(limitedCall, next);
+  const limitText = refusal.by === "rate" ? rateText(pace!) : `${concurrency} requests at a time`;
+  const error = new MuonError("resource_exhausted", `more than ${limitText}`, {
     id: ERROR_ID,
-    details: [retryInfo(Math.max(1, refusal.until - gates.system.clock.wall()))],
+    details: [retryInfo(Math.max(1, refusal.until - limiterStore.system.clock.wall()))],
   });
   throw withReason(error, reason);
 }
 
-async function passEvent(passage: Passage, next: Handler): Promise<unknown> {
-  const { call, gates, name, limit, limits, rechecks } = passage;
-  const { clock } = gates.system;
-  // A limit that another interceptor wraps joins its subscription only here.
+async function handleEvent(limitedCall: Passage, next: Handler): Promise<unknown> {
+  const { call, gates: limiterStore, name, limit, limits, rechecks } = limitedCall;
+  const { clock } = limiterStore.system;
+  // Register the limit with its subscription here too, because startup does not see a limit that another interceptor
+  // wraps.
   const { subscription } = call.context as ServerCall;
   const entry = subscription === undefined
     ? { name: undefined, stored: undefined }
     : SubscriptionLimits.join(subscription, { limit, limits, rechecks }).entryOf(call);
-  const [turn, returns] = await turnOfEvent(passage, { entry }).then(
-    (turn) => [turn, turn && rechecks.returnOf(turn, clock)],
+  const [dueAt, redeliverAt] = await turnOfEvent(limitedCall, { entry }).then(
+    (dueAt) => [dueAt, dueAt && rechecks.returnOf(dueAt, clock)],
     (error) => {
-      gates.failed(error);
-      const pause = Math.min(OUTAGE_PAUSE.most, Math.max(OUTAGE_PAUSE.least, gates.outage));
-      return [Infinity, clock.wall() + pause];
+      limiterStore.failed(error);
+      const delay = Math.min(
+        OUTAGE_RETRY_DELAY.most,
+        Math.max(OUTAGE_RETRY_DELAY.least, limiterStore.outage),
+      );
+      return [Infinity, clock.wall() + delay];
     },
   );
-  if (returns !== undefined) {
-    const wait = { retry: Math.ceil(returns - clock.wall()), counted: false };
-    waits.set(wait, turn === Infinity ? returns : turn!);
-    return wait;
+  if (redeliverAt !== undefined) {
+    const postponement = { retry: Math.ceil(redeliverAt - clock.wall()), counted: false };
+    dueTimesOfPostponements.set(postponement, dueAt === Infinity ? redeliverAt : dueAt!);
+    return postponement;
   }
-  const result = await run(passage, next);
-  const [{ pace }, laterTurn] = [limits, waits.get(result as object)];
-  if (pace !== undefined && laterTurn !== undefined) {
-    await gates.change(name, (gate, _, bookings) => {
-      giveBack(gate, pace);
-      // The event keeps its place before the others that wait here.
-      const booking = bookingOf(passage);
-      if (booking !== undefined) bookings.set(booking, Math.floor(laterTurn));
-    }).catch((error) => gates.failed(error));
+  const result = await runAdmitted(limitedCall, next);
+  const [{ pace }, innerLimitDueAt] = [limits, dueTimesOfPostponements.get(result as object)];
+  if (pace !== undefined && innerLimitDueAt !== undefined) {
+    await limiterStore.change(name, (limiter, _, bookings) => {
+      giveBack(limiter, pace);
+      // An inner limit has postponed the event. Book its new time here too, so that it stays ahead of the other events
+      // that wait at this limit.
+      const bookingName = bookingOf(limitedCall);
+      if (bookingName !== undefined) bookings.set(bookingName, Math.floor(innerLimitDueAt));
+    }).catch((error) => limiterStore.failed(error));
   }
   return result;
 }
 
-function run(passage: CallPassage, next: Handler): unknown {
-  const { call, limits } = passage;
-  return limits.concurrency === undefined ? next(call) : runLeased(call, next, passage);
+function runAdmitted(limitedCall: LimitedCallWithoutRechecks, next: Handler): unknown {
+  const { call, limits } = limitedCall;
+  return limits.concurrency === undefined ? next(call) : runLeased(call, next, limitedCall);
 }

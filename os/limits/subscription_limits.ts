@@ -1,6 +1,7 @@
 /**
- * Answers the rechecks of a subscription's events before its interceptors. These and `by` are the program's functions, which
- * may write or read a row each time. They run when an event first arrives, and again when it may pass.
+ * Handles the rechecks (early redeliveries) of a subscription's postponed events before its interceptors run. The
+ * interceptors and `by` are the program's functions, and may read or write a row each time. So they run only when an
+ * event first arrives, and again when the limit can admit it.
  *
  * @module
  */
@@ -14,42 +15,51 @@ import { type PlacedLimit, turnOfEvent, type WaitEntry, waitNameOf } from "./tur
 /** The shared limits of one subscription on one node. */
 export class SubscriptionLimits {
   readonly #limits = new Map<string, PlacedLimit>();
-  /** By the context of a delivery. */
-  readonly #entries = new WeakMap<object, WaitEntry>();
+  /** The wait entry of each delivery, keyed by the delivery's context. */
+  readonly #waitEntries = new WeakMap<object, WaitEntry>();
 
-  /** Adds a limit to a subscription, whose events from then on reach {@link SubscriptionLimits.handle} first. */
-  static join(subscription: SubscriptionDefinition, placed: PlacedLimit): SubscriptionLimits {
-    const found = BEFORE_INTERCEPTORS.get(subscription);
-    const limits = found instanceof SubscriptionLimits ? found : new SubscriptionLimits();
+  /**
+   * Adds a limit to a subscription. From then on, the subscription's events reach {@link SubscriptionLimits.handle}
+   * before the interceptors.
+   */
+  static join(subscription: SubscriptionDefinition, serviceLimit: PlacedLimit): SubscriptionLimits {
+    const existing = BEFORE_INTERCEPTORS.get(subscription);
+    const limits = existing instanceof SubscriptionLimits ? existing : new SubscriptionLimits();
     BEFORE_INTERCEPTORS.set(subscription, limits);
-    limits.#limits.set(placed.limit, placed);
+    limits.#limits.set(serviceLimit.limit, serviceLimit);
     return limits;
   }
 
-  /** Returns the entry of a delivery. */
+  /** Returns the {@link WaitEntry} of a delivery, and creates it on first use. */
   entryOf(call: Invocation): WaitEntry {
-    const entry = this.#entries.get(call.context!) ?? { name: waitNameOf(call), stored: undefined };
-    this.#entries.set(call.context!, entry);
+    const entry = this.#waitEntries.get(call.context!) ?? { name: waitNameOf(call), stored: undefined };
+    this.#waitEntries.set(call.context!, entry);
     return entry;
   }
 
   /** Postpones an event that must go on waiting, and gives any other event to the interceptors. */
   async handle(call: Invocation, next: Handler): Promise<unknown> {
-    // The limit itself deals with a store that fails. The event may not even reach a limit.
-    const retry = await this.#recheck(call).catch(() => undefined);
-    return retry === undefined ? await next(call) : { retry, counted: false };
+    // If the recheck fails, pass the event on. The limit's interceptor handles store failures, and the event may not
+    // even reach a limit.
+    const retryDelay = await this.#recheck(call).catch(() => undefined);
+    return retryDelay === undefined ? await next(call) : { retry: retryDelay, counted: false };
   }
 
-  /** Returns when the event is to come again, in ms from now; `undefined` if it is for the interceptors. */
+  /**
+   * Returns the delay until the event should be redelivered, in ms, or `undefined` if the event should go to the
+   * interceptors now.
+   */
   async #recheck(call: Invocation): Promise<number | undefined> {
     const entry = this.entryOf(call);
-    const gates = call.use(gateStore);
-    const wait = entry.stored = entry.name === undefined ? undefined : await gates.waiting(entry.name);
-    const placed = wait && this.#limits.get(wait.limit);
-    if (placed === undefined) return undefined;
-    const passage = { ...placed, call, gates, name: wait!.gate, id: "" };
-    const until = await turnOfEvent(passage, { entry, onlyAsks: true });
-    const { clock } = gates.system;
-    return until && Math.ceil(placed.rechecks.returnOf(until, clock) - clock.wall());
+    const limiterStore = call.use(gateStore);
+    const waitRecord = entry.stored = entry.name === undefined
+      ? undefined
+      : await limiterStore.waiting(entry.name);
+    const serviceLimit = waitRecord && this.#limits.get(waitRecord.limit);
+    if (serviceLimit === undefined) return undefined;
+    const limitedCall = { ...serviceLimit, call, gates: limiterStore, name: waitRecord!.gate, id: "" };
+    const dueAt = await turnOfEvent(limitedCall, { entry, onlyAsks: true });
+    const { clock } = limiterStore.system;
+    return dueAt && Math.ceil(serviceLimit.rechecks.returnOf(dueAt, clock) - clock.wall());
   }
 }

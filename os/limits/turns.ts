@@ -1,5 +1,5 @@
 /**
- * Finds an event's turn at a gate, and stores what the event needs when it comes again.
+ * Finds the time at which a limiter admits an event, and stores what the event needs when it is redelivered.
  *
  * @module
  */
@@ -12,98 +12,115 @@ import { KEPT, type Wait } from "./gate_store.ts";
 import type { LeaseAddress } from "./lease.ts";
 import type { Rechecks } from "./rechecks.ts";
 
-/** A shared limit at its place in a service. */
+/** A shared limit as one service uses it. */
 export interface PlacedLimit {
-  /** As {@link Wait.limit}. */
+  /** Identifies the limit within a subscription. It is stored as {@link Wait.limit}. */
   readonly limit: string;
-  /** Its numbers. */
+  /** The rate limit and the concurrency limit. */
   readonly limits: GateLimits;
-  /** Spaces its rechecks. */
+  /** Schedules the early redeliveries of the events that this limit has postponed. */
   readonly rechecks: Rechecks;
 }
 
-/** A call or an event, and its gate. */
+/** A call or an event, together with the limit and the limiter state that apply to it. */
 export interface Passage extends LeaseAddress, PlacedLimit {
   /** The call or the event. */
   readonly call: Invocation;
 }
 
-/** The entry for the {@link Wait} of one delivery. */
+/** The store entry that holds the {@link Wait} of one delivery. */
 export interface WaitEntry {
-  /** Its name in the store; `undefined` if the event cannot be recognized. */
+  /** The entry's name in the store, or `undefined` if the event cannot be recognized at its next delivery. */
   readonly name: string | undefined;
-  /** What the store has there. */
+  /** The entry's current value in the store, if there is one. */
   stored: Wait | undefined;
 }
 
 /** Options of {@link turnOfEvent}. */
 export interface TurnOptions {
-  /** The event's entry, which this keeps up to date. */
+  /** The event's wait entry. {@link turnOfEvent} keeps it up to date. */
   readonly entry: WaitEntry;
-  /** As `onlyAsks` of an arrival. @default {false} */
+  /** Whether to check the limit without taking a time slot or a lease. @default {false} */
   readonly onlyAsks?: boolean;
 }
 
-/** Returns until when an event has to wait; `undefined` if it has passed, or may pass if it only asks. */
+/**
+ * Tries to admit an event. Returns the time until which the event has to wait, or `undefined` if it is admitted (or
+ * would be, in a dry run).
+ */
 export async function turnOfEvent(
-  passage: Passage,
+  limitedCall: Passage,
   { entry, onlyAsks = false }: TurnOptions,
 ): Promise<number | undefined> {
-  const { gates, name, id, limits, rechecks } = passage;
-  const booking = limits.pace && bookingOf(passage);
-  const horizon = rechecks.horizon(gates.system.clock);
-  const booked = booking === undefined ? UNRECOGNIZED : await gates.booked(booking);
-  const { until, wait } = await gates.change(name, (gate, now, bookings) => {
-    const until = admit(gate, { id, waits: true, booked, horizon, onlyAsks }, { ...limits, now })?.until;
-    // An event that waits only for a lease, or is on its way through the interceptors, stays due.
-    const isDue = until === Infinity || (onlyAsks && until === undefined);
-    const turn = isDue ? Math.min(booked ?? now, now) : until;
-    if (booking !== undefined && turn !== booked) bookings.set(booking, turn);
-    const passed = onlyAsks ? entry.stored : undefined;
-    const wait = until === undefined ? passed : waitFor(passage, entry, { until, horizon });
+  const { gates: limiterStore, name, id, limits, rechecks } = limitedCall;
+  const bookingName = limits.pace && bookingOf(limitedCall);
+  const horizon = rechecks.horizon(limiterStore.system.clock);
+  const booked = bookingName === undefined ? UNRECOGNIZED : await limiterStore.booked(bookingName);
+  const { until: dueAt, wait } = await limiterStore.change(name, (limiter, now, bookings) => {
+    const dueAt = admit(limiter, { id, waits: true, booked, horizon, onlyAsks }, { ...limits, now })?.until;
+    // Keep the booking due if the event waits only for a lease, or has passed a dry run and goes on to the
+    // interceptors.
+    const isDue = dueAt === Infinity || (onlyAsks && dueAt === undefined);
+    const slotToBook = isDue ? Math.min(booked ?? now, now) : dueAt;
+    if (bookingName !== undefined && slotToBook !== booked) bookings.set(bookingName, slotToBook);
+    const recordIfAdmitted = onlyAsks ? entry.stored : undefined;
+    const wait = dueAt === undefined
+      ? recordIfAdmitted
+      : waitRecordFor(limitedCall, entry, { until: dueAt, horizon });
     if (entry.name !== undefined && wait !== entry.stored) bookings.set(entry.name, wait);
-    return { until, wait };
+    return { until: dueAt, wait };
   });
   entry.stored = wait;
-  return until;
+  return dueAt;
 }
 
-/** Returns what to store for an event that has to wait. That is the stored wait while it is right, to save a write. */
-function waitFor(
+/**
+ * Returns the wait record to store for a postponed event, or `undefined` if the event needs no recheck. Reuses the
+ * stored record while it is still valid, to save a write.
+ */
+function waitRecordFor(
   { limit, name: gate }: Passage,
   { stored }: WaitEntry,
   { until, horizon }: { readonly until: number; readonly horizon: number },
 ): Wait | undefined {
-  const end = until === Infinity ? horizon : until;
-  if (stored?.limit === limit && stored.gate === gate && end < stored.until + KEPT.booking / 2) return stored;
-  return until > horizon ? { limit, gate, until: end } : undefined;
+  const waitEnd = until === Infinity ? horizon : until;
+  if (stored?.limit === limit && stored.gate === gate && waitEnd < stored.until + KEPT.booking / 2) {
+    return stored;
+  }
+  return until > horizon ? { limit, gate, until: waitEnd } : undefined;
 }
 
-/** Returns the name under which an event books a turn; `undefined` if the event has no id. */
+/** Returns the name of the entry in which an event books its time slot, or `undefined` if the event has no id. */
 export function bookingOf({ call, name }: Passage): string | undefined {
   const { uniqueEventId } = call.context as ServerCall;
-  return uniqueEventId === undefined ? undefined : `${name}/${nameInQueue(call, uniqueEventId)}`;
+  return uniqueEventId === undefined ? undefined : `${name}/${eventNameInQueue(call, uniqueEventId)}`;
 }
 
-/** Returns the name of an event's {@link WaitEntry}. Equal events without an id have the same gate, and share the entry. */
+/**
+ * Returns the name of an event's {@link WaitEntry}. Equal events without an id have the same limiter state, and share
+ * the entry.
+ */
 export function waitNameOf(call: Invocation): string | undefined {
   const { uniqueEventId, eventKey, eventHeaders } = call.context as ServerCall;
   try {
     return `waiting/${
-      nameInQueue(call, uniqueEventId ?? [call.endpoint, eventKey, eventHeaders, call.input])
+      eventNameInQueue(call, uniqueEventId ?? [call.endpoint, eventKey, eventHeaders, call.input])
     }`;
   } catch {
-    // A codec of the program has returned something other than data.
+    // The input cannot be hashed, because a custom codec has returned something other than data.
     return undefined;
   }
 }
 
-function nameInQueue(call: Invocation, event: unknown): string {
+function eventNameInQueue(call: Invocation, event: unknown): string {
   const { subscription } = call.context as ServerCall;
   return nameOf(call.service, subscription?.queue ?? subscription?.member, event);
 }
 
-/** Keys may be long or secret, so the store gets only their hash. */
+/**
+ * Returns a hash of the parts, for use as a name in the store. The parts are hashed because a limit's keys may be long
+ * or secret.
+ */
 export function nameOf(...parts: readonly unknown[]): string {
   return digest(...parts).slice(0, 32);
 }
