@@ -1,5 +1,5 @@
 /**
- * `cached`: keeps the responses of a method that only reads.
+ * The interceptor `cached`, which caches the responses of a read-only method.
  *
  * @module
  */
@@ -34,22 +34,26 @@ import { type By, checkShared, resultOf, shortcut, unfit } from "./shortcut.ts";
 
 /** Options of {@link cached}. */
 export interface CacheOptions {
-  /** How long a response is kept, in ms. */
+  /** How long a response stays in the cache, in ms. */
   readonly ttl: number;
-  /** Bytes that the method's responses may take in memory. In a store: each of them. @default {16 MiB} */
+  /**
+   * The size limit in bytes. In memory, it applies to all responses of the method together. In a store, it applies to
+   * each response. @default {16 MiB}
+   */
   readonly maxBytes?: number;
   /** An event on one of these topics drops all responses of the method, on every node. @default {none} */
   readonly invalidatedBy?: readonly (Pick<Topic, "name"> | string)[];
   /**
-   * Where the responses are: in the memory of each node, or in the store that `--kv` chooses for `muon.cache`.
+   * Where the responses are cached: in the memory of each node, or in the store that `--kv` chooses for `muon.cache`.
    *
    * @default {"memory"; on the edge with `invalidatedBy`, "store"}
    */
   readonly in?: "memory" | "store";
   /**
-   * Returns whose call it is. Calls with the same result share responses: `() => "everyone"`.
+   * Returns a string that identifies the caller. Calls with the same result share cached responses, so `() =>
+   * "everyone"` shares them among all callers.
    *
-   * @default {calls with the same account and token that agree in all that the guards and the handler read, also if it returns `undefined`}
+   * @default {calls share a response if they have the same account and token, and agree in everything that the guards and the handler read; this also applies if `by` returns `undefined`}
    */
   readonly by?: By;
 }
@@ -58,10 +62,10 @@ export interface CacheOptions {
 export const CACHE = { maxBytes: 16_777_216 } as const;
 
 /**
- * Keeps the responses of a method for each input and caller. Concurrent calls on a node share one run of the handler.
- * Errors, responses that set a cookie, and those with the status 206 or 304 are not kept.
+ * Caches the responses of a method for each input and caller. Concurrent calls on a node share one run of the handler.
+ * Errors, responses that set a cookie, and responses with the status 206 or 304 are not cached.
  *
- * It must be the last interceptor of a method without streams, or the service does not start.
+ * `cached` must be the last interceptor of a method that has no streams. Otherwise the service does not start.
  *
  * @throws {TypeError | RangeError} If an option is invalid.
  *
@@ -72,10 +76,10 @@ export const CACHE = { maxBytes: 16_777_216 } as const;
  */
 export function cached(options: CacheOptions): Interceptor {
   checkNames(options, { names: ["ttl", "maxBytes", "invalidatedBy", "in", "by"], of: "cached" });
-  const { ttl, maxBytes = CACHE.maxBytes, invalidatedBy = [], in: place, by } = { ...options };
+  const { ttl, maxBytes = CACHE.maxBytes, invalidatedBy = [], in: location, by } = { ...options };
   checkShared("cached", { ttl, maxBytes, by });
-  if (place !== undefined && place !== "memory" && place !== "store") {
-    throw new TypeError(`cached: in must be "memory" or "store": current value is ${valueText(place)}`);
+  if (location !== undefined && location !== "memory" && location !== "store") {
+    throw new TypeError(`cached: in must be "memory" or "store": current value is ${valueText(location)}`);
   }
   if (!Array.isArray(invalidatedBy)) {
     throw new TypeError(
@@ -86,20 +90,28 @@ export function cached(options: CacheOptions): Interceptor {
   topics.forEach(checkTopicName);
   return shortcut("cached", (site) => {
     const needsStore = site.edge && topics.length > 0;
-    if (needsStore && place === "memory") {
+    if (needsStore && location === "memory") {
       throw unfit(site, 'on the edge, an event reaches only one isolate, so invalidatedBy needs in: "store"');
     }
-    const shelf = (needsStore || place === "store" ? inStore : inMemory)(site, { ttl, maxBytes });
-    const cache = new Cache(site, { shelf, by, ttl, missesEvents: topics.length > 0 && !site.edge });
+    const partition = (needsStore || location === "store" ? partitionInStore : partitionInMemory)(site, {
+      ttl,
+      maxBytes,
+    });
+    const cache = new Cache(site, {
+      shelf: partition,
+      by,
+      ttl,
+      missesEvents: topics.length > 0 && !site.edge,
+    });
     return {
       respond: (call, handler) => cache.respond(call, handler),
-      uses: shelf,
-      events: { topics, handle: (_, context) => context.use(shelf).clear(context) },
+      uses: partition,
+      events: { topics, handle: (_, context) => context.use(partition).clear(context) },
     };
   }, { editionRows: by === undefined ? ["sharedBy"] : [] });
 }
 
-function inMemory({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
+function partitionInMemory({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
   return {
     name: `cache of ${endpoint.name}`,
     lasting: true,
@@ -107,54 +119,64 @@ function inMemory({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
   };
 }
 
-function inStore({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
+function partitionInStore({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
   return {
     name: `cache of ${endpoint.name}`,
     open: ({ use, system }) =>
       new StoreShelf(use(stores).of(BUCKET), system, { ...limits, method: endpoint.name }),
-    // A wrong setting fails the start. While the store is away, calls go on without it.
-    ready: (shelf) =>
-      (shelf as StoreShelf).store.ready(BUCKET).catch((error) => {
+    // A wrong store setting fails the startup, but an unreachable store does not: calls then run without the cache.
+    ready: (partition) =>
+      (partition as StoreShelf).store.ready(BUCKET).catch((error) => {
         if (!isUnavailable(error)) throw error;
       }),
   };
 }
 
-/** What a node remembers of a cache besides its responses. */
-interface State {
+/** The state of a method's cache on one node, apart from the cached responses. */
+interface CacheState {
   readonly loads: Loads;
   readonly misses: Misses;
-  /** The problems that are in the log. */
+  /** The problems that have been logged and have not cleared since. */
   readonly logged: Set<string>;
-  /** Whether the node's subscriptions are in place. */
+  /** Whether the node has subscribed to the topics that invalidate the cache. */
   readonly isSubscribed: () => boolean;
-  /** The invalidation that stands for all events before that. */
+  /**
+   * The initial clearing of the cache, which makes up for the invalidation events that the node missed before it
+   * subscribed.
+   */
   caughtUp?: Promise<void> | undefined;
 }
 
-/** A part of each key, so that releases with another format of entries share none. */
-const FORMAT = 2;
-/** Most entries that a call looks at before it runs the handler without the cache. */
+/**
+ * The version of the entry format. It is part of each cache key, so that releases with different formats share no
+ * entries.
+ */
+const ENTRY_FORMAT_VERSION = 2;
+/** The maximum number of cache entries that a call reads before it runs the handler without the cache. */
 const MAX_LOOKUPS = 8;
 
-/** A call that looks for its response. */
-interface Lookup {
+/** A call whose response is being looked up in the cache. */
+interface CacheLookup {
   readonly call: Invocation;
   readonly handler: Handler;
   /** Digest of the account and the input. */
   readonly request: string;
-  /** `undefined` if the option `by` has said whose call it is. */
+  /** The fields that describe the caller, or `undefined` if the option `by` has identified the caller. */
   readonly caller: CallerFields | undefined;
-  /** What the first key has of that caller. */
+  /** The caller's identifying fields, which are part of the first cache key that is looked up. */
   readonly identity: ReadonlyMap<Field, unknown> | undefined;
 }
 
-const UNREADABLE = "the cache cannot be read, so calls run the handler";
-const UNWRITABLE = "a response cannot be cached";
-const KEEPS_MISSING = "the cache keeps missing, because calls with the same input differ in these fields. " +
+const READ_FAILED_WARNING = "the cache cannot be read, so calls run the handler";
+const WRITE_FAILED_WARNING = "a response cannot be cached";
+const REPEATED_MISSES_WARNING =
+  "the cache keeps missing, because calls with the same input differ in these fields. " +
   "If they do not change the response, say whose call it is with the option by of cached()";
 
-/** A range, and "not modified", answer the headers of one request, whatever `by` says about its caller. */
+/**
+ * Whether a response must not be shared, whatever `by` returns: it sets a cookie, or its status is 206 (a range) or 304
+ * (not modified), which depend on the headers of one request.
+ */
 function isForOneRequest({ header = [] }: Response): boolean {
   return header.some(([name, value]) =>
     name === SET_COOKIE || (name === CHOSEN_STATUS && (value === "206" || value === "304"))
@@ -164,26 +186,29 @@ function isForOneRequest({ header = [] }: Response): boolean {
 /** The cache of one method. */
 class Cache {
   readonly #version: string;
-  readonly #shelf: Resource<Shelf>;
+  readonly #partition: Resource<Shelf>;
   readonly #by: By | undefined;
-  readonly #missesEvents: boolean;
-  readonly #mounted: boolean;
-  readonly #state: Resource<State>;
+  readonly #mayMissInvalidations: boolean;
+  readonly #mayHaveMiddleware: boolean;
+  readonly #state: Resource<CacheState>;
 
-  /** @param options `missesEvents`: whether invalidations are lost until a node subscribes. The edge's wait in a queue. */
+  /**
+   * @param options `missesEvents`: whether invalidation events are lost until the node has subscribed. On the edge they
+   *   are not lost, because they wait in a queue.
+   */
   constructor(
     { definition, endpoint, edge, web = false }: Site,
-    { shelf, by, ttl, missesEvents }: {
+    { shelf: partition, by, ttl, missesEvents }: {
       shelf: Resource<Shelf>;
       by: By | undefined;
       ttl: number;
       missesEvents: boolean;
     },
   ) {
-    this.#missesEvents = missesEvents;
-    this.#mounted = edge || web;
+    this.#mayMissInvalidations = missesEvents;
+    this.#mayHaveMiddleware = edge || web;
     this.#version = definition.version;
-    this.#shelf = shelf;
+    this.#partition = partition;
     this.#by = by;
     this.#state = {
       name: `loads of ${endpoint.name}`,
@@ -192,22 +217,29 @@ class Cache {
         loads: new Loads(system.clock, { polls: edge }),
         misses: new Misses(system.clock, ttl),
         logged: new Set(),
-        // A node subscribes before it registers.
+        // A node subscribes before it registers its address, so a known address proves that it has subscribed.
         isSubscribed: () => address() !== undefined,
       }),
     };
   }
 
   /**
-   * The first key has only who calls and the input. If the response there was for a call that differs, this call's values
-   * in the fields that it depends on lead to the next key.
+   * Responds from the cache, or runs the handler. The first cache key covers only the caller's identity and the input.
+   * If the response under that key depends on fields in which this call differs, the next key is derived from this
+   * call's values of those fields.
    */
   async respond(call: Invocation, handler: Handler): Promise<unknown> {
     const context = call.context!;
-    const chosen = await resultOf("by", this.#by?.(context));
-    const caller = chosen === undefined ? new CallerFields(context, FOR_CACHE) : undefined;
-    const request = exactDigest(FORMAT, this.#version, chosen, caller?.accountId, call.input);
-    const identity = caller?.identity({ mounted: this.#mounted });
+    const callerKey = await resultOf("by", this.#by?.(context));
+    const caller = callerKey === undefined ? new CallerFields(context, FOR_CACHE) : undefined;
+    const request = exactDigest(
+      ENTRY_FORMAT_VERSION,
+      this.#version,
+      callerKey,
+      caller?.accountId,
+      call.input,
+    );
+    const identity = caller?.identity({ mounted: this.#mayHaveMiddleware });
     let key = identity === undefined ? request : exactDigest(request, identity);
     for (let lookups = 0; lookups < MAX_LOOKUPS; lookups++) {
       const result = await this.#findOrLoad(key, { call, handler, request, caller, identity });
@@ -224,21 +256,28 @@ class Cache {
     return await handler(call);
   }
 
-  /** Returns what another call has left under a key. If there is none, returns or throws what the handler does. */
-  async #findOrLoad(key: string, lookup: Lookup): Promise<Shared | { readonly output: unknown }> {
+  /**
+   * Returns the result that another call has cached, or is loading, under a key. If there is none, runs the handler,
+   * and returns its output or throws its error.
+   */
+  async #findOrLoad(key: string, lookup: CacheLookup): Promise<Shared | { readonly output: unknown }> {
     const { call, handler, caller } = lookup;
     const context = call.context!;
-    const found = await this.#tolerate(UNREADABLE, context, () => this.#find(key, context));
-    // Without the generation, a running load may be older than the last invalidation.
+    const found = await this.#tryCacheOperation(READ_FAILED_WARNING, context, () => this.#find(key, context));
+    // Do not join a running load if the cache's generation is unknown, because that load may have begun before the last
+    // invalidation.
     if (found === undefined) return {};
     if (found.response !== undefined) return decode<Shared>(found.response);
-    let own: Promise<unknown> | undefined;
+    let handlerResult: Promise<unknown> | undefined;
     const load = async (): Promise<Shared> => {
       try {
-        const metadata = watchMetadata(context);
+        const getAddedMetadata = watchMetadata(context);
         Reads.of(context).beginHandler(context);
-        own = Promise.resolve(handler(call));
-        return await this.#keep({ output: await own, ...metadata() }, { ...found, key }, lookup);
+        handlerResult = Promise.resolve(handler(call));
+        return await this.#cacheResponse({ output: await handlerResult, ...getAddedMetadata() }, {
+          ...found,
+          key,
+        }, lookup);
       } catch (error) {
         return { error, varies: caller?.varies() };
       }
@@ -249,49 +288,60 @@ class Cache {
       load,
       caller,
     );
-    return own === undefined ? shared : { output: await own };
+    return handlerResult === undefined ? shared : { output: await handlerResult };
   }
 
-  /** A node catches up at its first call, so one that restarts again and again without serving drops nothing. */
+  /**
+   * Reads the cache. If the node may have missed invalidations, its first call clears the cache. This is not done at
+   * startup, so that a node that keeps restarting without serving calls drops no responses.
+   */
   async #find(key: string, context: Context): Promise<Found | undefined> {
-    const shelf = context.use(this.#shelf);
-    if (this.#missesEvents) {
+    const partition = context.use(this.#partition);
+    if (this.#mayMissInvalidations) {
       const state = context.use(this.#state);
       if (!state.isSubscribed()) return undefined;
-      await (state.caughtUp ??= Promise.resolve(shelf.clear(impatient(context))).catch((error) => {
+      await (state.caughtUp ??= Promise.resolve(partition.clear(impatient(context))).catch((error) => {
         state.caughtUp = undefined;
         throw error;
       }));
     }
-    return await shelf.get(key, context);
+    return await partition.get(key, context);
   }
 
-  async #keep(
+  async #cacheResponse(
     loaded: Response,
     { key, generation }: Found & { key: string },
-    { call, request, caller, identity }: Lookup,
+    { call, request, caller, identity }: CacheLookup,
   ): Promise<Shared> {
     const context = call.context!;
     if (isOver(context) || isForOneRequest(loaded)) return {};
     let shared: Shared = {};
-    await this.#tolerate(UNWRITABLE, context, () => {
-      // In this order: if the output contains the account or the metadata, only encoding it reads them.
+    await this.#tryCacheOperation(WRITE_FAILED_WARNING, context, () => {
+      // Encode before calling `varies()`. If the output contains the account or the metadata, their fields are first
+      // read, and so recorded, during encoding.
       shared = { response: encode(loaded), ...caller && { varies: caller.varies() } };
-      return context.use(this.#shelf).set(key, { generation, response: encode(shared) }, context);
+      return context.use(this.#partition).set(key, { generation, response: encode(shared) }, context);
     });
     const fields = caller && identity &&
       context.use(this.#state).misses.missed(request, { caller, identity, generation });
     if (fields !== undefined) {
-      context.log.warn(KEEPS_MISSING, { method: context.endpoint, fields: fields.join(", ") });
+      context.log.warn(REPEATED_MISSES_WARNING, { method: context.endpoint, fields: fields.join(", ") });
     }
     return shared;
   }
 
-  /** A cache that fails must not fail the call. The log gets one line until it works again. */
-  async #tolerate<T>(problem: string, context: Context, work: () => T | Promise<T>): Promise<T | undefined> {
+  /**
+   * Runs a cache operation, and returns `undefined` if it fails, because a cache failure must not fail the call. Each
+   * problem is logged once, until the operation succeeds again.
+   */
+  async #tryCacheOperation<T>(
+    problem: string,
+    context: Context,
+    operation: () => T | Promise<T>,
+  ): Promise<T | undefined> {
     const { logged } = context.use(this.#state);
     try {
-      const result = await work();
+      const result = await operation();
       logged.delete(problem);
       return result;
     } catch (error) {

@@ -26,34 +26,40 @@ import { type Comparable, comparables } from "./comparable.ts";
 import { canonical, digest } from "./digest.ts";
 import { type Field, Reads, unwatched } from "./reads.ts";
 
-/** What a response depends on besides the input, as it is stored. */
+/** The stored description of what a response depends on besides the input, like HTTP's `Vary`. */
 export interface Varies {
-  /** The fields, each with a digest of its value. */
+  /** The caller's fields that the response depends on, each with a digest of its value. */
   readonly fields: readonly (readonly [Field, string])[];
-  /** Whether further metadata would make a difference, too. */
+  /** Whether the response depends on the metadata as a whole, so that an additional key makes a call different, too. */
   readonly allMetadata: boolean;
 }
 
-/** Which read makes a field count: any, also one that passes it on; only that of the handler; or none. */
-type CountedRead = "any" | "handler" | "none";
+/**
+ * Which reads make a response depend on a field. `any`: every read, even one that only forwards the field. `handler`:
+ * only a read by the handler. `none`: no read.
+ */
+type RelevantReads = "any" | "handler" | "none";
 
-/** How closely callers are compared. */
+/** The rules that decide which differences between two callers matter. */
 export interface Comparison {
-  /** For fields that differ in each attempt: traces, request ids and the connection. */
-  readonly attempt: CountedRead;
-  /** For what a renewal changes in a verified token: its text, times and id. */
-  readonly token: CountedRead;
-  /** For fields that may differ in a retry: the client's address and program. */
-  readonly client: CountedRead;
-  /** Whether the order of fields in a value counts. */
+  /** The rule for fields that differ in each attempt: traces, request ids and the connection. */
+  readonly attempt: RelevantReads;
+  /** The rule for the parts of a verified token that change when it is renewed: its text, times and id. */
+  readonly token: RelevantReads;
+  /** The rule for fields that may differ in a retry: the client's address and user agent. */
+  readonly client: RelevantReads;
+  /** Whether the order of an object's fields matters when values are compared. */
   readonly exact: boolean;
-  /** Whether the key of a response has {@link CallerFields.identity} already. */
+  /** Whether the key of a response already includes {@link CallerFields.identity}. */
   readonly isIdentityInKey: boolean;
-  /** A part of each stored digest. It keeps readers of the store from trying out passwords. @default {none} */
+  /**
+   * A salt for each stored digest. It prevents readers of the store from testing guessed passwords against the digests.
+   * @default {none}
+   */
   readonly salt?: string;
 }
 
-/** For `cached`, where a needless difference costs only a miss. */
+/** The strict comparison that `cached` uses. There, treating equal callers as different costs only a cache miss. */
 export const FOR_CACHE: Comparison = {
   attempt: "handler",
   token: "any",
@@ -62,7 +68,10 @@ export const FOR_CACHE: Comparison = {
   isIdentityInKey: true,
 };
 
-/** For `once` and an idempotency key, where a needless difference refuses a retry. */
+/**
+ * Returns the lenient comparison that `once` uses for an idempotency key. There, treating equal callers as different
+ * would refuse a genuine retry.
+ */
 export function forRetries(key: string): Comparison {
   return {
     attempt: "none",
@@ -74,31 +83,37 @@ export function forRetries(key: string): Comparison {
   };
 }
 
-/** The caller of one call, as the handler gets to see it. Create it after the guards and before the handler. */
+/**
+ * The fields that describe the caller of one call, as the handler sees them. Create the instance after the guards have
+ * run, and before the handler.
+ */
 export class CallerFields {
   readonly #reads: Reads;
   readonly #metadata: Metadata;
   readonly #comparison: Comparison;
-  readonly #comparable: Comparable;
-  readonly #scheme: string;
-  /** The values as texts, by the names of their keys. They are taken at once, as the handler may change a value. */
+  readonly #toComparable: Comparable;
+  readonly #tokenScheme: string;
+  /**
+   * The entries of `ctx.values` as canonical strings, by key name. They are captured in the constructor, because the
+   * handler may change a value.
+   */
   readonly #values = new Map<string, string>();
-  /** The fields that say who calls. They count even if nobody reads them. */
-  readonly #identifying: readonly Field[];
+  /** The fields that identify the caller. They are compared even if no code reads them. */
+  readonly #identifyingFields: readonly Field[];
 
   constructor(context: Context, comparison: Comparison) {
     this.#reads = Reads.of(context);
     this.#metadata = unwatched(context.metadata);
     this.#comparison = comparison;
-    this.#comparable = context.use(comparables);
-    this.#scheme = context.use(tokenScheme);
+    this.#toComparable = context.use(comparables);
+    this.#tokenScheme = context.use(tokenScheme);
     for (const [{ name }, value] of this.#reads.values) {
       this.#values.set(
         name,
-        (this.#values.get(name) ?? "") + canonical(this.#comparable(value), comparison.exact),
+        (this.#values.get(name) ?? "") + canonical(this.#toComparable(value), comparison.exact),
       );
     }
-    this.#identifying = this.#findIdentifying();
+    this.#identifyingFields = this.#findIdentifyingFields();
   }
 
   /** The id of the caller's account, as a guard or the gateway has verified it. */
@@ -107,20 +122,21 @@ export class CallerFields {
   }
 
   /**
-   * Returns all that may say who calls, for a key.
+   * Returns every field that may identify the caller, for use in a cache key.
    *
-   * @param options `mounted`: whether a middleware may get a request first, and share its async context. muon cannot see
-   * what that reads, so the host, the certificate and unread metadata count.
+   * @param options `mounted`: whether a middleware may get the request first, and share its async context. muon cannot
+   *   see what that middleware reads, so the host, the certificate and unread metadata are included.
    */
   identity({ mounted }: { readonly mounted: boolean } = { mounted: true }): ReadonlyMap<Field, unknown> {
     const { account, sent, peer, extracted } = this.#reads;
-    const fields = [...this.#identifying, ...mounted ? ["certificate" as const] : []].sort();
+    const fields = [...this.#identifyingFields, ...mounted ? ["certificate" as const] : []].sort();
     const identity = new Map(fields.map((field) => [field, this.#valueOf(field)]));
     for (
       const key of Object.keys({ ...unlistedMetadata(sent), ...unlistedMetadata(this.#metadata) }).sort()
     ) {
       const field: Field = `metadata ${key}`;
-      // Each token of an account may have its own rights, and the stored fields of an earlier release may lack the token.
+      // Always include the token. Each token of an account may have different rights, and the fields that an earlier
+      // release has stored may lack the token.
       const isToken = key === "authorization" && account !== undefined;
       if (mounted || isToken) identity.set(field, [sent.get(key), this.#metadata.get(key)]);
       else if (extracted.includes(key)) identity.set(field, this.#valueOf(field));
@@ -133,61 +149,66 @@ export class CallerFields {
   /** Returns what the response depends on, according to the reads so far. */
   varies(): Varies {
     const { fields, allMetadata } = this.#reads;
-    const read = [...fields].filter(([field, byHandler]) => this.#counts(field, byHandler));
-    return { fields: this.#digests(read.map(([field]) => field), allMetadata), allMetadata };
+    const readFields = [...fields].filter(([field, byHandler]) => this.#isRelevant(field, byHandler));
+    return { fields: this.#digestFields(readFields.map(([field]) => field), allMetadata), allMetadata };
   }
 
-  /** Returns a field in which this call differs from the call that a response was for; `undefined` if there is none. */
+  /**
+   * Returns a field in which this call differs from the call that produced a stored response, or `undefined` if there
+   * is none.
+   */
   differenceFrom(varies: Varies): Field | undefined {
     return this.differencesFrom(varies)[0];
   }
 
-  /** Returns all fields in which this call differs from the call that a response was for. */
+  /** Returns all fields in which this call differs from the call that produced a stored response. */
   differencesFrom({ fields, allMetadata }: Varies): readonly Field[] {
     const stored = new Map(fields);
-    return differingFields(new Map(this.#digests([...stored.keys()], allMetadata)), stored);
+    return differingFields(new Map(this.#digestFields([...stored.keys()], allMetadata)), stored);
   }
 
   /** Returns a digest of this call's values in the fields that another response depends on. */
   digestFor({ fields, allMetadata }: Varies): string {
-    return digest(this.#digests(fields.map(([field]) => field), allMetadata));
+    return digest(this.#digestFields(fields.map(([field]) => field), allMetadata));
   }
 
-  #digests(read: readonly Field[], allMetadata: boolean): Varies["fields"] {
+  #digestFields(readFields: readonly Field[], allMetadata: boolean): Varies["fields"] {
     const { exact, isIdentityInKey, salt } = this.#comparison;
     const digestOf = (field: Field): string =>
       digest(salt, canonical(this.#valueOf(field), exact)).slice(0, 32);
-    const metadata = allMetadata ? this.#keys().map((key): Field => `metadata ${key}`) : [];
+    const metadata = allMetadata ? this.#metadataKeys().map((key): Field => `metadata ${key}`) : [];
     const fields = new Set([
-      ...isIdentityInKey ? [] : this.#identifying,
-      ...read,
-      ...metadata.filter((field) => this.#counts(field, false)),
+      ...isIdentityInKey ? [] : this.#identifyingFields,
+      ...readFields,
+      ...metadata.filter((field) => this.#isRelevant(field, false)),
     ]);
     return [...fields].sort().map((field) => [field, digestOf(field)]);
   }
 
-  #findIdentifying(): readonly Field[] {
+  #findIdentifyingFields(): readonly Field[] {
     const { account } = this.#reads;
     if (account !== undefined) {
-      const claims = Object.keys(account.claims ?? {}).filter(isLastingClaim);
+      const claims = Object.keys(account.claims ?? {}).filter(isStableClaim);
       return ["account", ...claims.map((name): Field => `claim ${name}`)];
     }
-    // A proxy may have checked them. Cookies are left out, as those of analytics change all the time.
-    const credentials = this.#keys().filter((key) => key !== "cookie" && isCredential(key));
+    // Without an account, credentials identify the caller, because a proxy may have checked them. Cookies are left out,
+    // because analytics cookies change all the time.
+    const credentials = this.#metadataKeys().filter((key) => key !== "cookie" && isCredential(key));
     return ["certificate", "metadata muon-account", ...credentials.map((key): Field => `credential ${key}`)];
   }
 
-  #counts(field: Field, byHandler: boolean): boolean {
-    const counted = this.#countedRead(field);
-    return counted === "any" || (counted === "handler" && byHandler);
+  #isRelevant(field: Field, byHandler: boolean): boolean {
+    const relevantReads = this.#relevantReadsOf(field);
+    return relevantReads === "any" || (relevantReads === "handler" && byHandler);
   }
 
-  #countedRead(field: Field): CountedRead {
+  #relevantReadsOf(field: Field): RelevantReads {
     const { attempt, token, client } = this.#comparison;
     const [kind, name] = partsOf(field);
     switch (kind) {
       case "metadata":
-        // muon reads these two in the handler's name: for its log, and for its stores.
+        // Ignore these two keys, because muon itself reads them while the handler runs: the trace for its log, and the
+        // fence for its stores.
         if (name === TRACEPARENT || name === FENCE) return "none";
         if (name === "authorization" && this.#isTokenVerified) return token;
         if (ATTEMPT_METADATA.test(name)) return attempt;
@@ -197,14 +218,18 @@ export class CallerFields {
       case "address":
         return attempt;
       case "value":
-        // Interceptors keep their own state there, such as the time at which the call began.
+        // Count only the handler's reads, because interceptors put their own state into `ctx.values`, such as the time
+        // at which the call began.
         return "handler";
       default:
         return "any";
     }
   }
 
-  /** Whether the account stands for the `authorization` that was sent. */
+  /**
+   * Whether the account represents the `authorization` that the caller sent: a guard has set an account, and no
+   * interceptor has replaced the header.
+   */
   get #isTokenVerified(): boolean {
     const { account, sent } = this.#reads;
     return account !== undefined && sent.get("authorization") === this.#metadata.get("authorization");
@@ -213,22 +238,25 @@ export class CallerFields {
   #valueOf(field: Field): unknown {
     const { account, peer, sent } = this.#reads;
     const [kind, name] = partsOf(field);
-    const sentAndSeen = [sent.get(name), this.#metadata.get(name)];
+    const originalAndCurrent = [sent.get(name), this.#metadata.get(name)];
     switch (kind) {
       case "metadata":
-        return name === "baggage" ? sentAndSeen.map((value) => baggageWithoutTrace(value)) : sentAndSeen;
+        return name === "baggage"
+          ? originalAndCurrent.map((value) => baggageWithoutTrace(value))
+          : originalAndCurrent;
       case "credential":
-        // If the gateway names the account, a token without claims says nothing more, and may be renewed.
-        return sentAndSeen.map((value) =>
-          lastingClaimsIn(value, { scheme: this.#scheme }) ?? sent.get("muon-account") ?? value
+        // If the gateway names the account, compare that name instead of a token without claims. Such a token adds no
+        // information, and may be renewed.
+        return originalAndCurrent.map((value) =>
+          lastingClaimsIn(value, { scheme: this.#tokenScheme }) ?? sent.get("muon-account") ?? value
         );
       case "claim":
-        return this.#comparable(account?.claims?.[name]);
+        return this.#toComparable(account?.claims?.[name]);
       case "value":
         return this.#values.get(name);
       case "account":
-        // A provider may give its accounts further fields.
-        return this.#comparable({ ...account, id: account?.id, scopes: undefined, claims: undefined });
+        // Compare the remaining fields too, because an auth provider may add its own fields to an account.
+        return this.#toComparable({ ...account, id: account?.id, scopes: undefined, claims: undefined });
       case "scopes":
         return account?.scopes;
       case "certificate":
@@ -238,7 +266,7 @@ export class CallerFields {
     }
   }
 
-  #keys(): readonly string[] {
+  #metadataKeys(): readonly string[] {
     return [...this.#reads.sent, ...this.#metadata].map(([key]) => key);
   }
 }
@@ -251,33 +279,37 @@ export function differingFields(
   return [...new Set([...a.keys(), ...b.keys()])].filter((field) => a.get(field) !== b.get(field));
 }
 
-/** Splits a field such as `claim iss`. */
+/** Splits a field such as `claim iss` into its kind and its name. */
 export function partsOf(field: Field): readonly [kind: string, name: string] {
   const [kind] = field.split(" ", 1) as [string];
   return [kind, field.slice(kind.length + 1)];
 }
 
-function isLastingClaim(name: string): boolean {
+function isStableClaim(name: string): boolean {
   return !TOKEN_CLAIMS.test(name) && !SESSION_CLAIMS.test(name) && !SCOPE_CLAIMS.test(name);
 }
 
 /** Options of {@link lastingClaimsIn}. */
 interface ClaimsOptions {
-  /** The scheme that the token may have besides `Bearer`. */
+  /** The authorization scheme that is accepted besides `Bearer`. */
   readonly scheme: string;
-  /** Writes the claims. @default {with their lists in the given order} */
+  /** Serializes the claims. @default {canonical text, in which lists keep their order} */
   readonly toText?: (claims: object) => string | undefined;
-  /** Whether a claim counts. @default {all but the times, the ids of the token and its login, and the scopes} */
+  /**
+   * Whether a claim is included in the result.
+   * @default {all but the times, the ids of the token and its login, and the scopes}
+   */
   readonly lasts?: (name: string) => boolean;
 }
 
 /**
- * Returns the claims of a JSON Web Token that a renewal keeps; `undefined` for another credential. Anybody can have written
- * them. But code that checks the token must read it, and then its whole text counts.
+ * Returns the claims of a JSON Web Token that stay the same when it is renewed, or `undefined` for any other
+ * credential. The claims are not verified, so they may be forged. That is safe: code that verifies the token must read
+ * it, and then the token's whole text is compared.
  */
 export function lastingClaimsIn(
   credential: string | undefined,
-  { scheme, toText = (claims) => canonical(claims, false), lasts = isLastingClaim }: ClaimsOptions,
+  { scheme, toText = (claims) => canonical(claims, false), lasts = isStableClaim }: ClaimsOptions,
 ): string | undefined {
   const payload = /^[\w-]+\.([\w-]+)\.[\w-]+$/.exec(tokenIn(credential, scheme) ?? credential ?? "")?.[1];
   if (payload === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Idempotency keys in the store. A call claims its key before the handler runs, and then replaces the claim with how it
- * ended. `contributing/stored_formats.md` describes the entries.
+ * Stores idempotency keys. A call claims its key before the handler runs, and afterwards replaces the claim with the
+ * handler's outcome. `contributing/stored_formats.md` describes the entries.
  *
  * @module
  */
@@ -15,74 +15,83 @@ import { type Store, type StoreCall, stores } from "../kv/stores.ts";
 import type { RepeatingCaller, StoredCaller } from "./repeats.ts";
 import { decode, encode, type Response } from "./response.ts";
 
-/** Id of the errors, and name of the bucket. */
+/** The `id` of the errors that `once` throws, and the name of its bucket in the store. */
 export const ID = "muon.once";
 
-/** Time after a handler's deadline in which repeats still wait for its response, in ms. */
+/** How long repeated calls still wait for the first call's response after its handler's deadline, in ms. */
 export const GRACE = 5_000;
-/** Longest time that a response waits until it is stored, in ms. It also waits at most half of the time that is left. */
-const END_WAIT = 500;
-/** First and longest pause of a repeat between two reads, in ms. */
-const POLL = { first: 10, longest: 250 } as const;
-/** Pauses between the attempts to store an ending, in ms. */
-const RETRIES = [100, 1_000, 3_000] as const;
+/**
+ * The longest time that a response is held back while it is being stored, in ms. The wait is also limited to half of
+ * the call's remaining time.
+ */
+const OUTCOME_WRITE_TIMEOUT = 500;
+/**
+ * The first and the longest delay between two polls of the store, while a repeated call waits for the first call, in
+ * ms.
+ */
+const POLL_DELAY = { first: 10, longest: 250 } as const;
+/** The delays between the attempts to store a handler's outcome, in ms. */
+const WRITE_RETRY_DELAYS = [100, 1_000, 3_000] as const;
 
-/** How a handler ended. After a `failure`, nobody knows whether it took effect. */
+/** The outcome of a handler. After a `failure`, it is unknown whether the handler took effect. */
 export type Ending = { readonly response: Response } | { readonly failure: Status } | "no effect";
 
-/** What a call asks for. */
+/** A call's request to claim an idempotency key. */
 export interface Wanted {
   /** The key in the bucket. */
   readonly key: string;
   /** Digest of the method and the input. */
   readonly input: string;
-  /** The same with the metadata of a caller without an account. Earlier releases store and compare only this digest. */
+  /**
+   * Like `input`, but for a caller without an account it also covers the metadata. Earlier releases store and compare
+   * only this digest.
+   */
   readonly request: string;
-  /** Who calls; `undefined` if the option `by` has decided that. */
+  /** The caller, or `undefined` if the option `by` has identified the caller. */
   readonly caller: RepeatingCaller | undefined;
   /** Digest of the result of the option `compare`; `undefined` if there is none. */
   readonly compared: string | undefined;
-  /** Time for the handler, in ms. It begins with the write of the claim. */
+  /** How long the handler may run, in ms, counted from the write of the claim. */
   readonly timeout: number;
   /** Whether the handler may run again after a failure. */
   readonly again: boolean;
-  /** How long the entry is kept, in ms. */
+  /** How long the entry stays in the store, in ms. */
   readonly ttl: number;
-  /** Whether that time begins anew with each repeat. */
+  /** Whether each repeated call restarts the `ttl`. */
   readonly renews: boolean;
-  /** Largest entry, in bytes. */
+  /** The maximum size of the entry, in bytes. */
   readonly maxBytes: number;
 }
 
-/** One call's use of a key. */
+/** One call's attempt to claim an idempotency key. */
 export interface Attempt extends Wanted {
-  /** The call. */
+  /** The context of the call. */
   readonly context: Context;
-  /** Id of its claim. */
+  /** The id that marks the stored claim as belonging to this call. */
   readonly id: string;
 }
 
-/** The right to run the handler. */
+/** A claimed idempotency key, which gives a call the right to run the handler. */
 export interface Claim extends Attempt {
-  /** Revision of its entry. */
+  /** The revision of the claim's entry in the store. */
   readonly revision: number;
 }
 
-interface Entry extends StoredCaller {
+interface KeyEntry extends StoredCaller {
   readonly request: string;
-  /** Missing in the entries of earlier releases, as is `varies`. */
+  /** Digest of the method and the input. The entries of earlier releases lack this field and `varies`. */
   readonly input?: string;
-  /** As {@link Wanted.compared}, once the handler has ended. */
+  /** The digest of the result of the option `compare`. It is stored once the handler has ended. */
   readonly compared?: string;
-  /** Id of a claim. */
+  /** The id of the claim, while the handler runs. */
   readonly claim?: string;
-  /** When a claim's node counts as dead, in ms since 1970. */
+  /** When the node that holds the claim is presumed dead, in ms since the epoch. */
   readonly until?: number;
   readonly response?: Response;
   readonly failure?: Status;
 }
 
-/** The keys of all methods. */
+/** Claims idempotency keys and stores their outcomes, for all methods of a process. */
 export class Claims {
   readonly store: Store;
   readonly #system: System;
@@ -93,62 +102,71 @@ export class Claims {
   }
 
   /**
-   * Claims a key, or returns the response of the call that has. Waits while that call runs.
+   * Claims a key, or returns the response of the call that claimed it first. Waits while that first call is running.
    *
-   * @throws {MuonError} `invalid_argument` if it had another request or caller; `aborted` if it left no response.
+   * @throws {MuonError} `invalid_argument` if the first call had another request or caller; `aborted` if the first call
+   *   left no response.
    */
-  async claim(context: Context, wanted: Wanted): Promise<Claim | { readonly response: Response }> {
+  async claim(context: Context, claimRequest: Wanted): Promise<Claim | { readonly response: Response }> {
     const { clock, entropy } = this.#system;
-    const attempt = { ...wanted, key: `${ID}/${wanted.key}`, context, id: uuid(entropy) };
-    for (let pause: number = POLL.first;; pause = Math.min(2 * pause, POLL.longest)) {
+    const attempt = { ...claimRequest, key: `${ID}/${claimRequest.key}`, context, id: uuid(entropy) };
+    for (let delay: number = POLL_DELAY.first;; delay = Math.min(2 * delay, POLL_DELAY.longest)) {
       const { entry, revision } = await this.#read(attempt, context);
-      if (entry?.claim === attempt.id) return await this.#begin(attempt, revision, entry.until!);
-      if (entry !== undefined) checkRepeat(entry, wanted);
+      if (entry?.claim === attempt.id) return await this.#confirmClaim(attempt, revision, entry.until!);
+      if (entry !== undefined) checkRepeat(entry, claimRequest);
       if (entry?.response !== undefined) {
-        this.#renew(attempt, entry, revision);
+        this.#renewTtl(attempt, entry, revision);
         return { response: entry.response };
       }
       if (entry?.until !== undefined && clock.wall() < entry.until) {
-        await sleep(clock, pause, { signal: context.signal });
+        await sleep(clock, delay, { signal: context.signal });
         continue;
       }
-      if (entry !== undefined && !wanted.again) {
-        this.#renew(attempt, entry, revision);
-        throw interrupted(entry);
+      if (entry !== undefined && !claimRequest.again) {
+        this.#renewTtl(attempt, entry, revision);
+        throw firstCallInterruptedError(entry);
       }
-      const until = clock.wall() + Math.ceil(wanted.timeout) + GRACE;
-      const claimed = await this.#take(attempt, revision, until);
-      if (claimed !== undefined) return await this.#begin(attempt, claimed, until);
+      const expiresAt = clock.wall() + Math.ceil(claimRequest.timeout) + GRACE;
+      const claimRevision = await this.#writeClaim(attempt, revision, expiresAt);
+      if (claimRevision !== undefined) return await this.#confirmClaim(attempt, claimRevision, expiresAt);
     }
   }
 
   /**
-   * Stores how a handler ended. It never rejects, and a slow write goes on in the background: if the store is away, the
-   * caller needs the response all the more.
+   * Stores a handler's outcome. This never rejects, and a slow write continues in the background: if the store is
+   * unreachable, the caller cannot get the response from a retry, so it must get it now.
    */
-  async end(claim: Claim, ending: Ending): Promise<void> {
+  async end(claim: Claim, outcome: Ending): Promise<void> {
     const { context } = claim;
     const { promise, resolve } = Promise.withResolvers<void>();
-    const wait = Math.floor(Math.min(END_WAIT, context.remaining() / 2));
-    const timer = this.#system.clock.after(wait, resolve, { background: false });
+    const maxWait = Math.floor(Math.min(OUTCOME_WRITE_TIMEOUT, context.remaining() / 2));
+    const timer = this.#system.clock.after(maxWait, resolve, { background: false });
     context.waitUntil(
-      this.#valueOf(claim, ending).then(async (value) => {
-        const written = await this.#write(claim, value, claim.revision).catch((): undefined => undefined);
+      this.#encodeOutcome(claim, outcome).then(async (value) => {
+        const writtenRevision = await this.#write(claim, value, claim.revision).catch((): undefined =>
+          undefined
+        );
         resolve();
-        if (written === undefined) await this.#retry(claim, value);
+        if (writtenRevision === undefined) await this.#retryReplacingClaim(claim, value);
       }),
     );
     await promise;
     timer.cancel();
   }
 
-  async #read({ key }: Attempt, call?: StoreCall): Promise<{ entry: Entry | undefined; revision: number }> {
+  async #read(
+    { key }: Attempt,
+    call?: StoreCall,
+  ): Promise<{ entry: KeyEntry | undefined; revision: number }> {
     const found = await this.store.use((kv) => kv.get(key), call, `get ${ID}`);
-    return { entry: found && decode<Entry>(found.value), revision: found?.revision ?? 0 };
+    return { entry: found && decode<KeyEntry>(found.value), revision: found?.revision ?? 0 };
   }
 
-  /** A blocked run repeats its call each hour for as long as its bug lasts, which may be longer than any `ttl`. */
-  #renew(attempt: Attempt, entry: Entry, revision: number): void {
+  /**
+   * Restarts the entry's `ttl` in the background. A blocked workflow run repeats its call every hour until its bug is
+   * fixed, which may take longer than any `ttl`.
+   */
+  #renewTtl(attempt: Attempt, entry: KeyEntry, revision: number): void {
     if (!attempt.renews) return;
     const { context } = attempt;
     context.waitUntil(
@@ -158,21 +176,21 @@ export class Claims {
     );
   }
 
-  async #take(attempt: Attempt, revision: number, until: number): Promise<number | undefined> {
+  async #writeClaim(attempt: Attempt, revision: number, expiresAt: number): Promise<number | undefined> {
     const { request, input, id, context, timeout } = attempt;
-    const time = Math.ceil(timeout) + GRACE;
-    const value = encode({ request, input, claim: id, until } satisfies Entry);
+    const claimDuration = Math.ceil(timeout) + GRACE;
+    const value = encode({ request, input, claim: id, until: expiresAt } satisfies KeyEntry);
     try {
-      return await this.#write({ ...attempt, ttl: attempt.ttl + time }, value, revision);
+      return await this.#write({ ...attempt, ttl: attempt.ttl + claimDuration }, value, revision);
     } catch (error) {
-      // The claim may be written nevertheless.
-      context.waitUntil(this.#retry(attempt, null));
+      // Remove the claim in the background, because the failed write may have been applied.
+      context.waitUntil(this.#retryReplacingClaim(attempt, null));
       throw error;
     }
   }
 
-  async #begin(attempt: Attempt, revision: number, until: number): Promise<Claim> {
-    const claim = { ...attempt, revision, timeout: until - GRACE - this.#system.clock.wall() };
+  async #confirmClaim(attempt: Attempt, revision: number, expiresAt: number): Promise<Claim> {
+    const claim = { ...attempt, revision, timeout: expiresAt - GRACE - this.#system.clock.wall() };
     if (claim.timeout > 0 && attempt.context.remaining() > 0) return claim;
     await this.end(claim, "no effect");
     throw new MuonError("deadline_exceeded", "The time for the call was over before its handler began", {
@@ -180,38 +198,42 @@ export class Claims {
     });
   }
 
-  /** Returns what replaces a claim; `null`: nothing. */
-  async #valueOf(attempt: Attempt, ending: Ending): Promise<Uint8Array | null> {
-    const { request, input, caller, compared, again, maxBytes, context } = attempt;
-    const compares = compared !== undefined;
-    const entryWith = (end: Pick<Entry, "response" | "failure">): Uint8Array =>
+  /** Returns the encoded entry that replaces a claim, or `null` if the claim is to be deleted. */
+  async #encodeOutcome(attempt: Attempt, outcome: Ending): Promise<Uint8Array | null> {
+    const { request, input, caller, compared, again: mayRerun, maxBytes, context } = attempt;
+    const hasCompareResult = compared !== undefined;
+    const entryWith = (outcomeFields: Pick<KeyEntry, "response" | "failure">): Uint8Array =>
       encode(
         {
           request,
           input,
-          ...compares && { compared },
-          ...caller?.toStored({ compares }),
-          ...end,
-        } satisfies Entry,
+          ...hasCompareResult && { compared },
+          ...caller?.toStored({ compares: hasCompareResult }),
+          ...outcomeFields,
+        } satisfies KeyEntry,
       );
-    if (ending === "no effect" || (again && "failure" in ending)) return null;
-    if ("failure" in ending) return entryWith(ending);
+    if (outcome === "no effect" || (mayRerun && "failure" in outcome)) return null;
+    if ("failure" in outcome) return entryWith(outcome);
     try {
-      // If the output contains the account or the metadata, only encoding it reads them.
-      if (caller !== undefined) encode(ending);
-      const value = entryWith(ending);
-      const most = Math.min(maxBytes, (await this.store.open()).can.maxValue);
-      if (value.length <= most) return value;
-      throw new RangeError(`it has ${value.length} bytes, and the limit is ${most}`);
+      // Encode the outcome before the caller's fields are collected. If the output contains the account or the
+      // metadata, their fields are first read, and so recorded, during encoding.
+      if (caller !== undefined) encode(outcome);
+      const value = entryWith(outcome);
+      const sizeLimit = Math.min(maxBytes, (await this.store.open()).can.maxValue);
+      if (value.length <= sizeLimit) return value;
+      throw new RangeError(`it has ${value.length} bytes, and the limit is ${sizeLimit}`);
     } catch (error) {
       context.log.warn("the response is not kept, so a repeat of this call will fail", {
         reason: messageOf(error),
       });
-      return again ? null : entryWith({ response: { error: NOT_KEPT } });
+      return mayRerun ? null : entryWith({ response: { error: RESPONSE_NOT_STORED_ERROR } });
     }
   }
 
-  /** The call's deadline does not apply: it would leave open whether the write has happened. */
+  /**
+   * Writes or deletes the entry of a key. The call's deadline does not apply, because after a timeout it would be
+   * unknown whether the write has happened.
+   */
   #write(
     { key, ttl, context }: Attempt,
     value: Uint8Array | null,
@@ -223,11 +245,11 @@ export class Claims {
     return this.store.use((kv, options) => kv.commit([step], options), call, `set ${ID}`);
   }
 
-  /** Replaces the claim of a call, if the key still has it. */
-  async #retry(attempt: Attempt, value: Uint8Array | null): Promise<void> {
+  /** Retries the replacement of a call's claim with `value`, as long as the key still holds that claim. */
+  async #retryReplacingClaim(attempt: Attempt, value: Uint8Array | null): Promise<void> {
     let error: unknown;
-    for (const pause of RETRIES) {
-      await sleep(this.#system.clock, pause);
+    for (const delay of WRITE_RETRY_DELAYS) {
+      await sleep(this.#system.clock, delay);
       try {
         const { entry, revision } = await this.#read(attempt);
         if (entry?.claim === attempt.id) await this.#write(attempt, value, revision);
@@ -242,7 +264,7 @@ export class Claims {
   }
 }
 
-/** The keys, in the store that `--kv` chooses. */
+/** The resource that stores idempotency keys, in the store that `--kv` chooses. */
 export const idempotencyKeys: Resource<Claims> = {
   name: "idempotency keys",
   open: ({ use, system }) => new Claims(use(stores).of(ID), system),
@@ -250,7 +272,7 @@ export const idempotencyKeys: Resource<Claims> = {
   report: ({ store }) => [{ name: "store", value: store.url }],
 };
 
-const NOT_KEPT = {
+const RESPONSE_NOT_STORED_ERROR = {
   id: ID,
   code: 409,
   status: "already_exists",
@@ -258,39 +280,46 @@ const NOT_KEPT = {
   own: true,
 } as const;
 
-const BY_ADVICE = "The service can say whose call it is with the option by of once()";
-const COMPARE_ADVICE =
-  `${BY_ADVICE}, or which values count with the option compare, which keeps the stored keys`;
+const BY_OPTION_HINT = "The service can say whose call it is with the option by of once()";
+const COMPARE_OPTION_HINT =
+  `${BY_OPTION_HINT}, or which values count with the option compare, which keeps the stored keys`;
 
-/** @throws {MuonError} `invalid_argument` if a call is no repeat of the call that an entry belongs to. */
-function checkRepeat(entry: Entry, { request, input, caller, compared }: Wanted): void {
+/** @throws {MuonError} `invalid_argument` if a call differs from the first call that used its idempotency key. */
+function checkRepeat(entry: KeyEntry, { request, input, caller, compared }: Wanted): void {
   if (entry.input === undefined) {
-    if (entry.request !== request) throw reused(`its method, input or metadata. ${BY_ADVICE}`);
+    if (entry.request !== request) throw keyReusedError(`its method, input or metadata. ${BY_OPTION_HINT}`);
     return;
   }
-  if (entry.input !== input) throw reused("its method or input");
+  if (entry.input !== input) throw keyReusedError("its method or input");
   const isCompared = compared !== undefined && entry.compared !== undefined;
-  if (isCompared && entry.compared !== compared) throw reused("the result of the option compare of once()");
+  if (isCompared && entry.compared !== compared) {
+    throw keyReusedError("the result of the option compare of once()");
+  }
   const field = caller?.differenceFrom(entry, { compared: isCompared, request: entry.request === request });
-  if (field !== undefined) throw reused(`the ${field}. ${isCompared ? BY_ADVICE : COMPARE_ADVICE}`);
+  if (field !== undefined) {
+    throw keyReusedError(`the ${field}. ${isCompared ? BY_OPTION_HINT : COMPARE_OPTION_HINT}`);
+  }
 }
 
-/** It advises no new key, with which an honest retry would take effect twice. */
-function reused(difference: string): MuonError {
-  return refusedRepeat(
+/**
+ * Returns the error for a key that is reused by a different call. The message must not suggest a new key: with one, a
+ * genuine retry would take effect twice.
+ */
+function keyReusedError(difference: string): MuonError {
+  return refusedRepeatError(
     "invalid_argument",
     `The first call with this Idempotency-Key may have taken effect, and this call differs from it in ${difference}`,
   );
 }
 
-function interrupted({ failure }: Entry): MuonError {
-  const how = failure === undefined ? "has not ended in its time" : `failed with ${failure}`;
-  return refusedRepeat(
+function firstCallInterruptedError({ failure }: KeyEntry): MuonError {
+  const outcomeText = failure === undefined ? "has not ended in its time" : `failed with ${failure}`;
+  return refusedRepeatError(
     "aborted",
-    `The first call with this Idempotency-Key ${how}, and may have taken effect. Find out whether it has`,
+    `The first call with this Idempotency-Key ${outcomeText}, and may have taken effect. Find out whether it has`,
   );
 }
 
-function refusedRepeat(status: Status, detail: string): MuonError {
+function refusedRepeatError(status: Status, detail: string): MuonError {
   return withReason(new MuonError(status, detail, { id: ID }), "outcome_unknown");
 }

@@ -1,5 +1,6 @@
 /**
- * Prepares what a guard has derived for a digest. That may be anything, such as a connection or a function.
+ * Converts a value that a guard has derived into data that can be digested. The value may be anything, even a
+ * connection or a function.
  *
  * @module
  */
@@ -9,26 +10,29 @@ import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes } from "../../runtime/util/bytes.ts";
 import { isPlainObject } from "../freeze.ts";
 
-/** Deepest nesting of a value that counts as data. Each cycle exceeds it. */
+/** The deepest nesting that a value may have and still count as data. Every cyclic value exceeds it. */
 export const MAX_DEPTH = 32;
 
-/** Returns what stands for a value in a digest. Data is compared by its content. Anything else equals only itself. */
+/**
+ * Returns the representation of a value in a digest. Data is compared by its content. Any other value equals only
+ * itself.
+ */
 export type Comparable = (value: unknown) => unknown;
 
-/** The {@link Comparable} of a node. No other node gives its objects the same ids. */
+/** The resource that provides a node's {@link Comparable}. It gives objects ids that no other node uses. */
 export const comparables: Resource<Comparable> = {
   name: "ids of objects",
   lasting: true,
   open({ system }) {
-    const node = uuid(system.entropy);
+    const nodeId = uuid(system.entropy);
     const ids = new WeakMap<object, number>();
-    let count = 0;
+    let nextId = 0;
     return (value) => {
       if (typeof value === "symbol") return { symbol: value.description };
       const visible = isData(value, 0) ? { data: value } : undefined;
       if (visible !== undefined && !mayHideState(value)) return visible;
-      if (!ids.has(value as object)) ids.set(value as object, count++);
-      return { ...visible, node, id: ids.get(value as object) };
+      if (!ids.has(value as object)) ids.set(value as object, nextId++);
+      return { ...visible, node: nodeId, id: ids.get(value as object) };
     };
   },
 };
@@ -36,17 +40,20 @@ export const comparables: Resource<Comparable> = {
 function isData(value: unknown, depth: number): boolean {
   if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return false;
   if (typeof value !== "object" || value === null || isBytes(value)) return true;
-  return contentOf(value)?.every((part) => isData(part, depth + 1)) ?? false;
+  return visiblePartsOf(value)?.every((part) => isData(part, depth + 1)) ?? false;
 }
 
-/** Whether data has more than a digest sees: a field that is not listed, or methods and getters, which reach private fields. */
+/**
+ * Whether a value may have state that a digest does not cover: a non-enumerable or symbol property, or methods and
+ * getters, which can reach private fields.
+ */
 function mayHideState(value: unknown): boolean {
   if (typeof value !== "object" || value === null || isBytes(value)) return false;
   const isBuiltIn = value instanceof Date || [Array, Map, Set, URL].some((type) => value instanceof type);
   if (!isBuiltIn && (Reflect.ownKeys(value).length > Object.keys(value).length || inheritsMembers(value))) {
     return true;
   }
-  return contentOf(value)!.some(mayHideState);
+  return visiblePartsOf(value)!.some(mayHideState);
 }
 
 function inheritsMembers(value: object): boolean {
@@ -55,11 +62,14 @@ function inheritsMembers(value: object): boolean {
   return Reflect.ownKeys(prototype).some((key) => key !== "constructor") || inheritsMembers(prototype);
 }
 
-/** Returns what a digest sees of an object; `undefined` if its state is hidden, or if looking would use it up. */
-function contentOf(value: object): readonly unknown[] | undefined {
+/**
+ * Returns the parts of an object that a digest covers. Returns `undefined` if the object's state is hidden, or if
+ * reading would consume it, as with an iterator.
+ */
+function visiblePartsOf(value: object): readonly unknown[] | undefined {
   if (Array.isArray(value) || value instanceof Map || value instanceof Set) return [...value];
   if (value instanceof Date || value instanceof URL) return [];
-  // The `toJSON` of a program's class may leave out the field that matters.
+  // Do not rely on `toJSON`, because a program's class may leave out the very field that matters.
   if (Symbol.iterator in value || "toJSON" in value) return undefined;
   if (Object.prototype.toString.call(value) !== "[object Object]") return undefined;
   const fields = Object.values(value);

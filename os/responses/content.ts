@@ -1,5 +1,5 @@
 /**
- * The content of a value: what stays the same when a retry loads an entity again, or brings a renewed token.
+ * Describes a value by its content, which stays the same when a retry loads an entity again or sends a renewed token.
  *
  * @module
  */
@@ -12,8 +12,8 @@ import { canonical } from "./digest.ts";
 import { describeClass } from "./transparent_class.ts";
 
 /**
- * Returns the content of a token's claims. Only a flat list of texts in a claim such as `groups` is a set. Any other list
- * may be a path, or begin with the current tenant.
+ * Returns a token's claims as comparable text. Order is ignored only for a flat list of strings in a claim such as
+ * `groups`. In any other list the order may matter: it may be a path, or begin with the current tenant.
  */
 export function contentOfClaims(claims: object): string | undefined {
   const sorted = Object.entries(claims).map(([name, claim]) => {
@@ -25,7 +25,7 @@ export function contentOfClaims(claims: object): string | undefined {
   return contentOf(Object.fromEntries(sorted));
 }
 
-/** Returns a text that equal values share in all processes; `undefined` if the value may have state that cannot be seen. */
+/** Returns a text that is the same for equal values in all processes, or `undefined` if the value may have hidden state. */
 export function contentOf(value: unknown, depth = 0): string | undefined {
   if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return undefined;
   if (
@@ -49,14 +49,18 @@ export function contentOf(value: unknown, depth = 0): string | undefined {
   return `${type}(${(isList ? parts : parts.sort()).join()})`;
 }
 
-/** Returns `undefined` if the fields of an object may not be all of its state. */
+/**
+ * Returns a description of an object's class (empty for a plain object), or `undefined` if the object may have state
+ * besides its fields.
+ */
 function typeOfObject(value: object): string | undefined {
-  const count = Object.keys(value).length;
-  if (Reflect.ownKeys(value).length > count) return undefined;
+  const fieldCount = Object.keys(value).length;
+  if (Reflect.ownKeys(value).length > fieldCount) return undefined;
   if (isPlainObject(value)) return "";
-  // A getter may load a relation. An instance without fields is a handle for something that is kept elsewhere.
+  // Treat two cases as hidden state. A getter may load a related entity, and an instance without fields is a handle for
+  // data that is stored elsewhere.
   const hasGetters = Object.values(Object.getOwnPropertyDescriptors(value)).some(({ get }) =>
     get !== undefined
   );
-  return hasGetters || count === 0 ? undefined : describeClass(Object.getPrototypeOf(value));
+  return hasGetters || fieldCount === 0 ? undefined : describeClass(Object.getPrototypeOf(value));
 }

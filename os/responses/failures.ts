@@ -1,5 +1,5 @@
 /**
- * Tells the failure of a node or of the network from an error that is a result.
+ * Distinguishes a failure of a node or of the network from an error that is a handler's regular result.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import type { MuonError, Status } from "../../runtime/model/errors.ts";
 
-const FAILURES: readonly Status[] = [
+const FAILURE_STATUSES: readonly Status[] = [
   "canceled",
   "unknown",
   "deadline_exceeded",
@@ -17,7 +17,7 @@ const FAILURES: readonly Status[] = [
   "data_loss",
 ];
 
-/** Whether an error says nothing about what a handler has done. */
+/** Whether an error is an unexpected failure, after which it is unknown what the handler has done. */
 export function isFailure(error: MuonError): boolean {
-  return declaredOf(error) === undefined && FAILURES.includes(error.status);
+  return declaredOf(error) === undefined && FAILURE_STATUSES.includes(error.status);
 }

@@ -1,5 +1,5 @@
 /**
- * Lets concurrent calls share one run of a handler.
+ * Lets concurrent calls share one load, which is a run of the handler after a cache miss.
  *
  * @module
  */
@@ -9,49 +9,59 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import type { CallerFields, Varies } from "./caller.ts";
 
-/** How long calls wait for a load before one of them begins another, in ms. */
+/** How long calls wait for another call's run of the handler before one of them starts a new run, in ms. */
 export const LOAD_WAIT = 30_000;
-/** Pause between two looks at another request's load on the edge, in ms. */
-const POLL = 10;
-/** A load that fails this many ms before its deadline may have failed because of it. */
-const SLACK = 10;
+/** On the edge, the interval at which a request polls for the result of another request's load, in ms. */
+const POLL_INTERVAL = 10;
+/** A load that fails within this many ms of its deadline may have failed because of the deadline. */
+const DEADLINE_MARGIN = 10;
 
-/** What the calls that waited get. Without a response or an error, each runs the handler itself. */
+/**
+ * The result of a load, for the calls that waited for it. If it has neither a response nor an error, each of those
+ * calls runs the handler itself.
+ */
 export interface Shared {
   /** The encoded response. */
   readonly response?: Uint8Array | undefined;
   /** What the handler threw. */
   readonly error?: unknown;
-  /** What the result depends on. @default {only the key} */
+  /** The caller's fields that the result depends on. @default {only the key} */
   readonly varies?: Varies | undefined;
 }
 
 interface Load {
-  /** On the steady clock. workerd may end a request at any point, so a load may never report its end. */
+  /**
+   * When other calls stop waiting for this load, in ms on the steady clock. The limit is needed because workerd may end
+   * a request at any point, so a load may never report its end.
+   */
   readonly until: number;
   readonly waiting: Set<() => void>;
   readonly caller: CallerFields | undefined;
   result?: Shared | "abandoned";
 }
 
-/** The running loads of a method. */
+/** Tracks the running loads of one method, so that concurrent calls with the same key share one run of the handler. */
 export class Loads {
   readonly #clock: Clock;
-  readonly #polls: boolean;
+  readonly #usesPolling: boolean;
   readonly #running = new Map<string, Load>();
 
-  /** @param options `polls`: whether calls look again and again. On workerd, no request may wake another one. */
+  /**
+   * @param options `polls`: whether waiting calls poll for the result instead of being woken. On workerd, one request
+   *   may not wake another.
+   */
   constructor(clock: Clock, { polls }: { readonly polls: boolean }) {
     this.#clock = clock;
-    this.#polls = polls;
+    this.#usesPolling = polls;
   }
 
   /**
-   * Returns the result of the load that runs for a key, or runs `load`. If the caller of a load gives up, one of the calls
-   * that wait for it begins the next.
+   * Returns the result of the load that is running for a key, or runs `load` if there is none. If the call that started
+   * a load is cancelled, one of the waiting calls starts the next load.
    *
-   * @param load It must not reject.
-   * @param caller Does not wait for a load that has already read a field in which it differs, and gets only `varies`.
+   * @param load Runs the handler. It must not reject.
+   * @param caller The caller of this call. If the running load has already read a field in which this caller differs,
+   *   the call does not wait, and gets only `varies`.
    */
   async share(
     key: string,
@@ -60,16 +70,16 @@ export class Loads {
     caller?: CallerFields,
   ): Promise<Shared> {
     for (;;) {
-      const other = this.#running.get(key);
-      if (other === undefined || other.until <= this.#clock.now()) {
+      const runningLoad = this.#running.get(key);
+      if (runningLoad === undefined || runningLoad.until <= this.#clock.now()) {
         return await this.#run(key, context, load, caller);
       }
-      const varies = other.caller?.varies();
+      const varies = runningLoad.caller?.varies();
       if (varies !== undefined && caller?.differenceFrom(varies) !== undefined) return { varies };
-      while (other.result === undefined && other.until > this.#clock.now()) {
-        await this.#wait(other, context.signal);
+      while (runningLoad.result === undefined && runningLoad.until > this.#clock.now()) {
+        await this.#wait(runningLoad, context.signal);
       }
-      if (typeof other.result === "object") return other.result;
+      if (typeof runningLoad.result === "object") return runningLoad.result;
     }
   }
 
@@ -84,25 +94,25 @@ export class Loads {
       waiting: new Set(),
       caller,
     };
-    const end = (result: Shared | "abandoned"): void => {
+    const finish = (result: Shared | "abandoned"): void => {
       load.result ??= result;
       if (this.#running.get(key) === load) this.#running.delete(key);
       for (const wake of load.waiting) wake();
     };
-    const abandon = (): void => end("abandoned");
+    const abandon = (): void => finish("abandoned");
     this.#running.set(key, load);
     context.signal.addEventListener("abort", abandon);
     const result = await run();
     context.signal.removeEventListener("abort", abandon);
-    end(isOver(context) ? "abandoned" : result);
+    finish(isOver(context) ? "abandoned" : result);
     return result;
   }
 
   async #wait(load: Load, signal: AbortSignal): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const ms = this.#polls ? POLL : Math.max(0, Math.ceil(load.until - this.#clock.now()));
+    const ms = this.#usesPolling ? POLL_INTERVAL : Math.max(0, Math.ceil(load.until - this.#clock.now()));
     const timer = this.#clock.after(ms, resolve, { background: false });
-    if (!this.#polls) load.waiting.add(resolve);
+    if (!this.#usesPolling) load.waiting.add(resolve);
     try {
       await untilAborted(promise, signal);
     } finally {
@@ -112,7 +122,10 @@ export class Loads {
   }
 }
 
-/** Whether the caller has given up. The handler may then have failed, or returned only a part, for that reason. */
+/**
+ * Whether the call is aborted or has almost reached its deadline. The handler may then have failed, or returned a
+ * partial result, for that reason.
+ */
 export function isOver(context: Context): boolean {
-  return context.signal.aborted || context.remaining() <= SLACK;
+  return context.signal.aborted || context.remaining() <= DEADLINE_MARGIN;
 }

@@ -1,5 +1,5 @@
 /**
- * Finds the fields because of which a cache keeps missing.
+ * Finds the caller fields that cause repeated cache misses.
  *
  * @module
  */
@@ -9,41 +9,44 @@ import { type CallerFields, differingFields } from "./caller.ts";
 import { exactDigest } from "./digest.ts";
 import type { Field } from "./reads.ts";
 
-/** How many misses in a row a field must cause. The first calls of a few visitors, who differ in a cookie, stay below it. */
+/**
+ * How many consecutive cache misses a field must cause before it is reported. The number is high enough that the first
+ * calls of a few visitors with different cookies do not reach it.
+ */
 export const MISSES_IN_A_ROW = 20;
-/** Most requests whose last miss is remembered. */
+/** The maximum number of requests whose last cache miss is remembered. */
 export const WATCHED_REQUESTS = 256;
 
 /** The last miss of a request. */
 interface Miss {
   readonly digests: ReadonlyMap<Field, string>;
-  /** For each field, the number of misses in a row in which it has changed. */
+  /** For each field, the number of consecutive misses in which its value has changed. */
   readonly changes: ReadonlyMap<Field, number>;
   readonly generation: string;
-  /** When its response expires, in ms on the steady clock. */
+  /** When the response that was cached after this miss expires, in ms on the steady clock. */
   readonly expires: number;
 }
 
-/** The misses of one method. A request is the digest of an account and an input. */
+/** Tracks the cache misses of one method. A request is identified by the digest of its account and input. */
 export class Misses {
   readonly #clock: Clock;
   readonly #ttl: number;
-  /** The oldest comes first. */
-  readonly #last = new Map<string, Miss>();
+  /** The last miss of each request, oldest first. */
+  readonly #lastMisses = new Map<string, Miss>();
   #hasReported = false;
 
-  /** @param ttl How long a response is kept, in ms. */
+  /** @param ttl How long a response stays in the cache, in ms. */
   constructor(clock: Clock, ttl: number) {
     this.#clock = clock;
     this.#ttl = ttl;
   }
 
-  /** Notes that a call has got the response of another call. */
+  /** Records a cache hit, which resets the request's count of misses. */
   hit(request: string): void {
-    this.#last.delete(request);
+    this.#lastMisses.delete(request);
   }
 
-  /** Notes that a call has run the handler. Returns the fields that keep causing misses, but only the first time. */
+  /** Records a cache miss. Returns the fields that keep causing misses, but only the first time that any are found. */
   missed(
     request: string,
     { caller, identity, generation }: {
@@ -56,17 +59,19 @@ export class Misses {
     const now = this.#clock.now();
     const digests = new Map(caller.varies().fields);
     for (const [field, value] of identity) digests.set(field, exactDigest(value));
-    const last = this.#last.get(request);
-    const couldHaveHit = last?.generation === generation && now < last.expires;
-    const changed = couldHaveHit ? differingFields(last.digests, digests) : [];
-    const changes = new Map(changed.map((field) => [field, (last?.changes.get(field) ?? 0) + 1]));
-    this.#last.delete(request);
-    this.#last.set(request, { digests, changes, generation, expires: now + this.#ttl });
-    if (this.#last.size > WATCHED_REQUESTS) this.#last.delete(this.#last.keys().next().value!);
+    const lastMiss = this.#lastMisses.get(request);
+    const couldHaveHit = lastMiss?.generation === generation && now < lastMiss.expires;
+    const changed = couldHaveHit ? differingFields(lastMiss.digests, digests) : [];
+    const changes = new Map(changed.map((field) => [field, (lastMiss?.changes.get(field) ?? 0) + 1]));
+    this.#lastMisses.delete(request);
+    this.#lastMisses.set(request, { digests, changes, generation, expires: now + this.#ttl });
+    if (this.#lastMisses.size > WATCHED_REQUESTS) {
+      this.#lastMisses.delete(this.#lastMisses.keys().next().value!);
+    }
     const causes = changed.filter((field) => changes.get(field) === MISSES_IN_A_ROW);
     if (causes.length === 0) return undefined;
     this.#hasReported = true;
-    this.#last.clear();
+    this.#lastMisses.clear();
     return causes;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * `once`: a call takes effect once, however often it is sent with the same idempotency key.
+ * The interceptor `once`, which makes a call take effect once, however often it is sent with the same idempotency key.
  *
  * @module
  */
@@ -32,24 +32,32 @@ import { isFailure } from "./failures.ts";
 
 /** Options of {@link once}. */
 export interface OnceOptions {
-  /** How long a key and its response are kept, in ms. With the edition, each repeat renews them. @default {24 hours} */
+  /**
+   * How long a key and its response are stored, in ms. If the service has an `edition`, each repeated call restarts
+   * this time. @default {24 hours}
+   */
   readonly ttl?: number;
-  /** Largest response that is kept, in bytes. The store may have a lower limit. @default {256 KiB} */
+  /** The maximum size of a stored response, in bytes. The store may have a lower limit. @default {256 KiB} */
   readonly maxBytes?: number;
   /**
-   * Returns whose call it is. Each result has its own keys, and nothing else then tells callers apart.
+   * Returns a string that identifies the caller. Each result has its own set of idempotency keys, and callers with the
+   * same result are not distinguished in any other way.
    *
-   * @default {the account, also if it returns `undefined`}
+   * @default {the account, which also applies if `by` returns `undefined`}
    */
   readonly by?: By;
   /**
-   * Returns what must be the same in a repeat, such as the ids of the tenant and the user in `ctx.values`. The result counts
-   * in place of `ctx.values`, and of the claims and headers that nobody reads. Unlike `by`, it keeps the stored keys.
+   * Returns a string that must be the same in a repeated call, such as the ids of the tenant and the user in
+   * `ctx.values`. The result is compared instead of `ctx.values`, and instead of the claims and headers that no code
+   * reads. Unlike adding `by`, adding this option leaves the stored keys valid.
    *
-   * @default {the values that the handler reads, also if it returns `undefined`}
+   * @default {the values that the handler reads, which also applies if `compare` returns `undefined`}
    */
   readonly compare?: By;
-  /** Whether a call without a key fails with `invalid_argument`. muon's client then creates no key. @default {false} */
+  /**
+   * Whether a call without a key fails with `invalid_argument`. If so, muon's client does not generate a key by itself.
+   * @default {false}
+   */
   readonly required?: boolean;
 }
 
@@ -57,19 +65,19 @@ export interface OnceOptions {
 export const ONCE = {
   ttl: 86_400_000,
   maxBytes: 262_144,
-  /** Least time of a handler whose method has no timeout, in ms. */
+  /** The minimum time that a handler gets if its method has no timeout, in ms. */
   timeout: 30_000,
-  /** Longest time of any handler, in ms. */
+  /** The maximum time that any handler gets, in ms. */
   longest: 86_400_000,
 } as const;
 
 /**
- * Runs a method at most once for each `Idempotency-Key` of an account, among all nodes that share a store. A repeat gets
- * the first response, and waits for it if necessary. It fails with `invalid_argument` if it differs in its input, in
- * its claims, or in something that the guards or the handler have read. If the first call failed unexpectedly or its node
- * died, a repeat fails with `aborted`, unless the method is `idempotent`.
+ * Runs a method at most once for each `Idempotency-Key` of an account, among all nodes that share a store. A repeated
+ * call gets the first call's response, and waits for it if necessary. The repeated call fails with `invalid_argument`
+ * if it differs in its input, in its claims, or in something that the guards or the handler have read. If the first
+ * call failed unexpectedly or its node died, a repeated call fails with `aborted`, unless the method is `idempotent`.
  *
- * It must be the last interceptor of a method without streams, or the service does not start.
+ * `once` must be the last interceptor of a method that has no streams. Otherwise the service does not start.
  *
  * @throws {TypeError | RangeError} If an option is invalid.
  *
@@ -97,51 +105,55 @@ export function once(options: OnceOptions = {}): Interceptor {
 
     async function respond(call: Invocation, handler: Handler): Promise<unknown> {
       const context = call.context!;
-      const key = keyOf(context);
+      const key = idempotencyKeyOf(context);
       if (key === undefined) {
-        if (required) throw keyMissing(name);
+        if (required) throw missingKeyError(name);
         return await handler(call);
       }
-      const chosen = await resultOf("by", by?.(context));
-      // If `compare` takes one cookie out of the header, the other cookies must not count.
+      const callerKey = await resultOf("by", by?.(context));
+      // Do not record what `compare` reads. If it takes one cookie from the header, the other cookies must not be
+      // compared.
       const compared = await resultOf("compare", Reads.of(context).unrecorded(() => compare?.(context)));
-      const { owner, proof } = ownerOf(context, chosen);
+      const { owner, proof: comparedMetadata } = ownerOf(context, callerKey);
       const input = digest(name, call.input, undefined);
-      // A handler that ended with an impatient caller would leave the key without a response.
-      const limit = context.deadline === undefined ? timeout : Math.max(timeout, context.remaining());
-      const keys = call.use(idempotencyKeys);
-      const found = await keys.claim(context, {
+      // Give the handler at least its full timeout. If it ended at a caller's shorter deadline, the key would be left
+      // without a response.
+      const handlerTimeout = context.deadline === undefined
+        ? timeout
+        : Math.max(timeout, context.remaining());
+      const keyStore = call.use(idempotencyKeys);
+      const claimOrResponse = await keyStore.claim(context, {
         key: `${call.service}/${digest(owner, key)}`,
         input,
-        request: proof === undefined ? input : digest(name, call.input, proof),
-        caller: chosen === undefined
+        request: comparedMetadata === undefined ? input : digest(name, call.input, comparedMetadata),
+        caller: callerKey === undefined
           ? new RepeatingCaller(context, { key, mounted: site.edge || site.web === true })
           : undefined,
         compared: compared === undefined ? undefined : digest(key, compared),
-        timeout: Math.min(limit, ONCE.longest),
+        timeout: Math.min(handlerTimeout, ONCE.longest),
         again: idempotent,
         ttl,
         renews: applies("renewedKeys", site.definition),
         maxBytes,
       });
-      if ("response" in found) {
+      if ("response" in claimOrResponse) {
         context.setHeader({ "idempotent-replayed": "true" });
-        return replay(found.response, context);
+        return replay(claimOrResponse.response, context);
       }
       Reads.of(context).beginHandler(context);
-      const metadata = watchMetadata(context);
-      // A caller whose connection breaks will ask again, so the handler goes on.
-      const detached = context.detach({ timeout: found.timeout });
+      const getAddedMetadata = watchMetadata(context);
+      // Let the handler continue if the caller disconnects, because that caller will retry.
+      const detached = context.detach({ timeout: claimOrResponse.timeout });
       let output: unknown;
       try {
         output = await handler(withContext(call, detached));
       } catch (error) {
-        await keys.end(found, endingOf(error, site, metadata()));
+        await keyStore.end(claimOrResponse, outcomeOfError(error, site, getAddedMetadata()));
         throw error;
       } finally {
         ((detached as Context & Parent).calls as Detachment).finish();
       }
-      await keys.end(found, { response: { output, ...metadata() } });
+      await keyStore.end(claimOrResponse, { response: { output, ...getAddedMetadata() } });
       return output;
     }
 
@@ -153,40 +165,44 @@ export function once(options: OnceOptions = {}): Interceptor {
   }, { editionRows: (by ?? compare) === undefined ? ["repeatedBy", "renewedKeys"] : ["renewedKeys"] });
 }
 
-function keyOf({ metadata }: Context): string | undefined {
-  const given = metadata.get(IDEMPOTENCY_KEY);
-  if (given === undefined) return undefined;
-  // The IETF's draft has quotes around the key, and most clients send none.
-  const key = given.replace(/^"(.*)"$/, "$1");
+function idempotencyKeyOf({ metadata }: Context): string | undefined {
+  const headerValue = metadata.get(IDEMPOTENCY_KEY);
+  if (headerValue === undefined) return undefined;
+  // Accept the key with or without quotes. The IETF draft has quotes around the key, but most clients send none.
+  const key = headerValue.replace(/^"(.*)"$/, "$1");
   if (isIdempotencyKey(key)) return key;
   const detail = `The Idempotency-Key must be ${IDEMPOTENCY_KEY_RULE}, such as a UUID`;
   throw new MuonError("invalid_argument", detail, { id: ID });
 }
 
-function keyMissing(endpoint: string): MuonError {
+function missingKeyError(endpoint: string): MuonError {
   const detail =
     `${endpoint} needs the header Idempotency-Key, or the call option idempotencyKey, such as a UUID`;
   return new MuonError("invalid_argument", detail, { id: ID });
 }
 
 /**
- * Returns whose keys a call uses, and the metadata that nodes of earlier releases compare. Nothing may be added to the
- * owner: a retry in which it differs, or which reaches such a node, would run again.
+ * Returns the `owner`, which scopes a call's idempotency keys, and as `proof` the metadata that nodes of earlier
+ * releases compare. Never add anything to the owner: the handler would run again for a retry that differs in the
+ * addition, or that reaches a node of an earlier release.
  */
-function ownerOf(context: Context, chosen: string | undefined): { owner: unknown; proof?: unknown } {
-  if (chosen !== undefined) return { owner: { by: chosen } };
+function ownerOf(context: Context, callerKey: string | undefined): { owner: unknown; proof?: unknown } {
+  if (callerKey !== undefined) return { owner: { by: callerKey } };
   const { account, peer } = Reads.of(context);
   if (account !== undefined) return { owner: { account: account.id } };
   const metadata = unwatched(context.metadata);
   return { owner: [metadata.get("muon-account"), peer.identity], proof: unlistedMetadata(metadata) };
 }
 
-function endingOf(thrown: unknown, { definition, endpoint }: Site, metadata: object): Ending {
+function outcomeOfError(thrown: unknown, { definition, endpoint }: Site, metadata: object): Ending {
   if (!(thrown instanceof MuonError)) return { failure: "internal" };
-  const inner: boolean = isOfCall(thrown as unknown);
-  const isUnfit = refusedValueOf(thrown) === `input of ${endpoint.name}`;
-  // The errors of muon's parts, such as a store, speak only of their own operation.
-  if (!inner && (isUnfit || (thrown.notProcessed && !thrown.id.startsWith("muon.")))) return "no effect";
+  const isFromInnerCall: boolean = isOfCall(thrown as unknown);
+  const isInvalidInput = refusedValueOf(thrown) === `input of ${endpoint.name}`;
+  // Ignore `notProcessed` in errors of muon's components, such as a store. There it describes only that component's
+  // operation, not the whole handler.
+  if (!isFromInnerCall && (isInvalidInput || (thrown.notProcessed && !thrown.id.startsWith("muon.")))) {
+    return "no effect";
+  }
   if (isFailure(thrown)) return { failure: thrown.status };
   const { status, answered, notProcessed } = thrown;
   const reply = asReply(thrown, { entry: { service: definition, definition: endpoint }, over: false });
@@ -195,7 +211,7 @@ function endingOf(thrown: unknown, { definition, endpoint }: Site, metadata: obj
     status,
     answered,
     notProcessed,
-    inner,
+    inner: isFromInnerCall,
     ...isOwnError(reply) && { own: true },
   };
   return { response: { error, ...metadata } };

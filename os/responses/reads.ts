@@ -1,6 +1,6 @@
 /**
- * Records what the interceptors and the handler of a call read about its caller. Only methods with `once` or `cached` get
- * a context that does so.
+ * Records what the interceptors and the handler of a call read about its caller. Only methods with `once` or `cached`
+ * get a context that records reads.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import { ORIGINAL_PEER, type WatchedPeer } from "../../runtime/server/shortcuts.ts";
 import { isPlainObject } from "../freeze.ts";
 
-/** Something that a handler can know about its caller. Errors show these names, and stored entries have them. */
+/** The name of something that a handler can read about its caller. These names appear in errors and in stored entries. */
 export type Field =
   | `${"metadata" | "credential" | "claim" | "value"} ${string}`
   | "account"
@@ -22,23 +22,26 @@ export type Field =
   | "host"
   | "address";
 
-/** What was read during one call. */
+/** Records which of the caller's fields were read during one call. */
 export class Reads {
   /** The fields that were read, each with whether the handler itself has asked for it by name. */
   readonly fields: Map<Field, boolean> = new Map();
-  /** The keys of the metadata that OpenTelemetry's propagator has read, and may give to the handler through its own API. */
+  /**
+   * The metadata keys that OpenTelemetry's propagator has read. The handler may get their values through
+   * OpenTelemetry's own API.
+   */
   readonly extracted: readonly string[];
-  /** The metadata before any interceptor could replace it. */
+  /** The metadata as the caller sent it, before any interceptor could replace it. */
   readonly sent: Metadata;
   /** The peer. Reading it here is not recorded. */
   readonly peer: Context["peer"];
   /** The account that a guard has verified. Reading it here is not recorded. */
   account: VerifiedAccount | undefined;
-  /** The other values of the call. Reading them here is not recorded. */
+  /** The entries of `ctx.values` other than the account. Reading them here is not recorded. */
   readonly values: Map<ValueKey<unknown>, unknown> = new Map();
-  /** Whether the metadata was read as a whole, so that a missing key counts, too. */
+  /** Whether the metadata was read as a whole. The response then also depends on which keys are absent. */
   allMetadata = false;
-  #inHandler = false;
+  #isInHandler = false;
   #isPaused = false;
 
   constructor({ metadata, peer, span }: Context & Pick<Parent, "span">) {
@@ -47,19 +50,22 @@ export class Reads {
     this.peer = peer;
   }
 
-  /** Returns the reads of a call that has passed {@link recordReads}. */
+  /** Returns the recorded reads of a call. The interceptor {@link recordReads} must have run for the call. */
   static of({ values }: Pick<Context, "values">): Reads {
     return (values as WatchedValues).reads;
   }
 
   /** Attributes all further reads to the handler. */
   beginHandler(context: Context): void {
-    // An interceptor may have put metadata of its own in place.
+    // Wrap the metadata again, because an interceptor may have replaced it.
     (context as Context & Invocation).metadata = new WatchedMetadata(unwatched(context.metadata), this);
-    this.#inHandler = true;
+    this.#isInHandler = true;
   }
 
-  /** Runs a function without recording what it reads before its first `await`. Other code may run after that. */
+  /**
+   * Runs a function without recording what it reads before its first `await`. Recording resumes there, because other
+   * code may run while the function waits.
+   */
   unrecorded<T>(read: () => T): T {
     this.#isPaused = true;
     try {
@@ -69,14 +75,17 @@ export class Reads {
     }
   }
 
-  /** Records a read. `byName` is false if the field is only passed on. */
+  /** Records a read of a field. `byName` is false if the field is only forwarded. */
   add(field: Field, byName = true): void {
     if (this.#isPaused) return;
-    if (this.fields.get(field) !== true) this.fields.set(field, byName && this.#inHandler);
-    if (field === "metadata authorization" && this.#inHandler) this.addAccount();
+    if (this.fields.get(field) !== true) this.fields.set(field, byName && this.#isInHandler);
+    if (field === "metadata authorization" && this.#isInHandler) this.addAccount();
   }
 
-  /** Records that code which is not watched has got the token or its account. */
+  /**
+   * Records a read of the scopes and all claims, because code whose reads cannot be observed has received the token or
+   * its account.
+   */
   addAccount(): void {
     this.add("scopes", false);
     for (const name of Object.keys(this.account?.claims ?? {})) this.add(`claim ${name}`, false);
@@ -90,10 +99,14 @@ export class Reads {
   }
 }
 
-/** Begins to record. It runs before all other interceptors, as a guard can hand what it reads to the handler in any way. */
+/**
+ * The interceptor that starts recording reads. It runs before all other interceptors, because a guard can pass what it
+ * reads to the handler in any way.
+ */
 export const recordReads: Interceptor = (next) => (call) => {
   const reads = new Reads(call.context!);
-  // OpenTelemetry has taken the baggage already, and gives it to the handler through its own API.
+  // Record the baggage as read, because OpenTelemetry has already extracted it, and gives it to the handler through its
+  // own API.
   if ((call as Invocation & Parent).span?.within !== undefined) reads.add("metadata baggage");
   call.metadata = new WatchedMetadata(reads.sent, reads);
   Object.defineProperties(call, {
@@ -103,99 +116,109 @@ export const recordReads: Interceptor = (next) => (call) => {
   return next(call);
 };
 
-/** Returns the same metadata, whose reads are not recorded. */
+/** Returns the underlying metadata, which can be read without the reads being recorded. */
 export function unwatched(metadata: Metadata): Metadata {
   return WatchedMetadata.plainOf(metadata);
 }
 
 class WatchedMetadata extends Metadata {
-  readonly #plain: Metadata;
+  readonly #underlying: Metadata;
   readonly #reads: Reads;
-  readonly #byName: boolean;
+  readonly #isReadByName: boolean;
 
-  constructor(plain: Metadata, reads: Reads, byName = true) {
-    super(plain.pairs);
-    this.#plain = plain;
+  constructor(underlying: Metadata, reads: Reads, byName = true) {
+    super(underlying.pairs);
+    this.#underlying = underlying;
     this.#reads = reads;
-    this.#byName = byName;
+    this.#isReadByName = byName;
   }
 
   static plainOf(metadata: Metadata): Metadata {
-    return #plain in metadata ? metadata.#plain : metadata;
+    return #underlying in metadata ? metadata.#underlying : metadata;
   }
 
   override get(key: string): string | undefined {
-    this.#reads.add(`metadata ${key.toLowerCase()}`, this.#byName);
-    return this.#plain.get(key);
+    this.#reads.add(`metadata ${key.toLowerCase()}`, this.#isReadByName);
+    return this.#underlying.get(key);
   }
 
-  /** muon takes the keys that a service forwards from here. */
+  /**
+   * Reads through this view do not count as reads by name, because muon uses it to copy the keys that a service
+   * forwards.
+   */
   override get bare(): Metadata {
-    return new WatchedMetadata(this.#plain, this.#reads, false);
+    return new WatchedMetadata(this.#underlying, this.#reads, false);
   }
 
   override get size(): number {
-    return (this.#byName ? this.#whole : this.#plain).size;
+    return (this.#isReadByName ? this.#readAsWhole : this.#underlying).size;
   }
 
   override get pairs(): readonly string[] {
-    return this.#whole.pairs;
+    return this.#readAsWhole.pairs;
   }
 
   override get byteLength(): number {
-    return this.#whole.byteLength;
+    return this.#readAsWhole.byteLength;
   }
 
   override with(init: MetadataInit | undefined): Metadata {
-    return new WatchedMetadata(this.#plain.with(init), this.#reads);
+    return new WatchedMetadata(this.#underlying.with(init), this.#reads);
   }
 
   override without(key: string): Metadata {
-    return new WatchedMetadata(this.#plain.without(key), this.#reads);
+    return new WatchedMetadata(this.#underlying.without(key), this.#reads);
   }
 
   override [Symbol.iterator](): IterableIterator<[string, string]> {
-    return this.#whole[Symbol.iterator]();
+    return this.#readAsWhole[Symbol.iterator]();
   }
 
   override toJSON(): Record<string, string> {
-    return this.#whole.toJSON();
+    return this.#readAsWhole.toJSON();
   }
 
-  get #whole(): Metadata {
+  get #readAsWhole(): Metadata {
     this.#reads.addAllMetadata();
-    return this.#plain;
+    return this.#underlying;
   }
 }
 
 class WatchedValues extends Values {
   readonly reads: Reads;
-  readonly #plain: Values;
+  readonly #underlying: Values;
 
-  constructor(plain: Values, reads: Reads) {
+  constructor(underlying: Values, reads: Reads) {
     super();
-    this.#plain = plain;
+    this.#underlying = underlying;
     this.reads = reads;
   }
 
   override get<T>(key: ValueKey<T>): T {
     if (key !== ACCOUNT) this.reads.add(`value ${key.name}`);
     else if (!isPlainObject(this.reads.account)) this.reads.addAccount();
-    return this.#plain.get(key);
+    return this.#underlying.get(key);
   }
 
   override set<T>(key: ValueKey<T>, value: T): void {
     if (key === ACCOUNT) this.reads.account = value as VerifiedAccount | undefined;
     else {
-      // The account records its own reads, so a renewed token makes no difference here.
-      const isAccount = isPlainObject(value) && Object.is(value, this.#plain.get(ACCOUNT));
+      // If the account is also stored under another key, record only a placeholder. The account records its own reads,
+      // so a renewed token must not make this value differ.
+      const isAccount = isPlainObject(value) && Object.is(value, this.#underlying.get(ACCOUNT));
       this.reads.values.set(key, isAccount ? Symbol("account") : value);
     }
-    this.#plain.set(key, key === ACCOUNT && isPlainObject(value) ? watchedAccount(this.reads) as T : value);
+    this.#underlying.set(
+      key,
+      key === ACCOUNT && isPlainObject(value) ? watchedAccount(this.reads) as T : value,
+    );
   }
 }
 
-/** It has getters, because `structuredClone` refuses a Proxy. */
+/**
+ * Returns a copy of the account that records reads of its claims and scopes. It uses getters, because `structuredClone`
+ * refuses a Proxy.
+ */
 function watchedAccount(reads: Reads): VerifiedAccount {
   const account = reads.account!;
   const claims = {};

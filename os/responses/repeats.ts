@@ -1,6 +1,7 @@
 /**
- * Decides whether a call with a used idempotency key comes from the caller who has used it. Nodes of earlier releases
- * decide that by `varies` alone, so its digests stay as they are, and further fields of an entry refine the result.
+ * Decides whether a call with an already used idempotency key comes from the caller that used the key first. Nodes of
+ * earlier releases decide that by `varies` alone, so its digests must not change. Further fields of the entry refine
+ * the result.
  *
  * @module
  */
@@ -29,19 +30,22 @@ import { contentOf, contentOfClaims } from "./content.ts";
 import { digest } from "./digest.ts";
 import { type Field, Reads, unwatched } from "./reads.ts";
 
-/** What an entry has about its caller, once the handler has ended. */
+/** What the entry of an idempotency key stores about its caller, once the handler has ended. */
 export interface StoredCaller {
-  /** What the ending depends on. */
+  /** The caller's fields that the handler's outcome depends on. */
   readonly varies?: Varies;
-  /** Digests of the content of some of those fields. A repeat may match either digest of a field. */
+  /**
+   * For some fields of `varies`, a second digest that covers only the value's content. A repeated call may match either
+   * digest of a field.
+   */
   readonly contents?: Varies["fields"];
-  /** The metadata by which a middleware in front may have recognized the caller. */
+  /** Digests of the metadata by which a middleware in front of the service may have recognized the caller. */
   readonly sent?: Varies["fields"];
-  /** The fields that the result of the option `compare` stands for. */
+  /** The fields that need not match if the results of the option `compare` match. */
   readonly replaced?: readonly Field[];
 }
 
-/** What a repeat is already known to share with the first call. */
+/** What a repeated call is already known to have in common with the first call. */
 export interface Agreement {
   /** Whether both calls have a result of the option `compare`, and it is the same. */
   readonly compared: boolean;
@@ -49,33 +53,36 @@ export interface Agreement {
   readonly request: boolean;
 }
 
-/** The caller of a method with `once`. Create it after the guards and before the handler. */
+/** The caller of a method with `once`. Create the instance after the guards have run, and before the handler. */
 export class RepeatingCaller {
   readonly #fields: CallerFields;
   readonly #reads: Reads;
-  readonly #key: string;
-  readonly #scheme: string;
-  /** They are taken at once, as the handler may change a value. */
+  readonly #idempotencyKey: string;
+  readonly #tokenScheme: string;
+  /** The content of each field, as text. It is captured in the constructor, because the handler may change a value. */
   readonly #contents = new Map<Field, readonly (string | undefined)[]>();
-  readonly #sent: ReadonlyMap<Field, string> | undefined;
+  readonly #sentMetadataDigests: ReadonlyMap<Field, string> | undefined;
 
-  /** @param options `mounted`: whether code that muon cannot watch may get a request first, and share its async context. */
+  /**
+   * @param options `mounted`: whether code whose reads muon cannot observe, such as a middleware, may get the request
+   *   first and share its async context.
+   */
   constructor(context: Context, { key, mounted }: { readonly key: string; readonly mounted: boolean }) {
     this.#fields = new CallerFields(context, forRetries(key));
     this.#reads = Reads.of(context);
-    this.#key = key;
-    this.#scheme = context.use(tokenScheme);
+    this.#idempotencyKey = key;
+    this.#tokenScheme = context.use(tokenScheme);
     const { account, values, sent } = this.#reads;
     for (const [{ name }, value] of values) {
       this.#addContent(`value ${name}`, contentOf(value));
     }
     if (account === undefined) this.#addTokens([sent, unwatched(context.metadata)]);
     else this.#addAccount(account);
-    this.#sent = mounted && account === undefined ? this.#digestsOf(sent) : undefined;
+    this.#sentMetadataDigests = mounted && account === undefined ? this.#digestsOf(sent) : undefined;
   }
 
-  /** Returns what to store, according to the reads so far. */
-  toStored({ compares }: { readonly compares: boolean }): StoredCaller {
+  /** Returns what to store about this caller, based on the reads so far. */
+  toStored({ compares: hasCompareResult }: { readonly compares: boolean }): StoredCaller {
     const varies = this.#fields.varies();
     const fields = varies.fields.map(([field]) => field);
     const contents = fields.flatMap((field) => {
@@ -85,47 +92,49 @@ export class RepeatingCaller {
     return {
       varies,
       contents,
-      ...this.#sent && { sent: [...this.#sent] },
-      ...compares && { replaced: fields.filter((field) => this.#isReplaceable(field)) },
+      ...this.#sentMetadataDigests && { sent: [...this.#sentMetadataDigests] },
+      ...hasCompareResult && { replaced: fields.filter((field) => this.#isReplaceable(field)) },
     };
   }
 
-  /** Names something in which this caller differs from that of an entry; `undefined` if there is nothing. */
+  /** Returns the name of a field in which this caller differs from the stored caller, or `undefined` if they match. */
   differenceFrom(
     { varies, contents = [], sent, replaced }: StoredCaller,
-    agrees: Agreement,
+    knownMatches: Agreement,
   ): string | undefined {
     if (varies === undefined) return undefined;
     const matches = (field: Field): boolean =>
-      (agrees.compared && replaced?.includes(field)) ||
+      (knownMatches.compared && replaced?.includes(field)) ||
       contents.some(([stored, content]) => stored === field && content === this.#contentDigest(field));
-    const different = this.#fields.differencesFrom(varies).find((field) => !matches(field));
-    if (different !== undefined || this.#sent === undefined || agrees.compared) return different;
-    if (sent === undefined) return agrees.request ? undefined : "metadata";
-    return differingFields(new Map(sent), this.#sent)[0];
+    const differingField = this.#fields.differencesFrom(varies).find((field) => !matches(field));
+    if (differingField !== undefined || this.#sentMetadataDigests === undefined || knownMatches.compared) {
+      return differingField;
+    }
+    if (sent === undefined) return knownMatches.request ? undefined : "metadata";
+    return differingFields(new Map(sent), this.#sentMetadataDigests)[0];
   }
 
-  #addAccount({ claims, scopes, ...others }: VerifiedAccount): void {
+  #addAccount({ claims, scopes, ...otherAccountFields }: VerifiedAccount): void {
     this.#addContent("scopes", contentOfClaims({ scopes }));
     for (const [name, claim] of Object.entries(claims ?? {})) {
       if (typeof claim !== "object" && !SCOPE_CLAIMS.test(name)) continue;
       this.#addContent(`claim ${name}`, contentOfClaims({ [name]: claim }));
     }
-    this.#addContent("account", contentOf(others));
+    this.#addContent("account", contentOf(otherAccountFields));
   }
 
-  #addTokens(sentAndSeen: readonly Metadata[]): void {
-    for (const [name, value] of sentAndSeen.flatMap((metadata) => [...metadata])) {
+  #addTokens(originalAndCurrent: readonly Metadata[]): void {
+    for (const [name, value] of originalAndCurrent.flatMap((metadata) => [...metadata])) {
       if (isCredential(name)) {
         this.#addContent(
           `credential ${name}`,
-          lastingClaimsIn(value, { scheme: this.#scheme, toText: contentOfClaims }),
+          lastingClaimsIn(value, { scheme: this.#tokenScheme, toText: contentOfClaims }),
         );
       }
     }
   }
 
-  /** A field has several contents if two keys of values have the same name. */
+  /** Adds a content to a field. A field has several contents if two keys of `ctx.values` have the same name. */
   #addContent(field: Field, content: string | undefined): void {
     this.#contents.set(field, [...this.#contents.get(field) ?? [], content]);
   }
@@ -135,7 +144,10 @@ export class RepeatingCaller {
     return contents === undefined || contents.includes(undefined) ? undefined : this.#digest(contents);
   }
 
-  /** The issuer stays, because the id of an account means nothing without it. */
+  /**
+   * Whether the result of the option `compare` may be compared instead of a field. The issuer claim is always compared,
+   * because an account's id means nothing without it.
+   */
   #isReplaceable(field: Field): boolean {
     const [kind, name] = partsOf(field);
     return kind === "value" || (kind === "claim" && name !== "iss" && !this.#reads.fields.has(field));
@@ -144,24 +156,28 @@ export class RepeatingCaller {
   #digestsOf(metadata: Metadata): ReadonlyMap<Field, string> {
     const digests = new Map<Field, string>();
     for (const [name, value] of Object.entries(unlistedMetadata(metadata))) {
-      const lasting = lastingPartOf(name, value, this.#scheme);
-      if (lasting !== undefined) digests.set(`metadata ${name}`, this.#digest(lasting));
+      const stablePart = stablePartOf(name, value, this.#tokenScheme);
+      if (stablePart !== undefined) digests.set(`metadata ${name}`, this.#digest(stablePart));
     }
     return digests;
   }
 
-  /** The key keeps readers of the store from trying out passwords. */
+  /**
+   * Returns a digest that is salted with the idempotency key, so that readers of the store cannot test guessed
+   * passwords against it.
+   */
   #digest(value: unknown): string {
-    return digest(this.#key, value).slice(0, 32);
+    return digest(this.#idempotencyKey, value).slice(0, 32);
   }
 }
 
-/** Returns the part of a header that a retry keeps; `undefined` if there is none. */
-function lastingPartOf(name: string, value: string, scheme: string): string | undefined {
+/** Returns the part of a header that stays the same in a retry, or `undefined` if there is none. */
+function stablePartOf(name: string, value: string, scheme: string): string | undefined {
   if (RETRY_METADATA.test(name)) return undefined;
   if (name === "baggage") return baggageWithoutTrace(value) || undefined;
   if (name === "cookie") return cookiesWithoutAnalytics(value) || undefined;
-  // A middleware may find the tenant by the login or the scopes.
-  const lasts = (claim: string): boolean => !TOKEN_CLAIMS.test(claim);
-  return lastingClaimsIn(value, { scheme, toText: contentOfClaims, lasts }) ?? JSON.stringify(value);
+  // Include the session and scope claims, because a middleware may use them to find the tenant.
+  const isStable = (claim: string): boolean => !TOKEN_CLAIMS.test(claim);
+  return lastingClaimsIn(value, { scheme, toText: contentOfClaims, lasts: isStable }) ??
+    JSON.stringify(value);
 }

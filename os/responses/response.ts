@@ -1,5 +1,5 @@
 /**
- * Records what a handler responds, and gives it to a later call.
+ * Records a handler's response, and replays it to a later call.
  *
  * @module
  */
@@ -17,13 +17,13 @@ import {
 } from "../../runtime/model/errors.ts";
 import { type Metadata, NEXT_COOKIE, SET_COOKIE } from "../../runtime/model/metadata.ts";
 
-type Pairs = readonly (readonly [string, string])[];
+type MetadataPairs = readonly (readonly [string, string])[];
 
 /** A response as it is stored. */
 export interface Response {
   /** The output, unless there is an `error`. */
   readonly output?: unknown;
-  /** What the handler threw. `inner`: it is the error of a call that the handler made. */
+  /** The error that the handler threw. `inner` is true if the error came from a call that the handler made. */
   readonly error?: {
     readonly id: string;
     readonly code: number;
@@ -33,24 +33,24 @@ export interface Response {
     readonly answered?: boolean;
     readonly notProcessed?: boolean;
     readonly inner?: boolean;
-    /** Whether the caller got an error of muon, which does not say how far the handler came. */
+    /** Whether the caller got an error from muon itself, which leaves it unknown how far the handler got. */
     readonly own?: boolean;
   };
   /** The headers that the handler set. */
-  readonly header?: Pairs;
-  /** The trailers that it set. */
-  readonly trailer?: Pairs;
+  readonly header?: MetadataPairs;
+  /** The trailers that the handler set. */
+  readonly trailer?: MetadataPairs;
 }
 
 let marshal: Marshal | undefined;
 
-/** The deepest nesting that a service can allow. */
+/** Returns the CBOR codec for stored responses. Its depth limit is the deepest nesting that a service can allow. */
 function codec(): Marshal {
   return marshal ??= cbor({ maxDepth: 1_000 }).bind();
 }
 
 /**
- * Returns bytes that share no memory with the value, or with the codec.
+ * Encodes a value as CBOR. The bytes share no memory with the value or with the codec.
  *
  * @throws {TypeError} If CBOR cannot write the value.
  */
@@ -58,29 +58,32 @@ export function encode(value: object): Uint8Array {
   return new Uint8Array(codec().encode(value));
 }
 
-/** Returns a value that shares no memory with the bytes. */
+/** Decodes CBOR. The value shares no memory with the bytes. */
 export function decode<T>(bytes: Uint8Array): T {
   return codec().decode(new Uint8Array(bytes)) as T;
 }
 
 /**
- * Call it before the handler. The result returns the headers and trailers that were set since. Those of outer
- * interceptors belong to one call.
+ * Returns a function that reports the headers and trailers set from this point on. Call `watchMetadata` before the
+ * handler. What outer interceptors have already set is left out, because it belongs to one call only.
  */
 export function watchMetadata(context: Context): () => Required<Pick<Response, "header" | "trailer">> {
   const call = context as Context & ResponseMetadata;
   const { header, trailer } = call;
-  return () => ({ header: added(header, call.header), trailer: added(trailer, call.trailer) });
-}
-
-function added(before: Metadata, after: Metadata): Pairs {
-  return [...after].filter(([key, value]) => before.get(key) !== value).map(([key, value]) => {
-    const cookies = key === SET_COOKIE && before.has(key) ? before.get(key) + NEXT_COOKIE : "";
-    return [key, value.startsWith(cookies) ? value.slice(cookies.length) : value];
+  return () => ({
+    header: addedMetadata(header, call.header),
+    trailer: addedMetadata(trailer, call.trailer),
   });
 }
 
-/** Does what the handler did: sets its headers and trailers, and returns its output or throws its error. */
+function addedMetadata(before: Metadata, after: Metadata): MetadataPairs {
+  return [...after].filter(([key, value]) => before.get(key) !== value).map(([key, value]) => {
+    const earlierCookies = key === SET_COOKIE && before.has(key) ? before.get(key) + NEXT_COOKIE : "";
+    return [key, value.startsWith(earlierCookies) ? value.slice(earlierCookies.length) : value];
+  });
+}
+
+/** Replays a stored response: sets its headers and trailers, and returns its output or throws its error. */
 export function replay({ output, error, header = [], trailer = [] }: Response, context: Context): unknown {
   if (header.length > 0) context.setHeader(header);
   if (trailer.length > 0) context.setTrailer(trailer);

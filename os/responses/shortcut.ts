@@ -1,5 +1,6 @@
 /**
- * What `once` and `cached` share: where they may be listed, and whose call it is.
+ * The common code of the shortcuts `once` and `cached`, which are interceptors that can respond without running the
+ * handler. It checks where they are listed, and how they identify the caller.
  *
  * @module
  */
@@ -16,35 +17,36 @@ import type { Shortcut, Site, WithOutermost } from "../../runtime/server/shortcu
 import { isStream } from "../../runtime/util/async.ts";
 import { recordReads } from "./reads.ts";
 
-/** Returns whose call it is; `undefined`: the default applies. */
+/** Returns a string that identifies the caller, or `undefined` to identify the caller in the default way. */
 export type By = (ctx: Context) => string | undefined | Promise<string | undefined>;
 
-/** What a shortcut does for one method. */
+/** The behaviour that `once` or `cached` adds to one method. */
 export interface Installed {
   /** Responds to a call, with or without the handler. */
   respond(call: Invocation, handler: Handler): unknown;
-  /** The service checks it before it listens. */
+  /** The resource that the shortcut needs. The service checks that the resource is ready before it listens. */
   readonly uses: AnyResource;
-  /** Added to the method's record. @default {none} */
+  /** Metadata that is added to the method's record in the registry. @default {none} */
   readonly metadata?: Readonly<Record<string, string>>;
   /** Topics that each node subscribes to, and their handler. @default {none} */
   readonly events?: { readonly topics: readonly string[]; handle(event: unknown, context: Context): unknown };
 }
 
 /**
- * Returns an interceptor that works only as the last one of a method, and fails the start anywhere else. Any interceptor
- * may be a guard, so none may come after it.
+ * Returns an interceptor that works only as the last interceptor of a method, and fails the startup in any other
+ * position. It can skip the handler, so no interceptor may follow it: that interceptor might be a guard.
  *
- * @param install Throws {@link unfit} if the method is not suitable.
- * @param unwritten The rows of the edition that ask for an option which the shortcut lacks.
+ * @param install Sets up the shortcut for one method. It throws the error of {@link unfit} if the method is not
+ *   suitable.
+ * @param unsetOptionRows The rows of the edition (its rules) that concern options which the program has not set.
  */
 export function shortcut(
   name: string,
   install: (site: Site) => Installed,
-  unwritten: LeavesRows = {},
+  unsetOptionRows: LeavesRows = {},
 ): Interceptor {
   const rule = "must be the last in the interceptors of a method, so that it bypasses no guard";
-  const misplaced: Interceptor = () => {
+  const placeholder: Interceptor = () => {
     throw new TypeError(
       `${name}() ${rule}. It cannot be an interceptor of a service, a subscription or a client`,
     );
@@ -52,23 +54,23 @@ export function shortcut(
   const installShortcut: Shortcut["installShortcut"] = (site) => {
     const { definition, endpoint, implementation } = site;
     const { interceptors = [], kind = "unary" } = endpoint;
-    if (interceptors.indexOf(misplaced) < interceptors.length - 1) throw unfit(site, `${name}() ${rule}`);
+    if (interceptors.indexOf(placeholder) < interceptors.length - 1) throw unfit(site, `${name}() ${rule}`);
     if (kind !== "unary") throw unfit(site, `${name}() does not work with streams`);
     const { respond, uses, metadata, events } = install(site);
-    const single = (value: unknown): unknown => {
+    const refuseStream = (value: unknown): unknown => {
       if (!isStream(value)) return value;
       const detail = `${endpoint.name} has ${name}(), which does not work with streams`;
       throw ownError("unimplemented", detail);
     };
-    const working: Interceptor = (next) => {
-      const handler: Handler = async (call) => single(await next(call));
-      return (call) => (single(call.input), respond(wholeCall(call), handler));
+    const interceptor: Interceptor = (next) => {
+      const handler: Handler = async (call) => refuseStream(await next(call));
+      return (call) => (refuseStream(call.input), respond(wholeCall(call), handler));
     };
-    const changed = {
+    const updatedEndpoint = {
       ...endpoint,
       interceptors: interceptors.with(
         -1,
-        Object.assign(working, { outermost: recordReads } satisfies WithOutermost, unwritten),
+        Object.assign(interceptor, { outermost: recordReads } satisfies WithOutermost, unsetOptionRows),
       ),
       metadata: { ...endpoint.metadata, ...metadata },
     };
@@ -76,7 +78,9 @@ export function shortcut(
     return {
       definition: {
         ...definition,
-        endpoints: definition.endpoints.map((one) => one === endpoint ? changed : one),
+        endpoints: definition.endpoints.map((candidate) =>
+          candidate === endpoint ? updatedEndpoint : candidate
+        ),
         subscriptions: [
           ...definition.subscriptions,
           ...events?.topics.map((topic) => ({ topic, member, everyNode: true })) ?? [],
@@ -88,18 +92,18 @@ export function shortcut(
         : implementation,
     };
   };
-  return Object.assign(misplaced, { installShortcut });
+  return Object.assign(placeholder, { installShortcut });
 }
 
-/** Returns the error for a method on which a shortcut cannot work. */
+/** Returns the error for a method on which `once` or `cached` cannot work. */
 export function unfit({ definition, endpoint }: Site, problem: string): TypeError {
   return new TypeError(`Cannot serve "${definition.name}": member "${endpoint.member}": ${problem}`);
 }
 
 /**
- * Checks the options that both shortcuts have.
+ * Validates the options that `once` and `cached` have in common.
  *
- * @throws {TypeError | RangeError} If one is invalid.
+ * @throws {TypeError | RangeError} If an option is invalid.
  */
 export function checkShared(
   name: string,

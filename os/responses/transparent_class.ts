@@ -1,26 +1,30 @@
 /**
- * Finds the classes whose instances are equal if their public fields are. JavaScript shows private fields and captured
- * variables only in the source of a class. That source is searched and not parsed, so anything unusual counts as hidden state.
+ * Finds the classes whose instances are equal if their public fields are equal. Private fields and captured variables
+ * are visible only in the source of a class. The source is searched with patterns rather than parsed, so anything
+ * unusual counts as hidden state.
  *
  * @module
  */
 
-/** Comments, strings and templates. */
-const TEXTS = /\/\/.*|\/\*[^]*?\*\/|(["'`])(?:\\.|(?!\1)[^\\])*\1/g;
-/** The head of a method or getter whose parameters are plain names. */
-const HEAD = /^[\w$\s]*\(([\w$\s,]*)\)\s*\{/;
-/** Local variables, and the parameter of an arrow function. */
-const DECLARED = /(?<=\b(?:const|let)\s+)[\w$]+|(?<=\()[\w$]+(?=\)?\s*=>)/g;
-/** Member names, and the keys of object literals. */
+/** Matches comments, string literals and template literals. */
+const COMMENTS_AND_STRINGS = /\/\/.*|\/\*[^]*?\*\/|(["'`])(?:\\.|(?!\1)[^\\])*\1/g;
+/** Matches the signature of a method or getter whose parameters are plain names. */
+const METHOD_SIGNATURE = /^[\w$\s]*\(([\w$\s,]*)\)\s*\{/;
+/** Matches the names of local variables, and the parameter of an arrow function. */
+const LOCAL_DECLARATIONS = /(?<=\b(?:const|let)\s+)[\w$]+|(?<=\()[\w$]+(?=\)?\s*=>)/g;
+/** Matches member accesses, and the keys of object literals. */
 const PROPERTIES = /(?<!\.)\.[\w$]+|[{,]\s*[\w$]+\s*:/g;
-/** Ways to state that no variable shows, and syntax that could hide a variable from the search. */
-const UNCLEAR = /constructor|__proto__|[#/\\"'`]|[^\s -~]/;
+/** Matches code that can reach state without naming a variable, and syntax that could hide a variable from the search. */
+const UNANALYZABLE_CODE = /constructor|__proto__|[#/\\"'`]|[^\s -~]/;
 
-/** Private fields, also as compilers write them for older runtimes, and built-in classes. */
+/**
+ * Matches signs of private state: private fields (also as compilers emit them for older runtimes), and built-in
+ * classes.
+ */
 const PRIVATE_STATE = /\.#|\.set\(this\b|__private|\[native code\]/;
 
-/** Keywords and globals that know nothing about a caller. */
-const NEUTRAL: ReadonlySet<string> = new Set([
+/** Keywords and globals that cannot hold information about a caller. */
+const STATELESS_NAMES: ReadonlySet<string> = new Set([
   ..."this super return if else for of in const let new throw typeof void await true false null undefined"
     .split(" "),
   ..."Array Boolean Date Error JSON Math Number RangeError String TypeError".split(" "),
@@ -29,8 +33,8 @@ const NEUTRAL: ReadonlySet<string> = new Set([
 const descriptions = new WeakMap<object, string | undefined>();
 
 /**
- * Returns the names and methods of a class and its base classes; `undefined` if it has private members, or a method uses
- * more than `this` and its parameters.
+ * Returns a text with the names and method sources of a class and its base classes. Returns `undefined` if the class
+ * has private members, or a method uses more than `this` and its parameters.
  */
 export function describeClass(prototype: object | null): string | undefined {
   if (prototype === null || prototype === Object.prototype) return "";
@@ -41,7 +45,8 @@ export function describeClass(prototype: object | null): string | undefined {
 function describe(prototype: object): string | undefined {
   const type: unknown = Object.getOwnPropertyDescriptor(prototype, "constructor")?.value;
   if (typeof type !== "function" || PRIVATE_STATE.test(sourceOf(type))) return undefined;
-  // A library may create a class for each tenant, and keep the connection in a static field.
+  // Treat static fields as hidden state. A library may create a class for each tenant, and store the connection in a
+  // static field.
   if (Object.keys(type).length > 0) return undefined;
   const members = Reflect.ownKeys(prototype).filter((key) => key !== "constructor").map((key) => {
     const { value, get } = Object.getOwnPropertyDescriptor(prototype, key)!;
@@ -57,16 +62,21 @@ function sourceOf(member: unknown): string {
 }
 
 function isSelfContained(source: string): boolean {
-  const head = HEAD.exec(source);
-  if (head === null) return false;
-  const body = source.slice(head[0].length).replace(TEXTS, codeIn);
-  if (UNCLEAR.test(body)) return false;
-  const local = new Set([...namesIn(head[1]!), ...body.match(DECLARED) ?? []]);
-  return namesIn(body.replace(PROPERTIES, " ")).every((name) => local.has(name) || NEUTRAL.has(name));
+  const signature = METHOD_SIGNATURE.exec(source);
+  if (signature === null) return false;
+  const body = source.slice(signature[0].length).replace(COMMENTS_AND_STRINGS, embeddedCodeOf);
+  if (UNANALYZABLE_CODE.test(body)) return false;
+  const localNames = new Set([...namesIn(signature[1]!), ...body.match(LOCAL_DECLARATIONS) ?? []]);
+  return namesIn(body.replace(PROPERTIES, " ")).every((name) =>
+    localNames.has(name) || STATELESS_NAMES.has(name)
+  );
 }
 
-/** Returns the placeholders of a template. With nested braces or templates, it returns the whole text, which is unclear. */
-function codeIn(text: string): string {
+/**
+ * Returns the code in a template literal's placeholders, or a space for a comment or a string. A template with nested
+ * braces or templates is returned whole, so that it counts as hidden state.
+ */
+function embeddedCodeOf(text: string): string {
   if (!text.startsWith("`")) return " ";
   const placeholders = text.match(/(?<=\$\{)[^{}]*(?=\})/g) ?? [];
   return placeholders.length === text.split("${").length - 1 ? `(${placeholders.join(";")})` : text;
