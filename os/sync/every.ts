@@ -11,7 +11,7 @@ import { timeoutProblem } from "../../runtime/model/definition.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { type EveryOptions, Schedule, type Tick } from "./schedule.ts";
 
-/** The times of a job, as `@Every` got them. */
+/** The schedule of a job, as it was passed to `@Every`. */
 export interface JobTimes {
   /** A cron expression, or an interval in ms. */
   readonly when: string | number;
@@ -19,13 +19,13 @@ export interface JobTimes {
   readonly timezone?: string | undefined;
 }
 
-/** The scheduler of an `@Every`. */
+/** The resource that runs the schedule of one `@Every` method. */
 export interface EveryScheduler extends Resource<Schedule> {
-  /** For a platform that must know the times before the service starts. */
+  /** The schedule, for a platform that must know it before the service starts. */
   readonly times: JobTimes;
 }
 
-/** A decorator for scheduled methods, standard and legacy. */
+/** A decorator for scheduled methods. It works as a standard decorator and as a legacy decorator. */
 export interface EveryDecorator {
   /** As a standard decorator. */
   <This, V extends (tick: Tick, ctx: Context) => unknown>(
@@ -41,8 +41,8 @@ export interface EveryDecorator {
 }
 
 /**
- * Runs a method on a schedule, at most once for each time among all nodes that share a store. An invalid schedule fails
- * the start of the service.
+ * Runs a method on a schedule, at most once for each scheduled time among all nodes that share a store. If the schedule
+ * is invalid, the service does not start.
  *
  * @param when A cron expression, which needs the package `croner`. Or an interval of at least 100 ms, counted from 1970.
  *
@@ -55,12 +55,12 @@ export interface EveryDecorator {
  * ```
  */
 export function Every(when: string | number, options?: EveryOptions): EveryDecorator;
-export function Every(...said: unknown[]): unknown {
+export function Every(...everyArgs: unknown[]): unknown {
   const decorator = "@Every";
-  if (said.length > 2 || isStandard(said[1])) {
-    return noteMember(said, { decorator, note: '@Every lacks its schedule: write @Every("0 3 * * *")' });
+  if (everyArgs.length > 2 || isStandard(everyArgs[1])) {
+    return noteMember(everyArgs, { decorator, note: '@Every lacks its schedule: write @Every("0 3 * * *")' });
   }
-  const [when, options = {}] = said as [string | number, EveryOptions?];
+  const [when, options = {}] = everyArgs as [string | number, EveryOptions?];
   const scheduler: EveryScheduler = {
     name: typeof when === "number" ? `schedule every ${when} ms` : `schedule ${when}`,
     times: { when, timezone: options.timezone },
@@ -68,22 +68,24 @@ export function Every(...said: unknown[]): unknown {
     ready: (schedule) => schedule.ready(),
     report: (schedule) => schedule.report(),
   };
-  // Only own fields are checked, so an inherited `name` may be the program's own.
+  // Copy the options to read only an own `name`. Only own fields are validated, so an inherited `name` may mean
+  // something else in the program.
   const { name: storedName } = { ...options };
-  const note = { as: "job", scheduler, ...storedName !== undefined && { storedName } } as const;
-  return (...args: unknown[]) => noteMember(args, { decorator, note: problemOf(when, options) ?? note });
+  const jobMetadata = { as: "job", scheduler, ...storedName !== undefined && { storedName } } as const;
+  return (...args: unknown[]) =>
+    noteMember(args, { decorator, note: scheduleProblemOf(when, options) ?? jobMetadata });
 }
 
-function problemOf(when: string | number, options: EveryOptions): string | undefined {
+function scheduleProblemOf(when: string | number, options: EveryOptions): string | undefined {
   if (typeof when !== "string" && !(Number.isSafeInteger(when) && when >= 100)) {
     return `@Every needs a cron expression, or an interval of at least 100 ms: current value is ${
       valueText(when)
     }`;
   }
-  const known = ["timeout", "catchUp", ...typeof when === "string" ? ["timezone"] : [], "name"];
-  const unknown = Object.keys(options).find((name) => !known.includes(name));
-  if (unknown !== undefined) {
-    return `@Every(${valueText(when)}) has no option ${unknown}; there is ${known.join(", ")}`;
+  const allowedOptions = ["timeout", "catchUp", ...typeof when === "string" ? ["timezone"] : [], "name"];
+  const unknownOption = Object.keys(options).find((name) => !allowedOptions.includes(name));
+  if (unknownOption !== undefined) {
+    return `@Every(${valueText(when)}) has no option ${unknownOption}; there is ${allowedOptions.join(", ")}`;
   }
   return timeoutProblem(options.timeout);
 }

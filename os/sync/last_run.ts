@@ -1,29 +1,30 @@
 /**
- * The note in which a schedule reports the last run of a job, for people and for `muon doctor`.
+ * Formats and parses the texts in which a schedule reports the last and the next run of a job, for people and for `muon
+ * doctor`.
  *
  * @module
  */
 
 import { isoTime } from "../../runtime/util/iso_time.ts";
 
-/** Describes a stored run. */
+/** Returns the text that reports a job's last run. */
 export function lastRunNote(
   { began, node, status }: { readonly began: number; readonly node: string; readonly status: string },
 ): string {
   return `last run ${isoTime(began)} on ${node}: ${status}`;
 }
 
-/** Describes when a job is due, in ms since the epoch. */
+/** Returns the text that reports a job's next run. `due` is in ms since the epoch. */
 export function nextRunText(due: number): string {
   return due < Infinity ? `next run ${isoTime(due)}` : "no further run";
 }
 
-/** Reads a text of {@link nextRunText}. Returns `Infinity` if the text names no time. */
+/** Parses the time from a text of {@link nextRunText}. Returns `Infinity` if the text names no time. */
 export function nextRunIn(text: unknown): number {
   return new Date(/^next run (\S+)$/.exec(String(text))?.[1] ?? "").getTime() || Infinity;
 }
 
-/** Reads a note of {@link lastRunNote}. `time` is the start of the run, in ms since the epoch. */
+/** Parses a text of {@link lastRunNote}. `time` is the start of the run, in ms since the epoch. */
 export function lastRunIn(note: string = ""): { readonly time: number; readonly status: string } | undefined {
   const [, began = "", status] = /^last run (\S+) on .*: (\w+)$/.exec(note) ?? [];
   const time = new Date(began).getTime();

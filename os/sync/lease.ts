@@ -11,8 +11,11 @@ import { type Fence, fenceMetadata } from "../store/fence.ts";
 import type { Grant, LockStore } from "./lock_store.ts";
 import type { Lease } from "./sync.ts";
 
-/** Shares of the time to live: until a renewal, until a failed one is repeated, and until the holder gives up. */
-const SHARE = { renew: 1 / 3, retry: 1 / 20, giveUp: 9 / 10 } as const;
+/**
+ * Fractions of the lock's time to live: the delay until a renewal, the delay until a failed renewal is retried, and the
+ * time without a renewal after which the lock counts as lost.
+ */
+const TTL_FRACTION = { renew: 1 / 3, retry: 1 / 20, giveUp: 9 / 10 } as const;
 
 /** Options of {@link RenewedLease}. */
 export interface LeaseOptions {
@@ -20,9 +23,9 @@ export interface LeaseOptions {
   readonly locks: LockStore;
   /** The fences of the call that acquired the lock. They stay in force for the calls that the holder makes. */
   readonly inherited: readonly Fence[];
-  /** Clock. */
+  /** The clock that schedules renewals and the expiry. */
   readonly clock: Clock;
-  /** Log. */
+  /** The logger for failed renewals, failed releases and lost locks. */
   readonly log: Logger;
   /** Called after the lock is released or lost. */
   readonly ended: () => void;
@@ -35,9 +38,9 @@ export class RenewedLease implements Lease {
   readonly metadata: Readonly<Record<string, string>>;
   readonly #ttl: number;
   readonly #options: LeaseOptions;
-  readonly #stop = new AbortController();
-  #renewal: Timer | undefined;
-  #expiry: Timer | undefined;
+  readonly #abortController = new AbortController();
+  #renewalTimer: Timer | undefined;
+  #expiryTimer: Timer | undefined;
   #releasing: Promise<void> | undefined;
 
   constructor(grant: Grant, options: LeaseOptions) {
@@ -50,12 +53,12 @@ export class RenewedLease implements Lease {
   }
 
   get signal(): AbortSignal {
-    return this.#stop.signal;
+    return this.#abortController.signal;
   }
 
   /** Asks the holder to stop. The lock stays held until it is released. */
   interrupt(reason: unknown): void {
-    this.#stop.abort(reason);
+    this.#abortController.abort(reason);
   }
 
   release(): Promise<void> {
@@ -67,51 +70,57 @@ export class RenewedLease implements Lease {
   }
 
   /**
-   * Counts from the request, not from its response, which may have been delayed.
+   * Schedules the next renewal and the expiry. Both are counted from when the request was sent, because its response
+   * may have been delayed.
    *
    * @param slack How much longer than its time to live the lock was renewed for, in ms.
    */
-  #schedule(asked: number, slack = 0): void {
+  #schedule(requestedAt: number, slack = 0): void {
     const { clock } = this.#options;
-    const delay = (share: number) => Math.max(0, asked + share * this.#ttl - clock.now());
-    this.#expiry?.cancel();
-    this.#expiry = clock.after(
-      delay(SHARE.giveUp) + slack,
-      () => this.#lose("it could not be renewed in time"),
+    const delay = (fraction: number) => Math.max(0, requestedAt + fraction * this.#ttl - clock.now());
+    this.#expiryTimer?.cancel();
+    this.#expiryTimer = clock.after(
+      delay(TTL_FRACTION.giveUp) + slack,
+      () => this.#markLost("it could not be renewed in time"),
     );
-    this.#renewal = clock.after(delay(SHARE.renew), () => void this.#renew(), { routine: slack > 0 });
+    this.#renewalTimer = clock.after(delay(TTL_FRACTION.renew), () => void this.#renew(), {
+      routine: slack > 0,
+    });
   }
 
   async #renew(): Promise<void> {
     const { locks, clock, log } = this.#options;
-    const asked = clock.now();
-    // Other stores may count by a clock of their own.
+    const requestedAt = clock.now();
+    // Add the clock's slack only for the memory store, because other stores may expire entries by their own clock.
     const slack = locks.store.url.startsWith("memory:") ? clock.slack?.() ?? 0 : 0;
     try {
-      const held = await locks.renew(this, this.#ttl + slack);
+      const isHeld = await locks.renew(this, this.#ttl + slack);
       if (this.#releasing !== undefined) return;
-      if (held) this.#schedule(asked, slack);
-      else this.#lose("it has expired, or was removed from the store");
+      if (isHeld) this.#schedule(requestedAt, slack);
+      else this.#markLost("it has expired, or was removed from the store");
     } catch (error) {
       if (this.#releasing !== undefined) return;
       log.debug("a lock was not renewed; retrying", { lock: this.lock, error });
-      this.#renewal = clock.after(SHARE.retry * this.#ttl, () => void this.#renew());
+      this.#renewalTimer = clock.after(TTL_FRACTION.retry * this.#ttl, () => void this.#renew());
     }
   }
 
-  /** The entry is left to expire: the holder has the rest of its time to stop. */
-  #lose(reason: string): void {
+  /**
+   * Marks the lock as lost. Its entry is not deleted but left to expire, so that the holder has the remaining time to
+   * stop.
+   */
+  #markLost(reason: string): void {
     this.#options.log.warn("a lock was lost", { lock: this.lock, reason });
     this.#releasing = Promise.resolve();
     this.#options.ended();
     void this.#end(`was lost: ${reason}`);
   }
 
-  #end(how: string): Promise<void> {
+  #end(outcomeText: string): Promise<void> {
     const { locks, log, ended } = this.#options;
-    this.#renewal?.cancel();
-    this.#expiry?.cancel();
-    this.interrupt(new MuonError("aborted", `The lock ${this.lock} ${how}`, { id: "muon.sync" }));
+    this.#renewalTimer?.cancel();
+    this.#expiryTimer?.cancel();
+    this.interrupt(new MuonError("aborted", `The lock ${this.lock} ${outcomeText}`, { id: "muon.sync" }));
     return this.#releasing ??= locks.release(this).catch((error) => {
       log.warn("a lock was not released, and will expire", { lock: this.lock, error });
     }).then(ended);

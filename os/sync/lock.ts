@@ -17,10 +17,13 @@ import { RenewedLease } from "./lease.ts";
 import { type Claim, type Grant, type LockStore, lockStore, TTL } from "./lock_store.ts";
 import type { Lease, Lock, LockHolder, WaitOptions } from "./sync.ts";
 
-/** Pause of a leader between two terms, in ms. Other candidates can win meanwhile. */
-const PAUSE = 1_000;
-/** Maximum number of holders in a report. */
-const REPORTED = 10;
+/**
+ * How long a leader waits after its term before it tries to be elected again, in ms. Other candidates can win
+ * meanwhile.
+ */
+const REELECTION_DELAY = 1_000;
+/** The maximum number of lock holders that the resource's report lists. */
+const MAX_REPORTED_HOLDERS = 10;
 
 /** Options of {@link lock}. */
 export interface LockOptions {
@@ -51,7 +54,7 @@ export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
       `ttl of the lock ${name} must be ${TTL.min} to ${TTL.max} ms: current value is ${valueText(ttl)}`,
     );
   }
-  const resource: Resource<LockCore> = {
+  const resource: Resource<DistributedLock> = {
     name: `lock ${name}`,
     open(context) {
       const { hostname, pid } = context.system.platform;
@@ -61,7 +64,7 @@ export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
         leases: new Set<Lease>(),
         closing: new AbortController(),
       };
-      return new LockCore(shared, { lock: name, ttl, node: `${hostname}:${pid}` });
+      return new DistributedLock(shared, { lock: name, ttl, node: `${hostname}:${pid}` });
     },
     ready: (lock) => lock.ready(),
     bind: (lock, call) => counted(lock.within(call), call),
@@ -71,47 +74,50 @@ export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
   return resource as AnyResource;
 }
 
-/** What all handlers and keys of a declared lock share. */
-interface Shared {
+/** The state that all handlers and keys of a declared lock share. */
+interface SharedLockState {
   readonly context: ResourceContext;
   readonly locks: LockStore;
   readonly leases: Set<Lease>;
   readonly closing: AbortController;
 }
 
-class LockCore implements Lock {
-  readonly #shared: Shared;
+class DistributedLock implements Lock {
+  readonly #shared: SharedLockState;
   readonly #claim: Claim;
 
-  constructor(shared: Shared, claim: Claim) {
+  constructor(shared: SharedLockState, claim: Claim) {
     this.#shared = shared;
     this.#claim = claim;
   }
 
-  within(call: StoreCall): LockCore {
-    return new LockCore(this.#shared, { ...this.#claim, call });
+  within(call: StoreCall): DistributedLock {
+    return new DistributedLock(this.#shared, { ...this.#claim, call });
   }
 
-  for(key: string): LockCore {
-    return new LockCore(this.#shared, { ...this.#claim, lock: keyIn(this.#claim.lock, key) });
+  for(key: string): DistributedLock {
+    return new DistributedLock(this.#shared, { ...this.#claim, lock: keyIn(this.#claim.lock, key) });
   }
 
   async acquire(options: WaitOptions = {}): Promise<RenewedLease> {
     warnOfNames(options, { names: ["signal"], of: "lock.acquire" });
     const { signal } = options;
-    const inherited = fencesOf(this.#claim.call);
-    return this.#lease(await this.#shared.locks.wait(this.#claim, this.#until(signal)), inherited);
+    const inheritedFences = fencesOf(this.#claim.call);
+    return this.#createLease(
+      await this.#shared.locks.wait(this.#claim, this.#combineSignals(signal)),
+      inheritedFences,
+    );
   }
 
   async try(): Promise<Lease | undefined> {
-    const inherited = fencesOf(this.#claim.call);
-    const grant = await this.#shared.locks.take(this.#claim, this.#until());
-    return grant && this.#lease(grant, inherited);
+    const inheritedFences = fencesOf(this.#claim.call);
+    const grant = await this.#shared.locks.take(this.#claim, this.#combineSignals());
+    return grant && this.#createLease(grant, inheritedFences);
   }
 
   async holder(): Promise<LockHolder | undefined> {
-    const held = await this.#shared.locks.read(this.#claim.lock, this.#claim.call);
-    return held && { node: held.node, since: held.since, token: held.token };
+    const storedLock = await this.#shared.locks.read(this.#claim.lock, this.#claim.call);
+    return storedLock && { node: storedLock.node, since: storedLock.since, token: storedLock.token };
   }
 
   async lead(work: (term: Lease) => unknown, options: WaitOptions = {}): Promise<void> {
@@ -119,11 +125,11 @@ class LockCore implements Lock {
     if (typeof work !== "function") {
       throw new TypeError(`lead needs a function: current value is ${valueText(work)}`);
     }
-    const signal = this.#until(options.signal);
+    const signal = this.#combineSignals(options.signal);
     try {
       for (;;) {
-        await this.#term(work, signal);
-        await sleep(this.#shared.context.system.clock, PAUSE, { signal });
+        await this.#leadOneTerm(work, signal);
+        await sleep(this.#shared.context.system.clock, REELECTION_DELAY, { signal });
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -136,16 +142,18 @@ class LockCore implements Lock {
 
   async report(): Promise<ResourceFact[]> {
     const { lock: name } = this.#claim;
-    const facts: ResourceFact[] = [];
+    const reportLines: ResourceFact[] = [];
     for await (const { lock, node, since } of this.#shared.locks.held(name)) {
-      if (facts.length === REPORTED) return [...facts, { name: "more holders", value: "not shown" }];
-      facts.push({
+      if (reportLines.length === MAX_REPORTED_HOLDERS) {
+        return [...reportLines, { name: "more holders", value: "not shown" }];
+      }
+      reportLines.push({
         name: lock === name ? "holder" : `holder of ${lock.slice(name.length + 1)}`,
         value: node,
         note: `since ${isoTime(since)}`,
       });
     }
-    return facts.length > 0 ? facts : [{ name: "holder", value: "nobody" }];
+    return reportLines.length > 0 ? reportLines : [{ name: "holder", value: "nobody" }];
   }
 
   /** Ends all waits and releases all leases, so that other processes need not wait for their expiry. */
@@ -156,7 +164,7 @@ class LockCore implements Lock {
     await Promise.all([...leases].map((lease) => lease.release()));
   }
 
-  async #term(work: (term: Lease) => unknown, signal: AbortSignal): Promise<void> {
+  async #leadOneTerm(work: (term: Lease) => unknown, signal: AbortSignal): Promise<void> {
     const { log } = this.#shared.context;
     await using term = await this.acquire({ signal });
     signal.throwIfAborted();
@@ -169,11 +177,11 @@ class LockCore implements Lock {
     }
   }
 
-  #lease(grant: Grant, inherited: readonly Fence[]): RenewedLease {
+  #createLease(grant: Grant, inheritedFences: readonly Fence[]): RenewedLease {
     const { locks, leases, context: { log, system: { clock } } } = this.#shared;
     const lease = new RenewedLease(grant, {
       locks,
-      inherited,
+      inherited: inheritedFences,
       clock,
       log,
       ended: (): void => void leases.delete(lease),
@@ -182,8 +190,8 @@ class LockCore implements Lock {
     return lease;
   }
 
-  #until(signal?: AbortSignal): AbortSignal {
+  #combineSignals(signal?: AbortSignal): AbortSignal {
     const signals = [signal, this.#claim.call?.signal, this.#shared.closing.signal];
-    return AbortSignal.any(signals.filter((one) => one !== undefined));
+    return AbortSignal.any(signals.filter((candidate) => candidate !== undefined));
   }
 }

@@ -15,128 +15,141 @@ import type { KvEntry, KvStep } from "../store/kv.ts";
 import type { Store } from "../kv/stores.ts";
 
 /**
- * Follows the key of the lock, so that one watch reports both, and a rule for the lock covers both. No lock has a control
+ * The suffix that turns a lock's key into the key of its queue. With a common prefix, one watch reports both entries,
+ * and an access rule for the lock covers both. The suffix cannot collide with a lock, because no lock has a control
  * character in its key.
  */
 export const QUEUE = "/\x1fqueue";
-/** How long a free lock is left to those ahead, in ms: to the first, and to each further one. They may be dead. */
-const GRACE = { first: 1_000, further: 100 } as const;
-/** Time after which a queue that nobody changes is deleted, in ms. Those who still wait enter it again. */
+/**
+ * How long a waiter leaves a free lock to the waiters ahead of it, in ms: `first` for the first waiter, plus `further`
+ * for each other waiter. It then skips them, because they may be dead.
+ */
+const GRACE_PERIOD = { first: 1_000, further: 100 } as const;
+/** How long an unchanged queue stays in the store, in ms. Processes that are still waiting afterwards enter it again. */
 const QUEUE_TTL = 3_600_000;
 
-/** One wait of this process. */
+/** This process's entry in the queue of one lock, for the duration of one wait. */
 export class Waiter {
   readonly #store: Store;
   readonly #system: Pick<System, "clock" | "entropy">;
-  readonly #lock: string;
-  readonly #key: string;
+  readonly #lockKey: string;
+  readonly #queueKey: string;
   #id = "";
-  /** The queue as it was last seen. Before that it is taken for empty, so that a free lock costs one commit. */
-  #ids: readonly string[] = [];
+  /**
+   * The ids in the queue when it was last read. Until the first read, the queue is assumed to be empty, so that
+   * acquiring a free lock costs only one commit.
+   */
+  #waiterIds: readonly string[] = [];
   #revision = 0;
-  #overdue = false;
+  #maySkipAhead = false;
   #entering: Promise<void> | undefined;
 
   constructor(store: Store, lock: string, system: Pick<System, "clock" | "entropy">) {
     this.#store = store;
     this.#system = system;
-    this.#lock = `${LOCKS}/${lock}`;
-    this.#key = this.#lock + QUEUE;
+    this.#lockKey = `${LOCKS}/${lock}`;
+    this.#queueKey = this.#lockKey + QUEUE;
   }
 
   /**
-   * Returns the step that goes with acquiring the lock: it removes this waiter and those that have missed their turn.
-   * `undefined`: it is another's turn.
+   * Returns the step to commit together with acquiring the lock. The step removes this waiter from the queue, and the
+   * waiters ahead that have not taken the lock in time. Returns `undefined` if another waiter comes first.
    */
   step(): KvStep | undefined {
-    if (this.#revision === 0) return { key: this.#key, revision: 0 };
-    const place = this.#ids.indexOf(this.#id);
-    return place === 0 || place > 0 && this.#overdue ? this.#write(this.#ids.slice(place + 1)) : undefined;
+    if (this.#revision === 0) return { key: this.#queueKey, revision: 0 };
+    const position = this.#waiterIds.indexOf(this.#id);
+    return position === 0 || position > 0 && this.#maySkipAhead
+      ? this.#writeStepFor(this.#waiterIds.slice(position + 1))
+      : undefined;
   }
 
   /** Enters the queue, unless this waiter is in it. */
   enter(): Promise<void> {
     this.#id ||= uuid(this.#system.entropy);
-    this.#overdue = false;
-    return this.#entering = this.#change((ids) => ids.includes(this.#id) ? ids : [...ids, this.#id]);
+    this.#maySkipAhead = false;
+    return this.#entering = this.#updateQueue((ids) => ids.includes(this.#id) ? ids : [...ids, this.#id]);
   }
 
-  /** Leaves the queue. Never rejects: a waiter that stays in it is skipped. */
+  /** Leaves the queue. This never rejects, because other waiters skip a waiter that fails to leave. */
   async leave(): Promise<void> {
     if (this.#entering === undefined) return;
     await this.#entering.then(() =>
-      this.#change((ids) => ids.includes(this.#id) ? ids.filter((id) => id !== this.#id) : ids)
+      this.#updateQueue((ids) => ids.includes(this.#id) ? ids.filter((id) => id !== this.#id) : ids)
     ).catch(() => {});
   }
 
   /**
    * Waits until the lock is free for this waiter, or the waiter is no longer in the queue. Returns `false` if the watch
-   * ends first. Each wait needs a new watch: one that has reported a free lock may report nothing if the lock is quickly
-   * acquired and released again.
+   * ends first. Each wait needs a new watch: a watch that has reported a free lock may report nothing if the lock is
+   * quickly acquired and released again.
    */
   async turn(signal: AbortSignal): Promise<boolean> {
     const kv = await this.#store.open();
-    const done = new AbortController();
+    const watchController = new AbortController();
     let timer: Timer | undefined;
-    let free = false;
-    /** The waiter for whom the timer runs. */
-    let first: string | undefined;
-    const overdue = () => {
-      this.#overdue = true;
-      done.abort();
+    let isLockFree = false;
+    /** The id of the first waiter in the queue, whose grace period the timer measures. */
+    let firstWaiterId: string | undefined;
+    const onGracePeriodOver = () => {
+      this.#maySkipAhead = true;
+      watchController.abort();
     };
     try {
-      const changes = kv.watch(this.#lock, { signal: done.signal });
+      const changes = kv.watch(this.#lockKey, { signal: watchController.signal });
       for await (const change of iterateUntil(changes, signal)) {
         if (change.type === "sync") {
-          free = change.entries.every(({ key }) => key !== this.#lock);
-          this.#see(change.entries.find(({ key }) => key === this.#key));
+          isLockFree = change.entries.every(({ key }) => key !== this.#lockKey);
+          this.#readQueueEntry(change.entries.find(({ key }) => key === this.#queueKey));
         } else {
           const [key, entry] = change.type === "set" ? [change.entry.key, change.entry] : [change.key];
-          if (key === this.#lock) free = entry === undefined;
-          else if (key === this.#key) this.#see(entry);
+          if (key === this.#lockKey) isLockFree = entry === undefined;
+          else if (key === this.#queueKey) this.#readQueueEntry(entry);
           else continue;
         }
-        // Without transactions, there is no queue.
-        const place = this.#entering === undefined ? 0 : this.#ids.indexOf(this.#id);
-        if (place < 0 || place === 0 && free) return true;
-        // Those who enter behind do not prolong the wait for a dead process.
-        if (free && this.#ids[0] === first) continue;
+        // A store without transactions has no queue, so this waiter counts as first.
+        const position = this.#entering === undefined ? 0 : this.#waiterIds.indexOf(this.#id);
+        if (position < 0 || position === 0 && isLockFree) return true;
+        // Keep the timer running while the first waiter is the same, so that new waiters do not prolong the wait for a
+        // dead process.
+        if (isLockFree && this.#waiterIds[0] === firstWaiterId) continue;
         timer?.cancel();
-        first = free ? this.#ids[0] : undefined;
-        timer = free
-          ? this.#system.clock.after(GRACE.first + GRACE.further * (place - 1), overdue)
+        firstWaiterId = isLockFree ? this.#waiterIds[0] : undefined;
+        timer = isLockFree
+          ? this.#system.clock.after(
+            GRACE_PERIOD.first + GRACE_PERIOD.further * (position - 1),
+            onGracePeriodOver,
+          )
           : undefined;
       }
-      return this.#overdue;
+      return this.#maySkipAhead;
     } finally {
       timer?.cancel();
-      done.abort();
+      watchController.abort();
     }
   }
 
-  async #change(change: (ids: readonly string[]) => readonly string[]): Promise<void> {
+  async #updateQueue(change: (ids: readonly string[]) => readonly string[]): Promise<void> {
     for (;;) {
-      this.#see(await this.#store.use((kv, options) => kv.get(this.#key, options)));
-      const ids = change(this.#ids);
-      if (ids === this.#ids) return;
-      const step = this.#write(ids);
+      this.#readQueueEntry(await this.#store.use((kv, options) => kv.get(this.#queueKey, options)));
+      const ids = change(this.#waiterIds);
+      if (ids === this.#waiterIds) return;
+      const step = this.#writeStepFor(ids);
       const revision = await this.#store.use((kv, options) => kv.commit([step], options));
       if (revision === undefined) continue;
-      [this.#ids, this.#revision] = [ids, revision];
+      [this.#waiterIds, this.#revision] = [ids, revision];
       return;
     }
   }
 
-  #see(entry: KvEntry | undefined): void {
-    this.#ids = entry === undefined ? [] : JSON.parse(text(entry.value)).waiters;
+  #readQueueEntry(entry: KvEntry | undefined): void {
+    this.#waiterIds = entry === undefined ? [] : JSON.parse(text(entry.value)).waiters;
     this.#revision = entry?.revision ?? 0;
   }
 
-  #write(waiters: readonly string[]): KvStep {
-    const condition = { key: this.#key, revision: this.#revision };
+  #writeStepFor(waiters: readonly string[]): KvStep {
+    const condition = { key: this.#queueKey, revision: this.#revision };
     if (waiters.length === 0) return { ...condition, value: null };
-    // Earlier releases show the entry as a holder, so it has the fields of one.
+    // Include the fields of a lock holder, because earlier releases display this entry as a holder.
     const since = Math.round(this.#system.clock.wall());
     return { ...condition, ttl: QUEUE_TTL, value: utf8(JSON.stringify({ node: "queue", since, waiters })) };
   }

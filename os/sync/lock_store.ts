@@ -17,8 +17,8 @@ import type { LockHolder } from "./sync.ts";
 
 /** The default, shortest and longest time to live of a lock, in ms. */
 export const TTL = { default: 15_000, min: 100, max: 86_400_000 } as const;
-/** Pause after the store could not be reached, in ms. */
-const RETRY = 250;
+/** The delay before the next attempt after the store could not be reached, in ms. */
+const RETRY_DELAY = 250;
 
 /** A request for a lock. */
 export interface Claim {
@@ -28,7 +28,7 @@ export interface Claim {
   readonly node: string;
   /** Time to live, in ms. */
   readonly ttl: number;
-  /** The call whose handler asks. */
+  /** The call whose handler requests the lock. */
   readonly call?: StoreCall | undefined;
 }
 
@@ -36,7 +36,7 @@ export interface Claim {
 export interface Grant extends Fence {
   /** Time to live, in ms. */
   readonly ttl: number;
-  /** When the request was sent, in ms on the steady clock. The time to live began no earlier. */
+  /** When the request was sent, in ms on the steady clock. The lock's time to live cannot have begun before this time. */
   readonly asked: number;
 }
 
@@ -51,9 +51,12 @@ export class LockStore {
   /** The store of the locks. */
   readonly store: Store;
   readonly #context: ResourceContext;
-  /** The last waiter for each lock. Only the first one in a process watches the store. */
-  readonly #queues = new Map<string, Promise<unknown>>();
-  readonly #leaving = new Set<Promise<void>>();
+  /**
+   * For each lock, a promise that settles when this process's last waiter is done. Waiters run one after another, so
+   * only the first waiter in a process watches the store.
+   */
+  readonly #lastWaiters = new Map<string, Promise<unknown>>();
+  readonly #pendingQueueExits = new Set<Promise<void>>();
 
   constructor(context: ResourceContext) {
     this.#context = context;
@@ -63,51 +66,54 @@ export class LockStore {
   /**
    * Acquires a lock if it is free.
    *
-   * @param turn The step that checks and changes the queue. @default {the queue is ignored}
+   * @param queueStep The commit step that checks and updates the lock's queue of waiters. @default {the queue is ignored}
    */
   async take(
     { lock, node, ttl, call }: Claim,
     signal: AbortSignal,
-    turn?: KvStep,
+    queueStep?: KvStep,
   ): Promise<Grant | undefined> {
     signal.throwIfAborted();
     const { clock } = this.#context.system;
-    let taking: Promise<Grant | undefined> | undefined;
-    const used = this.store.use(
+    let pendingGrant: Promise<Grant | undefined> | undefined;
+    const storeOperation = this.store.use(
       (kv, options) => {
         signal.throwIfAborted();
-        const asked = clock.now();
+        const requestedAt = clock.now();
         const value = utf8(JSON.stringify({ node, since: Math.round(clock.wall()), ttl }));
         const step = { key: `${LOCKS}/${lock}`, revision: 0, ttl, value };
-        return taking = kv.commit(turn === undefined || kv.can.steps === 1 ? [step] : [step, turn], options)
-          .then((token) => token === undefined ? undefined : { lock, token, ttl, asked });
+        return pendingGrant = kv.commit(
+          queueStep === undefined || kv.can.steps === 1 ? [step] : [step, queueStep],
+          options,
+        )
+          .then((token) => token === undefined ? undefined : { lock, token, ttl, asked: requestedAt });
       },
       call,
       `lock ${lock.split("/", 1)[0]}`,
     );
     try {
-      return await untilAborted(used, signal);
+      return await untilAborted(storeOperation, signal);
     } catch (error) {
-      // The store may still grant it. If the release fails, too, the lock expires.
-      taking?.then((late) => late && this.release(late)).catch(() => {});
+      // Release the lock if the store still grants it after this error. If the release fails, too, the lock expires.
+      pendingGrant?.then((lateGrant) => lateGrant && this.release(lateGrant)).catch(() => {});
       throw error;
     }
   }
 
   /** Waits for a lock and acquires it. Rejects with the signal's reason. */
   async wait(claim: Claim, signal: AbortSignal): Promise<Grant> {
-    const before = this.#queues.get(claim.lock) ?? Promise.resolve();
-    const granted = untilAborted(before, signal).then(() => this.#retry(claim, signal));
-    const last = Promise.allSettled([before, granted]).then(() => {
-      if (this.#queues.get(claim.lock) === last) this.#queues.delete(claim.lock);
+    const previousWaiter = this.#lastWaiters.get(claim.lock) ?? Promise.resolve();
+    const granted = untilAborted(previousWaiter, signal).then(() => this.#acquireThroughQueue(claim, signal));
+    const waiterDone = Promise.allSettled([previousWaiter, granted]).then(() => {
+      if (this.#lastWaiters.get(claim.lock) === waiterDone) this.#lastWaiters.delete(claim.lock);
     });
-    this.#queues.set(claim.lock, last);
-    // A watch alone does not keep the process alive.
-    const alive = this.#context.system.clock.after(2 ** 31 - 1, () => {}, { background: false });
+    this.#lastWaiters.set(claim.lock, waiterDone);
+    // Keep the process alive with a timer, because a watch alone does not.
+    const keepAliveTimer = this.#context.system.clock.after(2 ** 31 - 1, () => {}, { background: false });
     try {
       return await granted;
     } finally {
-      alive.cancel();
+      keepAliveTimer.cancel();
     }
   }
 
@@ -129,35 +135,36 @@ export class LockStore {
     return entry && lockOf(entry);
   }
 
-  /** Returns a lock and the locks of its keys, as far as they are held. */
+  /** Yields the named lock and the locks of its keys, but only those that are held. */
   async *held(name: string): AsyncGenerator<StoredLock, void> {
-    const whole = await this.read(name);
-    if (whole !== undefined) yield whole;
+    const unkeyedLock = await this.read(name);
+    if (unkeyedLock !== undefined) yield unkeyedLock;
     for await (const entry of this.store.list(`${LOCKS}/${name}/`)) {
       if (!entry.key.endsWith(QUEUE)) yield lockOf(entry);
     }
   }
 
-  /** Resolves when the waits that were aborted have left their queues. */
+  /** Resolves when all aborted waiters have left their queues. */
   async close(): Promise<void> {
-    await Promise.all(this.#leaving);
+    await Promise.all(this.#pendingQueueExits);
   }
 
-  async #retry(claim: Claim, signal: AbortSignal): Promise<Grant> {
+  async #acquireThroughQueue(claim: Claim, signal: AbortSignal): Promise<Grant> {
     const { log, system } = this.#context;
     const waiter = new Waiter(this.store, claim.lock, system);
-    const leave = () => {
-      const leaving = waiter.leave().then(() => void this.#leaving.delete(leaving));
-      this.#leaving.add(leaving);
+    const leaveQueue = () => {
+      const leaving = waiter.leave().then(() => void this.#pendingQueueExits.delete(leaving));
+      this.#pendingQueueExits.add(leaving);
     };
-    // At once: a mesh that closes waits only for those that have begun to leave.
-    signal.addEventListener("abort", leave);
+    // Start leaving the queue as soon as the signal aborts, because a closing mesh waits only for waiters that have
+    // begun to leave.
+    signal.addEventListener("abort", leaveQueue);
     try {
-      for (let warned = false;; await sleep(system.clock, RETRY, { signal })) {
+      for (let hasWarned = false;; await sleep(system.clock, RETRY_DELAY, { signal })) {
         try {
           do {
-            const turn = waiter.step();
-            const grant = turn && await this.take(claim, signal, turn);
+            const queueStep = waiter.step();
+            const grant = queueStep && await this.take(claim, signal, queueStep);
             if (grant !== undefined) return grant;
             const { can } = await this.store.open();
             signal.throwIfAborted();
@@ -166,17 +173,17 @@ export class LockStore {
         } catch (error) {
           signal.throwIfAborted();
           if (!isRetryable(error)) throw error;
-          if (!warned) {
+          if (!hasWarned) {
             log.warn("the store cannot be reached; still waiting for the lock", { lock: claim.lock, error });
           }
-          warned = true;
+          hasWarned = true;
         }
       }
     } catch (error) {
-      if (!signal.aborted) leave();
+      if (!signal.aborted) leaveQueue();
       throw error;
     } finally {
-      signal.removeEventListener("abort", leave);
+      signal.removeEventListener("abort", leaveQueue);
     }
   }
 }
@@ -186,7 +193,7 @@ function lockOf({ key, value, revision }: KvEntry): StoredLock {
   return { lock: key.slice(LOCKS.length + 1), node, since, ttl, token: revision };
 }
 
-/** The store of the locks, as a resource that other resources use. */
+/** The resource that provides the {@link LockStore} to other resources. */
 export const lockStore: Resource<LockStore> = {
   name: "locks",
   open: (context) => new LockStore(context),

@@ -1,6 +1,6 @@
 /**
- * Schedules. Each node waits for the next time. The one that records the run in the store performs it, and holds a lock
- * meanwhile, so that runs do not overlap.
+ * Runs scheduled jobs. Each node waits for the next scheduled time. The node that records the run in the store performs
+ * it, and holds a lock meanwhile, so that runs do not overlap.
  *
  * @module
  */
@@ -20,21 +20,27 @@ import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";
 import type { Lease, Lock } from "./sync.ts";
 
-/** Pause while another run holds the lock or the store fails, in ms. */
-const RETRY = 1_000;
-/** Longest sleep before the wall clock is read again, in ms. It may have been set, or the machine suspended. */
-const RECHECK = 30_000;
-const running = lock("muon.jobs");
+/** The delay before the next attempt while another run holds the lock or the store fails, in ms. */
+const RETRY_DELAY = 1_000;
+/**
+ * The longest sleep before the wall clock is read again, in ms. The clock may have been adjusted, or the machine may
+ * have been suspended.
+ */
+const CLOCK_RECHECK_INTERVAL = 30_000;
+const jobsLock = lock("muon.jobs");
 
 /** Options of `@Every`. */
 export interface EveryOptions {
-  /** The name under which the job is stored. When you rename the method, set it to the old name. @default {that of the method} */
+  /**
+   * The name under which the job is stored. When you rename the method, set this option to the old name.
+   * @default {the name of the method}
+   */
   readonly name?: string;
   /** Time zone of a cron expression, such as `Europe/Berlin`. @default {"UTC"} */
   readonly timezone?: string;
   /** Time after which a run is aborted and loses its lease, in ms; `Infinity`: no limit. @default {3_600_000} */
   readonly timeout?: number;
-  /** Whether to run once at the start if a time was missed since the last run. @default {false} */
+  /** Whether to run once at startup if a scheduled time was missed since the last run. @default {false} */
   readonly catchUp?: boolean;
 }
 
@@ -42,52 +48,64 @@ export interface EveryOptions {
 export interface Tick {
   /** When the run was due, in ms since the epoch. */
   readonly time: number;
-  /** The lock of this run. Pass it to writes, so that a run that was frozen cannot overwrite a later one. */
+  /**
+   * The lock of this run. Pass it to writes, so that a run whose process was frozen cannot overwrite the writes of a
+   * later run.
+   */
   readonly lease: Lease;
 }
 
-/** The latest run of a job. It covers all times until `began`. */
-interface Run {
+/** The stored record of a job's latest run. The run counts for all scheduled times up to `began`. */
+interface JobRunRecord {
   readonly began: number;
   readonly node: string;
   readonly status: string;
-  /** When the job is due next, by the schedule that was deployed last; `null`: never. Preview 5 does not note it. */
+  /**
+   * When the job is due next, according to the schedule that was deployed last; `null` means never. The release preview
+   * 5 does not store this field.
+   */
   readonly next?: number | null;
 }
 
-/** A {@link Run} as it was read. */
-interface StoredRun {
-  readonly value: Run;
+/** A {@link JobRunRecord} with the revision at which it was read. */
+interface StoredJobRun {
+  readonly value: JobRunRecord;
   readonly revision: number;
 }
 
-/** Returns the first time after a given one, in ms since the epoch; `Infinity`: there is none. */
-type Next = (after: number) => number;
+/** Returns the first scheduled time after a given time, in ms since the epoch, or `Infinity` if there is none. */
+type NextTimeFunction = (after: number) => number;
 type ScheduleOptions = EveryOptions & { readonly when: string | number };
 
 /** The scheduler of one `@Every`. */
 export class Schedule implements Scheduler, RunsOnDemand {
   readonly #context: ResourceContext;
   readonly #options: ScheduleOptions;
-  readonly #runs: Documents<Run>;
+  readonly #runs: Documents<JobRunRecord>;
   readonly #lock: Lock;
-  /** The next time of each job. Several services may inherit the same method. */
-  readonly #due = new Map<string, number>();
+  /**
+   * The next due time of each job, by name. One schedule can have several jobs, because several services may inherit
+   * the same method.
+   */
+  readonly #dueTimes = new Map<string, number>();
   /** For each job on the edge, a time at which the platform already had this schedule. */
-  readonly #deployedBy = new Map<string, number>();
+  readonly #deployTimes = new Map<string, number>();
   /** The jobs that are scheduled on this node, by their names. */
   readonly #jobs = new Map<string, Job>();
-  /** The runs that operators have asked for. A stop waits for them. */
-  readonly #onDemand = new Set<Promise<unknown>>();
-  #next: Promise<Next> | undefined;
-  /** Set on a platform that stops idle processes. */
+  /** The active runs that operators have requested. Shutdown waits for them. */
+  readonly #onDemandRuns = new Set<Promise<unknown>>();
+  #parsedSchedule: Promise<NextTimeFunction> | undefined;
+  /**
+   * Returns whether the platform would keep the process awake until a run ends. It is set only on a platform that stops
+   * idle processes.
+   */
   #staysAwake: (() => boolean) | undefined;
 
   constructor(context: ResourceContext, options: ScheduleOptions) {
     this.#context = context;
     this.#options = options;
     this.#runs = new Documents(context.use(lockStore).store, "muon.jobs/");
-    this.#lock = context.use(running);
+    this.#lock = context.use(jobsLock);
   }
 
   /** Checks the schedule and the store. */
@@ -98,30 +116,31 @@ export class Schedule implements Scheduler, RunsOnDemand {
 
   /** Reports the last and the next run of each job. */
   report(): Promise<ResourceFact[]> {
-    return Promise.all([...this.#due].map(async ([name, due]) => {
-      const last = (await this.#runs.get(name))?.value;
-      const hasBegun = last?.next !== undefined && last.began >= due;
+    return Promise.all([...this.#dueTimes].map(async ([name, due]) => {
+      const lastRun = (await this.#runs.get(name))?.value;
+      const hasBegun = lastRun?.next !== undefined && lastRun.began >= due;
       return {
         name,
-        value: nextRunText(hasBegun ? last.next ?? Infinity : due),
-        note: last === undefined ? "no run yet" : lastRunNote(last),
+        value: nextRunText(hasBegun ? lastRun.next ?? Infinity : due),
+        note: lastRun === undefined ? "no run yet" : lastRunNote(lastRun),
       };
     }));
   }
 
   /**
-   * For a platform that stops idle processes. Call it before the jobs are scheduled. Each job then makes up for a missed
-   * time, also for its first time.
+   * Prepares the schedule for a platform that stops idle processes. Call it before the jobs are scheduled. Each job
+   * then catches up on a missed time, even if it has never run before.
    *
-   * @param staysAwake Whether the platform would let a run end. Otherwise the run waits, or is left to another node.
+   * @param staysAwake Whether the platform would keep the process awake until a run ends. If not, the run waits, or is
+   *   left to another node.
    */
   expectSleep(staysAwake: () => boolean): void {
     this.#staysAwake = staysAwake;
   }
 
-  /** Whether a job runs, or may be due before a time, in ms since the epoch. */
+  /** Whether a job is running, or may be due before `time` (in ms since the epoch). */
   isDueBefore(time: number): boolean {
-    return [...this.#jobs.keys()].some((name) => (this.#due.get(name) ?? -Infinity) < time);
+    return [...this.#jobs.keys()].some((name) => (this.#dueTimes.get(name) ?? -Infinity) < time);
   }
 
   async schedule(job: Job): Promise<void> {
@@ -129,48 +148,54 @@ export class Schedule implements Scheduler, RunsOnDemand {
     const { name, stopping: signal } = job;
     this.#jobs.set(name, job);
     const started = clock.wall();
-    const next = await this.#parse();
-    const sleeps = this.#staysAwake !== undefined;
-    let due = this.#options.catchUp || sleeps ? undefined : next(started);
-    for (let failing = false; !signal.aborted;) {
+    const nextTimeAfter = await this.#parse();
+    const maySleep = this.#staysAwake !== undefined;
+    let due = this.#options.catchUp || maySleep ? undefined : nextTimeAfter(started);
+    for (let isFailing = false; !signal.aborted;) {
       try {
         if (due === undefined) {
-          const last = await this.#runs.get(name);
+          const lastRun = await this.#runs.get(name);
           due = Math.min(
-            next(last === undefined && sleeps ? await this.since(name) : started),
-            last === undefined ? Infinity : await this.#dueAfter(name, last, started),
+            nextTimeAfter(lastRun === undefined && maySleep ? await this.since(name) : started),
+            lastRun === undefined ? Infinity : await this.#dueAfter(name, lastRun, started),
           );
         }
-        this.#due.set(name, due);
+        this.#dueTimes.set(name, due);
         while (clock.wall() < due) {
-          await sleepUntilPoll(clock, { poll: RECHECK, due: Math.ceil(due - clock.wall()) }, { signal });
+          await sleepUntilPoll(clock, { poll: CLOCK_RECHECK_INTERVAL, due: Math.ceil(due - clock.wall()) }, {
+            signal,
+          });
         }
-        const began = await this.#attempt(job, due);
-        failing = false;
+        const began = await this.#tryRun(job, due);
+        isFailing = false;
         if (began !== undefined) {
-          due = next(Math.max(due, Math.min(began, clock.wall())));
+          due = nextTimeAfter(Math.max(due, Math.min(began, clock.wall())));
           continue;
         }
       } catch (error) {
-        if (!failing && !signal.aborted) log.warn("a job waits for its store", { job: name, error });
-        failing = true;
+        if (!isFailing && !signal.aborted) log.warn("a job waits for its store", { job: name, error });
+        isFailing = true;
       }
-      await sleep(clock, RETRY, { signal }).catch(() => {});
+      await sleep(clock, RETRY_DELAY, { signal }).catch(() => {});
     }
-    await Promise.allSettled(this.#onDemand);
+    await Promise.allSettled(this.#onDemandRuns);
   }
 
-  /** The run has the lock of the job, but leaves no record, so it stands in for no time of the schedule. */
+  /**
+   * Runs a job at an operator's request. The run holds the job's lock, but is not recorded, so it does not replace a
+   * scheduled run.
+   */
   async runOnDemand(name: string, signal: AbortSignal): Promise<JobResult> {
     const job = this.#jobs.get(name);
     if (job === undefined) {
-      // After `unavailable`, the caller could not know that nothing has run, and would ask no other node.
+      // Use `not_found`, so that the caller tries another node. After `unavailable`, the caller could not know that
+      // nothing has run.
       throw new MuonError("not_found", "The service is still starting", { id: "muon.sync" });
     }
     const { log, system: { clock } } = this.#context;
     const result = Promise.withResolvers<JobResult>();
-    const running = (async (): Promise<void> => {
-      // `acquire` would wait in silence for a store that is down.
+    const pendingRun = (async (): Promise<void> => {
+      // Check the store first, because `acquire` would wait silently for a store that is down.
       await this.ready();
       await using lease = await this.#lock.for(name).acquire({
         signal: AbortSignal.any([signal, job.stopping]),
@@ -178,70 +203,85 @@ export class Schedule implements Scheduler, RunsOnDemand {
       log.info("an operator runs a job", { job: name });
       await this.#run(job, { time: Math.floor(clock.wall()), lease }, result.resolve);
     })();
-    this.#onDemand.add(running);
-    await running.finally(() => this.#onDemand.delete(running));
+    this.#onDemandRuns.add(pendingRun);
+    await pendingRun.finally(() => this.#onDemandRuns.delete(pendingRun));
     return await result.promise;
   }
 
   async runIfDue(job: Job): Promise<number> {
     const { clock } = this.#context.system;
-    const next = await this.#parse();
-    const last = await this.#runs.get(job.name);
-    const due = last === undefined
-      ? next(await this.since(job.name))
-      : await this.#dueAfter(job.name, last, this.#deployedBy.get(job.name) ?? clock.wall());
+    const nextTimeAfter = await this.#parse();
+    const lastRun = await this.#runs.get(job.name);
+    const due = lastRun === undefined
+      ? nextTimeAfter(await this.since(job.name))
+      : await this.#dueAfter(job.name, lastRun, this.#deployTimes.get(job.name) ?? clock.wall());
     if (clock.wall() < due) return due;
-    const began = await this.#attempt(job, due);
-    return began === undefined ? clock.wall() + RETRY : next(began);
+    const began = await this.#tryRun(job, due);
+    return began === undefined ? clock.wall() + RETRY_DELAY : nextTimeAfter(began);
   }
 
   /**
-   * Returns when a job that has never run was first seen. No process remembers that.
+   * Returns when a job that has never run was first seen. The time is read from the store, because it must outlast the
+   * process.
    *
    * @param first The time to store if the job is new. @default {now}
    */
   async since(name: string, first?: number): Promise<number> {
     const { use, system: { clock } } = this.#context;
-    if (first !== undefined) this.#deployedBy.set(name, first);
-    const seen = new Documents<{ readonly since: number }>(use(lockStore).store, "muon.jobs/!since/");
+    if (first !== undefined) this.#deployTimes.set(name, first);
+    const firstSeenTimes = new Documents<{ readonly since: number }>(
+      use(lockStore).store,
+      "muon.jobs/!since/",
+    );
     for (;;) {
-      const found = await seen.get(name);
+      const found = await firstSeenTimes.get(name);
       if (found !== undefined) return found.value.since;
       const since = first ?? Math.floor(clock.wall());
-      if (await seen.write(name, { since }, { revision: 0 })) return since;
+      if (await firstSeenTimes.write(name, { since }, { revision: 0 })) return since;
     }
   }
 
-  #parse(): Promise<Next> {
+  #parse(): Promise<NextTimeFunction> {
     const { clock } = this.#context.system;
-    return this.#next ??= parse(this.#options, clock);
+    return this.#parsedSchedule ??= parseSchedule(this.#options, clock);
   }
 
   /**
-   * Returns a time that the job has missed, or else its first time after `deployed`. A changed schedule notes that time, so that
-   * no later start catches up on a time of the old schedule.
+   * Returns a scheduled time that the job has missed, or else its first time after `deployed`. If the schedule has
+   * changed, that first time is stored, so that no later startup catches up on a time of the old schedule.
    */
-  async #dueAfter(name: string, { value: last, revision }: StoredRun, deployed: number): Promise<number> {
+  async #dueAfter(
+    name: string,
+    { value: lastRun, revision }: StoredJobRun,
+    deployed: number,
+  ): Promise<number> {
     const now = this.#context.system.clock.wall();
-    const next = await this.#parse();
-    const noted = last.next === null ? Infinity : last.next;
-    // A time is missed only if both the noted schedule and the present one have had a time since the last run.
-    const missed = Math.max(noted ?? -Infinity, next(last.began));
-    if (missed <= now) return missed;
-    const due = next(Math.max(last.began, deployed));
-    // Preview 5 loses the status of its run if the record changes meanwhile.
-    const isOldRunOpen = noted === undefined && last.status === "started";
-    if (due !== noted && !isOldRunOpen) await this.#runs.write(name, { ...last, next: due }, { revision });
+    const nextTimeAfter = await this.#parse();
+    const storedNextTime = lastRun.next === null ? Infinity : lastRun.next;
+    // A run counts as missed only if both the stored schedule and the current schedule have been due since the last
+    // run.
+    const missedTime = Math.max(storedNextTime ?? -Infinity, nextTimeAfter(lastRun.began));
+    if (missedTime <= now) return missedTime;
+    const due = nextTimeAfter(Math.max(lastRun.began, deployed));
+    // Do not write the record while a node of the release preview 5 runs the job. That node would lose the status of
+    // its run if the record changed.
+    const isOldRunOpen = storedNextTime === undefined && lastRun.status === "started";
+    if (due !== storedNextTime && !isOldRunOpen) {
+      await this.#runs.write(name, { ...lastRun, next: due }, { revision });
+    }
     return due;
   }
 
-  /** Runs the job unless another node did. Returns when that run began, or `undefined` if there is none yet. */
-  async #attempt(job: Job, time: number): Promise<number | undefined> {
+  /**
+   * Runs the job for a scheduled time, unless another node has done so. Returns when the run for that time began, or
+   * `undefined` if no run has begun yet.
+   */
+  async #tryRun(job: Job, time: number): Promise<number | undefined> {
     const { log, system: { clock, platform } } = this.#context;
-    const last = await untilAborted(this.#runs.get(job.name), job.stopping);
-    if (last !== undefined && last.value.began >= time) {
-      const { began, node } = last.value;
-      if (began > clock.wall() + RECHECK) {
+    const lastRun = await untilAborted(this.#runs.get(job.name), job.stopping);
+    if (lastRun !== undefined && lastRun.value.began >= time) {
+      const { began, node } = lastRun.value;
+      if (began > clock.wall() + CLOCK_RECHECK_INTERVAL) {
         log.warn("a job is skipped, because its last run is in the future; check the clocks", {
           job: job.name,
           began: isoTime(began),
@@ -253,22 +293,22 @@ export class Schedule implements Scheduler, RunsOnDemand {
     if (this.#staysAwake?.() === false || await job.isLeftToOthers?.()) return undefined;
     await using lease = await this.#lock.for(job.name).try();
     if (lease === undefined || job.stopping.aborted) return undefined;
-    const next = await this.#parse();
+    const nextTimeAfter = await this.#parse();
     const began = Math.max(time, Math.floor(clock.wall()));
     const run = {
       began,
-      next: next(began),
+      next: nextTimeAfter(began),
       node: `${platform.hostname}:${platform.pid}`,
       status: "started",
     };
-    const step = this.#runs.step(job.name, run, { revision: last?.revision ?? 0 });
+    const step = this.#runs.step(job.name, run, { revision: lastRun?.revision ?? 0 });
     const revision = await this.#context.use(lockStore).store.use((kv, options) =>
       kv.commit([step], options)
     );
     if (revision === undefined) return undefined;
     const status = await this.#run(job, { time, lease });
-    let stored: StoredRun | undefined = { value: run, revision };
-    // A node with a changed schedule may have noted its next time meanwhile.
+    let stored: StoredJobRun | undefined = { value: run, revision };
+    // Retry after a conflict, because a node with a changed schedule may have stored its next time meanwhile.
     while (stored?.value.began === began) {
       if (await this.#runs.write(job.name, { ...stored.value, status }, { revision: stored.revision })) break;
       stored = await this.#runs.get(job.name);
@@ -279,12 +319,12 @@ export class Schedule implements Scheduler, RunsOnDemand {
   async #run(job: Job, tick: Tick, ended?: (result: JobResult) => void): Promise<string> {
     const { clock } = this.#context.system;
     const { timeout = 3_600_000 } = this.#options;
-    const late = new AbortController();
+    const timeoutController = new AbortController();
     const timer = timeout === Infinity ? undefined : clock.after(timeout, () => {
       const message = `The job ${job.name} did not finish within ${timeout} ms, the timeout of @Every`;
-      late.abort(new MuonError("deadline_exceeded", message, { id: "muon.sync" }));
+      timeoutController.abort(new MuonError("deadline_exceeded", message, { id: "muon.sync" }));
     });
-    const signal = AbortSignal.any([tick.lease.signal, late.signal]);
+    const signal = AbortSignal.any([tick.lease.signal, timeoutController.signal]);
     const status = (job as HostedJob).run(tick, {
       signal,
       deadline: timer && clock.now() + timeout,
@@ -295,7 +335,10 @@ export class Schedule implements Scheduler, RunsOnDemand {
   }
 }
 
-async function parse({ when, timezone = "UTC" }: ScheduleOptions, clock: Clock): Promise<Next> {
+async function parseSchedule(
+  { when, timezone = "UTC" }: ScheduleOptions,
+  clock: Clock,
+): Promise<NextTimeFunction> {
   if (typeof when === "number") return (after) => (Math.floor(after / when) + 1) * when;
   const { Cron } = await loadPackage<typeof import("croner")>("croner", {
     neededBy: "A cron expression",
@@ -303,15 +346,16 @@ async function parse({ when, timezone = "UTC" }: ScheduleOptions, clock: Clock):
   });
   try {
     const cron = new Cron(when, { timezone });
-    const next: Next = (after) => {
-      // In the hour that daylight saving time repeats, a local time may stand for its earlier instant.
+    const nextTimeAfter: NextTimeFunction = (after) => {
+      // Search on until the result is really later. In the hour that is repeated when daylight saving time ends, a
+      // local time may resolve to its earlier instant.
       for (let from = after;; from += 60_000) {
         const time = cron.nextRun(new Date(from))?.getTime() ?? Infinity;
         if (time > after) return time;
       }
     };
-    if (next(clock.wall()) === Infinity) throw new RangeError("it has no future time");
-    return next;
+    if (nextTimeAfter(clock.wall()) === Infinity) throw new RangeError("it has no future time");
+    return nextTimeAfter;
   } catch (cause) {
     throw new TypeError(`@Every("${when}") in the time zone ${timezone} is invalid: ${messageOf(cause)}`, {
       cause,

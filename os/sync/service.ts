@@ -16,24 +16,27 @@ import { lockStore, TTL } from "./lock_store.ts";
 export interface AcquireRequest {
   /** Name of the lock, or `name/key`. */
   readonly lock: string;
-  /** Time after which it expires unless it is renewed, in ms. @default {15_000} */
+  /** How long the lock lasts unless it is renewed, in ms. @default {15_000} */
   readonly ttl?: number;
   /** Whether to wait for the lock until the call's deadline. @default {false} */
   readonly wait?: boolean;
-  /** Name of the holder, for people. @default {the caller's address} */
+  /** A name for the holder, which is shown to people. @default {the caller's address} */
   readonly node?: string;
 }
 
 /** The methods of the service `muon.sync`. */
 export interface SyncMethods {
-  /** Acquires a lock. Fails with `aborted` if it is held. `metadata` are the headers that fence other calls. */
+  /**
+   * Acquires a lock. Fails with `aborted` if the lock is held. Send the returned `metadata` as headers of other calls,
+   * so that they write only while the lock is held.
+   */
   acquire(
     input: AcquireRequest,
     ctx: Context,
   ): Promise<Fence & { readonly ttl: number; readonly metadata: Readonly<Record<string, string>> }>;
-  /** Restarts the time to live. Fails with `aborted` if the lock was lost. */
+  /** Restarts the lock's time to live. Fails with `aborted` if the lock was lost. */
   renew(input: Fence, ctx: Context): Promise<{ readonly ttl: number }>;
-  /** Releases a lock. `released` is false if it was already lost. */
+  /** Releases a lock. `released` is false if the lock was already lost. */
   release(input: Fence, ctx: Context): Promise<{ readonly released: boolean }>;
 }
 
@@ -57,31 +60,33 @@ export const syncDefinition: ServiceDefinition<SyncMethods> = {
 /** Implements the service `muon.sync` with the store that `--kv` chooses. It keeps no state of its own. */
 export const syncService: SyncMethods = {
   async acquire(input, ctx) {
-    const lock = lockOf(input);
+    const lock = validLockNameOf(input);
     const { ttl = TTL.default, wait = false, node = ctx.peer.address || "unknown" } = input;
     if (typeof ttl !== "number" || !(ttl >= TTL.min && ttl <= TTL.max)) {
-      throw invalid(`ttl must be ${TTL.min} to ${TTL.max} ms`);
+      throw invalidArgumentError(`ttl must be ${TTL.min} to ${TTL.max} ms`);
     }
-    if (typeof wait !== "boolean") throw invalid("wait must be true or false");
-    if (!isKey(node)) throw invalid("node must be a text of 1 to 512 bytes");
+    if (typeof wait !== "boolean") throw invalidArgumentError("wait must be true or false");
+    if (!isKey(node)) throw invalidArgumentError("node must be a text of 1 to 512 bytes");
     const locks = ctx.use(lockStore);
-    const claim = { lock, ttl, node, call: ctx };
+    const lockRequest = { lock, ttl, node, call: ctx };
     const signal = AbortSignal.any([ctx.signal, ctx.stopping]);
-    const grant = await (wait ? locks.wait(claim, signal) : locks.take(claim, signal)).catch((cause) => {
-      if (!ctx.stopping.aborted) throw cause;
-      throw new MuonError("unavailable", "This node of muon.sync is stopping: call again", {
-        id: "muon.sync",
-        cause,
-      });
-    });
+    const grant = await (wait ? locks.wait(lockRequest, signal) : locks.take(lockRequest, signal)).catch(
+      (cause) => {
+        if (!ctx.stopping.aborted) throw cause;
+        throw new MuonError("unavailable", "This node of muon.sync is stopping: call again", {
+          id: "muon.sync",
+          cause,
+        });
+      },
+    );
     if (grant === undefined) throw new MuonError("aborted", `The lock ${lock} is held`, { id: "muon.sync" });
     return { lock, token: grant.token, ttl, metadata: fenceMetadata([grant]) };
   },
   async renew(input, ctx) {
     const fence = fenceOf(input);
     const locks = ctx.use(lockStore);
-    const held = await locks.read(fence.lock, ctx);
-    if (held !== undefined && await locks.renew(fence, held.ttl)) return { ttl: held.ttl };
+    const storedLock = await locks.read(fence.lock, ctx);
+    if (storedLock !== undefined && await locks.renew(fence, storedLock.ttl)) return { ttl: storedLock.ttl };
     throw new MuonError("aborted", `The lock ${fence.lock} is no longer held with this token`, {
       id: "muon.sync",
     });
@@ -89,20 +94,22 @@ export const syncService: SyncMethods = {
   release: async (input, ctx) => ({ released: await ctx.use(lockStore).release(fenceOf(input)) }),
 };
 
-function lockOf(input: { readonly lock: string } | undefined): string {
+function validLockNameOf(input: { readonly lock: string } | undefined): string {
   const lock = typeof input?.lock === "string" ? input.lock : "";
   const [name, key] = lock.split(/\/(.*)/s);
-  if (lock.startsWith("muon.")) throw invalid('Names that begin with "muon." are reserved');
+  if (lock.startsWith("muon.")) throw invalidArgumentError('Names that begin with "muon." are reserved');
   if (isName(name) && (key === undefined || isKey(key))) return lock;
-  throw invalid('lock must be NAME or NAME/KEY; a name has 1 to 128 letters, digits, ".", "-" or "_"');
+  throw invalidArgumentError(
+    'lock must be NAME or NAME/KEY; a name has 1 to 128 letters, digits, ".", "-" or "_"',
+  );
 }
 
 function fenceOf(input: Fence): Fence {
-  const lock = lockOf(input);
+  const lock = validLockNameOf(input);
   if (Number.isSafeInteger(input.token) && input.token > 0) return { lock, token: input.token };
-  throw invalid("token must be the number that Sync.Acquire returned");
+  throw invalidArgumentError("token must be the number that Sync.Acquire returned");
 }
 
-function invalid(message: string): MuonError {
+function invalidArgumentError(message: string): MuonError {
   return new MuonError("invalid_argument", message, { id: "muon.sync" });
 }

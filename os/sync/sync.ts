@@ -8,14 +8,17 @@ import type { Fence } from "../store/fence.ts";
 
 /** A lock that this process holds. It is renewed in the background. Dispose it to release the lock. */
 export interface Lease extends Fence, AsyncDisposable {
-  /** The fencing token. It grows with each holder, so your own database can refuse a lower one. */
+  /**
+   * The fencing token. Each new holder gets a higher token, so your own database can refuse writes that carry a lower
+   * token.
+   */
   readonly token: number;
   /**
-   * Aborted when the lock is lost or released. If the store cannot be reached, that happens a tenth of `ttl` before the
-   * lock expires. A frozen process notices it too late: pass the lease to each write.
+   * Aborted when the lock is lost or released. If the store cannot be reached, the signal aborts a tenth of `ttl`
+   * before the lock expires. A frozen process notices the signal too late, so also pass the lease to each write.
    */
   readonly signal: AbortSignal;
-  /** Pass it as `metadata` of a call. The called services then write only while this lock is held. */
+  /** Pass this as the `metadata` of a call. The called services then write only while this lock is held. */
   readonly metadata: Readonly<Record<string, string>>;
   /** Releases the lock, as disposing does. Never rejects: if the store cannot be reached, the lock expires. */
   release(): Promise<void>;
@@ -23,24 +26,25 @@ export interface Lease extends Fence, AsyncDisposable {
 
 /** The process that holds a lock. */
 export interface LockHolder {
-  /** Its host name and process id, as `web-1:4711`, or the name that it passed to `Sync.Acquire`. */
+  /** The holder's host name and process id, such as `web-1:4711`, or the name that it passed to `Sync.Acquire`. */
   readonly node: string;
-  /** When it acquired the lock, in ms since the epoch. */
+  /** When the holder acquired the lock, in ms since the epoch. */
   readonly since: number;
-  /** Its fencing token. */
+  /** The holder's fencing token. */
   readonly token: number;
 }
 
 /** Options of the methods that wait for a lock. */
 export interface WaitOptions {
-  /** Ends the wait. In a handler, the end of the call does, too. @default {none} */
+  /** Aborts the wait. In a handler, the wait also ends when the call ends. @default {none} */
   readonly signal?: AbortSignal | undefined;
 }
 
 /** A lock with at most one holder among all processes that share a store. It is not reentrant. */
 export interface Lock {
   /**
-   * Waits for the lock, after those who asked earlier, and acquires it. Keeps waiting while the store cannot be reached.
+   * Waits for the lock and acquires it. Waiters get the lock in the order in which they requested it. Keeps waiting
+   * while the store cannot be reached.
    *
    * @throws The signal's reason, if it is aborted; `canceled`, if the mesh or service is closed.
    */
