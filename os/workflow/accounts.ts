@@ -1,5 +1,5 @@
 /**
- * Who has started a run, and which run a caller means if each account has its own runs.
+ * Finds the account that started a run, and the run that a caller's id refers to if each account has its own runs.
  *
  * @module
  */
@@ -14,35 +14,35 @@ import type { StoredHead } from "./store/head.ts";
 import { storedId } from "./store/run_id.ts";
 import type { Patience, RunStore } from "./store/run_store.ts";
 
-/** What is needed of a call. */
+/** The parts of a call's context that are needed to find its run. */
 export type RunCall = Patience & Pick<Context, "metadata" | "values">;
 
-/** The run that a call means. */
+/** The run that a call refers to. */
 export interface Located {
-  /** Its stored id. */
+  /** The id under which the run is stored. */
   readonly id: string;
   /** The account that the call acts for. @default {the caller is anonymous} */
   readonly account: string | undefined;
 }
 
-/** With this scope, a caller may name any account. */
-const ANY_RUN = "muon:runs";
+/** The scope that allows a caller to act on the runs of any account. */
+const ALL_RUNS_SCOPE = "muon:runs";
 
 /**
- * Finds the run that a caller means by an id. The run need not exist.
+ * Finds the run that a caller's id refers to. The run need not exist.
  *
  * @throws {MuonError} If the caller has no account, or may not act for the account that it names.
  */
 export async function locate({ workflow, runs }: EngineParts, id: string, call: RunCall): Promise<Located> {
   const caller = call.values.get(ACCOUNT)?.id ?? call.metadata.get(CALLER_NAME);
-  const named = call.metadata.get(RUN_ACCOUNT);
+  const requestedAccount = call.metadata.get(RUN_ACCOUNT);
   const refusal = (status: MuonError["status"], text: string): MuonError =>
     new MuonError(status, text, { id: ERROR_ID });
   if (!workflow.settings.perAccount) {
-    if (named === undefined) return { id, account: caller };
+    if (requestedAccount === undefined) return { id, account: caller };
     throw refusal("invalid_argument", `The call names an account, but ${workflow.member} lacks perAccount`);
   }
-  const account = named ?? caller;
+  const account = requestedAccount ?? caller;
   if (!account) {
     throw refusal(
       "unauthenticated",
@@ -50,30 +50,38 @@ export async function locate({ workflow, runs }: EngineParts, id: string, call: 
         "The workflow needs a guard such as allow, or a gateway that authenticates",
     );
   }
-  if (account !== caller && !call.values.get(ACCOUNT)?.scopes.includes(ANY_RUN)) {
-    throw refusal("permission_denied", `A caller needs the scope ${ANY_RUN} for the runs of another account`);
+  if (account !== caller && !call.values.get(ACCOUNT)?.scopes.includes(ALL_RUNS_SCOPE)) {
+    throw refusal(
+      "permission_denied",
+      `A caller needs the scope ${ALL_RUNS_SCOPE} for the runs of another account`,
+    );
   }
-  const owned = storedId(id, account);
-  const [own, earlier] = await Promise.all([runs.head(owned, call), runs.head(id, call)]);
-  // A run from the time before the option stays with the account that has started it.
-  const isEarlier = own === undefined && earlier !== undefined && !earlier.head.deleting &&
-    await accountIn(runs, earlier, call) === account;
-  return { id: isEarlier ? id : owned, account };
+  const idWithAccount = storedId(id, account);
+  const [runWithAccount, runWithPlainId] = await Promise.all([
+    runs.head(idWithAccount, call),
+    runs.head(id, call),
+  ]);
+  // A run that was started before `perAccount` was set is stored under its plain id, and still belongs to the account
+  // that started it.
+  const usesPlainId = runWithAccount === undefined && runWithPlainId !== undefined &&
+    !runWithPlainId.head.deleting &&
+    await accountIn(runs, runWithPlainId, call) === account;
+  return { id: usesPlainId ? id : idWithAccount, account };
 }
 
-/** Returns the account that has started a run. Earlier releases have noted it only in the first fact. */
+/** Returns the account that started a run. Earlier releases recorded the account only in the first journal entry. */
 export async function accountIn(
   runs: RunStore,
-  { id, head }: StoredHead,
+  { id, head: runRecord }: StoredHead,
   call?: Patience,
 ): Promise<string | undefined> {
-  if (head.account !== undefined) return head.account;
-  const entry = await runs.get(runs.keys.log(id, head.firstEntry ?? 0), call);
+  if (runRecord.account !== undefined) return runRecord.account;
+  const entry = await runs.get(runs.keys.log(id, runRecord.firstEntry ?? 0), call);
   const [start] = decode<readonly Fact[] | undefined>(entry?.value) ?? [];
   return start?.kind === "start" ? accountAt(start) : undefined;
 }
 
-/** Returns the id of the verified account in the first fact of a run. */
+/** Returns the id of the verified account in the first journal entry of a run. */
 export function accountAt({ account }: StartFact): string | undefined {
   return account === undefined ? undefined : decodeAccount(account)?.id;
 }

@@ -29,37 +29,42 @@ import type { WorkflowOperation } from "./options.ts";
 type WithOptions<T> = undefined extends T ? [value?: T, options?: CallOptions]
   : [value: T, options?: CallOptions];
 
-/** A run as its callers have it. `I` is its input, `R` what `result` returns, and `S` its signals. */
+/**
+ * A caller's handle to one run of a workflow. `I` is the run's input, `R` is what `result` returns, and `S` describes
+ * its signals.
+ */
 export interface WorkflowRun<I, R, S> {
   /** Id of the run. */
   readonly id: string;
   /**
-   * Resolves once the run is stored. A second start does nothing. Its cause is the option `idempotencyKey`, or else the
-   * event, the step or the idempotency key of the context that `workflows` has got.
+   * Starts the run, and resolves once it is stored. A second start does nothing. Each start has a cause, which
+   * identifies what triggered it: the option `idempotencyKey`, or else the event, the step or the idempotency key of
+   * the context that was passed to `workflows`.
    *
-   * @throws {MuonError} `already_exists`, if the run was started with another input. With the edition and without `reuseId`,
-   * `failed_precondition`, if the run is canceled or has failed, and this start has another cause.
+   * @throws {MuonError} `already_exists`, if the run was started with another input. `failed_precondition`, if the run
+   *   is canceled or has failed, and this start has another cause; this applies only if the service has an `edition`
+   *   and the workflow has no `reuseId`.
    */
   start(...input: WithOptions<I>): Promise<void>;
   /**
-   * Resolves once the signal is stored. Calls with the same `idempotencyKey` send one signal. After the run has received the
-   * signal, muon remembers that key for the workflow's `retention`.
+   * Sends a signal, and resolves once it is stored. Calls with the same `idempotencyKey` send only one signal. After
+   * the run has received the signal, muon remembers that key for the workflow's `retention`.
    *
-   * @throws {MuonError} `not_found` before the start, and `failed_precondition` after the end.
+   * @throws {MuonError} `not_found` if the run has not started, and `failed_precondition` if it has ended.
    */
   send<K extends keyof S & string>(signal: K, ...data: WithOptions<Wire<S[K]>>): Promise<void>;
   /**
-   * Resolves once it is certain that the run will undo its steps and end as `canceled`.
+   * Cancels the run. Resolves once it is certain that the run will undo its steps and end as `canceled`.
    *
    * @throws {MuonError} `failed_precondition`, if the run is done or has failed.
    */
   cancel(options?: CallOptions): Promise<void>;
   /**
-   * Tries a blocked run again now.
+   * Retries a blocked run immediately.
    *
-   * `noEffect` is for operators, with the permission that `muon workflows` needs. It declares that the step which waits for
-   * an operator has not taken effect. The step gets a new `key`, so a method with `once` runs again. Of the other options,
-   * only `signal` and `timeout` then apply.
+   * `noEffect` is for operators, and needs the same permission as `muon workflows`. It declares that the step which
+   * waits for an operator has not taken effect. The step gets a new `key`, so a method with `once` runs again. With
+   * `noEffect`, only the options `signal` and `timeout` apply.
    *
    * @throws {MuonError} With `noEffect`: `failed_precondition`, if no step waits for an operator.
    */
@@ -67,22 +72,25 @@ export interface WorkflowRun<I, R, S> {
   /** Returns the state of the run, and what it waits for. */
   status(options?: CallOptions): Promise<RunStatus>;
   /**
-   * Waits for the end of the run, and returns its output. Without `timeout` or `signal`, it waits as long as the run lasts. It
-   * keeps trying while the service is unavailable for up to a minute. `flow.restart` does not end the run, so the wait goes on.
+   * Waits for the end of the run, and returns its output. Without `timeout` or `signal`, it waits as long as the run
+   * lasts. While the service is unavailable, it keeps trying for up to a minute. `flow.restart` does not end the run,
+   * so the wait continues.
    *
    * @throws {MuonError} The error of a run that has failed, or `canceled`.
    */
   result(options?: CallOptions): R;
 }
 
-/** A run as {@link workflows} returns it. */
+/** The handle to a run that {@link workflows} returns: a {@link WorkflowRun} with `retry`. */
 export interface FullWorkflowRun<I, R, S> extends WorkflowRun<I, R, S> {
   /**
-   * For operators and tests: lets a failed run go on, if it has undone nothing. The workflow's interceptors do not run. As
-   * `muon workflows`, this process needs the key file of the user who runs the service, or a client certificate.
+   * For operators and tests: continues a failed run, if the run has undone nothing. The workflow's interceptors do not
+   * run. Like `muon workflows`, this process needs the key file of the user who runs the service, or a client
+   * certificate.
    *
-   * Each step whose error has made the run fail gets another attempt with the same `key`. A step whose error the method has
-   * handled does not run again. The run waits for its `limit` again, and if it is canceled meanwhile, it ends only at its turn.
+   * Each step whose error made the run fail gets another attempt with the same `key`. A step whose error the method has
+   * handled does not run again. The run waits for its `limit` again. If it is canceled during that wait, it ends only
+   * when the limit admits it.
    *
    * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
    */
@@ -97,20 +105,27 @@ type RunOf<F> = F extends (input: infer I, flow: never) => infer R
   ? FullWorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
   : never;
 
-/** Options of a function of {@link Workflows}. */
+/** Options for getting the handle to a run from a function of {@link Workflows}. */
 export interface RunOptions {
   /**
-   * In a workflow with `perAccount`, the account whose run is meant. A caller with a token needs the scope `muon:runs` for it.
+   * In a workflow with `perAccount`, the account that the run belongs to. A caller with a token needs the scope
+   * `muon:runs` to name another account.
    *
    * @default {the caller's account}
    */
   readonly account?: string;
 }
 
-/** `ids.map(flows.order)` passes an index, which is ignored. A fake can still read both as options. */
+/**
+ * Also accepts the index that `ids.map(flows.order)` passes, which is ignored. The intersection lets a fake read either
+ * value as options.
+ */
 type RunOptionsOrIndex = RunOptions | number & RunOptions;
 
-/** What {@link workflows} returns: the workflows of a service class. Each is a function that returns the run with an id. */
+/**
+ * What {@link workflows} returns: the workflows of a service class. Each workflow is a function that takes an id and
+ * returns the handle to that run.
+ */
 export type FullWorkflows<T> = {
   readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
     id: string,
@@ -118,7 +133,7 @@ export type FullWorkflows<T> = {
   ) => RunOf<T[K]>;
 };
 
-/** The same without `retry`, which only operators need. */
+/** Like {@link FullWorkflows}, but the runs lack `retry`, which only operators need. */
 export type Workflows<T> = {
   readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
     id: string,
@@ -126,9 +141,9 @@ export type Workflows<T> = {
   ) => Omit<RunOf<T[K]>, "retry">;
 };
 
-/** What the operation `result` responds with. */
+/** The response of the operation `result`. */
 export interface RunResult {
-  /** `done`, or the state of a run that has not ended within the time of the call. */
+  /** `done`, or the current state if the run has not ended before the call's time was up. */
   readonly state: RunState;
   /** The output of a run that is done. */
   readonly output?: unknown;
@@ -136,12 +151,12 @@ export interface RunResult {
   readonly reason?: string;
 }
 
-/** The metadata with the name of a caller that a gateway has authenticated. */
+/** The metadata key that holds the name of a caller that a gateway has authenticated. */
 export const CALLER_NAME = "muon-account";
-/** The metadata with {@link RunOptions.account}. */
+/** The metadata key that holds {@link RunOptions.account}. */
 export const RUN_ACCOUNT = "muon-run-account";
 
-/** The key under which the context of a step has the key of that step. */
+/** The property of a step's context that holds the step's key. That key is the cause of any run that the step starts. */
 export const CAUSE: unique symbol = Symbol.for("muon.workflow.cause");
 
 /** The context of a step. */
@@ -150,13 +165,19 @@ export interface HasCause {
   readonly [CAUSE]?: string | undefined;
 }
 
-/** The metadata with the cause that a context has. It wins over the idempotency key that a client adds by itself. */
+/**
+ * The metadata key that holds the cause of a start, as taken from the caller's context. It takes precedence over the
+ * idempotency key that a client adds by itself.
+ */
 export const CONTEXT_CAUSE = "muon-cause";
 
 type Endpoints = Record<string, (input: object, options?: CallOptions) => Promise<never>>;
 
-/** How long `result` goes on while the service is unavailable, and its pause between two calls, in ms. */
-const RESULT = { patience: 60_000, pause: 250 } as const;
+/**
+ * How long `result` keeps trying while the service is unavailable (`patience`), and its delay between two calls
+ * (`pause`), in ms.
+ */
+const RESULT_POLLING = { patience: 60_000, pause: 250 } as const;
 
 const clockOfCaller: Resource<Clock> = { name: "clock", open: ({ system }) => system.clock };
 
@@ -176,7 +197,7 @@ export function workflows<T>(
   options?: ClientOptions,
 ): FullWorkflows<T>;
 /**
- * Returns the workflows of a service. As a client, it needs only an `import type` of the class.
+ * Returns the workflows of a service. Like a client, it needs only an `import type` of the class.
  *
  * @param caller A handler's context, a mesh or a service.
  *
@@ -198,20 +219,20 @@ export function workflows<T>(
   options?: ClientOptions,
 ): FullWorkflows<T> {
   const definition = service as ServiceDefinition | undefined;
-  const called = definition?.isContract ? workflowEndpointsOf(definition) : service;
-  const endpoints = caller.client<unknown>(called, options) as unknown as Endpoints;
+  const target = definition?.isContract ? workflowEndpointsOf(definition) : service;
+  const endpoints = caller.client<unknown>(target, options) as unknown as Endpoints;
   const runOf = (
     workflow: string,
     id: string,
-    { account, ...others }: RunOptions = {},
+    { account, ...otherOptions }: RunOptions = {},
   ): FullWorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
-    warnOfNames(others, { names: ["account"], of: "a run" });
+    warnOfNames(otherOptions, { names: ["account"], of: "a run" });
     const call = async (
       operation: WorkflowOperation,
       fields: object,
       options?: CallOptions,
     ): Promise<never> =>
-      await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, actingFor(account, options));
+      await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, withAccount(account, options));
     const asOperator = async (
       request: Pick<NamedRun, "action" | "noEffect">,
       options?: Pick<CallOptions, "signal" | "timeout">,
@@ -230,31 +251,39 @@ export function workflows<T>(
       send: async (signal, ...[data, options]) => void await call("send", { signal, data }, options),
       cancel: async (options) => void await call("cancel", {}, options),
       resume: async (options) => {
-        const { noEffect = false, ...others } = options ?? {};
-        if (noEffect === false) await call("resume", {}, "noEffect" in Object(options) ? others : options);
-        else if (noEffect === true) await asOperator({ action: "resume", noEffect }, others);
+        const { noEffect = false, ...otherOptions } = options ?? {};
+        if (noEffect === false) {
+          await call("resume", {}, "noEffect" in Object(options) ? otherOptions : options);
+        } else if (noEffect === true) await asOperator({ action: "resume", noEffect }, otherOptions);
         else throw new TypeError(`noEffect must be true or false: current value is ${valueText(noEffect)}`);
       },
       retry: (options) => asOperator({ action: "retry" }, options),
       status: (options) => call("status", {}, options),
       result: async (options = {}) => {
-        const output = await outputOf(caller, options, (limited) => call("result", {}, limited));
-        // JSON has changed the bytes and the bigints of a protobuf message.
-        const declared = definition?.isContract ? definition.workflows?.[workflow]?.output : undefined;
-        return typeOf(declared)?.restore?.(output) ?? output;
+        const output = await pollForOutput(
+          caller,
+          options,
+          (optionsWithTimeout) => call("result", {}, optionsWithTimeout),
+        );
+        // Restore the bytes and bigints of a protobuf message, which JSON has converted to other types.
+        const outputSchema = definition?.isContract ? definition.workflows?.[workflow]?.output : undefined;
+        return typeOf(outputSchema)?.restore?.(output) ?? output;
       },
     };
   };
   return new Proxy({} as FullWorkflows<T>, {
-    // With `then`, the client would pass for a promise.
+    // Do not return a function for `then`, or the client would be mistaken for a promise.
     get: (_, name) =>
       typeof name === "symbol" || name === "then"
         ? undefined
-        : (id: string, how?: RunOptions) => runOf(name, id, how),
+        : (id: string, runOptions?: RunOptions) => runOf(name, id, runOptions),
   });
 }
 
-/** Adds the cause that a caller has to the options of a start, unless they have an idempotency key. */
+/**
+ * Adds the cause from the caller's context (a step's key, an event's id or an idempotency key) to the options of a
+ * start, unless the options have their own idempotency key.
+ */
 function withCause(
   caller: Caller & HasCause & Partial<Pick<Context, "uniqueEventId" | "metadata">>,
   options: CallOptions | undefined,
@@ -267,50 +296,62 @@ function withCause(
     : { ...options, metadata: metadata.with({ [CONTEXT_CAUSE]: cause }) };
 }
 
-/** In a workflow without a guard, the caller's name decides. */
-function actingFor(account: string | undefined, options: CallOptions | undefined): CallOptions | undefined {
+/**
+ * Adds the metadata that makes a call act for an account. The account is also sent as the caller's name, because a
+ * workflow without a guard identifies the caller by that name.
+ */
+function withAccount(account: string | undefined, options: CallOptions | undefined): CallOptions | undefined {
   if (account === undefined) return options;
   const metadata = Metadata.from(options?.metadata).with({ [CALLER_NAME]: account, [RUN_ACCOUNT]: account });
   return { ...options, metadata };
 }
 
-/** Returns how long one call of `result` waits at most, in ms. In virtual time, days should pass with few calls. */
+/**
+ * Returns the longest time that one `result` request waits, in ms. It is much longer on a virtual clock, so that days
+ * can pass with few requests.
+ */
 export function longestWait(clock: Clock): number {
   return clock.virtual ? 86_400_000 : 25_000;
 }
 
-/** Asks again and again, so that no call outlasts the patience of a proxy, and a restart of the service does no harm. */
-async function outputOf(
+/**
+ * Polls for a run's output with a series of short requests, so that no request exceeds the timeout of a proxy, and a
+ * restart of the service does no harm.
+ */
+async function pollForOutput(
   caller: Caller & Partial<Pick<Context, "remaining">>,
   { totalTimeout, timeout = totalTimeout ?? Infinity, ...options }: CallOptions,
-  ask: (options: CallOptions) => Promise<RunResult>,
+  requestResult: (options: CallOptions) => Promise<RunResult>,
 ): Promise<unknown> {
   const problem = timeoutProblem(timeout);
   if (problem !== undefined) throw new RangeError(problem);
   const clock = caller.use(clockOfCaller);
   const deadline = clock.now() + Math.min(timeout, caller.remaining?.() ?? Infinity);
-  let last: RunResult | undefined;
+  let lastResult: RunResult | undefined;
   let failingSince: number | undefined;
-  for (let left = deadline - clock.now(); left > 0; left = deadline - clock.now()) {
+  for (let remaining = deadline - clock.now(); remaining > 0; remaining = deadline - clock.now()) {
     try {
-      last = await ask({
+      lastResult = await requestResult({
         ...options,
-        timeout: Math.ceil(Math.min(left, longestWait(clock))),
+        timeout: Math.ceil(Math.min(remaining, longestWait(clock))),
       });
-      if (last.state === "done") return last.output;
+      if (lastResult.state === "done") return lastResult.output;
       failingSince = undefined;
     } catch (error) {
       failingSince ??= clock.now();
-      const givesUpAt = Math.min(deadline, failingSince + RESULT.patience);
-      if (!isUnavailable(error) || options.signal?.aborted || clock.now() + RESULT.pause >= givesUpAt) {
+      const retryDeadline = Math.min(deadline, failingSince + RESULT_POLLING.patience);
+      if (
+        !isUnavailable(error) || options.signal?.aborted ||
+        clock.now() + RESULT_POLLING.pause >= retryDeadline
+      ) {
         throw error;
       }
     }
-    await sleep(clock, Math.max(0, Math.min(RESULT.pause, deadline - clock.now())));
+    await sleep(clock, Math.max(0, Math.min(RESULT_POLLING.pause, deadline - clock.now())));
   }
-  const prospect = last?.state === "blocked"
-    ? `It is blocked${last.reason ? `: ${last.reason}` : ""}`
+  const stateText = lastResult?.state === "blocked"
+    ? `It is blocked${lastResult.reason ? `: ${lastResult.reason}` : ""}`
     : "It goes on";
-  const text = `The run has not ended in time. ${prospect}`;
+  const text = `The run has not ended in time. ${stateText}`;
   throw ofCall(new MuonError("deadline_exceeded", text, { id: "muon.workflow" }));
 }

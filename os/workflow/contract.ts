@@ -10,8 +10,11 @@ import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { declaredMethodsOf } from "./endpoints.ts";
 import { settingsOf, type WorkflowOptions } from "./options.ts";
 
-/** Clients cache by definition, so a contract must always give the same one. */
-const DEFINITIONS = new WeakMap<ServiceDefinition, ServiceDefinition>();
+/**
+ * The endpoint definition that was derived from each contract. Clients are cached by definition object, so a contract
+ * must always yield the same object.
+ */
+const DEFINITIONS_BY_CONTRACT = new WeakMap<ServiceDefinition, ServiceDefinition>();
 
 /**
  * Returns a definition whose endpoints are the operations of a contract's workflows.
@@ -19,18 +22,19 @@ const DEFINITIONS = new WeakMap<ServiceDefinition, ServiceDefinition>();
  * @throws {TypeError} If the options of a workflow are invalid.
  */
 export function workflowEndpointsOf(contract: ServiceDefinition): ServiceDefinition {
-  let definition = DEFINITIONS.get(contract);
+  let definition = DEFINITIONS_BY_CONTRACT.get(contract);
   if (definition !== undefined) return definition;
   const { name, handler, workflows = {} } = contract;
   const problems = new Problems();
   const endpoints = Object.entries(workflows).flatMap(([workflow, options]) =>
-    // Only the server knows whether a run remembers its cause, and its record says so.
+    // Pass `false`, because only the server knows whether its runs store the cause of their start. The server announces
+    // that in its registry record.
     declaredMethodsOf(workflow, { ...settingsOf(options as WorkflowOptions), remembersCauses: false })
       .map(({ member, note }) =>
         readMethod(note, { handler, member, at: `workflow "${workflow}"`, problems })
       )
   );
   problems.throwAny(`The contract of "${name}" is not valid`);
-  DEFINITIONS.set(contract, definition = { ...contract, endpoints });
+  DEFINITIONS_BY_CONTRACT.set(contract, definition = { ...contract, endpoints });
   return definition;
 }

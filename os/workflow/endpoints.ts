@@ -14,7 +14,7 @@ import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/wor
 import { OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
 import { RUN_ID, schemasOf } from "./schemas.ts";
 
-/** What a call wants to do with which run. */
+/** The workflow, the operation and the run that a call addresses. */
 export interface WorkflowCall {
   /** The option `name` of the workflow, or else the name of its method. */
   readonly workflow: string;
@@ -24,16 +24,16 @@ export interface WorkflowCall {
   readonly id: string;
 }
 
-/** Returns what serves the calls of a workflow. It loads the engine. */
-type OperationsOf = (ctx: Context) => Promise<{
+/** Loads the workflow's engine, and returns the object that serves its calls. */
+type OperationsLoader = (ctx: Context) => Promise<{
   serve(operation: WorkflowOperation, request: never, ctx: Context): Promise<unknown>;
   starterOf(run: Pick<WorkflowCall, "id">, ctx: Context): Promise<string | undefined>;
 }>;
 
-/** Leads a guard from the handler of an endpoint to its workflow. */
-const operationsBehind = new WeakMap<AddedMethod["handle"], OperationsOf>();
+/** Maps the handler of each endpoint to its workflow's operations, so that {@link starterOf} can find them for a guard. */
+const operationsByHandler = new WeakMap<AddedMethod["handle"], OperationsLoader>();
 
-const DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
+const OPERATION_DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
   start: "Starts a run under an id. A second start with the same input does nothing.",
   send: "Sends a signal to a run.",
   cancel: "Cancels a run, which then undoes its steps.",
@@ -66,8 +66,8 @@ export function workflowCallOf({ definition, input }: Invocation): WorkflowCall 
 }
 
 /**
- * For guards: returns the account that has started the run of a call. It is `undefined` if the run does not exist, has no
- * account, or the call is not for a workflow.
+ * For guards: returns the account that started the run which a call addresses. Returns `undefined` if the run does not
+ * exist, has no account, or the call is not for a workflow.
  *
  * @example
  * ```ts
@@ -79,29 +79,29 @@ export function workflowCallOf({ definition, input }: Invocation): WorkflowCall 
  */
 export async function starterOf(call: Invocation): Promise<string | undefined> {
   const { addedHandler } = (call.definition ?? {}) as Partial<EndpointDefinition>;
-  const operationsOf = addedHandler && operationsBehind.get(addedHandler);
-  if (operationsOf === undefined) return undefined;
-  return await (await operationsOf(call.context!)).starterOf(workflowCallOf(call)!, call.context!);
+  const loadOperations = addedHandler && operationsByHandler.get(addedHandler);
+  if (loadOperations === undefined) return undefined;
+  return await (await loadOperations(call.context!)).starterOf(workflowCallOf(call)!, call.context!);
 }
 
-/** Returns the name under which a client finds an operation: `fulfilStart`. */
+/** Returns the method name under which a client finds a workflow's operation, such as `fulfilStart`. */
 export function memberOf(workflow: string, operation: WorkflowOperation): string {
   return workflow + operation[0]!.toUpperCase() + operation.slice(1);
 }
 
-/** The settings of a workflow, and what its service adds. */
+/** The settings of a workflow, and whether its runs store the cause of their start, which depends on the service. */
 type ServedSettings = WorkflowSettings & { readonly remembersCauses: boolean };
 
 /** Returns the methods that a workflow adds to its service. */
 export function methodsOf(
   workflow: string,
   settings: ServedSettings,
-  operationsOf: OperationsOf,
+  loadOperations: OperationsLoader,
 ): AddedMethod[] {
   return declaredMethodsOf(workflow, settings).map(({ operation, member, note }) => ({
     member,
     note,
-    handle: handlerOf(operation, operationsOf),
+    handle: handlerOf(operation, loadOperations),
   }));
 }
 
@@ -124,16 +124,17 @@ export function declaredMethodsOf(
       ...schemas[operation],
       ...operation === "result" && errors !== undefined && { errors },
       interceptors,
-      description: [description, DESCRIPTIONS[operation]].filter(Boolean).join(" "),
-      // A signal is repeated only with a key, which muon's clients add by themselves.
+      description: [description, OPERATION_DESCRIPTIONS[operation]].filter(Boolean).join(" "),
+      // `send` is not idempotent: it is retried only with an idempotency key, which muon's clients add by themselves.
       idempotent: operation !== "send",
       readOnly: operation === "status" || operation === "result",
       http: routes[operation],
-      body: bodyOf(operation, routes[operation]),
+      body: bodyFieldOf(operation, routes[operation]),
       metadata: {
         [WORKFLOW]: settings.name ?? workflow,
         [WORKFLOW_OPERATION]: operation,
-        // The key that a client adds to a start is the cause of its own retries.
+        // Ask clients for an idempotency key. For a start, the key serves as the cause, by which the start's own
+        // retries are recognized.
         ...(operation === "send" || operation === "start" && settings.remembersCauses) &&
           { [IDEMPOTENCY_KEY]: "true" },
         ...!expose.includes(operation) && { [MESH_ONLY]: "true" },
@@ -142,15 +143,18 @@ export function declaredMethodsOf(
   }));
 }
 
-function handlerOf(operation: WorkflowOperation, operationsOf: OperationsOf): AddedMethod["handle"] {
+function handlerOf(operation: WorkflowOperation, loadOperations: OperationsLoader): AddedMethod["handle"] {
   const handle: AddedMethod["handle"] = async (input, ctx) =>
-    await (await operationsOf(ctx)).serve(operation, input as never, ctx);
-  operationsBehind.set(handle, operationsOf);
+    await (await loadOperations(ctx)).serve(operation, input as never, ctx);
+  operationsByHandler.set(handle, loadOperations);
   return handle;
 }
 
-/** If the path of a route has all other fields, its body is the input or the signal's data alone. */
-function bodyOf(operation: WorkflowOperation, route: string | undefined): string | undefined {
+/**
+ * Returns the field that a route's body maps to. If the path has all other fields, the body is just the input, or just
+ * the signal's data.
+ */
+function bodyFieldOf(operation: WorkflowOperation, route: string | undefined): string | undefined {
   const parameters: readonly string[] = String(route).match(/:\w+/g) ?? [];
   if (!parameters.includes(":id")) return undefined;
   if (operation === "start") return "input";

@@ -1,5 +1,5 @@
 /**
- * Puts the parts of a workflow together. Only a service with a workflow loads this module.
+ * Assembles the engine of a workflow. Only a service that has a workflow loads this module.
  *
  * @module
  */
@@ -20,13 +20,13 @@ import { Gates } from "./store/gates.ts";
 import { Keys } from "./store/keys.ts";
 import { checkAbilities, RunStore } from "./store/run_store.ts";
 
-/** One workflow on one node. */
+/** The engine that runs one workflow on one node. */
 export interface Engine {
-  /** What all parts of the engine share. */
+  /** The dependencies that all components of the engine share. */
   readonly parts: EngineParts;
-  /** Works on the runs that are due. */
+  /** Executes the runs that are due. */
   readonly worker: Worker;
-  /** Serves the callers. */
+  /** Serves the callers' operations, such as `start` and `cancel`. */
   readonly operations: Operations;
 }
 
@@ -42,7 +42,7 @@ export function createEngine(
   const workflow = { ...declared, settings: settingsIn({ edition }, declared.settings) };
   const { clock, platform } = system;
   const runs = new RunStore(store, new Keys(service, member));
-  const parts: EngineParts = {
+  const dependencies: EngineParts = {
     workflow,
     edition,
     runs,
@@ -54,11 +54,14 @@ export function createEngine(
     findSibling,
     nextTurn: () => clock.nextTurn?.() ?? new Promise((resolve) => platform.endOfTurn(resolve)),
   };
-  const worker = new Worker(parts);
-  return { parts, worker, operations: new Operations(parts, worker) };
+  const worker = new Worker(dependencies);
+  return { parts: dependencies, worker, operations: new Operations(dependencies, worker) };
 }
 
-/** Resolves if a store responds, is fit for workflows, and has them in a format that this release reads. */
+/**
+ * Resolves if a store responds, supports what workflows need, and holds its runs in a format that this release can
+ * read.
+ */
 export async function checkStore(store: Store, { isolate }: ResourceContext): Promise<void> {
   await store.use(async (kv, { signal }) => {
     if (isolate !== undefined && kv.name !== "cloudflare") {
@@ -67,7 +70,7 @@ export async function checkStore(store: Store, { isolate }: ResourceContext): Pr
       throw new MuonError("unimplemented", text, { id: ERROR_ID });
     }
     checkAbilities(kv);
-    const responding = store.defersChecks ? undefined : kv.get("muon.flow/ready", { signal, poll: true });
-    await Promise.all([responding, store.ready()]);
+    const probeRead = store.defersChecks ? undefined : kv.get("muon.flow/ready", { signal, poll: true });
+    await Promise.all([probeRead, store.ready()]);
   });
 }

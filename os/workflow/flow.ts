@@ -15,12 +15,15 @@ import type { Logger } from "../../runtime/system/log.ts";
 /** The signals of a workflow: the schema of each signal's data, by name. */
 export type Signals = Readonly<Record<string, AnySchema>>;
 
-/** The type of a value that has been through a journal: what `toJSON` returns, or else the fields without the methods. */
+/**
+ * The type of a value after it was stored in a run's journal and read back: what its `toJSON` returns, or else its
+ * fields without its methods.
+ */
 export type Recorded<T> = Arrived<T>;
 
 /** What identifies an attempt of a step or of an undo. */
 export interface StepAttempt {
-  /** 64 hexadecimal digits that only this step of this run has. They are the same in each attempt. */
+  /** An idempotency key of 64 hexadecimal digits, unique to this step of this run. It is the same in each attempt. */
   readonly key: string;
   /** Number of the attempt, from 1. An attempt whose node died is not counted. */
   readonly attempt: number;
@@ -38,15 +41,16 @@ export interface StepOptions<T> {
     attempt: StepAttempt & { readonly stepKey: string },
   ) => unknown;
   /**
-   * How the step is repeated after a failure. Its undo has the same policy, or the default if the step allows fewer than 20
-   * attempts.
+   * How the step is retried after a failure. Its undo has the same policy, or the default policy if the step allows
+   * fewer than 20 attempts.
    *
    * @default {20 attempts, with pauses that grow from 1 s to 1 minute}
    */
   readonly retry?: Partial<RetryPolicy>;
   /**
-   * Gets what an attempt has thrown, if the step is repeated. Returns the pause before the next attempt in ms, such as that of a
-   * header `Retry-After`, or `undefined` for the pause of `retry`. The failed attempt still counts toward `retry.attempts`.
+   * Called with the error of a failed attempt before the step is retried. Returns the delay before the next attempt in
+   * ms, for example from a `Retry-After` header, or `undefined` to use the delay of `retry`. The failed attempt still
+   * counts toward `retry.attempts`.
    */
   readonly retryAfter?: (error: unknown) => number | undefined;
   /** Timeout of one attempt of the step or of its undo, in ms; `Infinity`: no limit. @default {300_000} */
@@ -65,13 +69,16 @@ export interface ChildOptions<T> {
 type CallArguments<I, Options> = undefined extends I ? [input?: I, options?: Options]
   : [input: I, options?: Options];
 
-/** Takes back the `readonly` that `const` adds. `const` is needed to keep `"paid"` from widening to `string`. */
+/**
+ * Removes the `readonly` that a `const` type parameter adds. `const` is needed to keep a literal such as `"paid"` from
+ * widening to `string`.
+ */
 type Writable<T> = T extends unknown[] ? T
   : T extends readonly unknown[] | Readonly<Record<string, unknown>>
     ? { -readonly [K in keyof T]: Writable<T[K]> }
   : T;
 
-/** What {@link FullFlow.restart} returns, for the method to return it. `I` is the new input. */
+/** The result of {@link FullFlow.restart}, which the workflow's method must return. `I` is the new input. */
 export interface Restart<I> {
   /** The new input. */
   readonly "~restart": I;
@@ -80,7 +87,7 @@ export interface Restart<I> {
 /** The output of a workflow whose method returns `R`. */
 export type OutputOf<R> = Exclude<Awaited<R>, Restart<unknown>>;
 
-/** A signal that a wait has taken. */
+/** A signal that `flow.wait` has received. */
 export type Received<S, K extends keyof S> = K extends unknown
   ? { readonly signal: K; readonly data: Recorded<Parsed<S[K]>> }
   : never;
@@ -99,17 +106,17 @@ export interface Flow<S extends Signals = Record<never, never>> {
   /** Returns when the last step, sleep or wait ended, or else when the run began, in ms since the epoch. */
   now(): number;
   /**
-   * Does some work at least once, and records its output once.
+   * Runs `work` at least once, and records its output once.
    *
-   * @throws {MuonError} If the work fails with an error that is final, or has used up its attempts. With the
-   * edition or `onFault: "block"`, a fault blocks the run instead.
+   * @throws {MuonError} If the work fails with an error that is not retried, or has used up its attempts. If the
+   *   service has an `edition`, or with `onFault: "block"`, a fault (a bug or an outage) blocks the run instead.
    */
   step<T>(
     name: string,
     work: (ctx: Context, attempt: StepAttempt) => T | PromiseLike<T>,
     options?: StepOptions<NoInfer<T>>,
   ): Promise<Recorded<T>>;
-  /** Waits for some ms, or until a date. Meanwhile the run needs no memory. */
+  /** Waits for a number of ms, or until a date. Meanwhile the run needs no memory. */
   sleep(name: string, time: number | Date): Promise<void>;
   /** Takes the oldest unread signal with one of the given names, and waits for it if necessary. */
   wait<K extends keyof S & string>(name: string, signals: K | readonly K[]): Promise<Received<S, K>>;
@@ -121,16 +128,16 @@ export interface Flow<S extends Signals = Record<never, never>> {
   ): Promise<Received<S, K> | undefined>;
 }
 
-/** All that a workflow's method gets: a {@link Flow}, with a log, children and restarts. */
+/** The full second argument of a workflow's method: a {@link Flow} with a log, child runs and restarts. */
 export interface FullFlow<S extends Signals = Record<never, never>> extends Flow<S> {
   /**
-   * Writes a line only when the method passes that point for the first time, and not in replays. A crash may lose a line, and the
-   * lines before the first step may be repeated.
+   * A logger that writes a line only when the method passes that point for the first time, and not in replays. A crash
+   * may lose a line, and the lines before the first step may be repeated.
    */
   readonly log: Logger;
   /**
-   * Starts a run of a workflow of the same service, and returns its output. Meanwhile this run needs no memory and no slot. If
-   * this run fails or is canceled, the child is canceled.
+   * Starts a child run of a workflow of the same service, and returns its output. Meanwhile this run needs no memory
+   * and no concurrency slot. If this run fails or is canceled, the child is canceled.
    *
    * @param workflow The method, such as `this.pack`.
    * @throws {MuonError} The error of the child, or `canceled`. `already_exists`, if another run has the option's `id`.
@@ -140,7 +147,10 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
     workflow: (input: I, flow: F) => R,
     ...rest: CallArguments<Sendable<NoInfer<I>>, ChildOptions<NoInfer<OutputOf<R>>>>
   ): Promise<Recorded<OutputOf<R>>>;
-  /** The same with the name of the method. Nothing checks the type of the output. */
+  /**
+   * Starts a child run of the workflow whose method has the given name, and returns its output. The type of the output
+   * is not checked.
+   */
   call<T = unknown>(
     name: string,
     workflow: string,
@@ -148,28 +158,32 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
     options?: ChildOptions<T>,
   ): Promise<Recorded<T>>;
   /**
-   * Lets the run begin anew with another input, an empty journal and the present `version`. Its id and its unread signals stay.
-   * The input does not pass the schema again. The names of steps can be used again, and each step gets a new `key`. The method
-   * must return the result: `return flow.restart(balance)`.
+   * Restarts the run with another input, an empty journal and the current `version`. The run keeps its id and its
+   * unread signals. The new input is not validated against the schema. The names of steps can be used again, and each
+   * step gets a new `key`. The method must return the result: `return flow.restart(balance)`.
    */
   restart<const I = void>(input?: I): Restart<Writable<I>>;
 }
 
-/** The key under which a flow has its {@link race}. A further member of {@link FullFlow} would break the fakes of users. */
+/**
+ * The key of the method that implements {@link race} on a flow. It is a symbol, because a new member of
+ * {@link FullFlow} would break users' fakes.
+ */
 export const RACE: unique symbol = Symbol.for("muon.workflow.race");
 
-/** A flow that muon has created. */
+/** A flow that muon has created, which unlike a fake implements {@link race}. */
 export interface RacingFlow {
-  /** As {@link race}. */
+  /** Implements {@link race}. */
   [RACE](tasks: readonly Promise<unknown>[]): Promise<unknown>;
 }
 
 /**
- * Returns the result of the task that ends first, or throws its error. The other waits and sleeps are closed, so their signals
- * stay unread. A step or a child that loses goes on, and can be in a further race. With a fake flow, it is `Promise.race`.
- * Until the method has returned, a fault of a step that has lost still blocks the run.
+ * Returns the result of the task that ends first, or throws its error. The other waits and sleeps are closed, so their
+ * signals stay unread. A step or a child that loses keeps running, and can take part in a later race. With a fake flow,
+ * this function is `Promise.race`. Until the method has returned, a fault of a step that has lost still blocks the run.
  *
- * @param tasks The very promises that `flow` has returned. Begin each wait and sleep in this list. Anything else blocks the run.
+ * @param tasks The same promise objects that `flow` has returned. Create each wait and sleep directly in this list.
+ *   Anything else blocks the run.
  *
  * @example
  * ```ts
@@ -190,24 +204,24 @@ export const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "
 /** The state of a run. The last three are final. */
 export type RunState = typeof RUN_STATES[number];
 
-/** What a run does under a name. */
+/** The kinds of named tasks that a run performs. */
 export type TaskType = "step" | "sleep" | "wait" | "call" | "undo";
 
 /** The run that {@link FullFlow.call} has started. */
 export interface ChildRun {
   /** The stored name of its workflow. */
   readonly workflow: string;
-  /** Its id. */
+  /** The id of the child run. */
   readonly id: string;
-  /** The account that it belongs to, if its workflow has `perAccount`. */
+  /** The account that the child belongs to, if its workflow has `perAccount`. */
   readonly account?: string;
 }
 
 /** A step, sleep, wait, call or undo that has not ended. */
 export interface OpenTask {
-  /** Which of these it is. */
+  /** The kind of task. */
   readonly type: TaskType;
-  /** Its name. An undo has the name of its step. */
+  /** The name of the task. An undo has the name of its step. */
   readonly name: string;
   /** The end of a sleep, the timeout of a wait, or the next attempt of a step, in ms since the epoch. */
   readonly until?: number;
@@ -221,19 +235,22 @@ export interface OpenTask {
 export interface RunStatus {
   /** Id of the run. */
   readonly id: string;
-  /** Its state. */
+  /** The state of the run. */
   readonly state: RunState;
   /** The `version` that the workflow had when the run started, or last restarted. */
   readonly version: number;
-  /** When it started, in ms since the epoch. */
+  /** When the run started, in ms since the epoch. */
   readonly started: number;
-  /** How often it has restarted. @default {0} */
+  /** How often the run has restarted. @default {0} */
   readonly restarts?: number;
-  /** When it ended, in ms since the epoch. */
+  /** When the run ended, in ms since the epoch. */
   readonly ended?: number;
-  /** Why it is blocked, has failed, or waits for a limit. It is left out if the workflow exposes `status`. */
+  /** Why the run is blocked, has failed, or waits for a limit. This is left out if the workflow exposes `status`. */
   readonly reason?: string;
-  /** The first 100 tasks that have not ended. While steps run, the list may be a third of a lease old. */
+  /**
+   * The first 100 tasks that have not ended. While steps are running, the list may be out of date by up to a third of
+   * the run's lease.
+   */
   readonly open: readonly OpenTask[];
   /** The names of the signals that no wait has taken, oldest first. */
   readonly unread: readonly string[];

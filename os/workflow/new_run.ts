@@ -1,5 +1,5 @@
 /**
- * Prepares a new run, for a caller or for a parent.
+ * Prepares a new run, which a caller or a parent run starts.
  *
  * @module
  */
@@ -12,28 +12,28 @@ import { encodeValue, type StartFact } from "./replay/facts.ts";
 import type { Head, Parent } from "./store/head.ts";
 import { isOwned } from "./store/run_id.ts";
 
-/** What follows from the input of a run. */
+/** The validated input of a run, and the values that are derived from it. */
 export interface CheckedInput {
-  /** What its schema has returned. */
+  /** The encoded input, as its schema has returned it. */
   readonly value: Uint8Array;
-  /** As {@link Head.input}. */
+  /** The digest of the input as it was sent, for {@link Head.input}. */
   readonly digest: string;
-  /** @default {the run needs no place under a limit} */
+  /** @default The name of the limiter state for the run's key. @default {no limit applies to the run} */
   readonly gate: string | undefined;
 }
 
 /** A run that is not stored yet. */
 export interface NewRun extends Omit<CheckedInput, "value">, Pick<Head, "account" | "causes" | "parent"> {
-  /** Its stored id. */
+  /** The id under which the run will be stored. */
   readonly id: string;
-  /** Its first fact. */
+  /** The run's first journal entry. */
   readonly fact: Omit<StartFact, "time">;
-  /** The head of its parent. */
+  /** The run record of the parent, if the run is a child. */
   readonly parentHead?: Head;
 }
 
-/** The commit of a new run, without the steps for its head. */
-interface Creation {
+/** The contents of the commit that creates a run. `steps` does not include the steps that write the run record. */
+interface NewRunCommit {
   readonly head: Head;
   readonly facts: readonly StartFact[];
   readonly entry: Uint8Array;
@@ -43,29 +43,33 @@ interface Creation {
 /** @throws {MuonError} `invalid_argument`, if the input does not fit its schema, or cannot be recorded. */
 export async function inputOf(
   { workflow: { member, settings }, gates }: EngineParts,
-  given: unknown,
+  rawInput: unknown,
   parent?: Parent,
 ): Promise<CheckedInput> {
-  const what = `input of ${member}`;
-  const input = settings.input === undefined ? given : await validate(settings.input, given, what);
+  const label = `input of ${member}`;
+  const input = settings.input === undefined ? rawInput : await validate(settings.input, rawInput, label);
   return {
-    value: encodeValue(input, what),
-    // What the schema returns may differ between two starts, such as a default of the present time.
-    digest: digest(given).slice(0, 32),
+    value: encodeValue(input, label),
+    // Digest the input as it was sent, because the schema's result may differ between two starts, for example with a
+    // default of the current time.
+    digest: digest(rawInput).slice(0, 32),
     gate: gates.nameFor(input, parent),
   };
 }
 
-/** Prepares the commit that stores a run. The commit is refused if the run exists, or its gate has changed. */
+/**
+ * Prepares the commit that stores a new run. The store refuses that commit if the run already exists, or its limiter
+ * state has changed.
+ */
 export async function creating(
-  parts: EngineParts,
+  dependencies: EngineParts,
   { id, gate, account, causes, parent, ...run }: NewRun,
-): Promise<Creation> {
-  const { workflow: { settings: { version } }, gates, runs, system: { clock } } = parts;
-  const entering = gate === undefined ? undefined : await gates.entering(gate, id);
+): Promise<NewRunCommit> {
+  const { workflow: { settings: { version } }, gates, runs, system: { clock } } = dependencies;
+  const limiterEntry = gate === undefined ? undefined : await gates.entering(gate, id);
   const time = Math.floor(clock.wall());
-  const head: Head = {
-    ...entering?.admission ?? { state: "running", due: time },
+  const runRecord: Head = {
+    ...limiterEntry?.admission ?? { state: "running", due: time },
     version,
     started: time,
     input: run.digest,
@@ -74,9 +78,9 @@ export async function creating(
     account,
     causes,
     ...(parent !== undefined || isOwned(id)) && { parent, format: 2 },
-    ...getsFormat3(parts, run.parentHead) && { format: 3 },
+    ...getsFormat3(dependencies, run.parentHead) && { format: 3 },
   };
   const facts = [{ ...run.fact, time }];
   const entry = runs.appending(id, 0, facts);
-  return { head, facts, entry: entry.value, steps: [entry, ...entering?.steps ?? []] };
+  return { head: runRecord, facts, entry: entry.value, steps: [entry, ...limiterEntry?.steps ?? []] };
 }

@@ -1,5 +1,6 @@
 /**
- * What callers do with a run. Any node can serve these operations: each changes the head on the condition of its revision.
+ * The operations that callers perform on a run. Any node can serve them, because each operation writes the run record
+ * only if its revision is unchanged.
  *
  * @module
  */
@@ -39,7 +40,7 @@ import { notifying } from "./store/notices.ts";
 import { publicId } from "./store/run_id.ts";
 import type { Patience } from "./store/run_store.ts";
 
-/** Names a run. */
+/** A request that identifies a run. */
 export interface RunRequest {
   /** The id under which the run is stored. */
   readonly id: string;
@@ -47,37 +48,43 @@ export interface RunRequest {
 
 /** The input of the operation `send`. */
 export interface SendRequest extends RunRequest {
-  /** One of the workflow's signals. */
+  /** The name of one of the workflow's signals. */
   readonly signal: string;
-  /** Its data, not checked yet. */
+  /** The signal's data, not validated yet. */
   readonly data?: unknown;
 }
 
-/** A new head, and further steps of its commit. */
-interface Update {
+/** A new run record, and further steps to commit with it. */
+interface RunUpdate {
   readonly head: Head;
   readonly steps?: readonly KvStep[];
 }
 
-/** The most signals that no wait has taken. The first of each name still fits, as the run may wait for just that signal. */
-const MAX_INBOX = 1_000;
+/**
+ * The maximum number of unread signals of a run. The first signal of each name is accepted even then, because the run
+ * may be waiting for exactly that signal.
+ */
+const MAX_UNREAD_SIGNALS = 1_000;
 
 /** The operations of one workflow. Their errors have the service's `id`, so that callers outside of the mesh see their texts. */
 export class Operations {
-  readonly #parts: EngineParts;
+  readonly #dependencies: EngineParts;
   readonly #worker: Worker;
   readonly #starter: Starter;
 
-  constructor(parts: EngineParts, worker: Worker) {
-    this.#parts = parts;
+  constructor(dependencies: EngineParts, worker: Worker) {
+    this.#dependencies = dependencies;
     this.#worker = worker;
-    this.#starter = new Starter(parts, worker);
+    this.#starter = new Starter(dependencies, worker);
   }
 
-  /** Serves the call of an endpoint. Its request has the id as the caller knows it. */
+  /**
+   * Serves a call to one of the workflow's endpoints. The request has the caller's id of the run, which is translated
+   * to the stored id here.
+   */
   async serve(operation: WorkflowOperation, request: SendRequest, ctx: Context): Promise<unknown> {
     if (operation === "start") return await this.start(request, ctx);
-    const { id } = await locate(this.#parts, request.id, ctx);
+    const { id } = await locate(this.#dependencies, request.id, ctx);
     return await this[operation]({ ...request, id }, ctx);
   }
 
@@ -86,51 +93,54 @@ export class Operations {
     return this.#starter.start(request, ctx);
   }
 
-  /** For guards: returns the account that has started the run which a caller means. */
+  /** For guards: returns the account that started the run which a request refers to. */
   async starterOf(request: RunRequest, ctx: Context): Promise<string | undefined> {
-    const { runs } = this.#parts;
-    const stored = await runs.head((await locate(this.#parts, request.id, ctx)).id, ctx);
+    const { runs } = this.#dependencies;
+    const stored = await runs.head((await locate(this.#dependencies, request.id, ctx)).id, ctx);
     return stored === undefined || stored.head.deleting ? undefined : await accountIn(runs, stored, ctx);
   }
 
-  /** Stores a signal, and wakes the run if it waits. */
+  /** Stores a signal, and wakes the run if it is waiting. */
   async send({ id, signal, data }: SendRequest, ctx: Context): Promise<void> {
-    const { workflow: { settings }, runs, system: { entropy } } = this.#parts;
-    const what = `data of the signal ${signal}`;
-    const value = encodeValue(await validate(settings.signals[signal]!, data, what), what);
-    const sent: StoredSignal = { value, digest: digest(data).slice(0, 32) };
+    const { workflow: { settings }, runs, system: { entropy } } = this.#dependencies;
+    const label = `data of the signal ${signal}`;
+    const value = encodeValue(await validate(settings.signals[signal]!, data, label), label);
+    const sentSignal: StoredSignal = { value, digest: digest(data).slice(0, 32) };
     const idempotencyKey = ctx.metadata.get(IDEMPOTENCY_KEY) ?? uuid(entropy);
     if (!isIdempotencyKey(idempotencyKey)) {
       throw ownError("invalid_argument", `An idempotency key must have ${IDEMPOTENCY_KEY_RULE}`);
     }
-    const name = digest(ctx.values.get(ACCOUNT)?.id, signal, idempotencyKey).slice(0, 32);
-    const key = runs.keys.under("in", id) + name;
-    await this.#update(id, ctx, async (head, now) => {
-      const earlier = await runs.get(key, ctx);
-      if (earlier !== undefined) {
-        if (decode<StoredSignal>(earlier.value).digest === sent.digest) return undefined;
+    const signalDigest = digest(ctx.values.get(ACCOUNT)?.id, signal, idempotencyKey).slice(0, 32);
+    const key = runs.keys.under("in", id) + signalDigest;
+    await this.#update(id, ctx, async (runRecord, now) => {
+      const existingSignal = await runs.get(key, ctx);
+      if (existingSignal !== undefined) {
+        if (decode<StoredSignal>(existingSignal.value).digest === sentSignal.digest) return undefined;
         throw ownError(
           "invalid_argument",
           `The signal ${signal} was sent with this idempotency key and other data`,
         );
       }
-      if (head.ended !== undefined || head.canceled || head.state === "undoing") {
-        throw tooLate(id, head, "takes no signal");
+      if (runRecord.ended !== undefined || runRecord.canceled || runRecord.state === "undoing") {
+        throw tooLateError(id, runRecord, "takes no signal");
       }
-      if (head.inbox.length >= MAX_INBOX && head.inbox.some((unread) => unread.signal === signal)) {
+      if (
+        runRecord.inbox.length >= MAX_UNREAD_SIGNALS &&
+        runRecord.inbox.some((unread) => unread.signal === signal)
+      ) {
         throw new MuonError(
           "resource_exhausted",
-          `The run "${publicId(id)}" has ${MAX_INBOX} signals that it has not read`,
+          `The run "${publicId(id)}" has ${MAX_UNREAD_SIGNALS} signals that it has not read`,
         );
       }
-      const inbox = [...head.inbox, { signal, digest: name, time: now }];
-      // A run that waits for its limit must not be woken.
-      const wakes = head.state === "waiting" && !isAtGate(head);
+      const inbox = [...runRecord.inbox, { signal, digest: signalDigest, time: now }];
+      // Do not wake a run that is waiting for its limit to admit it.
+      const shouldWake = runRecord.state === "waiting" && !isAtGate(runRecord);
       return {
-        head: { ...wakes ? woken(head, now) : head, inbox },
+        head: { ...shouldWake ? woken(runRecord, now) : runRecord, inbox },
         steps: [{
           key,
-          value: encode({ ...sent, restarts: head.restarts ?? 0 }),
+          value: encode({ ...sentSignal, restarts: runRecord.restarts ?? 0 }),
           revision: 0,
         }],
       };
@@ -139,21 +149,23 @@ export class Operations {
 
   /** Marks a run as canceled. A run that has not begun has nothing to undo, and ends at once. */
   async cancel({ id, byParent }: RunRequest & Pick<Head, "byParent">, call: Patience): Promise<void> {
-    const { workflow: { settings: { retention } }, runs, gates, endings, owners } = this.#parts;
-    const updated = await this.#update(id, call, async (head, now) => {
-      if (head.canceled) return undefined;
-      if (head.ended !== undefined) throw tooLate(id, head, "cannot be canceled");
-      // The undos of a run that was retried need its place, too.
-      if (!head.unclaimed) {
-        return { head: { ...head.requeued ? head : woken(head, now), canceled: true, byParent } };
+    const { workflow: { settings: { retention } }, runs, gates, endings, owners } = this.#dependencies;
+    const updated = await this.#update(id, call, async (runRecord, now) => {
+      if (runRecord.canceled) return undefined;
+      if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be canceled");
+      // Do not wake a retried run that is waiting for its limit, because its undos also need a permit of the limit.
+      if (!runRecord.unclaimed) {
+        return {
+          head: { ...runRecord.requeued ? runRecord : woken(runRecord, now), canceled: true, byParent },
+        };
       }
-      const ended = endedHead(head, { state: "canceled", ended: now, lastEntry: 1, retention });
+      const endedRecord = endedHead(runRecord, { state: "canceled", ended: now, lastEntry: 1, retention });
       return {
-        head: { ...ended, canceled: true, byParent },
+        head: { ...endedRecord, canceled: true, byParent },
         steps: [
           runs.appending(id, 1, [{ kind: "end", time: now }]),
-          ...await gates.leaving(head),
-          ...await notifying(runs, ended, call),
+          ...await gates.leaving(runRecord),
+          ...await notifying(runs, endedRecord, call),
         ],
       };
     });
@@ -163,35 +175,45 @@ export class Operations {
 
   /** Makes a blocked run due now. */
   async resume({ id }: RunRequest, call: Patience): Promise<void> {
-    await this.#update(id, call, (head, now) => {
-      if (head.ended !== undefined) throw tooLate(id, head, "cannot be resumed");
-      return head.state === "blocked" ? { head: { ...woken(head, now), blocks: undefined } } : undefined;
+    await this.#update(id, call, (runRecord, now) => {
+      if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be resumed");
+      return runRecord.state === "blocked"
+        ? { head: { ...woken(runRecord, now), blocks: undefined } }
+        : undefined;
     });
   }
 
   /** For operators: resumes a run whose step has not taken effect, and gives that step a new key. */
   async resumeWithNewKey({ id }: RunRequest, call: Patience): Promise<void> {
-    await this.#update(id, call, async (head, now) => ({
-      head: { ...woken(await withNewKey(this.#parts.runs, { id, head }), now), blocks: undefined },
+    await this.#update(id, call, async (runRecord, now) => ({
+      head: {
+        ...woken(await withNewKey(this.#dependencies.runs, { id, head: runRecord }), now),
+        blocks: undefined,
+      },
     }));
   }
 
-  /** For operators: lets a failed run go on, if it has undone nothing. */
+  /** For operators: continues a failed run, if it has undone nothing. */
   async retry({ id }: RunRequest, call: Patience): Promise<void> {
-    await retryRun({ parts: this.#parts, worker: this.#worker }, id, call);
+    await retryRun({ parts: this.#dependencies, worker: this.#worker }, id, call);
   }
 
-  /** Describes a run. A reason may quote any error of a step, which is not for callers outside of the mesh. */
+  /**
+   * Returns the status of a run. The reason is left out if `status` is exposed, because it may quote any error of a
+   * step, which callers outside the mesh must not see.
+   */
   async status({ id }: RunRequest, call: Patience): Promise<RunStatus> {
-    const stored = await this.#parts.runs.existing(id, call);
+    const stored = await this.#dependencies.runs.existing(id, call);
     const open = this.#worker.slots?.executionOf(stored)?.openTasks() ?? stored.head.open;
-    const reason = this.#parts.workflow.settings.expose.includes("status") ? undefined : stored.head.reason;
+    const reason = this.#dependencies.workflow.settings.expose.includes("status")
+      ? undefined
+      : stored.head.reason;
     return statusOf({ ...stored, head: { ...stored.head, open, reason } });
   }
 
-  /** Waits a while for the end of a run. */
+  /** Waits for the end of a run, for as long as one call may last. */
   result({ id }: RunRequest, ctx: Context): Promise<RunResult> {
-    return resultOf(this.#parts, {
+    return resultOf(this.#dependencies, {
       id,
       isHere: (stored) => this.#worker.slots?.executionOf(stored) !== undefined,
     }, ctx);
@@ -199,28 +221,28 @@ export class Operations {
 
   /** For operators: deletes a run that has ended, or a blocked run without undoing its steps. */
   async delete({ id }: RunRequest, call: Patience): Promise<void> {
-    const { runs, gates } = this.#parts;
-    const deleting = await this.#update(id, call, async (head, now) => {
-      if (head.ended === undefined && (head.state !== "blocked" || head.owner !== undefined)) {
+    const { runs, gates } = this.#dependencies;
+    const markedRun = await this.#update(id, call, async (runRecord, now) => {
+      if (runRecord.ended === undefined && (runRecord.state !== "blocked" || runRecord.owner !== undefined)) {
         throw ownError(
           "failed_precondition",
           `The run "${publicId(id)}" has not ended and is not blocked: cancel it first`,
         );
       }
-      const ended = endedHead(head, { state: "canceled", ended: now, lastEntry: 0, retention: 0 });
-      const steps = [...await gates.leaving(head), ...await notifying(runs, ended, call)];
-      return { head: { ...ended, deleting: true }, steps };
+      const endedRecord = endedHead(runRecord, { state: "canceled", ended: now, lastEntry: 0, retention: 0 });
+      const steps = [...await gates.leaving(runRecord), ...await notifying(runs, endedRecord, call)];
+      return { head: { ...endedRecord, deleting: true }, steps };
     });
-    await deleteRun(runs, deleting!);
+    await deleteRun(runs, markedRun!);
   }
 
-  /** Changes the head of a run. `decide` returns `undefined` if there is nothing to do. */
+  /** Changes a run record, and retries after a conflict. `decide` returns `undefined` if there is nothing to change. */
   #update(
     id: string,
     call: Patience,
-    decide: (head: Head, now: number) => Update | undefined | Promise<Update | undefined>,
+    decide: (runRecord: Head, now: number) => RunUpdate | undefined | Promise<RunUpdate | undefined>,
   ): Promise<StoredHead | undefined> {
-    const { runs, system: { clock } } = this.#parts;
+    const { runs, system: { clock } } = this.#dependencies;
     return runs.store.turns.run(runs.keys.of("run", id), async () => {
       const stored = await runs.existing(id, call);
       const update = await decide(stored.head, Math.floor(clock.wall()));
@@ -231,14 +253,14 @@ export class Operations {
       );
       if (revision === undefined) return CONFLICT;
       const updated = { id, head: update.head, revision };
-      if (update.head.ended !== undefined) wakeParent(this.#parts, update.head);
+      if (update.head.ended !== undefined) wakeParent(this.#dependencies, update.head);
       else if (!this.#worker.slots?.wake(updated)) this.#worker.expect(update.head.due);
       return updated;
     });
   }
 }
 
-function tooLate(id: string, { canceled, state }: Head, consequence: string): MuonError {
-  const why = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
-  return ownError("failed_precondition", `The run "${publicId(id)}" ${why}, so it ${consequence}`);
+function tooLateError(id: string, { canceled, state }: Head, consequence: string): MuonError {
+  const stateText = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
+  return ownError("failed_precondition", `The run "${publicId(id)}" ${stateText}, so it ${consequence}`);
 }

@@ -1,5 +1,5 @@
 /**
- * The options of `@Workflow`, and their checks.
+ * The options of `@Workflow`, and their validation.
  *
  * @module
  */
@@ -22,15 +22,18 @@ export const OPERATIONS = ["start", "send", "cancel", "resume", "status", "resul
 
 export type { WorkflowOperation };
 
-/** Limits the runs of each key, over all nodes. Further runs are stored, and begin in the order of their starts. */
+/**
+ * Limits the runs of each key, across all nodes. Runs beyond the limit are stored, and begin in the order in which they
+ * were started.
+ */
 export interface WorkflowLimit<I> {
   /** Returns the key of a run, such as a customer. @default {all runs share one limit} */
   readonly by?: (input: I) => string;
-  /** The most runs that have begun and not ended. Waiting and blocked runs count. @default {no limit} */
+  /** The maximum number of runs that have begun and not ended. Waiting and blocked runs count. @default {no limit} */
   readonly runs?: number;
-  /** Runs that begin in a second. It may be a fraction. @default {no limit} */
+  /** How many runs may begin per second. The rate may be a fraction. @default {no limit} */
   readonly rate?: number;
-  /** Runs that may begin at once after a pause. @default {`rate`, and at least 1} */
+  /** How many runs may begin at once after an idle period. @default {`rate`, and at least 1} */
   readonly burst?: number;
 }
 
@@ -42,13 +45,13 @@ export interface WorkflowOptions<
   E extends ErrorDeclarations | undefined = ErrorDeclarations | undefined,
 > {
   /**
-   * The name under which the runs are stored, and by which logs, metrics and tools know the workflow. When you rename the
-   * method, set it to the old name. The endpoints and the typed client follow the method.
+   * The name under which the runs are stored, and by which logs, metrics and tools know the workflow. When you rename
+   * the method, set this option to the old name. The endpoints and the typed client always use the method's name.
    *
    * @default {the name of the method}
    */
   readonly name?: string;
-  /** Schema of the input. What it returns at the start is stored. */
+  /** Schema of the input. The value that the schema returns when a run starts is stored. */
   readonly input?: I;
   /** Schema of the result. */
   readonly output?: O;
@@ -67,49 +70,58 @@ export interface WorkflowOptions<
   readonly http?: string | { readonly [K in WorkflowOperation]?: string };
   /** The operations that a gateway may expose, besides `start` and those with a route. @default {none} */
   readonly expose?: readonly WorkflowOperation[];
-  /** Raise it with a change that old runs must not follow, and ask `flow.version`. @default {1} */
+  /**
+   * The version of the workflow's code. Raise it when you make a change that old runs must not follow, and check
+   * `flow.version` in the method. @default {1}
+   */
   readonly version?: number;
-  /** The most runs whose steps one node works on at a time. Waiting runs do not count. @default {64} */
+  /** The maximum number of runs whose steps one node executes at a time. Waiting runs do not count. @default {64} */
   readonly concurrency?: number;
-  /** Time after which another node continues the runs of a silent node, in ms: from 1 s to 1 day. @default {10_000} */
+  /**
+   * How long a node may be unresponsive before another node takes over its runs, in ms: from 1 s to 1 day.
+   * @default {10_000}
+   */
   readonly lease?: number;
   /**
-   * How long a run is kept after its end, in ms: at least 5 s; `Infinity`: for ever. A child also stays until its parent has read
-   * its result. A longer time also applies to the runs that have already ended; a shorter time does not.
+   * How long a run stays in the store after its end, in ms: at least 5 s, or `Infinity` for ever. A child also stays
+   * until its parent has read its result. Raising the time also affects runs that have already ended; lowering it does
+   * not.
    *
-   * @default {30 days with the edition, and 7 without}
+   * @default {30 days if the service has an `edition`, and otherwise 7 days}
    */
   readonly retention?: number;
   /**
-   * What a fault does, such as a bug in a step, a long outage or a full journal. With `fail`, the step throws or the run
-   * fails. With `block`, the run is blocked, and nothing is undone. With the edition, each error that leaves the method is a
-   * fault, unless it is declared, or is a `MuonError` of users' code whose status muon does not retry.
+   * What happens after a fault, such as a bug in a step, a long outage or a full journal. With `fail`, the step throws
+   * or the run fails. With `block`, the run is blocked, and nothing is undone. If the service has an `edition`, each
+   * error that the method throws is a fault, unless it is declared, or is a `MuonError` from your code with a status
+   * that muon does not retry.
    *
-   * @default {for a child, what its parent has; else "block" with the edition, and "fail" without}
+   * @default {for a child, its parent's setting; otherwise "block" if the service has an `edition`, and "fail" if not}
    */
   readonly onFault?: "block" | "fail";
   /**
-   * Whether each run belongs to the account that has started it. Each account then has its own ids, and callers without an
-   * account are refused. Set it wherever users can reach the workflow. With the edition, a workflow with `http` or
-   * `expose` needs it.
+   * Whether each run belongs to the account that started it. Each account then has its own ids, and callers without an
+   * account are refused. Set this option wherever users can reach the workflow. If the service has an `edition`, a
+   * workflow with `http` or `expose` must set it.
    *
    * @default {false: all callers share the runs}
    */
   readonly perAccount?: boolean;
   /**
-   * Whether a start replaces a run that is canceled or has failed. The new run has new keys, and the old run is deleted.
+   * Whether a start replaces a run with the same id that is canceled or has failed. The new run has new step keys, and
+   * the old run is deleted.
    *
-   * @default {false: with the edition, such a start fails. Without the edition, it does nothing}
+   * @default {false: such a start fails if the service has an `edition`, and otherwise does nothing}
    */
   readonly reuseId?: boolean;
-  /** Limits the runs by a key, over all nodes. @default {no limit} */
+  /** Limits the runs of each key, across all nodes. @default {no limit} */
   readonly limit?: WorkflowLimit<Parsed<I>>;
 }
 
-type Numbers = Readonly<Record<"version" | "concurrency" | "lease" | "retention", number>>;
+type NumericOptions = Readonly<Record<"version" | "concurrency" | "lease" | "retention", number>>;
 
-/** The checked options of a workflow, with their defaults. */
-export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & Numbers & LeavesRows & {
+/** The validated options of a workflow, with their defaults. */
+export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & NumericOptions & LeavesRows & {
   readonly signals: Signals;
   readonly routes: { readonly [K in WorkflowOperation]?: string };
   /** All operations that are open to callers outside of the mesh. */
@@ -117,10 +129,15 @@ export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & Numbers
   readonly limit: Required<WorkflowLimit<unknown>> | undefined;
 };
 
-const DEFAULTS: Numbers = { version: 1, concurrency: 64, lease: 10_000, retention: 7 * 86_400_000 };
-/** How long brokers keep a dead letter, which may start its run again, in ms. */
-const DEAD_LETTER_LIFE = 30 * 86_400_000;
-const OTHER_NAMES = [
+const NUMERIC_DEFAULTS: NumericOptions = {
+  version: 1,
+  concurrency: 64,
+  lease: 10_000,
+  retention: 7 * 86_400_000,
+};
+/** How long brokers retain a dead letter, in ms. Until then, the dead letter may start its run again. */
+const DEAD_LETTER_RETENTION = 30 * 86_400_000;
+const NON_NUMERIC_OPTION_NAMES = [
   "input",
   "output",
   "errors",
@@ -137,17 +154,20 @@ const OTHER_NAMES = [
 ];
 
 /**
- * Checks the options of a workflow, and adds the defaults.
+ * Validates the options of a workflow, and adds the defaults.
  *
  * @throws {TypeError | RangeError} If an option is unknown or invalid.
  */
 export function settingsOf(options: WorkflowOptions): WorkflowSettings {
-  checkNames(options, { names: [...OTHER_NAMES, ...Object.keys(DEFAULTS)], of: "@Workflow" });
+  checkNames(options, {
+    names: [...NON_NUMERIC_OPTION_NAMES, ...Object.keys(NUMERIC_DEFAULTS)],
+    of: "@Workflow",
+  });
   const problem = schemaProblem(options, "input") ?? schemaProblem(options, "output") ??
     errorsProblem(options) ??
     interceptorsProblem(options) ?? signalsProblem(options) ?? exposeProblem(options.expose) ??
-    onFaultProblem(options.onFault) ?? switchProblem(options, "perAccount") ??
-    switchProblem(options, "reuseId");
+    onFaultProblem(options.onFault) ?? booleanOptionProblem(options, "perAccount") ??
+    booleanOptionProblem(options, "reuseId");
   if (problem !== undefined) throw new TypeError(problem);
   if (options.interceptors?.some((interceptor) => "installShortcut" in interceptor)) {
     throw new TypeError(
@@ -159,8 +179,8 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
   checkNames(routes, { names: OPERATIONS, of: "http" });
   return {
     ...options,
-    ...numbersOf<Numbers>({ version, concurrency, lease, retention }, {
-      defaults: DEFAULTS,
+    ...numbersOf<NumericOptions>({ version, concurrency, lease, retention }, {
+      defaults: NUMERIC_DEFAULTS,
       rules: {
         version: { from: 1, whole: true },
         concurrency: { from: 1, whole: true },
@@ -179,13 +199,14 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
   };
 }
 
-/** Returns the settings of a workflow in a service. */
+/** Returns the settings of a workflow, with the default retention that its service's edition implies. */
 export function settingsIn(service: HasEdition, settings: WorkflowSettings): WorkflowSettings {
-  const isLong = applies("longRetention", service) && settings.editionRows?.includes("longRetention");
-  return isLong ? { ...settings, retention: DEAD_LETTER_LIFE } : settings;
+  const hasLongRetention = applies("longRetention", service) &&
+    settings.editionRows?.includes("longRetention");
+  return hasLongRetention ? { ...settings, retention: DEAD_LETTER_RETENTION } : settings;
 }
 
-/** Whether the runs of a workflow remember what has caused their start. */
+/** Whether the runs of a workflow store the cause of their start: the idempotency key, event or step that triggered it. */
 export function remembersCauses(service: HasEdition, { reuseId }: WorkflowSettings): boolean {
   return reuseId === true || applies("repeatedStart", service);
 }
@@ -193,7 +214,7 @@ export function remembersCauses(service: HasEdition, { reuseId }: WorkflowSettin
 function editionRowsOf(
   { onFault, retention, reuseId, perAccount, http, expose }: WorkflowOptions,
 ): RowName[] {
-  const isOpen = {
+  const isDecidedByEdition = {
     blockOnFault: onFault === undefined,
     deliberateErrors: onFault !== "fail",
     keysFromCause: true,
@@ -201,7 +222,7 @@ function editionRowsOf(
     repeatedStart: reuseId !== true,
     runsOfAccounts: perAccount === undefined && (http ?? expose) !== undefined,
   } satisfies Partial<Record<RowName, boolean>>;
-  return Object.entries(isOpen).flatMap(([row, open]) => open ? row as RowName : []);
+  return Object.entries(isDecidedByEdition).flatMap(([row, isDecided]) => isDecided ? row as RowName : []);
 }
 
 function signalsProblem(options: WorkflowOptions): string | undefined {
@@ -230,7 +251,7 @@ function onFaultProblem(onFault: unknown = "fail"): string | undefined {
   return `onFault must be "block" or "fail": current value is ${valueText(onFault)}`;
 }
 
-function switchProblem(options: WorkflowOptions, name: "perAccount" | "reuseId"): string | undefined {
+function booleanOptionProblem(options: WorkflowOptions, name: "perAccount" | "reuseId"): string | undefined {
   const value: unknown = options[name];
   if (value === undefined || typeof value === "boolean") return undefined;
   return `${name} must be true or false: current value is ${valueText(value)}`;

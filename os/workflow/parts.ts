@@ -1,5 +1,5 @@
 /**
- * What the parts of a workflow's engine share.
+ * The dependencies that the components of a workflow's engine share.
  *
  * @module
  */
@@ -15,33 +15,39 @@ import type { Gates } from "./store/gates.ts";
 import type { Head } from "./store/head.ts";
 import type { Patience, RunStore } from "./store/run_store.ts";
 
-/** One workflow on one node. */
+/** The dependencies of the engine that runs one workflow on one node. */
 export interface EngineParts extends HasEdition {
-  /** Its names and settings. */
+  /** The workflow's names and settings. */
   readonly workflow: NamedWorkflow;
-  /** Its entries in the store. */
+  /** The workflow's runs in the store. */
   readonly runs: RunStore;
-  /** Its limit by key. */
+  /** Enforces the workflow's option `limit` for each key. */
   readonly gates: Gates;
-  /** The ends of its runs on this node. */
+  /** Counts the runs that end on this node, and notifies the callers that wait for them. */
   readonly endings: Endings;
-  /** Names this node in its claims, and reaches the owners of other claims. */
+  /** Creates the owner ids for this node's claims, and notifies the nodes that own other runs. */
   readonly owners: ClaimOwners;
   /** Clock, random numbers and platform. */
   readonly system: System;
-  /** Adds the service and the workflow to each line. */
+  /** A logger that adds the service and the workflow to each line. */
   readonly log: Logger;
-  /** Returns a workflow of the same service by its stored name or its method, if this code has it. */
+  /** Returns another workflow of the same service by its stored name or its method's name, if this code defines it. */
   readonly findSibling: (member: string) => Sibling | undefined;
-  /** Resolves after all microtasks. Virtual time stands still until then. */
+  /**
+   * Resolves at the end of the current tick of the event loop, after all microtasks. Virtual time does not advance
+   * until then.
+   */
   readonly nextTurn: () => Promise<void>;
 }
 
-/** What a parent and its child need of each other's engines. */
+/** The engine of another workflow of the same service, as far as a parent and its child need it. */
 export interface Sibling {
-  /** What all parts of that engine share. */
+  /** The dependencies of that engine. */
   readonly parts: EngineParts;
-  /** Receives the changes that another workflow commits, so that a run need not wait for the next poll. */
+  /**
+   * The worker of that engine. It is notified of the changes that another workflow commits, so that a run need not wait
+   * for the next poll.
+   */
   readonly worker: {
     readonly method: WorkflowMethod | undefined;
     expect(time?: number): void;
@@ -53,26 +59,35 @@ export interface Sibling {
   };
 }
 
-/** Lets this node look at the parent of a run that it has ended, if the run has one. */
+/**
+ * Notifies this node's worker that the parent of a run that has just ended may be due. Does nothing if the run has no
+ * parent.
+ */
 export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void {
   if (parent !== undefined) findSibling(parent.workflow)?.worker.noteChangeOf(parent.id);
 }
 
-/** Returns the option `onFault` of a run. A child without the option would otherwise fail a parent that has it. */
+/**
+ * Returns the effective `onFault` of a run. A child without the option inherits it from its parent; otherwise a fault
+ * in the child would fail a parent that should be blocked.
+ */
 export function onFaultOf(
-  parts: EngineParts,
+  dependencies: EngineParts,
   { parent, format }: Head,
 ): "block" | "fail" | undefined {
-  return parts.workflow.settings.onFault ?? parent?.onFault ??
-    (format === 3 || applies("blockOnFault", parts) ? "block" : undefined);
+  return dependencies.workflow.settings.onFault ?? parent?.onFault ??
+    (format === 3 || applies("blockOnFault", dependencies) ? "block" : undefined);
 }
 
-/** Whether only a deliberate error may undo a run. */
-export function judgesErrors(parts: EngineParts, head: Head): boolean {
-  return head.format === 3 && onFaultOf(parts, head) === "block";
+/** Whether only a deliberate error may fail a run and start its undos. Any other error then blocks the run. */
+export function judgesErrors(dependencies: EngineParts, runRecord: Head): boolean {
+  return runRecord.format === 3 && onFaultOf(dependencies, runRecord) === "block";
 }
 
-/** Whether a run that begins or restarts gets format 3. A child gets it from its parent, and a restart from its run. */
-export function getsFormat3(parts: EngineParts, origin?: Head): boolean {
-  return origin?.format === 3 || applies("deliberateErrors", parts);
+/**
+ * Whether a run that starts or restarts gets the stored format 3, which has the edition's rules for errors. `origin` is
+ * the parent of a child, or the restarting run itself, whose format 3 is inherited.
+ */
+export function getsFormat3(dependencies: EngineParts, origin?: Head): boolean {
+  return origin?.format === 3 || applies("deliberateErrors", dependencies);
 }

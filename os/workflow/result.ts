@@ -15,16 +15,19 @@ import type { Head, StoredHead } from "./store/head.ts";
 import { publicId } from "./store/run_id.ts";
 import type { Patience, RunStore } from "./store/run_store.ts";
 
-/** The first and the longest pause between two reads of the head, in ms. Another node may end the run. */
-const POLL = { first: 50, longest: 1_000 } as const;
-/** The part of a call's time that is left for the response, in ms. */
-const MARGIN = 1_000;
+/**
+ * The first and the longest delay between two polls of the run record, in ms. Polling is needed because another node
+ * may end the run.
+ */
+const POLL_DELAY = { first: 50, longest: 1_000 } as const;
+/** How much of a call's time is reserved for sending the response, in ms. */
+const RESPONSE_MARGIN = 1_000;
 
 /** The run that a caller waits for. */
 export interface AwaitedRun {
   /** The id under which the run is stored. */
   readonly id: string;
-  /** Whether this node works on the run, and so will probably end it. */
+  /** Whether this node is executing the run, and so will probably be the node that ends it. */
   readonly isHere: (stored: StoredHead) => boolean;
 }
 
@@ -34,30 +37,30 @@ export interface AwaitedRun {
  * @throws {MuonError} The error of a run that has failed, `canceled`, or `not_found`.
  */
 export async function resultOf(
-  parts: EngineParts,
+  dependencies: EngineParts,
   { id, isHere }: AwaitedRun,
   ctx: Context,
 ): Promise<RunResult> {
-  const { runs, endings, system: { clock } } = parts;
-  const time = Math.min(ctx.remaining(), longestWait(clock));
-  const deadline = clock.now() + time - Math.min(MARGIN, time / 5);
+  const { runs, endings, system: { clock } } = dependencies;
+  const maxWait = Math.min(ctx.remaining(), longestWait(clock));
+  const deadline = clock.now() + maxWait - Math.min(RESPONSE_MARGIN, maxWait / 5);
   const wakeup = new Wakeup();
   let endedHere: RunEnd | undefined;
-  let isWarned = false;
+  let hasWarned = false;
   using _listening = endings.listen(id, (end) => {
     endedHere = end;
     wakeup.raise();
   });
   const responded = new AbortController();
-  const over = AbortSignal.any([ctx.signal, ctx.stopping, responded.signal]);
-  over.addEventListener("abort", wakeup.raise, { once: true });
+  const waitSignal = AbortSignal.any([ctx.signal, ctx.stopping, responded.signal]);
+  waitSignal.addEventListener("abort", wakeup.raise, { once: true });
   try {
     const isNotified = await wakeup.followInVirtualTime(
       { store: runs.store, clock },
       runs.keys.of("run", id),
-      over,
+      waitSignal,
     );
-    for (let pause: number = POLL.first;; pause = Math.min(2 * pause, POLL.longest)) {
+    for (let pollDelay: number = POLL_DELAY.first;; pollDelay = Math.min(2 * pollDelay, POLL_DELAY.longest)) {
       const stored = await runs.existing(id, ctx);
       if (stored.head.ended !== undefined) {
         const end = await endOf(runs, stored, ctx);
@@ -65,38 +68,41 @@ export async function resultOf(
         await checkRetried(runs, stored, ctx);
         continue;
       }
-      if (clock.at !== undefined && !isWarned && staysBlocked(stored.head, clock.wall())) {
-        isWarned = true;
-        // A test on a virtual clock seldom has a log, and would hang without a word.
+      if (clock.at !== undefined && !hasWarned && staysBlocked(stored.head, clock.wall())) {
+        hasWarned = true;
+        // Warn on the console, because a test on a virtual clock seldom has a log, and would otherwise hang without any
+        // message.
         console.warn(
           `muon: result() waits for the run "${publicId(id)}", which is blocked. ${stored.head.reason}`,
         );
       }
-      const untilRead = isNotified ? Infinity : isHere(stored) ? POLL.longest : pause;
-      const wait = Math.max(0, Math.min(untilRead, deadline - clock.now()));
-      if (!over.aborted) await wakeup.wait((raise) => clock.after(wait, raise));
+      const nextReadDelay = isNotified ? Infinity : isHere(stored) ? POLL_DELAY.longest : pollDelay;
+      const wait = Math.max(0, Math.min(nextReadDelay, deadline - clock.now()));
+      if (!waitSignal.aborted) await wakeup.wait((raise) => clock.after(wait, raise));
       if (endedHere !== undefined) return responseTo(id, endedHere);
-      if (over.aborted || clock.now() >= deadline) return unfinished(parts, stored.head);
+      if (waitSignal.aborted || clock.now() >= deadline) return unfinishedResultOf(dependencies, stored.head);
     }
   } finally {
     responded.abort(null);
   }
 }
 
-/** Returns the error with which a run is reported that was canceled. */
+/** Returns the error that reports a canceled run. */
 export function canceledError(id: string): MuonError {
   return new MuonError("canceled", `The run "${id}" was canceled`, { id: ERROR_ID });
 }
 
-/** Reads how a run has ended. Returns `undefined` if the run has been deleted or retried since its head was read. */
+/** Reads how a run has ended. Returns `undefined` if the run has been deleted or retried since its run record was read. */
 export async function endOf(
   runs: RunStore,
-  { id, head }: StoredHead,
+  { id, head: runRecord }: StoredHead,
   call: Patience,
 ): Promise<RunEnd | undefined> {
-  const entry = await runs.get(runs.keys.log(id, head.lastEntry!), call);
+  const entry = await runs.get(runs.keys.log(id, runRecord.lastEntry!), call);
   const end = decode<readonly Fact[] | undefined>(entry?.value)?.at(-1);
-  return end?.kind === "end" && end.time === head.ended ? { state: head.state, value: end.value } : undefined;
+  return end?.kind === "end" && end.time === runRecord.ended
+    ? { state: runRecord.state, value: end.value }
+    : undefined;
 }
 
 function responseTo(id: string, { state, value }: RunEnd): RunResult {
@@ -105,25 +111,36 @@ function responseTo(id: string, { state, value }: RunEnd): RunResult {
   return { state, output: decode(value) };
 }
 
-/** A run that was resumed is still shown as blocked until its replay has succeeded. */
+/**
+ * Whether a run is blocked, and is neither due nor claimed. The state alone is not enough: a resumed run still shows as
+ * blocked until its replay has succeeded.
+ */
 function staysBlocked({ state, owner, due = Infinity }: Head, now: number): boolean {
   return state === "blocked" && owner === undefined && due > now;
 }
 
-/** A reason may quote any error of a step, which is not for callers outside of the mesh. */
-function unfinished({ workflow: { settings: { expose } } }: EngineParts, { state, reason }: Head): RunResult {
+/**
+ * Returns the response for a run that has not ended. The reason is left out if `result` or `status` is exposed, because
+ * it may quote any error of a step, which callers outside the mesh must not see.
+ */
+function unfinishedResultOf(
+  { workflow: { settings: { expose } } }: EngineParts,
+  { state, reason }: Head,
+): RunResult {
   const isHidden = expose.includes("result") || expose.includes("status");
   return state === "blocked" && !isHidden ? { state, reason: reason! } : { state };
 }
 
-/** @throws {MuonError} `not_found`, if the run has been deleted instead. Its id may be in use again. */
+/** @throws {MuonError} `not_found`, if the run has been deleted rather than retried. Its id may be in use again. */
 async function checkRetried(
   runs: RunStore,
-  { id, head, revision }: StoredHead,
+  { id, head: runRecord, revision }: StoredHead,
   call: Patience,
 ): Promise<void> {
-  const present = await runs.head(id, call);
-  if (present?.head.started === head.started && present.revision !== revision && !present.head.deleting) {
+  const current = await runs.head(id, call);
+  if (
+    current?.head.started === runRecord.started && current.revision !== revision && !current.head.deleting
+  ) {
     return;
   }
   throw new MuonError("not_found", `The run "${publicId(id)}" has been deleted`, { id: ERROR_ID });

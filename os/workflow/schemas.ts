@@ -1,6 +1,6 @@
 /**
- * The schemas of a workflow's endpoints. They describe the workflow's own schemas to tools, but check only the fields
- * around them: an operation applies the workflow's schema itself, exactly once.
+ * The schemas of a workflow's endpoints. They describe the workflow's own schemas to tools, but validate only the
+ * fields around them, because an operation applies the workflow's schema itself, exactly once.
  *
  * @module
  */
@@ -16,19 +16,19 @@ import type { WorkflowOperation, WorkflowSettings } from "./options.ts";
 type Json = Record<string, unknown>;
 
 /** Returns the JSON Schema of a user's schema, for use under a name within a larger schema. */
-type Embed = (name: string, schema: AnySchema | undefined) => Json;
+type EmbedSchema = (name: string, schema: AnySchema | undefined) => Json;
 
-/** The id of a run. */
+/** Validates the id of a run. */
 export const RUN_ID: Field = {
   expected: "a text of 1 to 128 bytes without control characters",
   json: { type: "string", minLength: 1, maxLength: 128 },
   accepts: (id) => isKey(id) && utf8(id).length <= 128,
 };
 
-const UNCHECKED: Field = { expected: "any value", json: {}, accepts: () => true };
+const ANY_VALUE: Field = { expected: "any value", json: {}, accepts: () => true };
 const TEXT: Json = { type: "string" };
 const NUMBER: Json = { type: "number" };
-const TEXTS: Json = { type: "array", items: TEXT };
+const TEXT_LIST: Json = { type: "array", items: TEXT };
 const STATE: Json = { type: "string", enum: RUN_STATES };
 
 /** Returns the schemas of each operation. */
@@ -36,56 +36,58 @@ export function schemasOf(
   { input, output, signals }: WorkflowSettings,
 ): Record<WorkflowOperation, { readonly input: AnySchema; readonly output?: AnySchema }> {
   const id = RUN_ID.json;
-  const run = fields({ id: RUN_ID });
-  const names = Object.keys(signals);
-  const signal = (name: string, embed: Embed): Json =>
-    objectWith({ id, signal: { type: "string", const: name } }, "data", {
+  const runIdSchema = fields({ id: RUN_ID });
+  const signalNames = Object.keys(signals);
+  const signalJson = (name: string, embed: EmbedSchema): Json =>
+    objectJsonWith({ id, signal: { type: "string", const: name } }, "data", {
       schema: signals[name],
       json: embed(name, signals[name]),
     });
   return {
     start: {
-      input: described(
-        (embed) => objectWith({ id }, "input", { schema: input, json: embed("input", input) }),
-        fields({ id: RUN_ID, input: UNCHECKED }),
+      input: schemaWithJson(
+        (embed) => objectJsonWith({ id }, "input", { schema: input, json: embed("input", input) }),
+        fields({ id: RUN_ID, input: ANY_VALUE }),
       ),
     },
     send: {
-      input: described(
+      input: schemaWithJson(
         (embed) =>
-          names.length === 1 ? signal(names[0]!, embed) : { anyOf: names.map((name) => signal(name, embed)) },
-        fields({ id: RUN_ID, signal: oneOf(names), data: UNCHECKED }),
+          signalNames.length === 1
+            ? signalJson(signalNames[0]!, embed)
+            : { anyOf: signalNames.map((name) => signalJson(name, embed)) },
+        fields({ id: RUN_ID, signal: oneOf(signalNames), data: ANY_VALUE }),
       ),
     },
-    cancel: { input: run },
-    resume: { input: run },
-    status: { input: run, output: described(statusJson) },
+    cancel: { input: runIdSchema },
+    resume: { input: runIdSchema },
+    status: { input: runIdSchema, output: schemaWithJson(statusJson) },
     result: {
-      input: run,
-      output: described((embed) =>
-        object({ state: STATE }, { output: embed("output", output), reason: TEXT })
+      input: runIdSchema,
+      output: schemaWithJson((embed) =>
+        objectJson({ state: STATE }, { output: embed("output", output), reason: TEXT })
       ),
     },
   };
 }
 
 function statusJson(): Json {
-  const child = object({ workflow: TEXT, id: TEXT }, { account: TEXT });
-  const task = object({ type: TEXT, name: TEXT }, { until: NUMBER, signals: TEXTS, child });
-  return object(
+  const child = objectJson({ workflow: TEXT, id: TEXT }, { account: TEXT });
+  const task = objectJson({ type: TEXT, name: TEXT }, { until: NUMBER, signals: TEXT_LIST, child });
+  return objectJson(
     {
       id: TEXT,
       state: STATE,
       version: NUMBER,
       started: NUMBER,
       open: { type: "array", items: task },
-      unread: TEXTS,
+      unread: TEXT_LIST,
     },
     { restarts: NUMBER, ended: NUMBER, reason: TEXT },
   );
 }
 
-function object(required: Json, optional: Json): Json {
+function objectJson(required: Json, optional: Json): Json {
   return {
     type: "object",
     properties: { ...required, ...optional },
@@ -94,21 +96,24 @@ function object(required: Json, optional: Json): Json {
   };
 }
 
-/** Returns an object with a further field, which is optional if its schema accepts `undefined`. */
-function objectWith(
+/** Returns the JSON Schema of an object with one more field, which is optional if its schema accepts `undefined`. */
+function objectJsonWith(
   required: Json,
   name: string,
   { schema, json }: { readonly schema: AnySchema | undefined; readonly json: Json },
 ): Json {
   const isOptional = schema === undefined || accepts(schema, undefined);
-  return isOptional ? object(required, { [name]: json }) : object({ ...required, [name]: json }, {});
+  return isOptional ? objectJson(required, { [name]: json }) : objectJson({ ...required, [name]: json }, {});
 }
 
-/** Returns a schema with the given JSON Schema. It checks values with `checks`, or only refuses `undefined`. */
-function described(build: (embed: Embed) => Json, checks?: AnySchema): AnySchema {
+/**
+ * Returns a schema that presents the built JSON Schema to tools. It validates values with `checks`, or without that
+ * only refuses `undefined`.
+ */
+function schemaWithJson(build: (embed: EmbedSchema) => Json, checks?: AnySchema): AnySchema {
   const jsonOf = (side: "input" | "output") => (): Json => {
     const $defs: Json = {};
-    const json = build((name, schema) => embedded(jsonSchema(schema, side).schema, name, $defs));
+    const json = build((name, schema) => embedSchema(jsonSchema(schema, side).schema, name, $defs));
     return Object.keys($defs).length === 0 ? json : { ...json, $defs };
   };
   return {
@@ -124,16 +129,19 @@ function described(build: (embed: Embed) => Json, checks?: AnySchema): AnySchema
   };
 }
 
-/** References begin at the root of a schema, so their targets move to `definitions` of the new root. */
-function embedded(schema: Json, name: string, definitions: Json): Json {
+/**
+ * Prepares a JSON Schema for embedding in a larger schema. References are relative to the root, so their targets are
+ * moved to the `definitions` of the new root.
+ */
+function embedSchema(schema: Json, name: string, definitions: Json): Json {
   let refersToItself = false;
-  const moved = JSON.stringify(schema, (key, value) => {
+  const jsonWithMovedRefs = JSON.stringify(schema, (key, value) => {
     if (key !== "$ref" || typeof value !== "string" || !value.startsWith("#")) return value;
     if (value.startsWith("#/$defs/")) return `#/$defs/${name}_${value.slice("#/$defs/".length)}`;
     refersToItself = true;
     return `#/$defs/${name}${value.slice(1)}`;
   });
-  const { $schema: _, $defs = {}, ...json } = JSON.parse(moved);
+  const { $schema: _, $defs = {}, ...json } = JSON.parse(jsonWithMovedRefs);
   for (const [key, definition] of Object.entries($defs)) definitions[`${name}_${key}`] = definition;
   if (refersToItself) definitions[name] = json;
   return json;

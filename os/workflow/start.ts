@@ -1,5 +1,6 @@
 /**
- * Starts a run. One commit writes its head, its first fact and its time, and makes this node its owner if it has room.
+ * Starts a run. One commit writes the run record, the first journal entry and the due time. It also makes this node the
+ * run's owner if a slot is free.
  *
  * @module
  */
@@ -34,109 +35,130 @@ import type { RunStore } from "./store/run_store.ts";
 export interface StartRequest {
   /** Id of the run. */
   readonly id: string;
-  /** The input, not checked yet. */
+  /** The input, not validated yet. */
   readonly input?: unknown;
 }
 
-/** What a call of `start` asks for. */
-interface Start {
+/** A validated request to start a run. */
+interface PreparedStart {
   readonly givenId: string;
   readonly located: Located;
   readonly input: Omit<CheckedInput, "value">;
   readonly fact: NewRun["fact"];
-  /** The same for all repeats of this start. @default {the workflow remembers no causes} */
+  /**
+   * A digest of what triggered the start. It is the same for all repeats of this start.
+   * @default {the workflow does not store causes}
+   */
   readonly cause: string | undefined;
 }
 
-/** How many starts of one id a run remembers, so that a late repeat does not replace a later run. */
-const MOST_CAUSES = 16;
-const DONE_BEFORE =
+/**
+ * How many causes of starts with the same id a run stores, so that a late repeat of an old start does not replace a
+ * later run.
+ */
+const MAX_STORED_CAUSES = 16;
+const ALREADY_DONE_WARNING =
   "a start has done nothing, because a run with its id is done: for a new run, put the month, the day or the event into the id";
 
 /** Starts the runs of one workflow. */
 export class Starter {
-  readonly #parts: EngineParts;
+  readonly #dependencies: EngineParts;
   readonly #worker: Worker;
 
-  constructor(parts: EngineParts, worker: Worker) {
-    this.#parts = parts;
+  constructor(dependencies: EngineParts, worker: Worker) {
+    this.#dependencies = dependencies;
     this.#worker = worker;
   }
 
   /** Resolves once the run is stored. */
   async start(request: StartRequest, ctx: Context): Promise<void> {
-    const start = await this.#read(request, ctx);
-    let undoing = await this.#inTurn(start, ctx);
-    if (undoing === undefined) return;
-    // A start often follows a cancel at once. How the old run ends does not matter here.
-    await resultOf(this.#parts, { id: undoing, isHere: () => false }, ctx).catch(() => {});
-    undoing = await this.#inTurn(start, ctx);
-    if (undoing !== undefined) {
-      throw refusal(request.id, "is still undoing its steps. Start it when it has ended");
+    const start = await this.#prepareStart(request, ctx);
+    let undoingRunId = await this.#tryStart(start, ctx);
+    if (undoingRunId === undefined) return;
+    // Wait until the old run has finished its undos, because a start often follows a cancel immediately. How the old
+    // run ends does not matter here.
+    await resultOf(this.#dependencies, { id: undoingRunId, isHere: () => false }, ctx).catch(() => {});
+    undoingRunId = await this.#tryStart(start, ctx);
+    if (undoingRunId !== undefined) {
+      throw cannotStartError(request.id, "is still undoing its steps. Start it when it has ended");
     }
   }
 
-  async #read({ id: givenId, input: given }: StartRequest, ctx: Context): Promise<Start> {
-    const parts = this.#parts;
-    const located = await locate(parts, givenId, ctx);
-    const { value, ...input } = await inputOf(parts, given);
-    const verified = ctx.values.get(ACCOUNT);
-    // If a service starts the run of a user, the steps must not take that service for the user.
-    const account = verified === undefined || verified.id === located.account
-      ? verified
+  async #prepareStart({ id: givenId, input: rawInput }: StartRequest, ctx: Context): Promise<PreparedStart> {
+    const dependencies = this.#dependencies;
+    const located = await locate(dependencies, givenId, ctx);
+    const { value, ...input } = await inputOf(dependencies, rawInput);
+    const verifiedAccount = ctx.values.get(ACCOUNT);
+    // If a service starts a run for a user, give the steps the user's account without scopes or claims, so that they do
+    // not mistake the service for the user.
+    const account = verifiedAccount === undefined || verifiedAccount.id === located.account
+      ? verifiedAccount
       : { id: located.account!, scopes: [], claims: {} };
-    const cause = remembersCauses(parts, parts.workflow.settings)
-      ? digest(causeIn(ctx.metadata) ?? uuid(parts.system.entropy), located.account).slice(0, 32)
+    const cause = remembersCauses(dependencies, dependencies.workflow.settings)
+      ? digest(startCauseOf(ctx.metadata) ?? uuid(dependencies.system.entropy), located.account).slice(0, 32)
       : undefined;
-    const fact: NewRun["fact"] = {
+    const startEntry: NewRun["fact"] = {
       kind: "start",
       value,
-      metadata: metadataOf(ctx),
+      metadata: inheritedMetadataOf(ctx),
       account: account && encodeAccount(account),
       ...cause !== undefined && { seed: digest(cause, input.digest) },
-      ...applies("keysFromCause", parts) && { isCaused: true },
+      ...applies("keysFromCause", dependencies) && { isCaused: true },
     };
-    return { givenId, located, input, fact, cause };
+    return { givenId, located, input, fact: startEntry, cause };
   }
 
-  /** Returns the stored id of a run that the start must wait for. */
-  #inTurn({ givenId, located, input, fact, cause }: Start, ctx: Context): Promise<string | undefined> {
-    const { workflow: { settings: { perAccount, reuseId } }, gates, runs, log } = this.#parts;
+  /**
+   * Creates the run unless this start is a repeat, and retries after conflicts. Returns the stored id of an old run
+   * that is still undoing, if the start must wait for it.
+   */
+  #tryStart(
+    { givenId, located, input, fact: startEntry, cause }: PreparedStart,
+    ctx: Context,
+  ): Promise<string | undefined> {
+    const { workflow: { settings: { perAccount, reuseId } }, gates, runs, log } = this.#dependencies;
     let causes = cause === undefined ? undefined : [cause];
     const attempt = async (): Promise<string | undefined | typeof CONFLICT> => {
       const { id } = located;
-      const isFromBeforeOption = perAccount && !isOwned(id);
-      if (!isFromBeforeOption && await this.#create({ ...input, ...located, fact, causes }, ctx)) return;
+      const predatesPerAccount = perAccount && !isOwned(id);
+      if (
+        !predatesPerAccount && await this.#create({ ...input, ...located, fact: startEntry, causes }, ctx)
+      ) return;
       const stored = await runs.head(id, ctx);
       if (stored !== undefined && !stored.head.deleting) {
-        const { head } = stored;
-        const earlier = head.causes ?? [];
-        if (cause !== undefined && earlier.includes(cause, 1)) return;
-        if (cause === undefined || cause === earlier[0] || !await hasGivenUp(runs, stored)) {
-          if (head.input !== input.digest) {
+        const { head: runRecord } = stored;
+        const earlierCauses = runRecord.causes ?? [];
+        if (cause !== undefined && earlierCauses.includes(cause, 1)) return;
+        if (cause === undefined || cause === earlierCauses[0] || !await isCanceledOrFailed(runs, stored)) {
+          if (runRecord.input !== input.digest) {
             const text = `The run "${givenId}" was started with another input`;
             throw new MuonError("already_exists", text, { id: ERROR_ID });
           }
-          const hasOtherCause = cause !== undefined && earlier.length > 0 && cause !== earlier[0];
-          if (hasOtherCause && head.state === "done") log.warn(DONE_BEFORE, { run: givenId });
+          const hasOtherCause = cause !== undefined && earlierCauses.length > 0 && cause !== earlierCauses[0];
+          if (hasOtherCause && runRecord.state === "done") log.warn(ALREADY_DONE_WARNING, { run: givenId });
           return;
         }
-        const state = head.canceled ? "is canceled" : "has failed";
-        if (head.parent !== undefined) throw refusal(givenId, `is a child, and ${state}. Use another id`);
-        if (!reuseId) {
-          throw refusal(givenId, `${state}. Use another id, or give the workflow the option reuseId`);
+        const stateText = runRecord.canceled ? "is canceled" : "has failed";
+        if (runRecord.parent !== undefined) {
+          throw cannotStartError(givenId, `is a child, and ${stateText}. Use another id`);
         }
-        if (head.causes === undefined) {
-          throw refusal(
+        if (!reuseId) {
+          throw cannotStartError(
             givenId,
-            `${state}, and has not noted its cause, so this may be a repeat of its start. Use another id, or delete the run`,
+            `${stateText}. Use another id, or give the workflow the option reuseId`,
           );
         }
-        if (head.ended === undefined) return id;
-        causes = [cause, ...earlier].slice(0, MOST_CAUSES);
+        if (runRecord.causes === undefined) {
+          throw cannotStartError(
+            givenId,
+            `${stateText}, and has not noted its cause, so this may be a repeat of its start. Use another id, or delete the run`,
+          );
+        }
+        if (runRecord.ended === undefined) return id;
+        causes = [cause, ...earlierCauses].slice(0, MAX_STORED_CAUSES);
       }
       if (stored !== undefined) await deleteRun(runs, stored);
-      if (isFromBeforeOption) located = await locate(this.#parts, givenId, ctx);
+      if (predatesPerAccount) located = await locate(this.#dependencies, givenId, ctx);
       return CONFLICT;
     };
     return input.gate === undefined
@@ -144,18 +166,20 @@ export class Starter {
       : gates.inTurn(input.gate, attempt);
   }
 
-  /** Returns `false` if the run exists, or its gate has changed. */
+  /** Commits a new run. Returns `false` if the run already exists, or its limiter state has changed. */
   async #create(run: NewRun, ctx: Context): Promise<boolean> {
-    const { runs, system: { clock } } = this.#parts;
+    const { runs, system: { clock } } = this.#dependencies;
     const { id } = run;
-    const { facts, entry, ...created } = await creating(this.#parts, run);
+    const { facts, entry, ...created } = await creating(this.#dependencies, run);
     const sentAt = clock.now();
-    let { head } = created;
+    let { head: runRecord } = created;
     const started = Promise.withResolvers<ClaimedRun | undefined>();
     const slots = this.#worker.slotsForNewRuns();
-    if (head.state === "running" && slots?.reserve(id, started.promise)) head = slots.claimed(head);
+    if (runRecord.state === "running" && slots?.reserve(id, started.promise)) {
+      runRecord = slots.claimed(runRecord);
+    }
     try {
-      const steps = [...runs.replacing({ id, revision: 0 }, head), ...created.steps];
+      const steps = [...runs.replacing({ id, revision: 0 }, runRecord), ...created.steps];
       const revision = await runs.commit(steps, ctx);
       if (revision === undefined) return false;
       const journal = {
@@ -167,8 +191,8 @@ export class Starter {
         revision,
         last: entry,
       };
-      started.resolve({ claim: { id, head, revision, sentAt }, journal });
-      if (head.owner === undefined) this.#worker.expect(head.due);
+      started.resolve({ claim: { id, head: runRecord, revision, sentAt }, journal });
+      if (runRecord.owner === undefined) this.#worker.expect(runRecord.due);
       return true;
     } finally {
       started.resolve(undefined);
@@ -176,25 +200,29 @@ export class Starter {
   }
 }
 
-/** Returns the cause that a call of `start` has. The quotes of the header `Idempotency-Key` are optional. */
-function causeIn(metadata: Metadata): string | undefined {
+/** Returns the cause of a start from the call's metadata. The quotes around the header `Idempotency-Key` are optional. */
+function startCauseOf(metadata: Metadata): string | undefined {
   return (metadata.get(CONTEXT_CAUSE) ?? metadata.get(IDEMPOTENCY_KEY))?.replace(/^"(.*)"$/, "$1") ||
     undefined;
 }
 
-/** Whether a run is canceled or has failed, also while it undoes its steps. */
-async function hasGivenUp(runs: RunStore, { id, head }: StoredHead): Promise<boolean> {
-  if (head.canceled || head.state === "failed" || head.state === "undoing") return true;
-  // An undo may have blocked it.
-  return head.state === "blocked" && (await runs.journal(id, head)).facts.some(({ kind }) => kind === "undo");
+/** Whether a run is canceled or has failed, even if it is still undoing its steps. */
+async function isCanceledOrFailed(runs: RunStore, { id, head: runRecord }: StoredHead): Promise<boolean> {
+  if (runRecord.canceled || runRecord.state === "failed" || runRecord.state === "undoing") return true;
+  // A blocked run also counts if its undos have begun, because a failed undo may have blocked it.
+  return runRecord.state === "blocked" &&
+    (await runs.journal(id, runRecord)).facts.some(({ kind }) => kind === "undo");
 }
 
-function refusal(id: string, why: string): MuonError {
-  return ownError("failed_precondition", `The run "${id}" ${why}`);
+function cannotStartError(id: string, reason: string): MuonError {
+  return ownError("failed_precondition", `The run "${id}" ${reason}`);
 }
 
-/** Returns what the steps inherit. muon's other keys are proofs and fences, which hold only for this call. */
-function metadataOf(ctx: StoreCall): StartFact["metadata"] {
+/**
+ * Returns the metadata that the steps inherit. muon's own keys, except the caller's name, are left out: they are proofs
+ * and fences, which are valid only for this call.
+ */
+function inheritedMetadataOf(ctx: StoreCall): StartFact["metadata"] {
   const traceparent = (ctx.forwarded ?? ctx.metadata).get(TRACEPARENT)!;
   return [...ctx.metadata.with({ [TRACEPARENT]: traceparent })].filter(([key]) =>
     key === CALLER_NAME || (!isCredential(key) && !key.startsWith("muon-") && key !== IDEMPOTENCY_KEY)

@@ -1,5 +1,6 @@
 /**
- * `@Workflow`: a method whose runs survive restarts. The code that runs workflows is loaded when a service has one.
+ * The decorator `@Workflow`, for methods whose runs survive restarts. The code that executes workflows is loaded only
+ * if a service has a workflow.
  *
  * @module
  */
@@ -34,16 +35,22 @@ import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
 import { remembersCauses, settingsOf, type WorkflowOptions } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 
-/** What a decorator has declared. */
-type Declared = Omit<NamedWorkflow, "service">;
+/** The name and settings of a workflow, as its decorator has declared them. */
+type WorkflowDeclaration = Omit<NamedWorkflow, "service">;
 
-/** The workflow behind each scheduler. */
-const declarations = new WeakMap<object, Declared>();
+/** Maps each scheduler to the declaration of its workflow. */
+const declarations = new WeakMap<object, WorkflowDeclaration>();
 
-/** The engines of a process, by workflow and by the name of its service. A parent and its child reach each other here. */
-const engines: Resource<Map<Declared, Map<string, Engine>>> = { name: "workflows", open: () => new Map() };
+/** The engines of a process, by workflow and by service name. A parent and its child find each other's engines here. */
+const engines: Resource<Map<WorkflowDeclaration, Map<string, Engine>>> = {
+  name: "workflows",
+  open: () => new Map(),
+};
 
-/** The method with a context in the place of its flow, as the checks of `@Method` expect it. */
+/**
+ * The type of the workflow's method with a context instead of its `flow` parameter, as the type checks of `@Method`
+ * expect it.
+ */
 type AsMethod<V> = V extends (input: infer P, flow: infer F) => infer R
   ? (input: P, ctx: Context & Pick<F, "~declares" & keyof F>) => WithoutRestart<R>
   : never;
@@ -53,21 +60,22 @@ type WithoutRestart<R> = 0 extends 1 & Awaited<R> ? R
   : [RestartsIn<R>] extends [never] ? R
   : Promise<OutputOf<R>>;
 
-type RestartFit<V, Otherwise> = V extends (input: infer P, flow: never) => infer R
+type RestartTypeCheck<V, Otherwise> = V extends (input: infer P, flow: never) => infer R
   ? 0 extends 1 & Awaited<R> ? Otherwise
   : [RestartsIn<R>] extends [Restart<P>] ? Otherwise
   : Misfit<"flow.restart must get a value of the type of the method's input">
   : Otherwise;
 
-type SignalsFit<V, S extends Signals> = V extends (input: never, flow: infer F) => unknown
+type SignalsTypeCheck<V, S extends Signals> = V extends (input: never, flow: infer F) => unknown
   ? [F, Flow<S>] extends [Flow<S>, Pick<F, keyof Flow & keyof F>] ? unknown
   : Misfit<"give the second parameter the type Flow, or Flow<typeof signals> if the workflow has signals">
   : never;
 
-type WorkflowFit<V, I, O, S extends Signals, E, D extends "value" | "descriptor"> =
+type WorkflowTypeCheck<V, I, O, S extends Signals, E, D extends "value" | "descriptor"> =
   [Recorded<Parsed<I>>] extends [Parsed<I>]
-    ? unknown extends SignalsFit<V, S> ? RestartFit<V, FitWith<AsMethod<V>, I, O, "unary", E, D, "flow">>
-    : SignalsFit<V, S>
+    ? unknown extends SignalsTypeCheck<V, S>
+      ? RestartTypeCheck<V, FitWith<AsMethod<V>, I, O, "unary", E, D, "flow">>
+    : SignalsTypeCheck<V, S>
     : Misfit<
       "the input schema returns an instance of a class, and a journal keeps only data: convert it in the method"
     >;
@@ -76,21 +84,21 @@ type WorkflowFit<V, I, O, S extends Signals, E, D extends "value" | "descriptor"
 export interface WorkflowDecorator<I, O, S extends Signals, E> {
   /** As a standard decorator. */
   <This, V extends AnyMethod>(
-    value: V & WorkflowFit<V, I, O, S, E, "value">,
+    value: V & WorkflowTypeCheck<V, I, O, S, E, "value">,
     context: ClassMethodDecoratorContext<This, V> & PublicMember,
   ): void;
   /** As a legacy decorator, with `experimentalDecorators`. */
   <V extends AnyMethod>(
     target: InstanceSide,
     key: string,
-    descriptor: TypedPropertyDescriptor<V> & WorkflowFit<V, I, O, S, E, "descriptor">,
+    descriptor: TypedPropertyDescriptor<V> & WorkflowTypeCheck<V, I, O, S, E, "descriptor">,
   ): void;
 }
 
 /**
- * Makes a method a durable workflow. The outputs of its steps are recorded in the store, so a run may last for months, and
- * continues on any node of the service. Callers reach a run through `workflows`. An invalid option fails the start of the
- * service.
+ * Makes a method a durable workflow. The outputs of its steps are recorded in the store, so a run may last for months,
+ * and continues on any node of the service. Callers reach a run through `workflows`. If an option is invalid, the
+ * service does not start.
  *
  * @example
  * ```ts
@@ -116,10 +124,10 @@ export function Workflow(options: WorkflowOptions = {}, ...rest: unknown[]): unk
       note: "@Workflow lacks its parentheses: write @Workflow()",
     });
   }
-  return (...args: unknown[]) => noteMember(args, { decorator, note: noteOf(options) });
+  return (...args: unknown[]) => noteMember(args, { decorator, note: workflowMetadataOf(options) });
 }
 
-function noteOf(options: WorkflowOptions): WorkflowNote | string {
+function workflowMetadataOf(options: WorkflowOptions): WorkflowNote | string {
   try {
     const settings = settingsOf(options);
     let scheduler: Resource<WorkflowScheduler> | undefined;
@@ -134,13 +142,13 @@ function noteOf(options: WorkflowOptions): WorkflowNote | string {
   }
 }
 
-function schedulerOf(declared: Declared): Resource<WorkflowScheduler> {
+function schedulerOf(declaration: WorkflowDeclaration): Resource<WorkflowScheduler> {
   const scheduler: Resource<WorkflowScheduler> = {
-    name: `workflow ${declared.member}`,
-    open: (context) => new WorkflowScheduler(context, declared),
+    name: `workflow ${declaration.member}`,
+    open: (context) => new WorkflowScheduler(context, declaration),
     ready: (opened) => opened.ready(),
   };
-  declarations.set(scheduler, declared);
+  declarations.set(scheduler, declaration);
   return scheduler;
 }
 
@@ -167,56 +175,62 @@ function partsOf(
       ...{ editionRows } satisfies LeavesRows,
       ...settings.perAccount && { perAccount: true },
       inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
-      replay: async (journal, how) =>
-        (await import("./replay/exported.ts")).check(journal, { ...how, settings }),
+      replay: async (journal, replayOptions) =>
+        (await import("./replay/exported.ts")).check(journal, { ...replayOptions, settings }),
     },
   };
 }
 
-/** Loads the engine of a workflow. Subclasses may serve one method under several names of services. */
+/**
+ * Loads and starts the engine of a workflow. There is one engine per service name, because subclasses may serve the
+ * same method under several names.
+ */
 export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   readonly #context: ResourceContext;
-  readonly #declared: Declared;
+  readonly #declaration: WorkflowDeclaration;
   readonly #store: Store;
-  readonly #engines: Map<Declared, Map<string, Engine>>;
-  #module: typeof import("./engine.ts") | undefined;
+  readonly #engines: Map<WorkflowDeclaration, Map<string, Engine>>;
+  #engineModule: typeof import("./engine.ts") | undefined;
 
-  constructor(context: ResourceContext, declared: Declared) {
+  constructor(context: ResourceContext, declaration: WorkflowDeclaration) {
     this.#context = context;
-    this.#declared = declared;
+    this.#declaration = declaration;
     this.#store = context.use(stores).of("muon.flow");
     this.#engines = context.use(engines);
   }
 
-  /** Resolves if the store responds, and is fit for workflows. */
+  /** Resolves if the store responds, and supports workflows. */
   async ready(): Promise<void> {
-    const { checkStore } = await this.#load();
+    const { checkStore } = await this.#loadEngineModule();
     await checkStore(this.#store, this.#context);
   }
 
-  /** Returns the engine of the workflow in a service, whose jobs include its other workflows. */
+  /**
+   * Returns the engine of the workflow in a service. `jobs` are the service's jobs, among which the engine finds the
+   * service's other workflows.
+   */
   async engineOf(service: string, jobs: readonly JobDefinition[] = []): Promise<Engine> {
-    const { createEngine } = await this.#load();
+    const { createEngine } = await this.#loadEngineModule();
     const findSibling = (name: string): Engine | undefined => {
       const job = findWorkflow(jobs, name);
       return job && engineFor(declarations.get(job.scheduler)!);
     };
-    const engineFor = (declared: Declared): Engine => {
-      const byService = this.#engines.get(declared) ?? new Map<string, Engine>();
+    const engineFor = (declaration: WorkflowDeclaration): Engine => {
+      const byService = this.#engines.get(declaration) ?? new Map<string, Engine>();
       if (!byService.has(service)) {
         const engine = createEngine(
-          { service, ...declared },
+          { service, ...declaration },
           { store: this.#store, findSibling },
           this.#context,
         );
-        this.#engines.set(declared, byService.set(service, engine));
+        this.#engines.set(declaration, byService.set(service, engine));
       }
       return byService.get(service)!;
     };
-    return engineFor(this.#declared);
+    return engineFor(this.#declaration);
   }
 
-  /** Returns what operators and metrics use. Its code is loaded when somebody asks. */
+  /** Returns the inspector that operators and metrics use. Its code is loaded on first use. */
   async inspectorOf(service: string, jobs: readonly JobDefinition[]): Promise<WorkflowInspector> {
     const { clock } = this.#context.system;
     const { inspectorOf } = await importApart(() => import("./inspect/operator.ts"), clock);
@@ -234,11 +248,11 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const own = this.#engines.get(this.#declared)?.values() ?? [];
-    await Promise.all(Array.from(own, ({ worker }) => worker.handOver()));
+    const ownEngines = this.#engines.get(this.#declaration)?.values() ?? [];
+    await Promise.all(Array.from(ownEngines, ({ worker }) => worker.handOver()));
   }
 
-  async #load(): Promise<typeof import("./engine.ts")> {
-    return this.#module ??= await importApart(() => import("./engine.ts"), this.#context.system.clock);
+  async #loadEngineModule(): Promise<typeof import("./engine.ts")> {
+    return this.#engineModule ??= await importApart(() => import("./engine.ts"), this.#context.system.clock);
   }
 }

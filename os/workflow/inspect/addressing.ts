@@ -13,12 +13,15 @@ import type { RunStore } from "../store/run_store.ts";
 import type { RunAccount } from "./messages.ts";
 import { findRuns } from "./search.ts";
 
-/** The most accounts that an error names. */
-const MOST_NAMED = 10;
-/** The most heads that are searched for the owners of an id. Ids may contain `@`, so other runs can lie between them. */
-const MOST_SEARCHED = 2_000;
+/** The maximum number of accounts that an error message lists. */
+const MAX_LISTED_ACCOUNTS = 10;
+/**
+ * The maximum number of run records that are scanned to find the accounts that have a run with a given id. Ids may
+ * contain `@`, so unrelated runs can lie between the matching records.
+ */
+const MAX_SCANNED_RUNS = 2_000;
 
-/** Returns the account of a run, for lists and details. */
+/** Returns the account fields of a run, for lists and details. */
 export function accountOf(
   { id, head: { account } }: { readonly id: string; readonly head: Pick<Head, "account"> },
 ): RunAccount {
@@ -26,19 +29,21 @@ export function accountOf(
 }
 
 /**
- * Returns the stored id of a run. Without an account, a run that nobody owns comes first: it has no other name.
+ * Returns the id under which a run is stored. If no account is given, a run that belongs to no account is preferred,
+ * because there is no other way to address that run.
  *
- * @throws {MuonError} `not_found`, or `invalid_argument` if several accounts have such a run.
+ * @throws {MuonError} `not_found` if the account has no such run, or `invalid_argument` if several accounts have a run
+ *   with the id.
  */
 export async function storedIdOf(runs: RunStore, id: string, account: string | undefined): Promise<string> {
-  const isWanted = async (stored: StoredHead | undefined): Promise<boolean> =>
+  const isMatch = async (stored: StoredHead | undefined): Promise<boolean> =>
     stored !== undefined && !stored.head.deleting &&
     (account === undefined || await accountIn(runs, stored) === account);
   if (account !== undefined && !isOwned(id)) {
-    const owned = storedId(id, account);
-    if (await isWanted(await runs.head(owned))) return owned;
+    const idWithAccount = storedId(id, account);
+    if (await isMatch(await runs.head(idWithAccount))) return idWithAccount;
   }
-  if (await isWanted(await runs.head(id))) return id;
+  if (await isMatch(await runs.head(id))) return id;
   if (account !== undefined) {
     throw new MuonError("not_found", `The account "${account}" has no run "${publicId(id)}"`, {
       id: ERROR_ID,
@@ -47,16 +52,20 @@ export async function storedIdOf(runs: RunStore, id: string, account: string | u
   const { found, next } = await findRuns(runs, {
     area: "run",
     prefix: `${id}@`,
-    limit: MOST_NAMED,
-    most: MOST_SEARCHED,
+    limit: MAX_LISTED_ACCOUNTS,
+    most: MAX_SCANNED_RUNS,
     keep: (stored) => publicId(stored.id) === id,
   });
-  // The action itself says that there is no such run.
+  // Return the id unchanged: the operator's action will report that the run does not exist.
   if (found.length === 0) return id;
   if (found.length === 1 && next === undefined) return found[0]!.id;
-  const accounts = found.map(({ head }) => JSON.stringify(head.account)).sort().join(", ");
-  const more = next === undefined ? "" : ", and maybe others";
-  throw new MuonError("invalid_argument", `Name an account. These have a run "${id}": ${accounts}${more}`, {
-    id: ERROR_ID,
-  });
+  const accounts = found.map(({ head: runRecord }) => JSON.stringify(runRecord.account)).sort().join(", ");
+  const moreText = next === undefined ? "" : ", and maybe others";
+  throw new MuonError(
+    "invalid_argument",
+    `Name an account. These have a run "${id}": ${accounts}${moreText}`,
+    {
+      id: ERROR_ID,
+    },
+  );
 }

@@ -1,6 +1,7 @@
 /**
- * Changes many runs in two steps: `select` finds them, so that a person can confirm their number, and an action then changes
- * those that still fit. A node keeps nothing between the requests, so any node can serve each of them.
+ * Changes many runs in two steps. First `select` finds the runs, so that a person can confirm their number. Then an
+ * action changes the runs that still match. A node stores nothing between the requests, so any node can serve each
+ * request.
  *
  * @module
  */
@@ -32,23 +33,23 @@ import type {
 import { NO_OUTCOME, sumOfOutcomes } from "./outcomes.ts";
 import { findRuns, fits } from "./search.ts";
 
-/** The most entries that one request searches: heads, or keys of an index. */
-const MOST_SEARCHED = { heads: 10_000, index: 1_000 } as const;
-/** The most runs that one request selects, unless it has a `limit`. */
-const MOST_SELECTED = 1_000;
+/** The maximum number of entries that one request scans: run records (`heads`), or keys of an index. */
+const MAX_SCANNED_ENTRIES = { heads: 10_000, index: 1_000 } as const;
+/** The maximum number of runs that one request selects, unless it has a `limit`. */
+const MAX_SELECTED_RUNS = 1_000;
 /** How many runs are changed at a time. */
-const AT_ONCE = 16;
+const CHANGE_CONCURRENCY = 16;
 
-/** Whether it makes sense to try an action. The action itself may still refuse. */
-const APPLIES: Readonly<Record<BulkAction, (head: Head) => boolean>> = {
+/** For each action, whether it can apply to a run in its current state. The action itself may still refuse the run. */
+const IS_APPLICABLE: Readonly<Record<BulkAction, (runRecord: Head) => boolean>> = {
   retry: ({ state }) => state === "failed",
   resume: ({ state }) => state === "blocked",
   cancel: ({ ended, canceled }) => ended === undefined && !canceled,
   delete: ({ ended }) => ended !== undefined,
 };
 
-/** The groups of the index of runs that have the runs to which an action applies. */
-const GROUPS_OF: Readonly<Record<BulkAction, readonly Group[]>> = {
+/** For each action, the groups of the run index that contain the runs to which the action applies. */
+const INDEX_GROUPS_BY_ACTION: Readonly<Record<BulkAction, readonly Group[]>> = {
   retry: ["failed"],
   resume: ["live"],
   cancel: ["live"],
@@ -56,32 +57,36 @@ const GROUPS_OF: Readonly<Record<BulkAction, readonly Group[]>> = {
 };
 
 /**
- * Returns the runs that fit a filter, and to which an action applies. It does not use the index of failed runs, which may
- * lack those that an older node has just ended.
+ * Returns the runs that match a filter, and to which an action applies. The index of failed runs is not used, because
+ * it may lack runs that a node of an older release has just ended.
  */
 export async function selectRuns(
   engine: Engine,
   action: BulkAction,
-  { after, limit = MOST_SELECTED, ...criteria }: RunFilter,
+  { after, limit = MAX_SELECTED_RUNS, ...criteria }: RunFilter,
 ): Promise<Selection> {
   const { runs, system: { clock } } = engine.parts;
   const now = clock.wall();
-  const keep = (stored: StoredHead): boolean => APPLIES[action](stored.head) && fits(stored, criteria, now);
-  const wanted = { prefix: criteria.prefix, after, limit, most: MOST_SEARCHED.index, keep };
-  const groups = groupsFor(criteria).filter((group) => GROUPS_OF[action].includes(group));
+  const keep = (stored: StoredHead): boolean =>
+    IS_APPLICABLE[action](stored.head) && fits(stored, criteria, now);
+  const search = { prefix: criteria.prefix, after, limit, most: MAX_SCANNED_ENTRIES.index, keep };
+  const groups = groupsFor(criteria).filter((group) => INDEX_GROUPS_BY_ACTION[action].includes(group));
   const { found, ...rest } = action === "resume" || criteria.state === "blocked"
-    ? await findRuns(runs, { ...wanted, area: "blocked" })
-    : await findById(engine, groups, wanted) ??
-      await findRuns(runs, { ...wanted, area: "run", most: MOST_SEARCHED.heads });
-  const awaited = action === "delete"
-    ? await Promise.all(found.map(({ head }) => isAwaited(runs, head)))
+    ? await findRuns(runs, { ...search, area: "blocked" })
+    : await findById(engine, groups, search) ??
+      await findRuns(runs, { ...search, area: "run", most: MAX_SCANNED_ENTRIES.heads });
+  const isAwaitedByParent = action === "delete"
+    ? await Promise.all(found.map(({ head: runRecord }) => isAwaited(runs, runRecord)))
     : [];
-  const selected = found.filter((_, at) => !awaited[at]);
-  return { runs: selected.map(({ id, head }) => ({ id, mark: markOf(head) })), ...rest };
+  const selected = found.filter((_, position) => !isAwaitedByParent[position]);
+  return {
+    runs: selected.map(({ id, head: runRecord }) => ({ id, mark: changeMarkOf(runRecord) })),
+    ...rest,
+  };
 }
 
 /**
- * Changes the runs that are still what was selected. To repeat the request is safe.
+ * Applies an action to the selected runs that have not changed since their selection. It is safe to repeat the request.
  *
  * @throws {MuonError} If the store cannot be reached. Some runs may have changed.
  */
@@ -93,35 +98,37 @@ export async function changeRuns(
   },
 ): Promise<BulkOutcome> {
   const outcomes: BulkOutcome[] = [];
-  for (let at = 0; at < runs.length; at += AT_ONCE) {
-    const some = runs.slice(at, at + AT_ONCE);
+  for (let position = 0; position < runs.length; position += CHANGE_CONCURRENCY) {
+    const batch = runs.slice(position, position + CHANGE_CONCURRENCY);
     outcomes.push(
-      ...await Promise.all(some.map((run) => changeOne(engine, action, { ...run, criteria, noEffect }))),
+      ...await Promise.all(
+        batch.map((run) => changeSelectedRun(engine, action, { ...run, criteria, noEffect })),
+      ),
     );
   }
   return sumOfOutcomes(outcomes);
 }
 
-async function changeOne(
-  { parts, worker }: Engine,
+async function changeSelectedRun(
+  { parts: dependencies, worker }: Engine,
   action: BulkAction,
   { id, mark, criteria, noEffect }: SelectedRun & Pick<OperatorRequest, "noEffect"> & {
     readonly criteria: RunCriteria;
   },
 ): Promise<BulkOutcome> {
-  const runs = new SelectedStore(
-    parts.runs,
+  const runs = new SelectedRunStore(
+    dependencies.runs,
     id,
     (stored) =>
-      markOf(stored.head) === mark && APPLIES[action](stored.head) &&
-      fits(stored, criteria, parts.system.clock.wall()),
+      changeMarkOf(stored.head) === mark && IS_APPLICABLE[action](stored.head) &&
+      fits(stored, criteria, dependencies.system.clock.wall()),
   );
   try {
-    if (action === "delete") return await deleteOne({ ...parts, runs }, id);
-    const call = { service: parts.workflow.service, remaining: () => Infinity };
+    if (action === "delete") return await deleteSelectedRun({ ...dependencies, runs }, id);
+    const call = { service: dependencies.workflow.service, remaining: () => Infinity };
     const operation = noEffect ? "resumeWithNewKey" : action;
-    await new Operations({ ...parts, runs }, worker)[operation]({ id }, call);
-    parts.log.info("an operator has changed a run", { run: id, action: operation });
+    await new Operations({ ...dependencies, runs }, worker)[operation]({ id }, call);
+    dependencies.log.info("an operator has changed a run", { run: id, action: operation });
     return { ...NO_OUTCOME, done: 1 };
   } catch (error) {
     if (isUnavailable(error)) throw error;
@@ -131,35 +138,43 @@ async function changeOne(
   }
 }
 
-/** Unlike the deletion of a run that is named, it leaves a child whose parent has still to read its result. */
-async function deleteOne({ runs, log, system: { clock } }: EngineParts, id: string): Promise<BulkOutcome> {
+/**
+ * Deletes one selected run. Unlike the deletion of a run by its id, this skips a child whose parent has not read its
+ * result yet.
+ */
+async function deleteSelectedRun(
+  { runs, log, system: { clock } }: EngineParts,
+  id: string,
+): Promise<BulkOutcome> {
   const stored = await runs.existing(id);
   if (await isAwaited(runs, stored.head)) return { ...NO_OUTCOME, skipped: 1 };
   const warning = await warningOfDeletion(runs, stored);
-  // The run is due from now on, so another node deletes the rest if this node dies.
-  const deleting = await runs.replace(stored, {
+  // Mark the run as due now, so that another node finishes the deletion if this node dies.
+  const markedRun = await runs.replace(stored, {
     ...stored.head,
     deleting: true,
     due: Math.floor(clock.wall()),
   });
-  if (deleting === undefined) return { ...NO_OUTCOME, skipped: 1 };
+  if (markedRun === undefined) return { ...NO_OUTCOME, skipped: 1 };
   log.info("an operator has changed a run", { run: id, action: "delete" });
   if (warning !== undefined) log.warn(NOT_AGAIN, { run: id, reason: warning });
-  await deleteRun(runs, deleting);
+  await deleteRun(runs, markedRun);
   if (warning === undefined) return { ...NO_OUTCOME, done: 1 };
-  const warned = { reason: withoutId(warning, publicId(id)), count: 1, ids: [publicId(id)] };
-  return { ...NO_OUTCOME, done: 1, warned: [warned] };
+  const warningGroup = { reason: withoutId(warning, publicId(id)), count: 1, ids: [publicId(id)] };
+  return { ...NO_OUTCOME, done: 1, warned: [warningGroup] };
 }
 
-function markOf({ ended, started, newKeys = {} }: Head): number {
+/** Returns the value of {@link SelectedRun.mark} for a run. */
+function changeMarkOf({ ended, started, newKeys = {} }: Head): number {
   return Object.values(newKeys).reduce((sum, count) => sum + count, ended ?? started);
 }
 
 /**
- * Hides a run that is no longer what was selected. An operation commits on the revision of the head that it has read from
- * here, so the run cannot change between the check and the commit.
+ * A view of the run store that hides a run if it has changed since it was selected. An operation's commit is
+ * conditional on the revision of the run record that it read through this view, so the run cannot change between the
+ * check and the commit.
  */
-class SelectedStore extends RunStore {
+class SelectedRunStore extends RunStore {
   hasChanged = false;
   readonly #id: string;
   readonly #isSelected: (stored: StoredHead) => boolean;

@@ -1,5 +1,5 @@
 /**
- * Reads the step and the error from the head of a run, and says which errors count as the same.
+ * Reads the failed step and its error from a run record, and decides which errors belong to the same group.
  *
  * @module
  */
@@ -15,18 +15,22 @@ import { publicId } from "../store/run_id.ts";
 export interface Cause {
   /** Name of the step or other task. @default {the method itself has thrown the error} */
   readonly step: string | undefined;
-  /** The error, with `…` for the id of the run. */
+  /** The error message, in which the run's id is replaced with `…`. */
   readonly error: string;
   /** The status of the error. @default {the run is blocked, or an earlier release has ended it} */
   readonly status?: Status;
-  /** Whether it is a declared error. @default {false} */
+  /** Whether the error is a declared error. @default {false} */
   readonly isDeclared?: true;
 }
 
-/** Texts in quotes, and words with a digit or an `@`: numbers, ids, times, and addresses of hosts and people. */
-const VARYING = /"[^"]*"|(?<!\w)'[^']*'|[^\s"'()[\]{},;]*[\d@](?:[^\s"'()[\]{},;]*[^\s"'()[\]{},;.:])?/g;
-/** The statuses with which a service gives an answer, such as "the card is declined". */
-const ANSWERS: ReadonlySet<unknown> = new Set<Status>([
+/**
+ * Matches the parts of an error message that vary between runs: quoted texts, and words with a digit or an `@`
+ * (numbers, ids, times, host addresses and email addresses).
+ */
+const VARYING_PARTS =
+  /"[^"]*"|(?<!\w)'[^']*'|[^\s"'()[\]{},;]*[\d@](?:[^\s"'()[\]{},;]*[^\s"'()[\]{},;.:])?/g;
+/** The statuses of deliberate business errors, such as "the card is declined", as opposed to bugs and outages. */
+const DELIBERATE_STATUSES: ReadonlySet<unknown> = new Set<Status>([
   "invalid_argument",
   "not_found",
   "already_exists",
@@ -35,47 +39,54 @@ const ANSWERS: ReadonlySet<unknown> = new Set<Status>([
   "aborted",
   "out_of_range",
 ]);
-/** The most characters of an error that tell groups apart. */
-const MOST_COMPARED = 200;
+/** How many characters of an error message are compared to assign it to a group. */
+const MAX_COMPARED_LENGTH = 200;
 
-/** Returns the cause in the reason of a run. */
-export function causeOf({ id, head }: StoredHead): Cause {
-  const { step, status, isDeclared, errorAt } = fieldsOf(head);
-  const error = withoutId((head.reason ?? "").slice(errorAt, errorAt + MOST_COMPARED * 2), publicId(id));
+/** Returns the step and the error that made a run fail or block, as parsed from its `reason`. */
+export function causeOf({ id, head: runRecord }: StoredHead): Cause {
+  const { step, status, isDeclared, errorAt } = fieldsOf(runRecord);
+  const error = withoutId(
+    (runRecord.reason ?? "").slice(errorAt, errorAt + MAX_COMPARED_LENGTH * 2),
+    publicId(id),
+  );
   return { step, error, ...status && { status }, ...isDeclared && { isDeclared } };
 }
 
-/** Replaces what differs between the errors of one bug with `…`. */
+/**
+ * Replaces the parts of an error message that vary between runs with `…`, so that all errors of one bug have the same
+ * text.
+ */
 export function patternOf(text: string): string {
-  return text.replaceAll(VARYING, "…").replaceAll(/…(?:[\s,;]*…)+/g, "…").slice(0, MOST_COMPARED)
+  return text.replaceAll(VARYING_PARTS, "…").replaceAll(/…(?:[\s,;]*…)+/g, "…").slice(0, MAX_COMPARED_LENGTH)
     .toWellFormed();
 }
 
-/** Replaces the numbers in the name of a step with `…`, so that the rounds of a loop count as one step. */
+/** Replaces the numbers in the name of a step with `…`, so that the iterations of a loop count as one step. */
 export function stepPatternOf(step: string): string {
   return step.replaceAll(/[\da-f]{8}(?:-?[\da-f]{4})+|[\p{L}\d]*\d[\p{L}\d]*/gu, "…");
 }
 
-/** Whether a cause is in the step with a name, or with a result of {@link stepPatternOf}. */
+/** Whether a failure happened in a given step. `name` is the step's name, or its pattern from {@link stepPatternOf}. */
 export function isInStep({ step }: Cause, name: string): boolean {
   return step !== undefined && (step === name || stepPatternOf(step) === name);
 }
 
-/** Returns the short name of a cause's group. It is the same on all nodes. */
+/** Returns the short id of the group of similar failures that a cause belongs to. The id is the same on all nodes. */
 export function groupOf({ step, error }: Cause): string {
   return digest(step && stepPatternOf(step), patternOf(error)).slice(0, 8);
 }
 
 /** Whether a cause is a bug or an outage. */
 export function isFault({ error, status, isDeclared }: Cause): boolean {
-  return !isDeclared && !ANSWERS.has(status ?? statusInOldText(error));
+  return !isDeclared && !DELIBERATE_STATUSES.has(status ?? statusInOldText(error));
 }
 
-/** Replaces an id with `…` where it is not a part of a longer word. */
+/** Replaces a run's id in a text with `…`, except where the id is part of a longer word. */
 export function withoutId(text: string, id: string): string {
-  const isLetter = (character = ""): boolean => /[\p{L}\d_]/u.test(character);
+  const isWordCharacter = (character = ""): boolean => /[\p{L}\d_]/u.test(character);
   return text.replaceAll(
     id,
-    (_, at: number) => isLetter(text[at - 1]) || isLetter(text[at + id.length]) ? id : "…",
+    (_, offset: number) =>
+      isWordCharacter(text[offset - 1]) || isWordCharacter(text[offset + id.length]) ? id : "…",
   );
 }

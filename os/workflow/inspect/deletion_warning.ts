@@ -1,5 +1,5 @@
 /**
- * Tells an operator when a deleted run must not be started again.
+ * Warns an operator when a deleted run must not be started again.
  *
  * @module
  */
@@ -10,28 +10,32 @@ import type { StoredHead } from "../store/head.ts";
 import { publicId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
 
-/** The line of the log that goes with a warning. */
+/** The log message that accompanies the result of {@link warningOfDeletion}. */
 export const NOT_AGAIN = "a deleted run must not be started again with the same cause";
 
-/** A provider answers the key of a charge with its old success, also after the refund. */
+/**
+ * Returns a warning if a run has undone something, and would get the same step keys if it were started again. A payment
+ * provider, for example, responds to the key of a charge with the old success, even after the charge was refunded.
+ */
 export async function warningOfDeletion(
   runs: RunStore,
-  { id, head }: StoredHead,
+  { id, head: runRecord }: StoredHead,
 ): Promise<string | undefined> {
-  // The keys of any other run depend on the time of its start.
-  if ((head.causes ?? head.parent) === undefined) return undefined;
-  const undone = (await runs.journal(id, head)).facts.find((fact): fact is TaskFact =>
-    "name" in fact && (fact.type === "undo" || (fact.type === "call" && fact.kind === "error"))
+  // A run without a cause or a parent needs no warning: its step keys depend on its start time, so a new run gets new
+  // keys.
+  if ((runRecord.causes ?? runRecord.parent) === undefined) return undefined;
+  const undoEntry = (await runs.journal(id, runRecord)).facts.find((entry): entry is TaskFact =>
+    "name" in entry && (entry.type === "undo" || (entry.type === "call" && entry.kind === "error"))
   );
-  if (undone === undefined) return undefined;
-  const what = undone.type === "undo"
-    ? `has run ${labelOf(undone)}`
-    : `has a child that may have undone its steps, in ${labelOf(undone)}`;
-  const repeat = head.parent === undefined
+  if (undoEntry === undefined) return undefined;
+  const undoText = undoEntry.type === "undo"
+    ? `has run ${labelOf(undoEntry)}`
+    : `has a child that may have undone its steps, in ${labelOf(undoEntry)}`;
+  const restartText = runRecord.parent === undefined
     ? "the same event or request starts it again"
     : "its parent starts it again";
-  const whose = head.parent === undefined ? "the run" : "a new run of its parent";
-  return `The run "${publicId(id)}" ${what}. ` +
-    `If ${repeat}, its steps get the same keys, so a charge that was refunded counts as paid. ` +
-    `For new keys, start ${whose} with a new event id or idempotencyKey, or under another id`;
+  const runToStart = runRecord.parent === undefined ? "the run" : "a new run of its parent";
+  return `The run "${publicId(id)}" ${undoText}. ` +
+    `If ${restartText}, its steps get the same keys, so a charge that was refunded counts as paid. ` +
+    `For new keys, start ${runToStart} with a new event id or idempotencyKey, or under another id`;
 }

@@ -1,5 +1,6 @@
 /**
- * Completes and reads the index of failed runs. Nodes of preview 4 neither write nor remove its keys.
+ * Completes and reads the index of failed runs. The index can be out of date, because nodes of the release preview 4
+ * neither write nor remove its keys.
  *
  * @module
  */
@@ -14,93 +15,101 @@ import { mergedGroups } from "./failure_groups.ts";
 import { type FailureGroup, type FailurePage, PAGE_SIZE, type RunFilter } from "./messages.ts";
 import { findRuns } from "./search.ts";
 
-/** One step of the search reads at most so many heads, and looks at the keys of so many failed runs. */
-const SLICE = { heads: 5_000, failed: 1_000 } as const;
-/** For how long a finished search is trusted, in ms for each of its steps after the first. */
-const TRUST = 30_000;
-/** How many runs one commit mends. Each takes two of its steps. */
-const MENDED = 50;
+/**
+ * The limits of one slice of the search for unindexed runs: how many run records it reads (`heads`), and how many
+ * failed runs it checks against the index.
+ */
+const SEARCH_SLICE_LIMITS = { heads: 5_000, failed: 1_000 } as const;
+/** How long the index counts as complete after a finished search, in ms for each slice of the search after the first. */
+const TRUST_TIME_PER_SLICE = 30_000;
+/** How many index keys one commit repairs. Each key takes two of the commit's steps. */
+const REPAIR_BATCH_SIZE = 50;
 const DAY = 86_400_000;
 
-/** The failed runs of one workflow, as one node sees them. */
+/** One node's access to the index of a workflow's failed runs. */
 export class FailedIndex {
-  readonly #parts: EngineParts;
-  readonly #index: RunIndex;
-  /** The stored id after which the search continues. */
-  #after: string | undefined;
-  #slices = 0;
+  readonly #dependencies: EngineParts;
+  readonly #runIndex: RunIndex;
+  /** The stored run id after which the search continues. */
+  #searchCursor: string | undefined;
+  #searchedSlices = 0;
   #trustedUntil = -Infinity;
-  #searching: Promise<boolean> | undefined;
+  #pendingSearch: Promise<boolean> | undefined;
 
-  constructor(parts: EngineParts, index: RunIndex) {
-    this.#parts = parts;
-    this.#index = index;
+  constructor(dependencies: EngineParts, index: RunIndex) {
+    this.#dependencies = dependencies;
+    this.#runIndex = index;
   }
 
   /**
-   * Returns whether the index is complete, as it is with the index of runs. Without that, it continues the search for failed
-   * runs without a key. The search is repeated after a while, because an older node may still run. The more runs there are,
-   * the longer that while is.
+   * Returns whether the index of failed runs is complete, which it is whenever the index of all runs is complete.
+   * Otherwise this continues the search for failed runs that have no index key. A finished search is repeated after a
+   * while, because a node of an older release may still be running. The more runs there are, the later it is repeated.
    */
   async search(): Promise<boolean> {
-    if (await this.#index.update() || this.#parts.system.clock.now() < this.#trustedUntil) return true;
-    return await (this.#searching ??= this.#searchSlice().finally(() => this.#searching = undefined));
+    if (await this.#runIndex.update() || this.#dependencies.system.clock.now() < this.#trustedUntil) {
+      return true;
+    }
+    return await (this.#pendingSearch ??= this.#searchSlice().finally(() => this.#pendingSearch = undefined));
   }
 
-  /** Returns the groups of the runs on a page of the index, and removes the keys of runs that are no longer failed. */
+  /**
+   * Returns the failure groups of the runs on one page of the index, and removes the keys of runs that are no longer
+   * failed.
+   */
   async page({ after, limit = PAGE_SIZE.most }: RunFilter): Promise<FailurePage> {
-    const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#parts;
+    const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
     const range = { after: after && runs.keys.of("failed", after), limit };
     const ids = (await runs.list(runs.keys.of("failed"), range)).map(({ key }) => idOf(key));
     const recentFrom = clock.wall() - Math.min(DAY, retention / 7);
     const groups: FailureGroup[] = [];
-    for (let at = 0; at < ids.length; at += MENDED) {
-      const stale: KvStep[] = [];
+    for (let offset = 0; offset < ids.length; offset += REPAIR_BATCH_SIZE) {
+      const cleanupSteps: KvStep[] = [];
       await Promise.all(
-        ids.slice(at, at + MENDED).map(async (id) => {
+        ids.slice(offset, offset + REPAIR_BATCH_SIZE).map(async (id) => {
           const stored = await runs.head(id);
           if (stored?.head.state !== "failed") {
-            stale.push(runs.unchanged(stored ?? { id, revision: 0 }), {
+            cleanupSteps.push(runs.unchanged(stored ?? { id, revision: 0 }), {
               key: runs.keys.of("failed", id),
               value: null,
             });
-          } else if (!stored.head.deleting) groups.push(groupOfOne(stored, recentFrom));
+          } else if (!stored.head.deleting) groups.push(singleRunGroupOf(stored, recentFrom));
         }),
       );
-      // After a conflict, the next count removes them.
-      if (stale.length > 0) await runs.commit(stale);
+      // Ignore a conflict: the next count removes the stale keys.
+      if (cleanupSteps.length > 0) await runs.commit(cleanupSteps);
     }
     return { groups: mergedGroups(groups), ...ids.length === limit && { next: ids.at(-1) } };
   }
 
   async #searchSlice(): Promise<boolean> {
-    const { runs, system: { clock } } = this.#parts;
-    const after = this.#after;
+    const { runs, system: { clock } } = this.#dependencies;
+    const after = this.#searchCursor;
     const { found, next } = await findRuns(runs, {
       area: "run",
       after,
-      limit: SLICE.failed,
-      most: SLICE.heads,
-      keep: ({ head }) => head.state === "failed",
+      limit: SEARCH_SLICE_LIMITS.failed,
+      most: SEARCH_SLICE_LIMITS.heads,
+      keep: ({ head: runRecord }) => runRecord.state === "failed",
     });
-    // Stale keys may push a present key out of this range. It is then written again, which does no harm.
-    const range = { after: after && runs.keys.of("failed", after), limit: SLICE.failed };
+    // Stale keys may push an existing key out of this range. That key is then written again, which does no harm.
+    const range = { after: after && runs.keys.of("failed", after), limit: SEARCH_SLICE_LIMITS.failed };
     const entries = found.length === 0 ? [] : await runs.list(runs.keys.of("failed"), range);
     const indexed = new Set(entries.map(({ key }) => idOf(key)));
     const missing = found.filter(({ id }) => !indexed.has(id));
-    for (let at = 0; at < missing.length; at += MENDED) {
-      const some = missing.slice(at, at + MENDED);
-      if (!await this.#add(some)) await Promise.all(some.map((stored) => this.#add([stored])));
+    for (let offset = 0; offset < missing.length; offset += REPAIR_BATCH_SIZE) {
+      const batch = missing.slice(offset, offset + REPAIR_BATCH_SIZE);
+      if (!await this.#addKeys(batch)) await Promise.all(batch.map((stored) => this.#addKeys([stored])));
     }
-    this.#after = next;
-    if (next === undefined) this.#trustedUntil = clock.now() + this.#slices * TRUST;
-    this.#slices = next === undefined ? 0 : this.#slices + 1;
+    this.#searchCursor = next;
+    if (next === undefined) this.#trustedUntil = clock.now() + this.#searchedSlices * TRUST_TIME_PER_SLICE;
+    this.#searchedSlices = next === undefined ? 0 : this.#searchedSlices + 1;
     return next === undefined;
   }
 
-  /** Adds the keys of some runs. Returns `false` if one of their heads has changed. */
-  async #add(failed: readonly StoredHead[]): Promise<boolean> {
-    const { runs } = this.#parts;
+  /** Adds the index keys of failed runs. Returns `false` if one of their run records has changed. */
+  async #addKeys(failed: readonly StoredHead[]): Promise<boolean> {
+    const { runs } = this.#dependencies;
     const steps = failed.flatMap((stored): KvStep[] => [
       runs.unchanged(stored),
       { key: runs.keys.of("failed", stored.id), value: indexValue(stored.head) },
@@ -109,7 +118,7 @@ export class FailedIndex {
   }
 }
 
-function groupOfOne(stored: StoredHead, recentFrom: number): FailureGroup {
+function singleRunGroupOf(stored: StoredHead, recentFrom: number): FailureGroup {
   const cause = causeOf(stored);
   const latest = stored.head.ended!;
   return {

@@ -1,5 +1,5 @@
 /**
- * Counts the failed runs of a workflow with several requests, and keeps the number of their groups small.
+ * Counts the failed runs of a workflow in several requests, and merges their failure groups into a short list.
  *
  * @module
  */
@@ -7,17 +7,17 @@
 import { patternOf } from "./causes.ts";
 import type { Action, FailureCount, FailureGroup, OperatorRequest, Responses } from "./messages.ts";
 
-/** The most groups of a workflow, and of one of its steps. */
-const MOST_GROUPS = { all: 10, ofStep: 4 } as const;
+/** The maximum number of failure groups that are reported for a whole workflow, and for one of its steps. */
+const MAX_FAILURE_GROUPS = { all: 10, ofStep: 4 } as const;
 
-/** Sends a request to a node of a workflow. */
+/** Sends an operator's request to a node that serves a workflow. */
 export type Ask = <A extends Action>(request: OperatorRequest<A>) => Promise<Responses[A]>;
 
 /** Limits the work of {@link countFailures}. */
 export interface CountLimits {
-  /** The most requests that complete the index. */
+  /** The maximum number of requests that are sent to complete the index of failed runs. */
   readonly searches: number;
-  /** The most pages of the index that are read. */
+  /** The maximum number of index pages that are read. */
   readonly pages: number;
   /** Number of runs on a page. @default {500} */
   readonly pageSize?: number;
@@ -25,51 +25,64 @@ export interface CountLimits {
 
 /** Counts the failed runs of a workflow. */
 export async function countFailures(
-  ask: Ask,
+  sendRequest: Ask,
   { searches, pages, pageSize }: CountLimits,
 ): Promise<FailureCount> {
   let isComplete = false;
   for (let requests = 0; requests < searches && !isComplete; requests++) {
-    ({ isComplete } = await ask({ action: "index" }));
+    ({ isComplete } = await sendRequest({ action: "index" }));
   }
   const groups: FailureGroup[] = [];
   let after: string | undefined;
   for (let requests = 0; requests < pages; requests++) {
-    const page = await ask({ action: "failures", after, limit: pageSize });
+    const page = await sendRequest({ action: "failures", after, limit: pageSize });
     groups.push(...page.groups);
     after = page.next;
     if (after === undefined) break;
   }
   return {
     failed: groups.reduce((sum, { count }) => sum + count, 0),
-    failures: largestOf(mergedGroups(groups)),
+    failures: topGroupsOf(mergedGroups(groups)),
     ...(!isComplete || after !== undefined) && { hasMoreFailed: true },
   };
 }
 
-/** Adds up the parts of each group. */
-export function mergedGroups(parts: readonly FailureGroup[]): FailureGroup[] {
-  return [...Map.groupBy(parts, ({ group }) => group).values()].map((same) => {
-    const { error } = same[0]!;
-    // The whole error says more than its pattern, as long as all runs have it.
-    return { ...sumOf(same), error: same.every((one) => one.error === error) ? error : patternOf(error) };
+/** Merges the partial groups that have the same group id. */
+export function mergedGroups(partialGroups: readonly FailureGroup[]): FailureGroup[] {
+  return [...Map.groupBy(partialGroups, ({ group }) => group).values()].map((sameIdGroups) => {
+    const { error } = sameIdGroups[0]!;
+    // Keep the full error message if all runs have the same message, because it says more than the pattern.
+    return {
+      ...sumGroups(sameIdGroups),
+      error: sameIdGroups.every((partial) => partial.error === error) ? error : patternOf(error),
+    };
   });
 }
 
-/** Errors with names in them make a group for each run. The small groups of a step become one, which may be large. */
-function largestOf(groups: readonly FailureGroup[]): FailureGroup[] {
-  const folded = [...Map.groupBy(groups.toSorted(bySize), ({ step }) => step).values()].flatMap((ofStep) => {
-    if (ofStep.length <= MOST_GROUPS.ofStep) return ofStep;
-    const rest = ofStep.slice(MOST_GROUPS.ofStep - 1);
-    const other: FailureGroup = { ...sumOf(rest), group: undefined, error: `${rest.length} other errors` };
-    return [...ofStep.slice(0, MOST_GROUPS.ofStep - 1), other];
-  });
-  // A shop may have many kinds of everyday failures, which must not push a bug off the list.
+/**
+ * Returns the groups to report. The small groups of a step are merged into one group, which may be large, because
+ * errors that contain names produce a group for each run.
+ */
+function topGroupsOf(groups: readonly FailureGroup[]): FailureGroup[] {
+  const folded = [...Map.groupBy(groups.toSorted(bySize), ({ step }) => step).values()].flatMap(
+    (stepGroups) => {
+      if (stepGroups.length <= MAX_FAILURE_GROUPS.ofStep) return stepGroups;
+      const rest = stepGroups.slice(MAX_FAILURE_GROUPS.ofStep - 1);
+      const otherErrorsGroup: FailureGroup = {
+        ...sumGroups(rest),
+        group: undefined,
+        error: `${rest.length} other errors`,
+      };
+      return [...stepGroups.slice(0, MAX_FAILURE_GROUPS.ofStep - 1), otherErrorsGroup];
+    },
+  );
+  // Prefer faults when the list is cut. A shop, for example, may have many kinds of everyday failures, which must not
+  // push a bug off the list.
   return folded.sort((a, b) => Number(b.isFault) - Number(a.isFault) || bySize(a, b))
-    .slice(0, MOST_GROUPS.all).sort(bySize);
+    .slice(0, MAX_FAILURE_GROUPS.all).sort(bySize);
 }
 
-function sumOf(groups: readonly FailureGroup[]): FailureGroup {
+function sumGroups(groups: readonly FailureGroup[]): FailureGroup {
   return groups.reduce((sum, { count, recent, latest, isFault, parent, hasUndone }) => ({
     ...sum,
     ...sum.parent !== parent && { parent: undefined },

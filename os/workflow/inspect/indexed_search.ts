@@ -1,5 +1,5 @@
 /**
- * Finds runs with the index of runs, or by a search of their heads while that index is incomplete.
+ * Finds runs through the run index, or by scanning the run records while that index is incomplete.
  *
  * @module
  */
@@ -15,27 +15,30 @@ import type { RunCriteria } from "./messages.ts";
 import { wrongRequest } from "./request.ts";
 import { findRuns, type Found, type Search } from "./search.ts";
 
-/** How many keys of each group are read at a time. Each needs a further read, for its head. */
-const BATCH = 100;
-/** How many heads a search for the latest runs keeps in memory. */
-const SORTED = 5_000;
+/** How many index keys of each group are read at a time. Each key needs a further read for its run record. */
+const KEYS_PER_BATCH = 100;
+/** How many run records a search for the latest runs holds in memory for sorting. */
+const MAX_SORTED_RUNS = 5_000;
 
-type Wanted = Omit<Search, "area">;
+type RunSearch = Omit<Search, "area">;
 
-/** Returns the groups of the index that have all runs which fit some criteria. */
+/** Returns the index groups that together contain all runs which match the criteria. */
 export function groupsFor({ state, step, group, olderThan }: RunCriteria): readonly Group[] {
   if (state !== undefined) return [groupOfState(state)];
   if (step !== undefined || group !== undefined) return ["live", "failed"];
-  return olderThan === undefined ? GROUPS : GROUPS.filter((one) => one !== "live");
+  return olderThan === undefined ? GROUPS : GROUPS.filter((candidate) => candidate !== "live");
 }
 
-/** Returns runs with the latest start first. Their `next` and `after` are the time of a start, a colon and an id. */
+/**
+ * Returns runs, the most recently started first. The cursors `next` and `after` consist of a start time, a colon and an
+ * id.
+ */
 export async function findLatest(
   { parts: { runs }, worker: { index } }: Engine,
   groups: readonly Group[],
-  wanted: Wanted,
+  search: RunSearch,
 ): Promise<Found> {
-  const { prefix, after, limit, most, keep } = wanted;
+  const { prefix, after, limit, most: maxScanned, keep } = search;
   const [, started, id] = /^(\d{1,15}):(.+)$/s.exec(after ?? "") ?? [];
   if (after !== undefined && id === undefined) {
     throw wrongRequest("To continue a list of the latest runs, give the value that its last page has named");
@@ -43,48 +46,55 @@ export async function findLatest(
   const afterRank = after && rankOf("latest", { id: id!, started: Number(started) });
   const isIndexed = await index.update();
   let latest: { readonly stored: StoredHead; readonly rank: string }[] = [];
-  let from: string | undefined;
-  // The runs with a prefix may be few and old, and then their heads are the shorter way.
+  let scanCursor: string | undefined;
+  // With a prefix, try a scan of the run records first. The matching runs may be few and old, and then the scan is
+  // faster than the index.
   while (!isIndexed || prefix !== undefined) {
-    const budget = isIndexed ? most : SORTED;
+    const scanLimit = isIndexed ? maxScanned : MAX_SORTED_RUNS;
     const { found, next } = await findRuns(runs, {
       area: "run",
       prefix,
-      after: from,
+      after: scanCursor,
       limit: Infinity,
-      most: budget,
+      most: scanLimit,
       keep,
     });
-    const ranked = found.map((stored) => ({ stored, rank: rankIn("latest", stored) })).filter(({ rank }) =>
+    const ranked = found.map((stored) => ({ stored, rank: rankOfRun("latest", stored) })).filter(({ rank }) =>
       afterRank === undefined || byUtf8(rank, afterRank) > 0
     );
     latest = [...latest, ...ranked].sort((a, b) => byUtf8(a.rank, b.rank)).slice(0, limit + 1);
     if (next === undefined) {
       const page = latest.slice(0, limit);
-      const more = latest.length > limit && { next: cursorOf("latest", page.at(-1)!.rank) };
-      return { found: page.map(({ stored }) => stored), ...more };
+      const nextPage = latest.length > limit && { next: cursorOf("latest", page.at(-1)!.rank) };
+      return { found: page.map(({ stored }) => stored), ...nextPage };
     }
     if (isIndexed) break;
-    from = next;
+    scanCursor = next;
   }
-  return await findListed(runs, { ...wanted, order: "latest", groups, prefix: undefined, afterRank });
+  return await findInIndex(runs, { ...search, order: "latest", groups, prefix: undefined, afterRank });
 }
 
-/** Returns runs in the order of their ids, if the index is complete and saves work. */
+/**
+ * Returns runs in the order of their ids, using the index. Returns `undefined` if the index is incomplete or would save
+ * no work.
+ */
 export async function findById(
   { parts: { runs }, worker: { index } }: Engine,
   groups: readonly Group[],
-  wanted: Wanted,
+  search: RunSearch,
 ): Promise<Found | undefined> {
   if (groups.length === GROUPS.length || !await index.update()) return undefined;
-  const afterRank = wanted.after && rankOf("state", { id: wanted.after, started: 0 });
-  return await findListed(runs, { ...wanted, order: "state", groups, afterRank });
+  const afterRank = search.after && rankOf("state", { id: search.after, started: 0 });
+  return await findInIndex(runs, { ...search, order: "state", groups, afterRank });
 }
 
-/** Merges some groups of the index, and lets the heads decide: a run may have changed since it was indexed. */
-async function findListed(
+/**
+ * Merges several groups of the index, and checks each run against its run record, because a run may have changed since
+ * it was indexed.
+ */
+async function findInIndex(
   runs: RunStore,
-  { order, groups, prefix = "", afterRank, limit, most, keep }: Wanted & {
+  { order, groups, prefix = "", afterRank, limit, most: maxScanned, keep }: RunSearch & {
     readonly order: Order;
     readonly groups: readonly Group[];
     readonly afterRank: string | undefined;
@@ -92,51 +102,58 @@ async function findListed(
 ): Promise<Found> {
   const { keys } = runs;
   const found: StoredHead[] = [];
-  let last = afterRank;
+  let lastRank = afterRank;
   for (
-    let searched = 0, batch = Math.min(BATCH, limit + 1);
-    searched < most;
-    searched += batch, batch = BATCH
+    let searched = 0, batchSize = Math.min(KEYS_PER_BATCH, limit + 1);
+    searched < maxScanned;
+    searched += batchSize, batchSize = KEYS_PER_BATCH
   ) {
-    const listed = new Map<
+    const runsByRank = new Map<
       string,
       { readonly id: string; readonly started: number; readonly group: Group }
     >();
-    // The live runs come first, so that a run which ends meanwhile is found in its new group.
+    // Read the live group first, so that a run which ends meanwhile is found in its new group.
     for (const group of groups) {
-      const start = keys.listed(order, group);
-      const range = { after: last && start + last, limit: batch };
+      const keyPrefix = keys.listed(order, group);
+      const range = { after: lastRank && keyPrefix + lastRank, limit: batchSize };
       for (
-        const { key, value } of await runs.list(start + rankOf("state", { id: prefix, started: 0 }), range)
+        const { key, value } of await runs.list(
+          keyPrefix + rankOf("state", { id: prefix, started: 0 }),
+          range,
+        )
       ) {
         const started = order === "state" ? decode<Listed>(value).started : startIn(key);
-        listed.set(key.slice(start.length), { id: idOf(key), started, group });
+        runsByRank.set(key.slice(keyPrefix.length), { id: idOf(key), started, group });
       }
     }
-    const ranks = [...listed.keys()].sort(byUtf8).slice(0, batch);
-    const page = ranks.map((rank) => listed.get(rank)!);
-    const heads = await headsOf(runs, page.map(({ id }) => id), {
+    const ranks = [...runsByRank.keys()].sort(byUtf8).slice(0, batchSize);
+    const page = ranks.map((rank) => runsByRank.get(rank)!);
+    const records = await readRunRecords(runs, page.map(({ id }) => id), {
       mayBeDense: order === "state" && searched > 0,
     });
-    const gone = page.filter(({ started }, at) => heads[at]?.head.started !== started);
-    // A key that is left over does no harm, so a store that takes no writes must not fail the list.
-    await unlist(runs, gone).catch(() => {});
-    for (const [at, stored] of heads.entries()) {
+    const staleEntries = page.filter(({ started }, position) => records[position]?.head.started !== started);
+    // Ignore a failure to remove stale keys. They do no harm, so a store that refuses writes must not fail the listing.
+    await unlist(runs, staleEntries).catch(() => {});
+    for (const [position, stored] of records.entries()) {
       if (
-        stored !== undefined && !stored.head.deleting && rankIn(order, stored) === ranks[at] && keep(stored)
+        stored !== undefined && !stored.head.deleting && rankOfRun(order, stored) === ranks[position] &&
+        keep(stored)
       ) {
-        if (found.length === limit) return { found, next: cursorOf(order, last!) };
+        if (found.length === limit) return { found, next: cursorOf(order, lastRank!) };
         found.push(stored);
       }
-      last = ranks[at];
+      lastRank = ranks[position];
     }
-    if (ranks.length < batch) return { found };
+    if (ranks.length < batchSize) return { found };
   }
-  return { found, next: cursorOf(order, last!) };
+  return { found, next: cursorOf(order, lastRank!) };
 }
 
-/** Returns the heads of some runs. If most runs of a range are wanted, one list replaces their reads. */
-async function headsOf(
+/**
+ * Returns the run records for the ids. If the ids may cover most runs of a range, one range read replaces the single
+ * reads.
+ */
+async function readRunRecords(
   runs: RunStore,
   ids: readonly string[],
   { mayBeDense }: { readonly mayBeDense: boolean },
@@ -145,16 +162,16 @@ async function headsOf(
   const range = mayBeDense && ids.length > 1
     ? await runs.list(keys.of("run"), { after: keys.of("run", ids[0]), limit: ids.length })
     : [];
-  const known = new Map(range.map((entry) => [idOf(entry.key), entry]));
+  const entriesById = new Map(range.map((entry) => [idOf(entry.key), entry]));
   return await Promise.all(ids.map((id) => {
-    const entry = known.get(id);
+    const entry = entriesById.get(id);
     return entry === undefined
       ? runs.head(id)
       : { id, head: decodeHead(entry.value), revision: entry.revision };
   }));
 }
 
-function rankIn(order: Order, { id, head: { started } }: StoredHead): string {
+function rankOfRun(order: Order, { id, head: { started } }: StoredHead): string {
   return rankOf(order, { id, started });
 }
 

@@ -26,77 +26,96 @@ import {
   type WorkflowSummary,
 } from "./messages.ts";
 
-/** The most heads that a request for a list searches. */
-const MOST_SEARCHED = 2_000;
-const LISTED_TASKS = 3;
-/** How many heads are read at a time. */
-const AT_ONCE = 50;
-/** How many of the runs that are due next are searched for retries. A retry is due soon, so few runs come before it. */
-const MOST_RETRIED = 100;
+/** The maximum number of run records that one list request scans. */
+const MAX_SCANNED_RUNS = 2_000;
+const MAX_LISTED_TASKS = 3;
+/** How many run records are read at a time. */
+const READ_CONCURRENCY = 50;
+/**
+ * How many of the runs that are due next are checked for pending retries. A retry is due soon, so few other runs come
+ * before it.
+ */
+const MAX_RETRYING_RUNS = 100;
 
 /** Returns a page of runs. */
 export async function listRuns(
   engine: Engine,
   { limit = PAGE_SIZE.usual, after, latest, ...criteria }: RunFilter,
-  failed: FailedIndex,
+  failedIndex: FailedIndex,
 ): Promise<RunPage> {
   const { runs, system: { clock } } = engine.parts;
   const { state, prefix } = criteria;
   const now = clock.wall();
   const keep = (stored: StoredHead): boolean => fits(stored, criteria, now);
-  const wanted = { prefix, after, limit, most: MOST_SEARCHED, keep };
+  const search = { prefix, after, limit, most: MAX_SCANNED_RUNS, keep };
   const find = async (): Promise<Found> => {
-    if (latest) return await findLatest(engine, groupsFor(criteria), wanted);
-    if (state === "blocked") return await findRuns(runs, { ...wanted, area: state });
+    if (latest) return await findLatest(engine, groupsFor(criteria), search);
+    if (state === "blocked") return await findRuns(runs, { ...search, area: state });
     if (state === "failed") {
-      return await findRuns(runs, { ...wanted, area: await failed.search() ? state : "run" });
+      return await findRuns(runs, { ...search, area: await failedIndex.search() ? state : "run" });
     }
-    return await findById(engine, groupsFor(criteria), wanted) ??
-      await findRuns(runs, { ...wanted, area: "run" });
+    return await findById(engine, groupsFor(criteria), search) ??
+      await findRuns(runs, { ...search, area: "run" });
   };
   const { found, ...rest } = await find();
-  return { runs: found.map(listed), ...rest };
+  return { runs: found.map(toListedRun), ...rest };
 }
 
-function listed(stored: StoredHead): ListedRun {
+function toListedRun(stored: StoredHead): ListedRun {
   const { unread: _, ...status } = statusOf(stored);
-  return { ...status, ...accountOf(stored), open: status.open.slice(0, LISTED_TASKS) };
+  return { ...status, ...accountOf(stored), open: status.open.slice(0, MAX_LISTED_TASKS) };
 }
 
-/** Returns the runs that will repeat a failed step or undo, oldest first. Blocked runs have their own index. */
+/**
+ * Returns the runs that will retry a failed step or undo, oldest first. Blocked runs are left out, because they have
+ * their own index.
+ */
 export async function retriedRuns(engine: Engine): Promise<ListedRun[]> {
   const { runs } = engine.parts;
-  const due = await runs.list(runs.keys.of("due"), { limit: MOST_RETRIED });
-  const heads = await headsOf(runs, due.filter(({ value }) => !saysEnded(value)));
-  const isCrowded = due.length === MOST_RETRIED && heads.filter(isLive).length < due.length;
-  return withLive(heads, isCrowded ? await firstLiveRuns(engine, MOST_COUNTED) : [])
-    .filter(({ head }) => isRetried(head)).map(listed).sort((a, b) => a.started - b.started)
-    .slice(0, MOST_RETRIED);
+  const dueKeys = await runs.list(runs.keys.of("due"), { limit: MAX_RETRYING_RUNS });
+  const records = await readRunRecords(runs, dueKeys.filter(({ value }) => !saysEnded(value)));
+  const mayHideLiveRuns = dueKeys.length === MAX_RETRYING_RUNS &&
+    records.filter(isLive).length < dueKeys.length;
+  return mergeLiveRuns(records, mayHideLiveRuns ? await firstLiveRuns(engine, MOST_COUNTED) : [])
+    .filter(({ head: runRecord }) => isAwaitingRetry(runRecord)).map(toListedRun).sort((a, b) =>
+      a.started - b.started
+    )
+    .slice(0, MAX_RETRYING_RUNS);
 }
 
-async function headsOf(runs: RunStore, keys: readonly KvEntry[]): Promise<(StoredHead | undefined)[]> {
-  const heads: (StoredHead | undefined)[] = [];
-  for (let at = 0; at < keys.length; at += AT_ONCE) {
-    heads.push(...await Promise.all(keys.slice(at, at + AT_ONCE).map(({ key }) => runs.head(idOf(key)))));
+async function readRunRecords(runs: RunStore, keys: readonly KvEntry[]): Promise<(StoredHead | undefined)[]> {
+  const records: (StoredHead | undefined)[] = [];
+  for (let offset = 0; offset < keys.length; offset += READ_CONCURRENCY) {
+    records.push(
+      ...await Promise.all(
+        keys.slice(offset, offset + READ_CONCURRENCY).map(({ key }) => runs.head(idOf(key))),
+      ),
+    );
   }
-  return heads;
+  return records;
 }
 
 function isLive(stored: StoredHead | undefined): stored is StoredHead {
   return stored !== undefined && stored.head.ended === undefined;
 }
 
-/** Ended runs may fill the first due keys, and hide the live runs behind them. The index of runs has only live runs. */
+/**
+ * Returns live runs from the run index, which lists them separately. In the due index, ended runs may fill the first
+ * keys and hide the live runs after them.
+ */
 async function firstLiveRuns(engine: Engine, limit: number): Promise<readonly StoredHead[]> {
   return (await findById(engine, ["live"], { limit, most: limit, keep: isLive }))?.found ?? [];
 }
 
-function withLive(heads: readonly (StoredHead | undefined)[], more: readonly StoredHead[]): StoredHead[] {
-  return [...new Map([...heads.filter(isLive), ...more].map((stored) => [stored.id, stored])).values()];
+function mergeLiveRuns(
+  records: readonly (StoredHead | undefined)[],
+  more: readonly StoredHead[],
+): StoredHead[] {
+  return [...new Map([...records.filter(isLive), ...more].map((stored) => [stored.id, stored])).values()];
 }
 
-/** A step gets the time `until` only through a failed attempt. */
-function isRetried({ state, ended, open = [] }: Head): boolean {
+/** Whether a run is waiting to retry a step or an undo. Such a task has the time `until` only after a failed attempt. */
+function isAwaitingRetry({ state, ended, open = [] }: Head): boolean {
   return state !== "blocked" && ended === undefined &&
     open.some(({ type, until }) => (type === "step" || type === "undo") && until !== undefined);
 }
@@ -115,17 +134,29 @@ export async function backlogOf({ runs, system: { clock } }: EngineParts): Promi
 /**
  * Returns what needs attention in a workflow.
  *
- * @param mostRead How many runs of a higher version are read, to see whether they are only due for their deletion.
+ * @param maxRecordReads How many runs of a higher version are read, to check whether they have ended and are due only for
+ *   deletion.
  */
-export async function summaryOf(engine: Engine, mostRead: number = MOST_COUNTED): Promise<WorkflowSummary> {
+export async function summaryOf(
+  engine: Engine,
+  maxRecordReads: number = MOST_COUNTED,
+): Promise<WorkflowSummary> {
   const { runs, workflow: { settings: { version } } } = engine.parts;
-  const [backlog, due] = await Promise.all([
+  const [backlog, dueKeys] = await Promise.all([
     backlogOf(engine.parts),
     runs.list(runs.keys.of("due"), { limit: MOST_COUNTED }),
   ]);
-  const higher = due.filter(({ value }) => !saysEnded(value) && versionIn(value) > version);
-  const heads = await headsOf(runs, higher.slice(0, mostRead));
-  const live = withLive(heads, due.length === MOST_COUNTED ? await firstLiveRuns(engine, mostRead) : []);
-  const newer = live.filter(({ head }) => head.version > version && head.due !== undefined).length;
-  return { version, ...backlog, newer: Math.min(MOST_COUNTED, newer + higher.length - heads.length) };
+  const higherVersionKeys = dueKeys.filter(({ value }) => !saysEnded(value) && versionIn(value) > version);
+  const records = await readRunRecords(runs, higherVersionKeys.slice(0, maxRecordReads));
+  const live = mergeLiveRuns(
+    records,
+    dueKeys.length === MOST_COUNTED ? await firstLiveRuns(engine, maxRecordReads) : [],
+  );
+  const newerRunCount =
+    live.filter(({ head: runRecord }) => runRecord.version > version && runRecord.due !== undefined).length;
+  return {
+    version,
+    ...backlog,
+    newer: Math.min(MOST_COUNTED, newerRunCount + higherVersionKeys.length - records.length),
+  };
 }

@@ -1,5 +1,6 @@
 /**
- * Finds the due keys of the runs that have not ended. The keys of ended runs lie between them, for earlier releases.
+ * Finds the keys of live runs (runs that have not ended) in the due index. For compatibility with earlier releases, the
+ * keys of ended runs lie between them.
  *
  * @module
  */
@@ -9,18 +10,21 @@ import { endedAmong } from "../run/due_runs.ts";
 import { saysEnded } from "../store/head.ts";
 import type { RunStore } from "../store/run_store.ts";
 
-/** The most keys, and the most heads, that are read at a time. */
-const PAGE = { keys: 1_000, heads: 100 } as const;
+/** The maximum number of index keys, and of run records (`heads`), that are read at a time. */
+const READ_BATCH_SIZE = { keys: 1_000, heads: 100 } as const;
 
 /** Options of {@link liveDueKeys}. */
 export interface LiveKeysOptions {
-  /** The time before which the runs must have become due. */
+  /** Only runs that became due before this time are returned. */
   readonly before: number;
-  /** The most keys to return. */
+  /** The maximum number of keys to return. */
   readonly limit: number;
-  /** The most heads to read. Further runs count as live unless their keys say otherwise. @default {Infinity} */
+  /**
+   * The maximum number of run records to read. Further runs count as live unless their index entries mark them as
+   * ended. @default {Infinity}
+   */
   readonly mostRead?: number;
-  /** As the option of a store. */
+  /** Passed on as the store's option `poll`. */
   readonly poll?: boolean;
 }
 
@@ -32,16 +36,23 @@ export async function liveDueKeys(
   const { keys } = runs;
   const live: KvEntry[] = [];
   let after: string | undefined;
-  for (let size = Math.min(limit, PAGE.keys), read = 0;; size = Math.min(4 * size, PAGE.keys)) {
-    const page = await runs.list(keys.of("due"), { after, before: keys.due(before), limit: size, poll });
-    const unsaid = page.filter(({ value }) => !saysEnded(value));
-    for (let at = 0; at < unsaid.length && live.length < limit; at += PAGE.heads) {
-      const some = unsaid.slice(at, at + PAGE.heads);
-      const ended = await endedAmong(runs, some.slice(0, Math.max(0, mostRead - read)));
-      read += some.length;
-      live.push(...some.filter((entry) => !ended.has(entry)));
+  for (
+    let pageSize = Math.min(limit, READ_BATCH_SIZE.keys), readCount = 0;;
+    pageSize = Math.min(4 * pageSize, READ_BATCH_SIZE.keys)
+  ) {
+    const page = await runs.list(keys.of("due"), { after, before: keys.due(before), limit: pageSize, poll });
+    const possiblyLive = page.filter(({ value }) => !saysEnded(value));
+    for (
+      let offset = 0;
+      offset < possiblyLive.length && live.length < limit;
+      offset += READ_BATCH_SIZE.heads
+    ) {
+      const batch = possiblyLive.slice(offset, offset + READ_BATCH_SIZE.heads);
+      const ended = await endedAmong(runs, batch.slice(0, Math.max(0, mostRead - readCount)));
+      readCount += batch.length;
+      live.push(...batch.filter((entry) => !ended.has(entry)));
     }
-    if (live.length >= limit || page.length < size) return live.slice(0, limit);
+    if (live.length >= limit || page.length < pageSize) return live.slice(0, limit);
     after = page.at(-1)!.key;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What operators ask about a workflow, and what they get: through `Debug.Workflows`, or at a Worker's `/.muon/workflows`.
- * Times are in ms since the epoch.
+ * The requests that operators send about a workflow, and their responses. They go through `Debug.Workflows`, or to a
+ * Worker's `/.muon/workflows`. Times are in ms since the epoch.
  *
  * @module
  */
@@ -12,11 +12,11 @@ import type { ChildRun, OpenTask, RunState, RunStatus } from "../flow.ts";
 export const CHANGES: readonly string[] = ["cancel", "resume", "retry", "delete"];
 /** The actions that can change many runs with one request. */
 export const BULK_ACTIONS = ["retry", "resume", "cancel", "delete"] as const;
-/** The most runs that one request changes. */
+/** The maximum number of runs that one request changes. */
 export const MOST_CHANGED = 100;
 /** The value of {@link OperatorRequest.protocol}. */
 export const PROTOCOL = 2;
-/** A count ends here, so that it is cheap with any number of runs. */
+/** Counting stops at this number of runs, so that a count stays cheap however many runs exist. */
 export const MOST_COUNTED = 1_000;
 /** The default and the largest number of runs on a page. */
 export const PAGE_SIZE = { usual: 50, most: 500 } as const;
@@ -28,38 +28,38 @@ export type BulkAction = typeof BULK_ACTIONS[number];
 export interface Changed {
   /** Id of the run. */
   readonly id: string;
-  /** What the operator must beware of now. */
+  /** A warning for the operator about the consequences of the change. */
   readonly warning?: string;
 }
 
 /** The response to each action. A change of several `runs` responds with a {@link BulkOutcome} instead. */
 export interface Responses extends Readonly<Record<BulkAction, Changed>> {
-  /** What needs attention. */
+  /** The figures that show whether the workflow needs attention. */
   readonly summary: WorkflowSummary;
-  /** The runs that fit a filter. */
+  /** The runs that match a filter. */
   readonly list: RunPage;
-  /** One run with its time line. */
+  /** One run with its timeline. */
   readonly show: RunDetails;
   /** The whole journal of a run. */
   readonly export: ExportedJournal;
-  /** The runs that fit a filter, and that an action can change. */
+  /** The runs that match a filter, and that an action can change. */
   readonly select: Selection;
   /** Whether the index of failed runs is complete. If not, the next request continues the search. */
   readonly index: { readonly isComplete: boolean };
-  /** The groups of the failed runs on one page of that index. */
+  /** The failure groups of the runs on one page of the index of failed runs. */
   readonly failures: FailurePage;
-  /** The workflows of all services that have due runs in the node's store, and are not `served`. */
+  /** The workflows of any service that have due runs in the node's store, but are not listed in the request's `served`. */
   readonly orphans: { readonly orphans: readonly OrphanedWorkflow[] };
-  /** Of the runs that are due next, those that will repeat a failed step or undo. The oldest run comes first. */
+  /** The runs that will retry a failed step or undo, among the runs that are due next. The oldest run comes first. */
   readonly retried: Pick<RunPage, "runs">;
 }
 
-/** What an operator can do. */
+/** The name of an action that an operator can request. */
 export type Action = keyof Responses;
 
-/** Chooses runs. A run must fit all fields. */
+/** Criteria that select runs. A run must match all fields. */
 export interface RunCriteria {
-  /** What their ids begin with. */
+  /** Only runs whose ids begin with this prefix. */
   readonly prefix?: string | undefined;
   /** Only runs in this state. */
   readonly state?: RunState | undefined;
@@ -67,19 +67,19 @@ export interface RunCriteria {
   readonly step?: string | undefined;
   /** Only runs whose error belongs to this {@link FailureGroup.group}. */
   readonly group?: string | undefined;
-  /** Only runs that this account has started. Beside an id, it says whose run is meant. */
+  /** Only runs that this account has started. Together with an id, it names the account that the run belongs to. */
   readonly account?: string | undefined;
-  /** Only runs that have ended at least so many ms ago. */
+  /** Only runs that ended at least this many ms ago. */
   readonly olderThan?: number | undefined;
 }
 
-/** Chooses the runs of a list. */
+/** The criteria, order and paging of a list of runs. */
 export interface RunFilter extends RunCriteria {
-  /** `next` of the page before. */
+  /** The cursor `next` of the previous page. */
   readonly after?: string | undefined;
   /** Whether a list begins with the run that has started last. @default {the order of the ids} */
   readonly latest?: boolean | undefined;
-  /** The most runs to return. */
+  /** The maximum number of runs to return. */
   readonly limit?: number | undefined;
 }
 
@@ -92,51 +92,60 @@ export interface OperatorRequest<A extends Action = Action> extends RunFilter {
   readonly action: A;
   /** Id of the run. */
   readonly id?: string | undefined;
-  /** Without `account`, only a run that nobody owns is meant. @default {or else the only run with the id} */
+  /**
+   * Whether an id without `account` refers only to a run that belongs to no account.
+   * @default {if there is no such run, the id refers to the only run that has it}
+   */
   readonly exact?: boolean | undefined;
-  /** With `resume`: the step that waits for an operator has not taken effect, and gets a new key. */
+  /** With `resume`: declares that the step which waits for an operator has not taken effect. The step gets a new key. */
   readonly noEffect?: boolean | undefined;
   /** With `select`: the action for which the runs are chosen. */
   readonly for?: BulkAction | undefined;
-  /** In the place of `id`: runs that `select` has returned. Those that no longer fit the filter are skipped. */
+  /** Instead of `id`: runs that `select` has returned. Runs that no longer match the filter are skipped. */
   readonly runs?: readonly SelectedRun[] | undefined;
-  /** The workflows that some node has, as `service/name`. */
+  /** With `orphans`: the workflows that at least one node serves, as `service/name`. */
   readonly served?: readonly string[] | undefined;
-  /** Makes a node of preview 4 refuse the request. Such a node does not know who owns a run. */
+  /**
+   * Makes a node of the release preview 4 refuse the request, because that release does not know which account a run
+   * belongs to.
+   */
   readonly protocol?: typeof PROTOCOL | undefined;
 }
 
 /** A run that was chosen for an action. */
 export interface SelectedRun {
-  /** Its id in the store. */
+  /** The id under which the run is stored. */
   readonly id: string;
-  /** Differs for a later run with that id, and after the run has failed once more or has got a new key. */
+  /**
+   * A number that shows whether the run has changed since it was selected. It differs for a later run with the same id,
+   * and after the run has failed again or a step has got a new key.
+   */
   readonly mark: number;
 }
 
 /** Runs that were chosen for an action, in the order of their ids. */
 export interface Selection extends Pick<RunPage, "next"> {
-  /** At most as many as the filter allows. */
+  /** The selected runs, up to the filter's limit. */
   readonly runs: readonly SelectedRun[];
 }
 
-/** Runs that have refused an action for the same reason. */
+/** A group of runs for which an action was refused for the same reason. */
 export interface Refusal {
-  /** The error, without the id of the run. */
+  /** The error message, without the id of the run. */
   readonly reason: string;
   /** Number of runs. */
   readonly count: number;
-  /** The ids of the first runs. */
+  /** The ids of the first runs in the group. */
   readonly ids: readonly string[];
 }
 
-/** What an action has done with some runs. */
+/** The outcome of an action on several runs. */
 export interface BulkOutcome {
-  /** Number of runs that it has changed. */
+  /** Number of runs that the action has changed. */
   readonly done: number;
-  /** Number of runs that had changed or gone since they were chosen. */
+  /** Number of runs that were skipped, because they had changed or been deleted since they were selected. */
   readonly skipped: number;
-  /** The other runs, the most frequent reason first. */
+  /** The runs for which the action was refused, grouped by reason, the most frequent reason first. */
   readonly refused: readonly Refusal[];
   /** The deleted runs that must not be started again with the same cause, and why. @default {none} */
   readonly warned?: readonly Refusal[];
@@ -144,94 +153,106 @@ export interface BulkOutcome {
 
 /** Failed runs whose steps and errors differ at most in ids, numbers and quoted texts. */
 export interface FailureGroup {
-  /** Chooses these runs in a filter. @default {the errors of the step are too various: choose by `step`} */
+  /**
+   * The id of the group, which selects these runs in a filter.
+   * @default {the step has too many different errors: filter by `step` instead}
+   */
   readonly group?: string | undefined;
   /** Name of the step, with `…` for its numbers. @default {the method itself has thrown the error} */
   readonly step?: string | undefined;
-  /** Their error, with `…` for the parts that may differ. */
+  /** The error message of these runs, with `…` for the parts that may differ. */
   readonly error: string;
   /** Number of runs. */
   readonly count: number;
-  /** How many of them have failed in the last day, or in the last seventh of a shorter retention. */
+  /** How many of these runs failed in the last day, or in the last seventh of the retention period if that is shorter. */
   readonly recent: number;
-  /** When the last of them failed. */
+  /** When the most recent of these runs failed. */
   readonly latest: number;
   /** If all these runs are children, the workflow of their parents. Only a parent can be retried. */
   readonly parent?: string | undefined;
   /** Whether all these runs have undone a step, so that they cannot be retried. @default {false} */
   readonly hasUndone?: true | undefined;
-  /** Whether the error is a bug or an outage, and not an answer such as `not_found`. */
+  /** Whether the error is a bug or an outage, rather than a deliberate error such as `not_found`. */
   readonly isFault: boolean;
 }
 
-/** Some of the failed runs. */
+/** The failure groups of one page of failed runs. */
 export interface FailurePage extends Pick<RunPage, "next"> {
-  /** In no order. A group may continue on further pages. */
+  /** The failure groups, unordered. A group may continue on later pages. */
   readonly groups: readonly FailureGroup[];
 }
 
-/** The failed runs of a workflow that the store still has. */
+/** A summary of a workflow's failed runs that are still in the store. */
 export interface FailureCount {
-  /** Their number. */
+  /** The number of failed runs. */
   readonly failed: number;
-  /** Their largest groups, the largest first. */
+  /** The largest failure groups, the largest first. */
   readonly failures: readonly FailureGroup[];
-  /** Whether the count has ended at its limit. @default {false} */
+  /** Whether counting stopped at its limit, so that there may be more failed runs. @default {false} */
   readonly hasMoreFailed?: true | undefined;
 }
 
-/** Says who a run belongs to. */
+/** The account that a run belongs to. */
 export interface RunAccount {
   /** The account that has started the run. */
   readonly account?: string | undefined;
-  /** Whether other accounts may have runs with the same id. @default {false} */
+  /**
+   * Whether the run's id is scoped to its account, so that other accounts may have runs with the same id.
+   * @default {false}
+   */
   readonly isOwned?: true | undefined;
 }
 
-/** What needs attention in a workflow. */
+/** The figures that show whether a workflow needs attention. */
 export interface WorkflowSummary extends WorkflowBacklog {
   /** The version of the code on the node that responds. */
   readonly version: number;
-  /** How many of the {@link MOST_COUNTED} runs that are due first have a higher version, and have not ended. */
+  /**
+   * How many live runs have a higher version than the responding node. Only the {@link MOST_COUNTED} runs that are due
+   * first are counted.
+   */
   readonly newer: number;
 }
 
-/** A workflow that has due runs, and that no node has. */
+/** A workflow that has due runs, but that no node serves. */
 export interface OrphanedWorkflow extends Pick<WorkflowBacklog, "overdue"> {
-  /** Name of its service. */
+  /** The name of the workflow's service. */
   readonly service: string;
-  /** Its stored name. */
+  /** The name under which the workflow is stored. */
   readonly workflow: string;
-  /** Number of its due runs, without those that have ended unless all have, up to {@link MOST_COUNTED}. */
+  /** The number of due runs, up to {@link MOST_COUNTED}. Ended runs are counted only if all due runs have ended. */
   readonly due: number;
-  /** Whether all these runs have ended, and are only due for their deletion. */
+  /** Whether all due runs have ended, and are due only for deletion. */
   readonly haveEnded: boolean;
 }
 
 /** A run in a list. `open` has only its first tasks. */
 export type ListedRun = Omit<RunStatus, "unread"> & RunAccount;
 
-/** Runs in the order of their ids, or the latest first. */
+/** A page of runs, in the order of their ids or the latest first. */
 export interface RunPage {
-  /** At most as many as the filter allows. */
+  /** The runs, up to the filter's limit. */
   readonly runs: readonly ListedRun[];
-  /** Where the search goes on. Even an empty page can have it. @default {there are no further runs} */
+  /**
+   * The cursor at which the search continues. Even an empty page can have a cursor.
+   * @default {there are no further runs}
+   */
   readonly next?: string;
 }
 
-/** A step, sleep, wait or undo on a time line. */
+/** A step, sleep, wait or undo on a run's timeline. */
 export interface TimedTask extends OpenTask {
-  /** `dropped`: the run has stopped waiting for the task. */
+  /** How the task has ended. `dropped` means that the run has stopped waiting for the task. */
   readonly outcome: "open" | "ok" | "failed" | "timeout" | "dropped";
-  /** For a step, when its first attempt began. */
+  /** When the task began. For a step, this is when its first attempt began. */
   readonly began: number;
-  /** When it ended. @default {it is open} */
+  /** When the task ended. @default {the task is open} */
   readonly ended?: number | undefined;
   /** Number of attempts that have failed. */
   readonly failures: number;
-  /** When the latest of these attempts failed. */
+  /** The times of the most recent failed attempts. */
   readonly failedAt: readonly number[];
-  /** Why the last of them failed. */
+  /** Why the last failed attempt failed. */
   readonly reason?: string | undefined;
   /** The signal that a wait has taken. */
   readonly signal?: string | undefined;
@@ -239,25 +260,30 @@ export interface TimedTask extends OpenTask {
 
 /** One run, without its input and the outputs of its steps. */
 export interface RunDetails extends RunStatus, RunAccount {
-  /** The time on the node that responds. */
+  /** The current time on the node that responds. */
   readonly now: number;
   /** Whether somebody has canceled the run. It may still be undoing. */
   readonly canceled: boolean;
-  /** When a node will look at the run by itself, or delete it after its end. @default {never, or a node works on it} */
+  /**
+   * When a node will next check the run by itself, or delete it if it has ended.
+   * @default {never, or a node is working on the run}
+   */
   readonly due?: number | undefined;
-  /** The run that has started it with `flow.call`. It has `account` if that owns the run. */
+  /** The run that started this run with `flow.call`. It has `account` if the parent belongs to an account. */
   readonly parent?: ChildRun | undefined;
-  /** Id of its trace. */
+  /** The id of the run's trace. */
   readonly trace?: string | undefined;
-  /** Its latest tasks, in the order in which they began. */
+  /** The run's latest tasks, in the order in which they began. */
   readonly tasks: readonly TimedTask[];
-  /** Number of tasks that are left out. */
+  /** The number of tasks that are left out of `tasks`. */
   readonly omitted: number;
 }
 
-/** Returns the response that some messages make up. Only a journal needs more than one message. */
+/** Assembles a response from its messages. Only an exported journal needs more than one message. */
 export async function joined<A extends Action>(messages: AsyncIterable<unknown>): Promise<Responses[A]> {
-  const parts = await Array.fromAsync(messages) as ExportedJournal[];
-  const whole = parts.length === 1 ? parts[0] : { ...parts[0], facts: parts.flatMap(({ facts }) => facts) };
-  return whole as Responses[A];
+  const chunks = await Array.fromAsync(messages) as ExportedJournal[];
+  const response = chunks.length === 1
+    ? chunks[0]
+    : { ...chunks[0], facts: chunks.flatMap(({ facts }) => facts) };
+  return response as Responses[A];
 }

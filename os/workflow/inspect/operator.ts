@@ -1,5 +1,6 @@
 /**
- * Serves the requests of operators. The caller has checked who asks: the workflow's own interceptors do not run.
+ * Serves the requests of operators. The caller must already have authorized the operator, because the workflow's own
+ * interceptors do not run.
  *
  * @module
  */
@@ -24,71 +25,81 @@ import { orphansOf } from "./orphans.ts";
 import { requestOf, wrongRequest } from "./request.ts";
 import { timeLineOf, withClosedPauses } from "./time_line.ts";
 
-/** The most tasks of a time line, besides those that the head lists as open. */
-const MOST_TASKS = 200;
-/** A message takes no further fact after this many facts or bytes of values. */
-const MESSAGE = { facts: 100, bytes: 128 * 1_024 } as const;
+/** The maximum number of tasks on a run's timeline, in addition to the tasks that are open. */
+const MAX_TIMELINE_TASKS = 200;
+/**
+ * The size of one message of an exported journal. A message is full after this many journal entries (`facts`) or bytes
+ * of values.
+ */
+const EXPORT_MESSAGE_LIMITS = { facts: 100, bytes: 128 * 1_024 } as const;
 
-/** The search for failed runs goes on over several requests, and each request gets a new inspector. */
-const indexes = new WeakMap<Engine, FailedIndex>();
+/**
+ * The index of failed runs of each engine. It is cached here because its search continues over several requests, and
+ * each request gets a new inspector.
+ */
+const failedIndexes = new WeakMap<Engine, FailedIndex>();
 
 /** Returns the inspector of a workflow. */
 export function inspectorOf(engine: Engine): WorkflowInspector {
-  const failed = indexes.get(engine) ?? new FailedIndex(engine.parts, engine.worker.index);
-  indexes.set(engine, failed);
+  const failedIndex = failedIndexes.get(engine) ?? new FailedIndex(engine.parts, engine.worker.index);
+  failedIndexes.set(engine, failedIndex);
   return {
     ended: engine.parts.endings.counts,
     backlog: () => backlogOf(engine.parts),
-    respond: (request) => respond(engine, failed, request),
+    respond: (request) => respond(engine, failedIndex, request),
   };
 }
 
 /**
  * Yields the messages of the response to a request.
  *
- * @throws {MuonError} `invalid_argument`, if it is no `OperatorRequest`, or the error of the action.
+ * @throws {MuonError} `invalid_argument` if the request is not a valid `OperatorRequest`, or the error of the action.
  */
-async function* respond(engine: Engine, failed: FailedIndex, request: unknown): AsyncIterable<unknown> {
-  const { parts } = engine;
+async function* respond(engine: Engine, failedIndex: FailedIndex, request: unknown): AsyncIterable<unknown> {
+  const { parts: dependencies } = engine;
   if (Object(request).action === REREAD) return void engine.worker.slots?.touch(Object(request).id);
-  const { action, id, exact, runs, noEffect, for: purpose, served = [], protocol: _, ...filter } = requestOf(
-    request,
-  );
+  const { action, id, exact, runs, noEffect, for: selectedFor, served = [], protocol: _, ...filter } =
+    requestOf(
+      request,
+    );
   if (noEffect && action !== "resume") throw wrongRequest("Only resume takes noEffect");
   if (filter.latest && action !== "list") throw wrongRequest("Only list takes latest");
   if (runs !== undefined) {
-    const bulk = BULK_ACTIONS.find((name) => name === action);
-    if (bulk === undefined || id !== undefined) {
+    const bulkAction = BULK_ACTIONS.find((name) => name === action);
+    if (bulkAction === undefined || id !== undefined) {
       throw wrongRequest(`Only ${BULK_ACTIONS.join(", ")} take runs, and then no id`);
     }
-    yield await changeRuns(engine, bulk, { ...filter, runs, noEffect });
+    yield await changeRuns(engine, bulkAction, { ...filter, runs, noEffect });
   } else if (action === "summary") yield await summaryOf(engine, filter.limit);
-  else if (action === "list") yield await listRuns(engine, filter, failed);
-  else if (action === "index") yield { isComplete: await failed.search() };
-  else if (action === "failures") yield await failed.page(filter);
-  else if (action === "orphans") yield { orphans: await orphansOf(parts, served) };
+  else if (action === "list") yield await listRuns(engine, filter, failedIndex);
+  else if (action === "index") yield { isComplete: await failedIndex.search() };
+  else if (action === "failures") yield await failedIndex.page(filter);
+  else if (action === "orphans") yield { orphans: await orphansOf(dependencies, served) };
   else if (action === "retried") yield { runs: await retriedRuns(engine) };
   else if (action === "select") {
-    if (purpose === undefined) throw wrongRequest(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
-    yield await selectRuns(engine, purpose, filter);
+    if (selectedFor === undefined) {
+      throw wrongRequest(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
+    }
+    yield await selectRuns(engine, selectedFor, filter);
   } else if (id === undefined) throw wrongRequest(`The action ${action} needs the id of a run`);
   else {
-    const stored = exact && filter.account === undefined
+    const runId = exact && filter.account === undefined
       ? id
-      : await storedIdOf(parts.runs, id, filter.account);
-    if (action === "show") yield await detailsOf(engine, stored);
-    else if (action === "export") yield* journalInParts(engine, stored);
-    else yield await change(engine, noEffect ? "resumeWithNewKey" : action, stored);
+      : await storedIdOf(dependencies.runs, id, filter.account);
+    if (action === "show") yield await detailsOf(engine, runId);
+    else if (action === "export") yield* exportJournalInChunks(engine, runId);
+    else yield await changeRun(engine, noEffect ? "resumeWithNewKey" : action, runId);
   }
 }
 
-async function change(
+async function changeRun(
   { parts: { runs, log, workflow: { service } }, operations }: Engine,
   action: BulkAction | "resumeWithNewKey",
   id: string,
 ): Promise<Changed> {
   if (action === "resume") {
-    // The operation would do nothing, and a person would think that it has ended a wait.
+    // Refuse to resume a run that is not blocked. The operation would do nothing, and the operator might think that it
+    // has ended a wait.
     const { state } = (await runs.existing(id)).head;
     if (state !== "blocked") {
       throw new MuonError(
@@ -110,41 +121,47 @@ async function change(
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {
   const stored = await runs.existing(id);
-  const { head } = stored;
-  const live = worker.slots?.executionOf(stored)?.openTasks();
-  const open = live ?? head.open ?? [];
-  const { facts, damage } = await runs.journal(id, head);
+  const { head: runRecord } = stored;
+  const openTasksInMemory = worker.slots?.executionOf(stored)?.openTasks();
+  const open = openTasksInMemory ?? runRecord.open ?? [];
+  const { facts, damage } = await runs.journal(id, runRecord);
   const [start] = facts;
-  // In other states, the list of the head may be older than the journal.
-  const listsAll = (live !== undefined || head.state === "waiting") && open.length < MOST_LISTED;
-  const all = listsAll ? withClosedPauses(timeLineOf(facts, open), open) : timeLineOf(facts, open);
+  // The list of open tasks is reliable only if this node executes the run, or the run is waiting. In other states, the
+  // list in the run record may be older than the journal.
+  const isOpenListComplete = (openTasksInMemory !== undefined || runRecord.state === "waiting") &&
+    open.length < MOST_LISTED;
+  const allTasks = isOpenListComplete
+    ? withClosedPauses(timeLineOf(facts, open), open)
+    : timeLineOf(facts, open);
   const openNames = new Set(open.map(({ name }) => name));
-  const tasks = all.filter(({ name }, index) => index >= all.length - MOST_TASKS || openNames.has(name));
+  const tasks = allTasks.filter(({ name }, index) =>
+    index >= allTasks.length - MAX_TIMELINE_TASKS || openNames.has(name)
+  );
   return {
-    ...statusOf({ ...stored, head: { ...head, open, reason: head.reason ?? damage } }),
+    ...statusOf({ ...stored, head: { ...runRecord, open, reason: runRecord.reason ?? damage } }),
     ...accountOf({ id, head: { account: await accountIn(runs, stored) } }),
     now: Math.floor(system.clock.wall()),
-    canceled: head.canceled === true,
-    due: head.owner === undefined ? head.due : undefined,
-    parent: head.parent && {
-      workflow: head.parent.workflow,
-      id: publicId(head.parent.id),
-      ...isOwned(head.parent.id) && { account: head.account },
+    canceled: runRecord.canceled === true,
+    due: runRecord.owner === undefined ? runRecord.due : undefined,
+    parent: runRecord.parent && {
+      workflow: runRecord.parent.workflow,
+      id: publicId(runRecord.parent.id),
+      ...isOwned(runRecord.parent.id) && { account: runRecord.account },
     },
     trace: start?.kind === "start" ? traceIdOf(new Map(start.metadata).get(TRACEPARENT)) : undefined,
     tasks,
-    omitted: all.length - tasks.length,
+    omitted: allTasks.length - tasks.length,
   };
 }
 
-async function* journalInParts(
+async function* exportJournalInChunks(
   { parts: { runs, workflow } }: Engine,
   id: string,
 ): AsyncIterable<ExportedJournal> {
-  const { head } = await runs.existing(id);
-  const { version, begun } = head;
-  const { facts, damage } = await runs.journal(id, head);
-  // A replay of the first facts alone would pass, and prove nothing.
+  const { head: runRecord } = await runs.existing(id);
+  const { version, begun } = runRecord;
+  const { facts, damage } = await runs.journal(id, runRecord);
+  // Refuse to export a damaged journal. A replay of only its first entries would pass, and prove nothing.
   if (damage !== undefined) throw new MuonError("data_loss", damage, { id: ERROR_ID });
   const run = {
     service: workflow.service,
@@ -153,16 +170,16 @@ async function* journalInParts(
     version,
     begun,
   };
-  let part: Fact[] = [];
+  let chunk: Fact[] = [];
   let bytes = 0;
-  for (const fact of facts) {
-    if (part.length === MESSAGE.facts || bytes >= MESSAGE.bytes) {
-      yield exportJournal(run, part);
-      part = [];
+  for (const journalEntry of facts) {
+    if (chunk.length === EXPORT_MESSAGE_LIMITS.facts || bytes >= EXPORT_MESSAGE_LIMITS.bytes) {
+      yield exportJournal(run, chunk);
+      chunk = [];
       bytes = 0;
     }
-    part.push(fact);
-    bytes += fact.value?.length ?? 0;
+    chunk.push(journalEntry);
+    bytes += journalEntry.value?.length ?? 0;
   }
-  yield exportJournal(run, part);
+  yield exportJournal(run, chunk);
 }

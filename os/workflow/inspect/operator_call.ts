@@ -1,6 +1,6 @@
 /**
- * Retries a run from a program, or resumes it with a new key, in the way of `muon workflows`. There are no endpoints for that,
- * because gateways of earlier releases could expose them.
+ * Lets a program retry a run, or resume it with a new key, in the same way as `muon workflows` does. These operations
+ * have no endpoints, because gateways of earlier releases could expose them.
  *
  * @module
  */
@@ -17,47 +17,49 @@ import { RUN_ID } from "../schemas.ts";
 import type { OperatorRequest } from "./messages.ts";
 import { refusesField } from "./request.ts";
 
-/** A run of some service, and what to do with it. */
+/** Identifies a run of a service, and the operator's action to apply to it. */
 export interface NamedRun
   extends
     Pick<OperatorRequest<"retry" | "resume">, "action" | "noEffect">,
     Readonly<Record<"service" | "workflow" | "id", string>> {
-  /** @default {the run belongs to no account} */
+  /** @default The account that the run belongs to. @default {the run belongs to no account} */
   readonly account: string | undefined;
 }
 
-const access: Resource<Pick<ResourceContext, "caller" | "registry" | "system">> = {
+const nodeAccess: Resource<Pick<ResourceContext, "caller" | "registry" | "system">> = {
   name: "access to nodes",
   open: (context) => context,
 };
 
-/** Asks one node after the other, until a node responds that knows the action. */
+/** Sends an operator's action to the service's nodes one after another, until a node that supports the action responds. */
 export async function changeAsOperator(
   process: Pick<Caller, "use">,
   { service, account, ...run }: NamedRun,
   { signal = new AbortController().signal, timeout = 5_000 }: Pick<CallOptions, "signal" | "timeout"> = {},
 ): Promise<void> {
-  // Operators may give the stored id of a run of any account, but a program may have got its id from a user.
+  // Accept only ids that an ordinary caller could give. Operators may pass the stored id of any account's run, but a
+  // program may have got its id from a user.
   if (!RUN_ID.accepts(run.id)) {
     throw ownError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
   }
-  const { caller, registry, system } = process.use(access);
+  const { caller, registry, system } = process.use(nodeAccess);
   const call = {
     endpoint: "Debug.Workflows",
     input: { exact: true, ...run, ...account !== undefined && { account } },
     signal,
   };
   let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: ERROR_ID });
-  for (const place of placesOf(await recordsOf(registry, { service, signal }))) {
+  for (const nodeLocation of placesOf(await recordsOf(registry, { service, signal }))) {
     try {
-      return void await callAsOwner({ caller, system, timeout }, place, call);
+      return void await callAsOwner({ caller, system, timeout }, nodeLocation, call);
     } catch (error) {
       const refusal = MuonError.from(error);
       const isTooOld = refusal.status === "invalid_argument" &&
         (refusal.id !== ERROR_ID || refusesField(refusal, "noEffect"));
-      // A second node could renew a key that has taken effect meanwhile.
-      const mayRepeat = isUnavailable(error) && (!run.noEffect || refusal.notProcessed);
-      if (signal.aborted || !(mayRepeat || isTooOld)) throw error;
+      // With `noEffect`, try another node only if the request was certainly not processed. Otherwise that node could
+      // replace a key whose step has taken effect meanwhile.
+      const mayTryNextNode = isUnavailable(error) && (!run.noEffect || refusal.notProcessed);
+      if (signal.aborted || !(mayTryNextNode || isTooOld)) throw error;
       failure = refusesField(refusal, "noEffect")
         ? ownError("unimplemented", `The nodes of ${service} are too old for noEffect`)
         : error;

@@ -1,5 +1,5 @@
 /**
- * Adds up what an action has done with many runs.
+ * Adds up the outcomes of an action on many runs.
  *
  * @module
  */
@@ -7,38 +7,43 @@
 import { patternOf } from "./causes.ts";
 import type { BulkOutcome, Refusal } from "./messages.ts";
 
-/** The outcome for no runs. */
+/** The outcome of an action on zero runs. */
 export const NO_OUTCOME: BulkOutcome = { done: 0, skipped: 0, refused: [] };
 
-/** The most ids of a refusal. */
-const MOST_IDS = 5;
-/** The most refusals of an outcome. The last one then stands for all further reasons. */
-const MOST_REASONS = 10;
-const OTHER = "Other reasons";
+/** The maximum number of run ids that are listed for one refusal reason. */
+const MAX_IDS_PER_REASON = 5;
+/** The maximum number of refusal reasons in an outcome. The last entry then sums up all further reasons. */
+const MAX_REASONS = 10;
+const OTHER_REASONS_LABEL = "Other reasons";
 
-/** Returns one outcome for all runs of some outcomes. */
+/** Merges several outcomes into one. */
 export function sumOfOutcomes(outcomes: readonly BulkOutcome[]): BulkOutcome {
-  const warned = byReason(outcomes.flatMap(({ warned = [] }): readonly Refusal[] => warned));
+  const warned = mergeByReason(outcomes.flatMap(({ warned = [] }): readonly Refusal[] => warned));
   return {
     done: outcomes.reduce((sum, { done }) => sum + done, 0),
     skipped: outcomes.reduce((sum, { skipped }) => sum + skipped, 0),
-    refused: byReason(outcomes.flatMap(({ refused }) => refused)),
+    refused: mergeByReason(outcomes.flatMap(({ refused }) => refused)),
     ...warned.length > 0 && { warned },
   };
 }
 
-function byReason(parts: readonly Refusal[]): Refusal[] {
-  const sums = [...Map.groupBy(parts, ({ reason }) => patternOf(reason))].map(([pattern, same]) =>
-    sumOf(same, same.every(({ reason }) => reason === same[0]!.reason) ? same[0]!.reason : pattern)
-  ).sort((a, b) => Number(a.reason === OTHER) - Number(b.reason === OTHER) || b.count - a.count);
-  if (sums.length > MOST_REASONS) sums.push(sumOf(sums.splice(MOST_REASONS - 1), OTHER));
+function mergeByReason(refusals: readonly Refusal[]): Refusal[] {
+  const sums = [...Map.groupBy(refusals, ({ reason }) => patternOf(reason))].map(([pattern, similar]) =>
+    sumRefusals(
+      similar,
+      similar.every(({ reason }) => reason === similar[0]!.reason) ? similar[0]!.reason : pattern,
+    )
+  ).sort((a, b) =>
+    Number(a.reason === OTHER_REASONS_LABEL) - Number(b.reason === OTHER_REASONS_LABEL) || b.count - a.count
+  );
+  if (sums.length > MAX_REASONS) sums.push(sumRefusals(sums.splice(MAX_REASONS - 1), OTHER_REASONS_LABEL));
   return sums;
 }
 
-function sumOf(refusals: readonly Refusal[], reason: string): Refusal {
+function sumRefusals(refusals: readonly Refusal[], reason: string): Refusal {
   return {
     reason,
     count: refusals.reduce((sum, { count }) => sum + count, 0),
-    ids: refusals.flatMap(({ ids }) => ids).slice(0, MOST_IDS),
+    ids: refusals.flatMap(({ ids }) => ids).slice(0, MAX_IDS_PER_REASON),
   };
 }

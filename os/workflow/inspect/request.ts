@@ -1,5 +1,5 @@
 /**
- * Checks the request of an operator.
+ * Validates the request of an operator.
  *
  * @module
  */
@@ -32,10 +32,13 @@ import {
   PROTOCOL,
 } from "./messages.ts";
 
-/** The id of a run in the store. It is longer if an account owns the run. */
+/** Validates the id under which a run is stored. That id is longer than a caller's id if the run belongs to an account. */
 const STORED_ID: Field = { ...RUN_ID, accepts: (id) => isKey(id) && utf8(id).length <= 161 };
 
-/** A stored id. In a list of the latest runs, the time of a start comes before it. */
+/**
+ * Validates a paging cursor, which is a stored run id. In a list of the latest runs, the id is preceded by the run's
+ * start time.
+ */
 const CURSOR: Field = {
   ...STORED_ID,
   accepts: (after) =>
@@ -48,7 +51,7 @@ const SELECTED_RUN: Field = {
   accepts: (run) => isObject(run) && STORED_ID.accepts(run.id) && typeof run.mark === "number",
 };
 
-const REQUEST = fields<OperatorRequest>({
+const REQUEST_SCHEMA = fields<OperatorRequest>({
   action: oneOf([
     "summary",
     "list",
@@ -80,20 +83,23 @@ const REQUEST = fields<OperatorRequest>({
 });
 
 /**
- * Returns a request if its fields are valid.
+ * Validates an operator's request, and returns it.
  *
- * @throws {MuonError} As {@link wrongRequest}.
+ * @throws {MuonError} The error of {@link wrongRequest}, if a field is invalid.
  */
 export function requestOf(input: unknown): OperatorRequest {
   try {
-    return checked(REQUEST, input, "request");
+    return checked(REQUEST_SCHEMA, input, "request");
   } catch (error) {
     const { detail, details } = MuonError.from(error);
     throw wrongRequest(detail, details);
   }
 }
 
-/** Whether a node has refused one of some fields of a request. If their values are valid, its release lacks that field. */
+/**
+ * Whether a node's error says that one of the named request fields is invalid. If the values sent were valid, this
+ * means that the node's release does not know the field.
+ */
 export function refusesField(
   { details = [] }: MuonError,
   ...names: readonly (keyof OperatorRequest)[]
@@ -102,7 +108,10 @@ export function refusesField(
   return Array.isArray(issues) && issues.some(({ path }) => names.includes(path));
 }
 
-/** Returns the error for a wrong request. Tools tell it by its `id` from the error of a node that is too old. */
+/**
+ * Returns the error for an invalid request. Tools use its `id` to distinguish it from the error of a node that is too
+ * old.
+ */
 export function wrongRequest(detail: string, details: MuonError["details"] = []): MuonError {
   return new MuonError("invalid_argument", detail, { id: ERROR_ID, details });
 }

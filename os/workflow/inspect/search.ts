@@ -11,77 +11,83 @@ import type { RunStore } from "../store/run_store.ts";
 import { causeOf, groupOf, isInStep } from "./causes.ts";
 import type { RunCriteria } from "./messages.ts";
 
-/** How many entries are read at a time. Each key of an index needs a further read, for its head. */
-const BATCH = { heads: 500, index: 100 } as const;
+/**
+ * How many run records (`heads`) or index keys are read at a time. Each index key needs a further read for its run
+ * record.
+ */
+const READ_BATCH_SIZE = { heads: 500, index: 100 } as const;
 
 /** Where to search, and for what. */
 export interface Search {
-  /** All heads, or an index. */
+  /** What to scan: all run records (`run`), or the index of blocked or of failed runs. */
   readonly area: "run" | "blocked" | "failed";
-  /** What the stored ids begin with. */
+  /** Only runs whose stored ids begin with this prefix. */
   readonly prefix?: string | undefined;
   /** The stored id after which the search begins. */
   readonly after?: string | undefined;
-  /** The most runs to return. */
+  /** The maximum number of runs to return. */
   readonly limit: number;
-  /** The most entries to read. */
+  /** The maximum number of store entries to scan. */
   readonly most: number;
-  /** Whether a run is wanted. Runs that are being deleted are never returned. */
+  /** Whether a run matches the search. Runs that are being deleted are never returned. */
   keep(stored: StoredHead): boolean;
 }
 
-/** What a search has found. */
+/** The result of a search for runs. */
 export interface Found {
-  /** At most as many runs as its limit. */
+  /** The matching runs, up to the search's limit. */
   readonly found: readonly StoredHead[];
-  /** The `after` of a further search, if there may be more. */
+  /** The cursor to pass as `after` to the next search, if there may be more runs. */
   readonly next?: string | undefined;
 }
 
 /** Returns runs in the order of their stored ids. */
 export async function findRuns(
   runs: RunStore,
-  { area, prefix, after, limit, most, keep }: Search,
+  { area, prefix, after, limit, most: maxScanned, keep }: Search,
 ): Promise<Found> {
-  const batch = area === "run" ? BATCH.heads : BATCH.index;
+  const batchSize = area === "run" ? READ_BATCH_SIZE.heads : READ_BATCH_SIZE.index;
   const found: StoredHead[] = [];
-  let last = after;
-  for (let searched = 0; searched < most; searched += batch) {
-    const range = { after: last && runs.keys.of(area, last), limit: batch };
+  let lastId = after;
+  for (let searched = 0; searched < maxScanned; searched += batchSize) {
+    const range = { after: lastId && runs.keys.of(area, lastId), limit: batchSize };
     const entries = await runs.list(runs.keys.of(area, prefix), range);
-    const heads = await Promise.all(
+    const records = await Promise.all(
       entries.map(({ key, value, revision }) =>
         area === "run" ? { id: idOf(key), head: decodeHead(value), revision } : runs.head(idOf(key))
       ),
     );
-    for (const [index, stored] of heads.entries()) {
+    for (const [index, stored] of records.entries()) {
       if (stored !== undefined && !stored.head.deleting && keep(stored)) {
-        if (found.length === limit) return { found, next: last };
+        if (found.length === limit) return { found, next: lastId };
         found.push(stored);
       }
-      last = idOf(entries[index]!.key);
+      lastId = idOf(entries[index]!.key);
     }
-    if (entries.length < batch) return { found };
+    if (entries.length < batchSize) return { found };
   }
-  return { found, next: last };
+  return { found, next: lastId };
 }
 
-/** Whether a run fits all criteria. `now`: ms since the epoch. */
+/** Whether a run matches all criteria. `now` is in ms since the epoch. */
 export function fits(
   stored: StoredHead,
   { prefix, state, account, step, group, olderThan }: RunCriteria,
   now: number,
 ): boolean {
-  const { id, head } = stored;
-  if (state !== undefined && head.state !== state) return false;
-  // The clock of the node that has ended a run may be ahead.
-  if (olderThan !== undefined && (head.ended === undefined || Math.max(0, now - head.ended) < olderThan)) {
+  const { id, head: runRecord } = stored;
+  if (state !== undefined && runRecord.state !== state) return false;
+  // Treat a negative age as 0, because the clock of the node that ended the run may be ahead.
+  if (
+    olderThan !== undefined &&
+    (runRecord.ended === undefined || Math.max(0, now - runRecord.ended) < olderThan)
+  ) {
     return false;
   }
   if (prefix !== undefined && !publicId(id).startsWith(prefix)) return false;
-  if (account !== undefined && head.account !== account) return false;
+  if (account !== undefined && runRecord.account !== account) return false;
   if (step === undefined && group === undefined) return true;
-  if (head.state !== "failed" && head.state !== "blocked") return false;
+  if (runRecord.state !== "failed" && runRecord.state !== "blocked") return false;
   const cause = causeOf(stored);
   return (step === undefined || isInStep(cause, step)) && (group === undefined || groupOf(cause) === group);
 }

@@ -1,6 +1,6 @@
 /**
- * Turns the facts of a journal into tasks with a beginning and an end. It needs no replay, so it also works for a run that
- * the code does not fit.
+ * Turns the entries of a journal into a timeline of tasks with a start and an end. This needs no replay, so it also
+ * works for a run that no longer matches the code.
  *
  * @module
  */
@@ -9,65 +9,71 @@ import type { OpenTask } from "../flow.ts";
 import type { Fact, TaskFact } from "../replay/facts.ts";
 import type { TimedTask } from "./messages.ts";
 
-/** The most failed attempts of a task whose times are kept. */
-const MOST_FAILURES = 20;
+/** The maximum number of failed attempts whose times are listed for a task. */
+const MAX_LISTED_FAILURES = 20;
 
 /**
  * Returns the tasks of a run in the order in which they began.
  *
- * @param open What the head or the owner lists. A step has no fact before its first attempt has ended.
+ * @param open The open tasks, according to the run record or the run's owner. They are needed because a step has no
+ *   journal entry until its first attempt has ended.
  */
 export function timeLineOf(facts: readonly Fact[], open: readonly OpenTask[] = []): TimedTask[] {
   const tasks = new Map<string, TimedTask>();
-  for (const fact of facts) {
-    if ("name" in fact) tasks.set(keyOf(fact), afterFact(tasks.get(keyOf(fact)), fact));
-    else {
+  for (const journalEntry of facts) {
+    if ("name" in journalEntry) {
+      tasks.set(taskKeyOf(journalEntry), applyJournalEntry(tasks.get(taskKeyOf(journalEntry)), journalEntry));
+    } else {
       for (const [key, task] of tasks) {
         if (task.outcome !== "open") continue;
-        tasks.set(key, { ...task, outcome: "dropped", ended: fact.time, until: undefined });
+        tasks.set(key, { ...task, outcome: "dropped", ended: journalEntry.time, until: undefined });
       }
     }
   }
   const began = facts.at(-1)?.time;
   for (const task of open) {
-    const known = tasks.get(keyOf(task));
-    if (known?.outcome === "open") tasks.set(keyOf(task), { ...task, ...known });
-    else if (known === undefined && began !== undefined) {
-      tasks.set(keyOf(task), { ...task, outcome: "open", began, failures: 0, failedAt: [] });
+    const recordedTask = tasks.get(taskKeyOf(task));
+    if (recordedTask?.outcome === "open") tasks.set(taskKeyOf(task), { ...task, ...recordedTask });
+    else if (recordedTask === undefined && began !== undefined) {
+      tasks.set(taskKeyOf(task), { ...task, outcome: "open", began, failures: 0, failedAt: [] });
     }
   }
   return [...tasks.values()].sort((a, b) => a.began - b.began);
 }
 
 /**
- * Marks the sleeps and waits that a race has closed. No fact says when, so they end with the first task that has ended since
- * they began.
+ * Marks the sleeps and waits that a race has closed as dropped. The journal does not record when that happened, so each
+ * gets the end time of the first task that ended after it began.
  *
  * @param open All tasks that are open.
  */
 export function withClosedPauses(tasks: readonly TimedTask[], open: readonly OpenTask[]): TimedTask[] {
-  const openKeys = new Set(open.map(keyOf));
-  const ends = tasks.flatMap(({ ended }) => ended ?? []).sort((a, b) => a - b);
+  const openKeys = new Set(open.map(taskKeyOf));
+  const endTimes = tasks.flatMap(({ ended }) => ended ?? []).sort((a, b) => a - b);
   return tasks.map((task) => {
     const isPause = task.type === "sleep" || task.type === "wait";
-    if (!isPause || task.outcome !== "open" || openKeys.has(keyOf(task))) return task;
-    const ended = ends.find((time) => time > task.began) ?? task.began;
+    if (!isPause || task.outcome !== "open" || openKeys.has(taskKeyOf(task))) return task;
+    const ended = endTimes.find((time) => time > task.began) ?? task.began;
     return { ...task, outcome: "dropped", ended, until: undefined };
   });
 }
 
-/** An undo has the name of its step. */
-function keyOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
+/** Returns a unique key for a task. The key includes the type, because an undo has the same name as its step. */
+function taskKeyOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
   return `${type} ${name}`;
 }
 
-function afterFact(before: TimedTask | undefined, fact: TaskFact): TimedTask {
-  const { kind, type, name, time, until, signal } = fact;
-  const { began = fact.began ?? time, failures = 0, failedAt = [], reason } = before ?? {};
+function applyJournalEntry(previous: TimedTask | undefined, journalEntry: TaskFact): TimedTask {
+  const { kind, type, name, time, until, signal } = journalEntry;
+  const { began = journalEntry.began ?? time, failures = 0, failedAt = [], reason } = previous ?? {};
   const attempts = kind === "retry" || kind === "error"
-    ? { failures: failures + 1, failedAt: [...failedAt, time].slice(-MOST_FAILURES), reason: fact.reason }
+    ? {
+      failures: failures + 1,
+      failedAt: [...failedAt, time].slice(-MAX_LISTED_FAILURES),
+      reason: journalEntry.reason,
+    }
     : { failures, failedAt, reason };
-  const child = fact.child ?? before?.child;
+  const child = journalEntry.child ?? previous?.child;
   const task = { type, name, began, ...attempts, ...child && { child } };
   if (kind === "open" || kind === "retry" || kind === "cancel") return { ...task, outcome: "open", until };
   if (kind === "error") return { ...task, outcome: "failed", ended: time };

@@ -1,5 +1,6 @@
 /**
- * Decodes the values of an exported journal. Tools do that themselves, so only those who may export a run can read them.
+ * Decodes the values of an exported journal. Tools decode them on their side, so only users who may export a run can
+ * read its values.
  *
  * @module
  */
@@ -10,17 +11,20 @@ import { decode, decodeError, type Fact } from "../replay/facts.ts";
 
 /** A value that a run has recorded. */
 export interface RunValue {
-  /** `output` is that of a task, and `result` that of the run. An `error` without a task has ended the run. */
+  /**
+   * The kind of value. `output` is the output of a task, and `result` is the output of the run. An `error` without a
+   * task is the error that ended the run.
+   */
   readonly kind: "input" | "output" | "signal" | "error" | "result";
-  /** When it was recorded, in ms since the epoch. */
+  /** When the value was recorded, in ms since the epoch. */
   readonly time: number;
-  /** The type of its task. */
+  /** The type of the task that the value belongs to. */
   readonly type?: string;
-  /** The name of its task. */
+  /** The name of the task that the value belongs to. */
   readonly name?: string;
-  /** The name of its signal. */
+  /** The name of the signal, if the value is a signal's data. */
   readonly signal?: string;
-  /** An error has `status`, `detail`, and perhaps `details`. */
+  /** The decoded value. For an error, it has `status`, `detail`, and perhaps `details`. */
   readonly value: unknown;
 }
 
@@ -31,22 +35,23 @@ export function valuesOf({ facts }: ExportedJournal): RunValue[] {
   for (const exported of facts) {
     if (exported.value === undefined) continue;
     const bytes = fromBase64(exported.value);
-    const fact = exported as unknown as Fact;
-    const { time } = fact;
-    if (fact.kind === "start") values.push({ kind: "input", time, value: decode(bytes) });
-    else if ("name" in fact) {
-      const { kind, type, name, signal } = fact;
+    const journalEntry = exported as unknown as Fact;
+    const { time } = journalEntry;
+    if (journalEntry.kind === "start") values.push({ kind: "input", time, value: decode(bytes) });
+    else if ("name" in journalEntry) {
+      const { kind, type, name, signal } = journalEntry;
       const task = { time, type, name };
-      if (kind === "error") values.push({ kind, ...task, value: errorIn(bytes) });
+      if (kind === "error") values.push({ kind, ...task, value: decodeErrorFields(bytes) });
       else if (kind !== "ok") continue;
       else if (signal === undefined) values.push({ kind: "output", ...task, value: decode(bytes) });
       else values.push({ kind: "signal", ...task, signal, value: decode(bytes) });
     } else if (!hasFailed) {
-      // The end of a failed run repeats the error with which its undos began.
-      hasFailed = fact.kind === "undo" || ("reason" in fact && fact.reason !== undefined);
+      // List the run's error only once: the `end` entry of a failed run repeats the error of its `undo` entry.
+      hasFailed = journalEntry.kind === "undo" ||
+        ("reason" in journalEntry && journalEntry.reason !== undefined);
       values.push(
         hasFailed
-          ? { kind: "error", time, value: errorIn(bytes) }
+          ? { kind: "error", time, value: decodeErrorFields(bytes) }
           : { kind: "result", time, value: decode(bytes) },
       );
     }
@@ -54,7 +59,7 @@ export function valuesOf({ facts }: ExportedJournal): RunValue[] {
   return values;
 }
 
-function errorIn(bytes: Uint8Array): unknown {
+function decodeErrorFields(bytes: Uint8Array): unknown {
   const { status, detail, details } = decodeError(bytes);
   return { status, detail, ...details?.length ? { details } : {} };
 }

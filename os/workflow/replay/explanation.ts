@@ -1,6 +1,6 @@
 /**
- * Says why a run has failed or is blocked: in a text for people, and in fields for retries and searches. This is a stored
- * format.
+ * Describes why a run has failed or is blocked: as a text for people, and as fields for retries and searches. This is a
+ * stored format.
  *
  * @module
  */
@@ -9,41 +9,45 @@ import type { Status } from "../../../runtime/model/errors.ts";
 import { leadOfOldRun } from "../../../runtime/model/deprecated/old_error_texts.ts";
 import { digest } from "../../responses/digest.ts";
 
-/** What the reason of a run says, whatever its wording. */
+/** The content of a run's `reason` as fields, which do not depend on its wording. */
 export interface ReasonFields {
   /** Name of the step or other task. @default {the method itself has thrown the error} */
   readonly step?: string | undefined;
-  /** The status of the error that has failed the run. @default {the run is blocked} */
+  /** The status of the error that made the run fail. @default {the run is blocked} */
   readonly status?: Status | undefined;
-  /** Whether that error is a declared error. @default {it is not, or the release has not noted it} */
+  /** Whether the error is a declared error. @default {it is not, or an earlier release did not record it} */
   readonly isDeclared?: true;
-  /** The index in the reason at which the error begins. */
+  /** The index in the `reason` text at which the error message begins. */
   readonly errorAt: number;
 }
 
-/** The reason of a run, as a fact or a head has it. */
+/** The reason of a run, as it is stored in a journal entry or a run record. */
 export interface Explanation {
   /** Why the run is blocked, has failed, or waits for a limit, for people. */
   readonly reason?: string | undefined;
   /**
-   * The fields of the reason that has this digest. An earlier release keeps them when it replaces the reason of a head.
+   * The fields of the reason. They are valid only if `digest` matches `reason`, because an earlier release leaves them
+   * in place when it replaces the reason in a run record.
    *
-   * @default {the reason has no fields, or is that of an earlier release}
+   * @default {the reason has no fields, or an earlier release wrote it}
    */
   readonly reasonFields?: ReasonFields & { readonly digest: string } | undefined;
 }
 
 /**
- * Returns the explanation for an error.
+ * Returns the reason text and its fields for an error.
  *
- * @param lead The words before the error.
+ * @param prefix The words before the error.
  */
-export function explained(lead: string, error: string, fields: Omit<ReasonFields, "errorAt">): Explanation {
-  const reason = lead + error;
-  return { reason, reasonFields: { ...fields, errorAt: lead.length, digest: shortDigest(reason) } };
+export function explained(prefix: string, error: string, fields: Omit<ReasonFields, "errorAt">): Explanation {
+  const reason = prefix + error;
+  return { reason, reasonFields: { ...fields, errorAt: prefix.length, digest: shortDigest(reason) } };
 }
 
-/** Returns the fields of a reason. */
+/**
+ * Returns the fields of a reason: the stored fields if they match the text, and otherwise fields that are parsed from
+ * the text.
+ */
 export function fieldsOf({ reason = "", reasonFields }: Explanation): ReasonFields {
   return reasonFields?.digest === shortDigest(reason) ? reasonFields : leadOfOldRun(reason);
 }

@@ -1,5 +1,5 @@
 /**
- * Journals as JSON, with which a test checks new code against the runs of production.
+ * Exports journals as JSON and replays them, so that a test can check new code against production runs.
  *
  * @module
  */
@@ -20,17 +20,18 @@ export function exportJournal(
   return {
     format: 1,
     ...run,
-    facts: facts.map(withoutReasonFields).map((fact) => ({
-      ...fact.kind === "start" ? { kind: fact.kind, time: fact.time } : fact,
-      ..."child" in fact && { child: { workflow: fact.child!.workflow, id: fact.child!.id } },
-      value: fact.value && toBase64(fact.value),
+    facts: facts.map(withoutReasonFields).map((journalEntry) => ({
+      ...journalEntry.kind === "start" ? { kind: journalEntry.kind, time: journalEntry.time } : journalEntry,
+      ..."child" in journalEntry &&
+        { child: { workflow: journalEntry.child!.workflow, id: journalEntry.child!.id } },
+      value: journalEntry.value && toBase64(journalEntry.value),
     })),
   };
 }
 
-function withoutReasonFields(fact: Fact): Fact {
-  if (!("reasonFields" in fact)) return fact;
-  const { reasonFields: _, ...rest } = fact;
+function withoutReasonFields(journalEntry: Fact): Fact {
+  if (!("reasonFields" in journalEntry)) return journalEntry;
+  const { reasonFields: _, ...rest } = journalEntry;
   return rest;
 }
 
@@ -47,7 +48,7 @@ export async function check(
   },
 ): Promise<readonly string[]> {
   checkFormat("the journal", String(format));
-  const refusal = (reason: string): MuonError =>
+  const cannotContinueError = (reason: string): MuonError =>
     new MuonError(
       "failed_precondition",
       `This code cannot continue the run "${id}" of ${member}. ${reason}`,
@@ -56,18 +57,29 @@ export async function check(
       },
     );
   if (version > settings.version) {
-    throw refusal(`The run has version ${version}, and the code ${settings.version}`);
+    throw cannotContinueError(`The run has version ${version}, and the code ${settings.version}`);
   }
-  const inTurn = (continueMethod: () => void): Promise<void> => {
+  const runInTick = (continueMethod: () => void): Promise<void> => {
     continueMethod();
     return nextTurn();
   };
-  const replay = new Replay({ method, inTurn, workflow: { service, member, settings }, id, version, begun });
-  for (const { value, ...fact } of facts) {
-    await replay.apply({ ...fact, value: value === undefined ? undefined : fromBase64(value) } as Fact);
+  const replay = new Replay({
+    method,
+    inTurn: runInTick,
+    workflow: { service, member, settings },
+    id,
+    version,
+    begun,
+  });
+  for (const { value, ...journalEntry } of facts) {
+    await replay.apply(
+      { ...journalEntry, value: value === undefined ? undefined : fromBase64(value) } as Fact,
+    );
   }
-  if (replay.mismatch !== undefined) throw refusal(replay.mismatch);
-  if (replay.undoing === undefined && replay.outcome?.as === "bug") throw refusal(replay.outcome.reason);
+  if (replay.mismatch !== undefined) throw cannotContinueError(replay.mismatch);
+  if (replay.undoing === undefined && replay.outcome?.as === "bug") {
+    throw cannotContinueError(replay.outcome.reason);
+  }
   const hasEnded = replay.undoing === undefined && replay.outcome !== undefined;
   return hasEnded ? [] : replay.tasks().map(({ name }) => name);
 }

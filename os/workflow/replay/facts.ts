@@ -1,5 +1,5 @@
 /**
- * The facts of a journal, and how their values are stored. This is a stored format.
+ * The entries of a run's journal, and the encoding of their values. This is a stored format.
  *
  * @module
  */
@@ -20,33 +20,45 @@ import { redactError, redactForCaller, stringify } from "../../../runtime/system
 import type { ChildRun, TaskType } from "../flow.ts";
 import type { Explanation } from "./explanation.ts";
 
-/** The first fact of a run, and the first after each restart. */
+/** The first journal entry of a run, and the first entry after each restart. */
 export interface StartFact {
-  /** Distinguishes it from the other facts. */
+  /** Distinguishes this entry from the other kinds of journal entries. */
   readonly kind: "start";
   /** When the run was stored. */
   readonly time: number;
   /** The input, as its schema has returned it. */
   readonly value: Uint8Array;
-  /** The metadata of the start, without credentials. */
+  /** The metadata of the call that started the run, without credentials. */
   readonly metadata: readonly (readonly [string, string])[];
-  /** The verified account of the start, as events carry it. */
+  /** The verified account that started the run, encoded as in events. */
   readonly account?: string | undefined;
-  /** What the keys of the steps are derived from. It is the same if a restore repeats a restart or a call. @default {`time`} */
+  /**
+   * The seed from which the steps' keys are derived. It stays the same if a restart or a call is repeated after a
+   * restore from a backup. @default {`time`}
+   */
   readonly seed?: string;
-  /** Set if a later start with the same cause gets the same `seed`. Keys must then not depend on the trace in `metadata`. */
+  /**
+   * Set if a later start with the same cause gets the same `seed`. The keys must then not depend on the trace in
+   * `metadata`.
+   */
   readonly isCaused?: true | undefined;
-  /** What the head says after a restart. A restore may have to mend the head from it. */
+  /**
+   * After a restart, a copy of these fields of the run record. A restore from a backup may need them to repair the
+   * record.
+   */
   readonly restart?: Readonly<Record<"restarts" | "started" | "version", number>>;
   /** After a restart, the digests of the signals that were still unread. */
   readonly unread?: readonly string[];
 }
 
-/** A fact about a step, sleep, wait, call or undo. */
+/** A journal entry about a step, sleep, wait, call or undo. */
 export interface TaskFact {
-  /** `open` begins a sleep, wait or call, `retry` is a failed attempt, and `cancel` cancels a child. The others end a task. */
+  /**
+   * What happened to the task. `open` begins a sleep, wait or call, `retry` is a failed attempt, and `cancel` cancels a
+   * child. `ok` and `error` end the task.
+   */
   readonly kind: "open" | "retry" | "cancel" | "ok" | "error";
-  /** When it happened. */
+  /** The time of the entry. */
   readonly time: number;
   /** The type of the task. */
   readonly type: TaskType;
@@ -58,65 +70,67 @@ export interface TaskFact {
   readonly began?: number;
   /** The deadline of a sleep or wait, or the time of the next attempt. */
   readonly until?: number | undefined;
-  /** The signal that a wait has taken. */
+  /** The name of the signal that a wait has received. */
   readonly signal?: string;
-  /** The last part of the key of that signal. Preview 4 has not noted it. */
+  /** The last part of the store key of the received signal. The release preview 4 did not record it. */
   readonly digest?: string;
   /** The run that a call has started. */
   readonly child?: ChildRun;
-  /** Whether the child that has given this error has called an undo. Earlier releases do not note it. */
+  /** Whether the child that returned this error has called an undo. Earlier releases do not record this. */
   readonly hasUndone?: true;
-  /** Whether the failed attempt has left the run to an operator, because a call may have taken effect. */
+  /** Whether this failed attempt blocked the run until an operator resumes it, because a call may have taken effect. */
   readonly neededOperator?: true;
   /** Why the attempt has failed, for people. */
   readonly reason?: string;
 }
 
-/** A fact about the whole run. */
+/** A journal entry about the whole run. */
 export interface RunFact extends Explanation {
   /** `undo` ends the method and begins the undos. `end` ends the run. */
   readonly kind: "undo" | "end";
-  /** When it happened. */
+  /** The time of the entry. */
   readonly time: number;
   /** The output or the error of the run. A canceled run has neither. */
   readonly value?: Uint8Array | undefined;
 }
 
-/** Something that has happened in a run. Times are in ms since the epoch. */
+/** A journal entry, which records something that has happened in a run. Times are in ms since the epoch. */
 export type Fact = StartFact | TaskFact | RunFact;
 
 /** The `id` of the errors of workflows. */
 export const ERROR_ID = "muon.workflow";
-/** The most bytes of an input, an output or a signal. */
+/** The maximum size of an input, an output or a signal's data, in bytes. */
 export const MAX_VALUE: number = 256 * 1_024;
-const MAX_REASON = 1_000;
-const MAX_LOGGED = 10_000;
+const MAX_REASON_LENGTH = 1_000;
+const MAX_LOGGED_ERROR_LENGTH = 10_000;
 
 const marshal = cbor().bind();
 
 /** Encodes one of muon's own records. */
 export function encode(record: unknown): Uint8Array {
-  // The encoder's result is a view of a large buffer, which a waiting value would keep alive.
+  // Copy the bytes. The encoder returns a view of a large buffer, which would stay in memory for as long as the value
+  // does.
   return marshal.encode(record).slice();
 }
 
-/** Decodes a record or a value. The result shares no memory with the bytes, so its user may change it. */
+/** Decodes a record or a value. The result shares no memory with the bytes, so the caller may change it. */
 export function decode<T>(bytes: Uint8Array | undefined): T {
   return (bytes && marshal.decode(new Uint8Array(bytes))) as T;
 }
 
 /**
- * Encodes a value of the user.
+ * Encodes a value from the user's code, such as an input or an output.
  *
- * @param what Names the value, for the error.
- * @throws {MuonError} `invalid_argument`, if it is too large, or could not be read again.
+ * @param label Names the value, for the error.
+ * @throws {MuonError} `invalid_argument`, if the value is too large, or could not be decoded again.
  */
-export function encodeValue(value: unknown, what: string): Uint8Array {
+export function encodeValue(value: unknown, label: string): Uint8Array {
   let problem: string;
   try {
     const bytes = marshal.encode(value);
     if (bytes.length <= MAX_VALUE) {
-      // The decoder refuses some values that the encoder writes, such as the key `__proto__`.
+      // Decode the bytes as a check, because the decoder refuses some values that the encoder writes, such as the key
+      // `__proto__`.
       marshal.decode(bytes);
       return bytes.slice();
     }
@@ -124,22 +138,22 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   } catch (error) {
     problem = `${messageOf(error)}. Pass only the data that is needed, such as the rows of a query`;
   }
-  throw new MuonError("invalid_argument", `The ${what} cannot be recorded: ${problem}`, { id: ERROR_ID });
+  throw new MuonError("invalid_argument", `The ${label} cannot be recorded: ${problem}`, { id: ERROR_ID });
 }
 
 type StoredError =
   & Pick<MuonError, "status" | "detail" | "id" | "code" | "details" | "answered" | "notProcessed">
   & {
-    /** Whether it is the error of a call that a step made. */
+    /** Whether the error came from a call that a step made. */
     readonly inner: boolean;
-    /** Why muon has raised it. */
+    /** Why muon raised the error. */
     readonly reason?: ErrorReason;
   };
 
-/** Encodes an error. Details that cannot be recorded are left out, and the text says so. */
+/** Encodes an error. Details that cannot be recorded are left out, and the error's message mentions that. */
 export function encodeError(error: MuonError): Uint8Array {
   const { status, id, code, details, answered, notProcessed } = error;
-  const detail = shortText(redactForCaller(error.detail));
+  const detail = truncateReason(redactForCaller(error.detail));
   const stored: StoredError = {
     status,
     detail,
@@ -167,12 +181,12 @@ export function decodeError(bytes: Uint8Array): MuonError {
 
 /** Describes an error and its causes for people, without secrets. */
 export function reasonOf(error: unknown): string {
-  return shortText(redactError(describe(error)));
+  return truncateReason(redactError(describeError(error)));
 }
 
-/** Returns an error for the log, or only its beginning if it is very long. */
+/** Returns an error in a form for the log: unchanged, or as a truncated text if it is very long. */
 export function loggable(error: unknown): unknown {
-  return (stringify(error) ?? "").length <= MAX_LOGGED ? error : `${reasonOf(error)}…`;
+  return (stringify(error) ?? "").length <= MAX_LOGGED_ERROR_LENGTH ? error : `${reasonOf(error)}…`;
 }
 
 /** Whether a thrown value is a plain object, whose text would be `[object Object]`. */
@@ -180,10 +194,10 @@ export function isPlainObject(thrown: unknown): boolean {
   return isObject(thrown) && /^\[object( Object)?\]$/.test(messageOf(thrown));
 }
 
-function describe(error: unknown): string {
+function describeError(error: unknown): string {
   return withCauses(isPlainObject(error) ? stringify(error) ?? "" : messageOf(error), error);
 }
 
-function shortText(text: string): string {
-  return text.slice(0, MAX_REASON).toWellFormed();
+function truncateReason(text: string): string {
+  return text.slice(0, MAX_REASON_LENGTH).toWellFormed();
 }

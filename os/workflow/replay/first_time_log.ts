@@ -1,5 +1,5 @@
 /**
- * The log of a workflow's method, which is silent in replays.
+ * The logger of a workflow's method, which writes nothing during replays.
  *
  * @module
  */
@@ -7,17 +7,17 @@
 import type { LogArguments } from "../../../runtime/system/log_fields.ts";
 import { type Logger, type LogLevel, writes } from "../../../runtime/system/logger.ts";
 
-/** Returns a logger that passes its lines on only while a condition holds. */
-export function logWhile(holds: () => boolean, log: Logger): Logger {
-  const at = (level: LogLevel) => (...given: LogArguments): void => {
-    if (holds()) log[level](...given);
+/** Returns a logger that forwards its lines to `log` only while a condition is true. */
+export function logWhile(isEnabled: () => boolean, log: Logger): Logger {
+  const methodFor = (level: LogLevel) => (...args: LogArguments): void => {
+    if (isEnabled()) log[level](...args);
   };
   return {
-    debug: at("debug"),
-    info: at("info"),
-    warn: at("warn"),
-    error: at("error"),
-    with: (fields) => logWhile(holds, log.with(fields)),
-    enabled: (level) => holds() && writes(log, level),
+    debug: methodFor("debug"),
+    info: methodFor("info"),
+    warn: methodFor("warn"),
+    error: methodFor("error"),
+    with: (fields) => logWhile(isEnabled, log.with(fields)),
+    enabled: (level) => isEnabled() && writes(log, level),
   };
 }

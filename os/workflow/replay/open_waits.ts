@@ -1,6 +1,6 @@
 /**
- * Warns of waits that a method has left open, usually as the losers of a `Promise.race`. Closing them would change the replays
- * of existing runs.
+ * Warns of waits that a method has left open, usually as the losers of a `Promise.race`. They are not closed
+ * automatically, because that would change the replays of existing runs.
  *
  * @module
  */
@@ -9,59 +9,67 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { TaskFact } from "./facts.ts";
 import type { Pause, Task } from "./tasks.ts";
 
-/** The workflows that this node has warned of a restart which has dropped nothing yet. */
-const warned = new WeakSet<object>();
+/** The workflows for which this node has already warned of a restart with an open wait that had not received a signal. */
+const warnedWorkflows = new WeakSet<object>();
 
-/** The waits of one replay. */
+/** Tracks the waits of one replay, to warn of those that the method leaves open. */
 export class OpenWaits {
   readonly #log: Logger;
-  /** The waits that have begun in earlier turns, and have not ended. */
-  readonly #earlier = new Set<Pause>();
-  /** The waits beside which the method has gone on to further tasks. */
-  readonly #leftOpen = new Set<Pause>();
-  /** The signals that those waits have taken. */
-  readonly #taken: { readonly wait: string; readonly signal: string }[] = [];
+  /** The waits that began in earlier ticks of the event loop, and have not ended. */
+  readonly #earlierWaits = new Set<Pause>();
+  /** The waits that were still open when the method went on to further tasks. */
+  readonly #waitsLeftOpen = new Set<Pause>();
+  /** The signals that were received by waits which the method had left open. */
+  readonly #signalsAtRisk: { readonly wait: string; readonly signal: string }[] = [];
 
   constructor(log: Logger) {
     this.#log = log;
   }
 
-  /** Takes note that the beginning of a wait is recorded. */
+  /** Call this when the journal records the beginning of a wait. */
   noteBeginning(wait: Pause): void {
-    this.#earlier.add(wait);
+    this.#earlierWaits.add(wait);
   }
 
-  /** Takes note that a pause has ended, or that a race has closed it. */
+  /** Call this when a sleep or wait has ended, or a race has closed it. */
   noteEnd(pause: Pause, { signal }: Pick<TaskFact, "signal"> = {}): void {
-    this.#earlier.delete(pause);
-    if (this.#leftOpen.delete(pause) && signal !== undefined) this.#taken.push({ wait: pause.name, signal });
+    this.#earlierWaits.delete(pause);
+    if (this.#waitsLeftOpen.delete(pause) && signal !== undefined) {
+      this.#signalsAtRisk.push({ wait: pause.name, signal });
+    }
   }
 
-  /** Takes note that the method asks for a task. Warns if an earlier wait would take the signal of that task. */
+  /**
+   * Call this when the method begins a task. Warns if an earlier open wait would receive a signal that the new task
+   * waits for.
+   */
   noteTask(task: Task): void {
-    for (const earlier of this.#earlier) this.#leftOpen.add(earlier);
+    for (const earlierWait of this.#earlierWaits) this.#waitsLeftOpen.add(earlierWait);
     if (task.type !== "wait") return;
-    const earlier = [...this.#earlier].find(({ signals }) =>
-      signals.some((one) => task.signals.includes(one))
+    const earlierWait = [...this.#earlierWaits].find(({ signals }) =>
+      signals.some((signal) => task.signals.includes(signal))
     );
-    if (earlier === undefined) return;
+    if (earlierWait === undefined) return;
     this.#log.warn(
       "an earlier wait is still open, and takes the next signal; replace Promise.race with race(flow, […]), which closes it",
-      { earlier: earlier.name, wait: task.name },
+      { earlier: earlierWait.name, wait: task.name },
     );
   }
 
-  /** Warns of each signal that a restart may drop. A wait that has taken none is reported once for each workflow and node. */
+  /**
+   * Warns of each signal that a restart may drop. An open wait that has received no signal is reported only once per
+   * workflow and node.
+   */
   warnOfRestart(workflow: object): void {
     const warn = (fields: { readonly wait: string }): void =>
       this.#log.warn(
         "a restart may drop a signal, because a wait was left open; replace Promise.race with race(flow, […]), which closes it",
         fields,
       );
-    this.#taken.forEach(warn);
-    const [open] = this.#leftOpen;
-    if (open === undefined || warned.has(workflow)) return;
-    warned.add(workflow);
-    warn({ wait: open.name });
+    this.#signalsAtRisk.forEach(warn);
+    const [openWait] = this.#waitsLeftOpen;
+    if (openWait === undefined || warnedWorkflows.has(workflow)) return;
+    warnedWorkflows.add(workflow);
+    warn({ wait: openWait.name });
   }
 }

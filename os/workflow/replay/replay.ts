@@ -1,6 +1,6 @@
 /**
- * Runs the method of a workflow on the facts of a journal, without I/O. Old and new facts take the same path, one in each
- * turn of the event loop. So races and parallel chains of promises come out the same in every replay.
+ * Runs the method of a workflow on the entries of a journal, without I/O. Old and new entries are applied in the same
+ * way, one per tick of the event loop. So races and parallel chains of promises have the same result in every replay.
  *
  * @module
  */
@@ -64,21 +64,24 @@ export interface NamedWorkflow {
 export interface ReplayOptions {
   /** The workflow of the run. */
   readonly workflow: NamedWorkflow;
-  /** The user's code. */
+  /** The workflow's method, which is the user's code. */
   readonly method: WorkflowMethod;
-  /** As {@link Flow.id}. */
+  /** The id of the run, for {@link Flow.id}. */
   readonly id: string;
-  /** As {@link Flow.version}. */
+  /** The workflow version of the run, for {@link Flow.version}. */
   readonly version: number;
   /** When a node first worked on the run. @default {at its start} */
   readonly begun?: number | undefined;
-  /** Gets the lines that the method writes for new facts. @default {none} */
+  /**
+   * Receives the lines that the method logs while it handles new journal entries, but not replayed entries.
+   * @default {none}
+   */
   readonly log?: Logger;
-  /** Calls `continueMethod`, and resolves after all microtasks. */
+  /** Calls `continueMethod`, and resolves at the end of that tick of the event loop, after all microtasks. */
   readonly inTurn: (continueMethod: () => void) => Promise<void>;
 }
 
-/** How a method has ended. It then gets no further facts. */
+/** How a workflow's method has ended. After that, the method receives no further journal entries. */
 export type Outcome =
   | { readonly as: "returned"; readonly output: unknown }
   | { readonly as: "restarted"; readonly input: Uint8Array }
@@ -87,7 +90,7 @@ export type Outcome =
 
 /** An error that the method has not handled. */
 export interface Uncaught {
-  /** As the method has got it, or would get it. */
+  /** The error, as the method has received it or would receive it. */
   readonly error: MuonError;
   /** The task that has failed. @default {the method itself has created the error} */
   readonly task: Task | undefined;
@@ -96,80 +99,86 @@ export interface Uncaught {
 /** A task that has not ended. */
 interface PendingTask extends PromiseWithResolvers<unknown> {
   readonly task: Task;
-  /** The pauses of the races that it is in. Its end closes them. */
+  /** The sleeps and waits that race against this task. They are closed when this task ends. */
   readonly rivals: Pause[];
 }
 
-const ONLY_FLOW =
+const AWAIT_ONLY_FLOW_HINT =
   "A workflow may await only flow.step, flow.sleep, flow.wait and flow.call, and a step may not use flow";
 
-/** The state of a run's method after some facts. */
+/** The state of a run's method after some journal entries have been applied. */
 export class Replay {
-  /** The first fact. */
+  /** The first journal entry. */
   start: StartFact | undefined;
   /** How the method has ended. */
   outcome: Outcome | undefined;
   /** The errors with which the method has failed. */
   thrown: readonly Uncaught[] = [];
-  /** The errors that tasks have had after that. */
+  /** The errors of tasks that failed after the method had already failed. */
   readonly lateErrors: Uncaught[] = [];
-  /** The fact with which the undos have begun. */
+  /** The journal entry that began the undos, if they have begun. */
   undoing: RunFact | undefined;
-  /** Whether the run, or a child that has ended with it, has called an undo. A retry is then refused. */
+  /** Whether the run, or a child that has ended with it, has called an undo. The run then cannot be retried. */
   hasUndone = false;
-  /** Why the stored run is damaged, or does not fit the code. Then not even the undos are known. */
+  /** Why the stored run is damaged, or does not match the code. In that case, not even the run's undos are known. */
   mismatch: string | undefined;
-  /** Called if the method continues by itself, which is a bug. That may happen after its run is parked. */
+  /**
+   * Called if the method continues without a journal entry, which is a bug. That may happen after the run has been
+   * parked.
+   */
   onLateBug: ((reason: string) => void) | undefined;
   readonly #options: ReplayOptions;
-  readonly #names = new Set<string>();
-  readonly #open = new Map<string, PendingTask>();
-  /** The task behind each promise that `flow` has returned. */
-  readonly #asked = new WeakMap<Promise<unknown>, Task>();
-  /** The sleeps and waits of this turn that are in no race. */
+  readonly #usedNames = new Set<string>();
+  readonly #openTasks = new Map<string, PendingTask>();
+  /** Maps each promise that `flow` has returned to its task. */
+  readonly #tasksByPromise = new WeakMap<Promise<unknown>, Task>();
+  /** The sleeps and waits that were created in this tick of the event loop, and are not in a race yet. */
   readonly #freshPauses = new Set<Pause>();
   /** The undos that have not succeeded, in the order in which the method reached their steps. */
-  readonly #undos: Step[] = [];
+  readonly #pendingUndos: Step[] = [];
   readonly #failedTasks = new WeakMap<MuonError, Task>();
   /** The calls whose children have called an undo. */
   readonly #undoneCalls = new Set<Task | undefined>();
   readonly #log: Logger;
-  /** What `flow.restart` has returned, and the inputs that it got. */
+  /** Maps each result of `flow.restart` to its encoded input. */
   readonly #restarts = new Map<unknown, Uint8Array>();
   readonly #waits: OpenWaits;
   #now: number;
-  #isMethodsTurn = false;
-  #isNew = false;
+  #isInMethodTick = false;
+  #isNewEntry = false;
 
   constructor(options: ReplayOptions) {
     this.#options = options;
     this.#now = options.begun ?? 0;
-    this.#log = logWhile(() => this.#isNew && this.#isMethodsTurn, options.log ?? SILENT);
+    this.#log = logWhile(() => this.#isNewEntry && this.#isInMethodTick, options.log ?? SILENT);
     this.#waits = new OpenWaits(this.#log);
   }
 
-  /** Returns the tasks that have not ended. While the run undoes, these are its children, and then its next undo. */
+  /**
+   * Returns the tasks that have not ended. While the run is undoing, it returns the open child calls, or the next undo
+   * if there are none.
+   */
   tasks(): Task[] {
-    const open = Array.from(this.#open.values(), ({ task }) => task);
+    const open = Array.from(this.#openTasks.values(), ({ task }) => task);
     if (this.undoing === undefined) return open;
     const children = open.filter((task) => task.type === "call" && task.child !== undefined);
-    return children.length > 0 ? children : this.#undos.slice(-1);
+    return children.length > 0 ? children : this.#pendingUndos.slice(-1);
   }
 
   /**
-   * Takes the next fact. Returns a promise if the method continues with it.
+   * Applies the next journal entry. Returns a promise if the entry makes the method continue.
    *
-   * @param isNew Whether no method has got the fact before.
+   * @param isNew Whether the entry is applied for the first time, rather than replayed.
    */
-  apply(fact: Fact, isNew = false): Promise<void> | undefined {
-    this.#isNew = isNew;
+  apply(journalEntry: Fact, isNew = false): Promise<void> | undefined {
+    this.#isNewEntry = isNew;
     if (this.mismatch !== undefined) return undefined;
-    switch (fact.kind) {
+    switch (journalEntry.kind) {
       case "start":
-        this.start = fact;
-        return this.#turn(fact, () => void this.#callMethod(decode(fact.value)));
+        this.start = journalEntry;
+        return this.#runTick(journalEntry, () => void this.#callMethod(decode(journalEntry.value)));
       case "undo":
-        this.undoing = fact;
+        this.undoing = journalEntry;
         this.hasUndone ||= [...this.thrown, ...this.lateErrors].some(({ task }) =>
           this.#undoneCalls.has(task)
         );
@@ -177,91 +186,98 @@ export class Replay {
       case "end":
         return undefined;
       default:
-        return fact.type === "undo" && this.#names.has(fact.name)
-          ? this.#applyToUndo(fact)
-          : this.#applyToTask(fact);
+        return journalEntry.type === "undo" && this.#usedNames.has(journalEntry.name)
+          ? this.#applyToUndo(journalEntry)
+          : this.#applyToTask(journalEntry);
     }
   }
 
-  /** An undo is found by its name alone, because the fix for a failed undo may remove it, or add others. */
+  /**
+   * Applies a journal entry of an undo. The undo is matched by its name alone, because the fix for a failed undo may
+   * remove that undo, or add others.
+   */
   #applyToUndo({ kind, name, until }: TaskFact): undefined {
     this.hasUndone = true;
-    const index = this.#undos.findLastIndex((undo) => undo.name === name);
-    const undo = this.#undos[index];
+    const index = this.#pendingUndos.findLastIndex((undo) => undo.name === name);
+    const undo = this.#pendingUndos[index];
     if (undo === undefined) return;
-    if (kind === "ok") this.#undos.splice(index, 1);
-    // After its last attempt has failed, an undo begins anew when the run is resumed.
+    if (kind === "ok") this.#pendingUndos.splice(index, 1);
+    // Reset the count after the last attempt has failed, so that the undo starts again when the run is resumed.
     undo.failures = kind === "retry" ? undo.failures + 1 : 0;
     undo.until = until;
   }
 
-  #applyToTask(fact: TaskFact): Promise<void> | undefined {
-    const task = this.#open.get(fact.name)?.task;
-    if (task?.type !== fact.type || task.name !== fact.name || !takes(task, fact.signal)) {
-      const signal = fact.signal === undefined ? "" : ` with the signal "${fact.signal}"`;
-      this.mismatch = `The journal has ${labelOf(fact)}${signal}, but ${this.#position()}`;
-    } else if (fact.kind === "ok" || fact.kind === "error") return this.#end(task, fact);
-    else if (task.type === "call") applyToCall(task, fact);
+  #applyToTask(journalEntry: TaskFact): Promise<void> | undefined {
+    const task = this.#openTasks.get(journalEntry.name)?.task;
+    if (
+      task?.type !== journalEntry.type || task.name !== journalEntry.name ||
+      !acceptsSignal(task, journalEntry.signal)
+    ) {
+      const signal = journalEntry.signal === undefined ? "" : ` with the signal "${journalEntry.signal}"`;
+      this.mismatch = `The journal has ${labelOf(journalEntry)}${signal}, but ${this.#describePosition()}`;
+    } else if (journalEntry.kind === "ok" || journalEntry.kind === "error") {
+      return this.#endTask(task, journalEntry);
+    } else if (task.type === "call") applyToCall(task, journalEntry);
     else {
-      task.until = fact.until ?? Infinity;
+      task.until = journalEntry.until ?? Infinity;
       if (isStep(task)) {
         task.failures++;
-        task.neededOperator ||= fact.neededOperator;
+        task.neededOperator ||= journalEntry.neededOperator;
       } else if (task.type === "wait") this.#waits.noteBeginning(task);
     }
     return undefined;
   }
 
-  #end(task: Task, fact: TaskFact): Promise<void> | undefined {
-    const { resolve, reject, rivals } = this.#open.get(task.name)!;
-    this.#open.delete(task.name);
-    if (isPause(task)) this.#waits.noteEnd(task, fact);
-    else if (task.undo !== undefined && fact.kind === "ok") {
-      this.#undos.findLast(({ name }) => name === task.name)!.output = fact.value;
+  #endTask(task: Task, journalEntry: TaskFact): Promise<void> | undefined {
+    const { resolve, reject, rivals } = this.#openTasks.get(task.name)!;
+    this.#openTasks.delete(task.name);
+    if (isPause(task)) this.#waits.noteEnd(task, journalEntry);
+    else if (task.undo !== undefined && journalEntry.kind === "ok") {
+      this.#pendingUndos.findLast(({ name }) => name === task.name)!.output = journalEntry.value;
     }
-    if (fact.hasUndone) {
+    if (journalEntry.hasUndone) {
       this.#undoneCalls.add(task);
       this.hasUndone ||= this.undoing !== undefined;
     }
-    if (this.outcome?.as === "failed" && fact.kind === "error") {
-      this.lateErrors.push({ error: decodeError(fact.value!), task });
+    if (this.outcome?.as === "failed" && journalEntry.kind === "error") {
+      this.lateErrors.push({ error: decodeError(journalEntry.value!), task });
     }
     if (this.outcome !== undefined || this.undoing !== undefined) return undefined;
-    if (fact.kind === "error") {
-      const error = decodeError(fact.value!);
+    if (journalEntry.kind === "error") {
+      const error = decodeError(journalEntry.value!);
       this.#failedTasks.set(error, task);
-      return this.#turn(fact, () => {
+      return this.#runTick(journalEntry, () => {
         reject(error);
-        this.#close(rivals);
+        this.#closeLosers(rivals);
       });
     }
-    const value = decode(fact.value);
-    return this.#turn(fact, () => {
-      resolve(fact.signal === undefined ? value : { signal: fact.signal, data: value });
-      this.#close(rivals);
+    const value = decode(journalEntry.value);
+    return this.#runTick(journalEntry, () => {
+      resolve(journalEntry.signal === undefined ? value : { signal: journalEntry.signal, data: value });
+      this.#closeLosers(rivals);
     });
   }
 
-  /** Lets the method run until it waits again. */
-  async #turn({ time }: Fact, continueMethod: () => void): Promise<void> {
-    // The clocks of nodes differ.
+  /** Lets the method run for one tick of the event loop, until it waits again. */
+  async #runTick({ time }: Fact, continueMethod: () => void): Promise<void> {
+    // Never let `flow.now()` go backwards, although the clocks of nodes differ.
     this.#now = Math.max(this.#now, time);
-    this.#isMethodsTurn = true;
+    this.#isInMethodTick = true;
     await this.#options.inTurn(continueMethod);
-    if (this.#open.size === 0) {
-      this.#settle({ as: "bug", reason: `The method waits for something else. ${ONLY_FLOW}` });
+    if (this.#openTasks.size === 0) {
+      this.#setOutcome({ as: "bug", reason: `The method waits for something else. ${AWAIT_ONLY_FLOW_HINT}` });
     }
-    this.#isMethodsTurn = false;
+    this.#isInMethodTick = false;
     this.#freshPauses.clear();
   }
 
   async #callMethod(input: unknown): Promise<void> {
     try {
-      this.#settle(this.#outcomeOf(await this.#options.method(input, this.#flow() as never)));
+      this.#setOutcome(this.#outcomeOf(await this.#options.method(input, this.#createFlow() as never)));
     } catch (thrown) {
       this.thrown = errorsIn(thrown).map((error) => ({ error, task: this.#failedTasks.get(error) }));
       const [first] = this.thrown;
-      this.#settle(
+      this.#setOutcome(
         first === undefined
           ? {
             as: "bug",
@@ -276,7 +292,7 @@ export class Replay {
   #outcomeOf(output: unknown): Outcome {
     const input = this.#restarts.get(output);
     if (input !== undefined) {
-      if (this.#isNew) this.#waits.warnOfRestart(this.#options.workflow);
+      if (this.#isNewEntry) this.#waits.warnOfRestart(this.#options.workflow);
       return { as: "restarted", input };
     }
     if (this.#restarts.size === 0) return { as: "returned", output };
@@ -286,18 +302,20 @@ export class Replay {
     };
   }
 
-  #settle(outcome: Outcome): void {
+  #setOutcome(outcome: Outcome): void {
     if (this.outcome !== undefined) return;
-    if (this.#isMethodsTurn) {
+    if (this.#isInMethodTick) {
       this.outcome = outcome;
       return;
     }
-    const reason = outcome.as === "bug" ? outcome.reason : `The method has ended by itself. ${ONLY_FLOW}`;
+    const reason = outcome.as === "bug"
+      ? outcome.reason
+      : `The method has ended by itself. ${AWAIT_ONLY_FLOW_HINT}`;
     this.outcome = { as: "bug", reason };
     this.onLateBug?.(reason);
   }
 
-  #flow(): FullFlow<Signals> & RacingFlow & Throws<Record<string, never>> {
+  #createFlow(): FullFlow<Signals> & RacingFlow & Throws<Record<string, never>> {
     const { id, version, workflow: { service, member, settings: { signals: declared, errors } } } =
       this.#options;
     const endpoint = { name: member, member, idempotent: false, errors };
@@ -307,15 +325,15 @@ export class Replay {
       log: this.#log,
       now: () => this.#now,
       step: (name, work, options) =>
-        this.#ask("step", name, () => stepOf(name, work, options as StepOptions<unknown>)),
-      sleep: (name, time) => this.#ask("sleep", name, () => sleepOf(name, time)),
+        this.#beginTask("step", name, () => stepOf(name, work, options as StepOptions<unknown>)),
+      sleep: (name, time) => this.#beginTask("sleep", name, () => sleepOf(name, time)),
       wait: (
         name: string,
-        wanted: string | readonly string[],
+        signalNames: string | readonly string[],
         options?: { readonly timeout?: number | Date },
-      ) => this.#ask("wait", name, () => waitOf(name, { wanted, declared }, options)),
+      ) => this.#beginTask("wait", name, () => waitOf(name, { wanted: signalNames, declared }, options)),
       call: (name: string, method: unknown, ...[input, options]: [input?: unknown, options?: object]) =>
-        this.#ask("call", name, () => {
+        this.#beginTask("call", name, () => {
           const { seed, time, metadata, isCaused } = this.start!;
           const tag = digest(service, member, id, seed ?? time, isCaused ? [] : metadata, name).slice(0, 32);
           return callOf({ name, tag }, { method, input }, options);
@@ -331,93 +349,114 @@ export class Replay {
     try {
       this.#restarts.set(restart, encodeValue(input, "input of flow.restart"));
     } catch (error) {
-      this.#settle({ as: "bug", reason: reasonOf(error) });
+      this.#setOutcome({ as: "bug", reason: reasonOf(error) });
     }
     return restart;
   }
 
-  /** A race has no fact. Its winner is the task whose end is first in the journal, so each replay closes the same losers. */
+  /**
+   * Implements `race`. A race needs no journal entry: its winner is the task whose end comes first in the journal, so
+   * each replay closes the same losers.
+   */
   #race(promises: readonly Promise<unknown>[]): Promise<unknown> {
     let tasks: Task[];
     try {
-      if (!this.#isMethodsTurn) throw new TypeError(`it is asked for after other work. ${ONLY_FLOW}`);
-      tasks = racersOf(promises, { asked: this.#asked, isFresh: (pause) => this.#freshPauses.has(pause) });
+      if (!this.#isInMethodTick) {
+        throw new TypeError(`it is asked for after other work. ${AWAIT_ONLY_FLOW_HINT}`);
+      }
+      tasks = racersOf(promises, {
+        asked: this.#tasksByPromise,
+        isFresh: (pause) => this.#freshPauses.has(pause),
+      });
     } catch (error) {
-      this.#refuse(`Cannot begin a race: ${messageOf(error)}`);
+      this.#reportMisuse(`Cannot begin a race: ${messageOf(error)}`);
       return new Promise(() => {});
     }
     const losers = tasks.filter(isPause);
-    // A pause is in one race only.
+    // A sleep or wait may take part in only one race.
     for (const pause of losers) this.#freshPauses.delete(pause);
     const winner = Promise.race(promises);
     winner.catch(() => {});
-    const open = tasks.map(({ name }) => this.#open.get(name));
-    if (open.includes(undefined)) this.#close(losers);
+    const open = tasks.map(({ name }) => this.#openTasks.get(name));
+    if (open.includes(undefined)) this.#closeLosers(losers);
     else for (const racer of open) racer!.rivals.push(...losers);
     return winner;
   }
 
-  #close(losers: readonly Pause[]): void {
+  #closeLosers(losers: readonly Pause[]): void {
     for (const pause of losers) {
-      const open = this.#open.get(pause.name);
-      this.#open.delete(pause.name);
+      const open = this.#openTasks.get(pause.name);
+      this.#openTasks.delete(pause.name);
       this.#waits.noteEnd(pause);
-      // If the promise stayed pending, a method that awaits it again might wait for ever without a word.
+      // Reject the promise. If it stayed pending, a method that awaits it again could hang for ever without an error.
       open?.reject(new TypeError(`A race has closed ${labelOf(pause)}, so it cannot be awaited any more`));
     }
   }
 
-  #ask(type: TaskType, name: string, create: () => Task): Promise<never> {
+  #beginTask(type: TaskType, name: string, create: () => Task): Promise<never> {
     const pending = Promise.withResolvers<unknown>();
-    // A step may fail while the method awaits another one.
+    // Prevent an unhandled rejection, because a step may fail while the method awaits another step.
     pending.promise.catch(() => {});
     try {
-      if (!this.#isMethodsTurn) throw new TypeError(`it is asked for after other work. ${ONLY_FLOW}`);
+      if (!this.#isInMethodTick) {
+        throw new TypeError(`it is asked for after other work. ${AWAIT_ONLY_FLOW_HINT}`);
+      }
       if (!isKey(name)) throw new TypeError("a name must have 1 to 512 bytes, and no control characters");
-      if (this.#names.has(name)) {
+      if (this.#usedNames.has(name)) {
         throw new TypeError("the run has used this name before. In a loop, add the index");
       }
       const task = create();
-      this.#names.add(name);
-      this.#open.set(name, { ...pending, task, rivals: [] });
-      this.#asked.set(pending.promise, task);
+      this.#usedNames.add(name);
+      this.#openTasks.set(name, { ...pending, task, rivals: [] });
+      this.#tasksByPromise.set(pending.promise, task);
       this.#waits.noteTask(task);
       if (isPause(task)) this.#freshPauses.add(task);
-      else if (task.undo !== undefined) this.#undos.push(undoOf(task));
+      else if (task.undo !== undefined) this.#pendingUndos.push(undoOf(task));
     } catch (error) {
-      this.#refuse(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
+      this.#reportMisuse(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
     }
     return pending.promise as Promise<never>;
   }
 
-  /** The promise must stay pending: if the method could catch the mistake, it would go on along a wrong path. */
-  #refuse(mistake: string): void {
+  /**
+   * Reports a misuse of `flow` as a bug. The task's promise must stay pending: if the method could catch the error, it
+   * would continue along a wrong path.
+   */
+  #reportMisuse(mistake: string): void {
     const reason = reasonOf(mistake);
-    if (this.undoing === undefined) this.#settle({ as: "bug", reason });
+    if (this.undoing === undefined) this.#setOutcome({ as: "bug", reason });
     else this.onLateBug?.(reason);
   }
 
-  /** Says where the code is, for the reason of a mismatch. */
-  #position(): string {
+  /** Describes where the method is, for the message of a mismatch between the journal and the code. */
+  #describePosition(): string {
     if (this.undoing === undefined && this.outcome?.as === "bug") {
       return `the code does not get there. ${this.outcome.reason}`;
     }
-    const asked = this.tasks().slice(0, 3).map(labelOf);
-    return `the code ${asked.length === 0 ? "has ended before it" : `asks for ${asked.join(" and ")}`}`;
+    const requestedLabels = this.tasks().slice(0, 3).map(labelOf);
+    return `the code ${
+      requestedLabels.length === 0 ? "has ended before it" : `asks for ${requestedLabels.join(" and ")}`
+    }`;
   }
 }
 
-/** After `retry`, the child is started again if it is missing, and otherwise its result is read again. */
+/**
+ * Applies a journal entry to a child call. After a `retry` entry, the child is started again if it is missing, and
+ * otherwise its result is read again.
+ */
 function applyToCall(call: Call, { kind, child, time }: TaskFact): void {
   if (kind === "cancel") call.isCanceled = true;
   else Object.assign(call, { child: kind === "open" ? child : undefined, began: time });
 }
 
-function takes(task: Task, signal: string | undefined): boolean {
+function acceptsSignal(task: Task, signal: string | undefined): boolean {
   return signal === undefined || (isPause(task) && task.signals.includes(signal));
 }
 
-/** Returns the errors with which a run fails; none for a bug. `Promise.any` rejects with the errors of all its steps. */
+/**
+ * Returns the errors with which a run fails, or none if the thrown value is a bug. There can be several, because
+ * `Promise.any` rejects with the errors of all its steps.
+ */
 function errorsIn(thrown: unknown): readonly MuonError[] {
   if (thrown instanceof MuonError) return [thrown];
   const { errors } = Object(thrown);

@@ -1,5 +1,5 @@
 /**
- * The steps, sleeps, waits and calls that a method asks for, and the checks of their arguments.
+ * The steps, sleeps, waits and calls that a method requests, and the validation of their arguments.
  *
  * @module
  */
@@ -19,15 +19,15 @@ import { encodeValue } from "./facts.ts";
 export interface Step {
   /** Whether `work` or `undo` is called. */
   readonly type: "step" | "undo";
-  /** The name that the method has given it. */
+  /** The name that the method has given the step. */
   readonly name: string;
-  /** What the step does. */
+  /** The function that performs the step. */
   readonly work: (ctx: Context, attempt: StepAttempt) => unknown;
-  /** What reverses the step. */
+  /** The function that reverses the step. */
   readonly undo: StepOptions<unknown>["undo"];
-  /** How a failed attempt is repeated. */
+  /** The policy for retrying failed attempts. */
   readonly retry: RetryPolicy;
-  /** Chooses the pause before the next attempt. */
+  /** Chooses the delay before the next attempt. */
   readonly retryAfter: StepOptions<unknown>["retryAfter"];
   /** Whether the method has set `retry.attempts`. Then the step never gets further attempts. */
   readonly hasOwnAttempts: boolean;
@@ -35,7 +35,7 @@ export interface Step {
   readonly timeout: number;
   /** Number of recorded attempts that have failed. */
   failures: number;
-  /** Whether one of those attempts has left the run to an operator. @default {false} */
+  /** Whether a failed attempt has blocked the run until an operator resumes it. @default {false} */
   neededOperator?: boolean | undefined;
   /** The time of the next attempt. @default {now} */
   until?: number | undefined;
@@ -45,47 +45,50 @@ export interface Step {
 
 /** A sleep, or a wait for a signal. */
 export interface Pause {
-  /** Which function of `flow` has asked for it. */
+  /** Whether `flow.sleep` or `flow.wait` has created the task. */
   readonly type: "sleep" | "wait";
-  /** The name that the method has given it. */
+  /** The name that the method has given the task. */
   readonly name: string;
-  /** The signals that end it; none for a sleep. */
+  /** The signals that end the wait. A sleep has none. */
   readonly signals: readonly string[];
-  /** Returns its deadline if it begins now; `Infinity`: none. */
+  /** Returns the deadline of the task if it begins at `now`, or `Infinity` if it has no deadline. */
   readonly deadlineFrom: (now: number) => number;
-  /** The timeout of a wait, if it is a `Date`. The method may reach the wait after that time. */
+  /**
+   * The timeout of a wait, if it was given as a `Date`. That time may already have passed when the method reaches the
+   * wait.
+   */
   readonly date?: number | undefined;
-  /** Its recorded deadline; `undefined` until its beginning is recorded. */
+  /** The recorded deadline, or `undefined` until the journal has recorded the beginning of the task. */
   until?: number | undefined;
 }
 
-/** The start of a child, and the wait for its end. */
+/** A task that starts a child run and waits for its end. */
 export interface Call {
-  /** Distinguishes it from the other tasks. */
+  /** Distinguishes a call from the other tasks. */
   readonly type: "call";
-  /** The name that the method has given it. */
+  /** The name that the method has given the call. */
   readonly name: string;
-  /** 32 hexadecimal digits that only this call of this run has. */
+  /** An id of 32 hexadecimal digits, unique to this call of this run. */
   readonly tag: string;
   /** Name of the child's method. */
   readonly workflow: string;
-  /** The input of the child, as it was when the method asked. */
+  /** The encoded input of the child, as it was when the method made the call. */
   readonly input: Uint8Array;
-  /** The id that the method has chosen. */
+  /** The child's id, if the method has chosen one. */
   readonly id: string | undefined;
-  /** What reverses the child. */
+  /** The function that reverses the child. */
   readonly undo: StepOptions<unknown>["undo"];
   /** A call has no deadline. */
   readonly until?: undefined;
-  /** `undefined` until the start of the child is recorded. */
+  /** The child run, or `undefined` until its start is recorded. */
   child?: ChildRun | undefined;
-  /** When that was. */
+  /** When the start of the child was recorded. */
   began?: number;
   /** Whether the cancellation of the child is recorded. */
   isCanceled?: boolean;
 }
 
-/** What a run does under a name. */
+/** A named unit of a run's work: a step, an undo, a sleep, a wait or a child call. */
 export type Task = Step | Pause | Call;
 
 /** Whether a task is a step or an undo. */
@@ -98,7 +101,7 @@ export function isPause(task: Task): task is Pause {
   return task.type === "sleep" || task.type === "wait";
 }
 
-/** Names a task for people: `the step "charge"`. */
+/** Returns a label for a task in messages, such as `the step "charge"`. */
 export function labelOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
   return `the ${type === "undo" ? "undo of" : type} ${valueText(name)}`;
 }
@@ -139,7 +142,10 @@ export function stepOf(name: string, work: Step["work"], options: StepOptions<un
   };
 }
 
-/** Returns the undo of a step. A step that must not be repeated still needs an undo that outlasts a short outage. */
+/**
+ * Returns the undo of a step or a call. If the step allows fewer attempts than the default, the undo gets the default
+ * policy: even a step that must not be repeated needs an undo that outlasts a short outage.
+ */
 export function undoOf(task: Step | Call): Step {
   const step = task.type === "call" ? { ...stepOf(task.name, () => {}), undo: task.undo } : task;
   const hasFewAttempts = step.retry.attempts < STORED_RETRY.attempts;
@@ -177,16 +183,19 @@ export function sleepOf(name: string, time: number | Date): Pause {
 /** @throws {TypeError | RangeError} If an argument of `flow.wait` is invalid. */
 export function waitOf(
   name: string,
-  { wanted, declared }: { readonly wanted: string | readonly string[]; readonly declared: Signals },
+  { wanted: signalNames, declared: declaredSignals }: {
+    readonly wanted: string | readonly string[];
+    readonly declared: Signals;
+  },
   options: { readonly timeout?: number | Date } = {},
 ): Pause {
   checkNames(options, { names: ["timeout"], of: "wait" });
-  const signals = [...new Set([wanted].flat())];
-  if (signals.length === 0 || !signals.every((signal) => Object.hasOwn(declared, signal))) {
+  const signals = [...new Set([signalNames].flat())];
+  if (signals.length === 0 || !signals.every((signal) => Object.hasOwn(declaredSignals, signal))) {
     throw new TypeError(
-      `it must name some of the workflow's signals (${Object.keys(declared).join(", ")}): current value is ${
-        JSON.stringify(wanted)
-      }`,
+      `it must name some of the workflow's signals (${
+        Object.keys(declaredSignals).join(", ")
+      }): current value is ${JSON.stringify(signalNames)}`,
     );
   }
   const timeout = options.timeout ?? Infinity;
@@ -203,11 +212,11 @@ export function waitOf(
 /**
  * Returns the tasks of a race.
  *
- * @throws {TypeError} If the race could not close a wait, or a wait could have taken its signal before the race.
+ * @throws {TypeError} If the race could not close a wait, or a wait could have received its signal before the race.
  */
 export function racersOf(
   promises: readonly Promise<unknown>[],
-  { asked, isFresh }: {
+  { asked: tasksByPromise, isFresh }: {
     readonly asked: WeakMap<Promise<unknown>, Task>;
     readonly isFresh: (pause: Pause) => boolean;
   },
@@ -216,7 +225,7 @@ export function racersOf(
     throw new TypeError(`it needs a list with at least one task: current value is ${valueText(promises)}`);
   }
   return Array.from(promises, (promise, index) => {
-    const task = asked.get(promise);
+    const task = tasksByPromise.get(promise);
     if (task === undefined) {
       throw new TypeError(
         `entry ${index + 1} of its list is not a promise of flow.step, flow.sleep, flow.wait or flow.call. ` +

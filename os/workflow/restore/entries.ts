@@ -1,5 +1,5 @@
 /**
- * Reads and writes the entries of a workflow after a restore, while no node runs.
+ * Reads and writes the store entries of a workflow after a restore from a backup, while no node is running.
  *
  * @module
  */
@@ -9,12 +9,12 @@ import type { KvEntry, KvStep } from "../../store/kv.ts";
 import { ERROR_ID } from "../replay/facts.ts";
 import type { RunStore } from "../store/run_store.ts";
 
-const PAGE = 64;
+const PAGE_SIZE = 64;
 
-/** The entries of one workflow. */
+/** The store entries of one workflow that are being checked and repaired. */
 export class RestoredEntries {
   readonly runs: RunStore;
-  /** Number of commits so far. */
+  /** The number of repairs so far, which is one for each commit. */
   repairs = 0;
   readonly #signal: AbortSignal;
 
@@ -23,14 +23,14 @@ export class RestoredEntries {
     this.#signal = signal;
   }
 
-  /** Yields the entries under a prefix, some at a time. */
+  /** Yields the entries under a prefix, one page at a time. */
   async *pages(prefix: string): AsyncIterable<readonly KvEntry[]> {
     let after: string | undefined;
     for (;;) {
       this.#signal.throwIfAborted();
-      const page = await this.runs.list(prefix, { after, limit: PAGE });
+      const page = await this.runs.list(prefix, { after, limit: PAGE_SIZE });
       yield page;
-      if (page.length < PAGE) return;
+      if (page.length < PAGE_SIZE) return;
       after = page.at(-1)!.key;
     }
   }

@@ -1,5 +1,6 @@
 /**
- * Finds where a run goes on whose head and journal are from different sides of a restart.
+ * Finds where a restored run continues if its run record was backed up before a restart and its journal after it, or
+ * the other way round.
  *
  * @module
  */
@@ -10,8 +11,9 @@ import { factsIn } from "../store/run_store.ts";
 import type { RestoredEntries } from "./entries.ts";
 
 /**
- * Lets the head of a run that has not ended name the last start or restart in its journal. A backup always has one: a node
- * deletes entries only after it has written a restart under a later key.
+ * Makes the record of a run that has not ended point to the last start or restart in its journal. A backup always
+ * contains a start or a restart, because a node deletes old journal entries only after it has written a restart under a
+ * later key.
  */
 export async function atLastRestart(
   entries: RestoredEntries,
@@ -19,29 +21,35 @@ export async function atLastRestart(
   now: number,
 ): Promise<StoredHead> {
   const { runs } = entries;
-  const { id, head } = stored;
-  if (head.ended !== undefined) return stored;
-  let last: Partial<Head> | undefined;
+  const { id, head: runRecord } = stored;
+  if (runRecord.ended !== undefined) return stored;
+  let lastStartFields: Partial<Head> | undefined;
   let unread: readonly string[] = [];
   for await (const page of entries.pages(runs.keys.under("log", id))) {
     for (const { key, value } of page) {
-      const [fact] = factsIn(value) ?? [];
-      // Entries of another run with the same id may be left in the store.
-      if (fact?.kind !== "start" || (fact.restart?.started ?? fact.time) !== head.started) continue;
-      unread = fact.unread ?? [];
-      last = {
+      const [journalEntry] = factsIn(value) ?? [];
+      // Check the start time, because entries of another run with the same id may be left in the store.
+      if (
+        journalEntry?.kind !== "start" ||
+        (journalEntry.restart?.started ?? journalEntry.time) !== runRecord.started
+      ) continue;
+      unread = journalEntry.unread ?? [];
+      lastStartFields = {
         restarts: undefined,
-        version: head.firstVersion ?? head.version,
-        ...fact.restart,
+        version: runRecord.firstVersion ?? runRecord.version,
+        ...journalEntry.restart,
         firstEntry: indexOf(key),
       };
     }
   }
-  if (last === undefined || last.firstEntry === (head.firstEntry ?? 0)) return stored;
-  // The run has taken the other signals of an older head before it restarted.
-  const isOlder = last.firstEntry! > (head.firstEntry ?? 0);
-  const inbox = head.inbox.filter(({ digest }) => !isOlder || unread.includes(digest));
-  const begun = {
+  if (lastStartFields === undefined || lastStartFields.firstEntry === (runRecord.firstEntry ?? 0)) {
+    return stored;
+  }
+  // If the run record is older than the restart, keep only the signals that the restart lists as unread. The run had
+  // received the others before it restarted.
+  const isRecordOlder = lastStartFields.firstEntry! > (runRecord.firstEntry ?? 0);
+  const inbox = runRecord.inbox.filter(({ digest }) => !isRecordOlder || unread.includes(digest));
+  const resetFields = {
     inbox,
     owner: undefined,
     unclaimed: undefined,
@@ -51,10 +59,10 @@ export async function atLastRestart(
   };
   await entries.commit(
     ...runs.replacing(stored, {
-      ...head,
-      ...begun,
-      ...last,
-      format: head.format ?? 2,
+      ...runRecord,
+      ...resetFields,
+      ...lastStartFields,
+      format: runRecord.format ?? 2,
       state: "running",
       due: now,
     }),

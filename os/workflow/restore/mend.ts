@@ -1,6 +1,6 @@
 /**
- * Checks the runs of a workflow after a restore or a copy. Afterwards each run continues or is visibly blocked, even if the
- * entries were read while runs moved, or were written over other entries.
+ * Checks and repairs the runs of a workflow after a restore or a copy. Afterwards each run continues or is visibly
+ * blocked, even if the entries were copied while runs were changing, or were written over other entries.
  *
  * @module
  */
@@ -17,78 +17,83 @@ import { reconcile, type RestoredRun } from "./reconcile.ts";
 
 /** Options of {@link mendRuns}. */
 export interface MendOptions {
-  /** The present time, in ms since the epoch. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
-  /** Ends the check early. */
+  /** Aborts the check. */
   readonly signal: AbortSignal;
-  /** Told what a run has lost. */
-  readonly onLoss: (id: string, what: string) => void;
+  /** Called with a description of what a run has lost. */
+  readonly onLoss: (id: string, loss: string) => void;
 }
 
-/** Mends the runs of a workflow. Returns the number of repairs. */
+/** Repairs the runs of a workflow. Returns the number of repairs. */
 export async function mendRuns(runs: RunStore, options: MendOptions): Promise<number> {
   const entries = new RestoredEntries(runs, options.signal);
-  // The index of runs may be from other moments than the heads. Without this entry, a node checks all of it.
+  // Delete the progress entry of the run index, so that a node checks the whole index. The index may have been backed
+  // up at other moments than the run records.
   const progress = await runs.get(runs.keys.progress);
   if (progress !== undefined) {
     await runs.commit([{ key: progress.key, value: null, revision: progress.revision }]);
   }
-  const places = new Places(entries);
-  await places.read();
+  const limiterRepair = new Places(entries);
+  await limiterRepair.read();
   const ids = new Set<string>();
   for await (const page of entries.pages(runs.keys.of("run"))) {
     await Promise.all(page.map(async ({ key, value, revision }) => {
       const id = idOf(key);
       const stored: StoredHead = { id, head: decodeHead(value), revision };
       await addIndexKeys(entries, stored);
-      const onLoss = (id: string, what: string): void => options.onLoss(publicId(id), what);
-      const head = await mendRun(entries, await atLastRestart(entries, stored, options.now), {
+      const onLoss = (id: string, loss: string): void => options.onLoss(publicId(id), loss);
+      const runRecord = await repairRun(entries, await atLastRestart(entries, stored, options.now), {
         ...options,
         onLoss,
       });
-      if (head === undefined) return;
+      if (runRecord === undefined) return;
       ids.add(id);
-      places.add({ id, head });
+      limiterRepair.add({ id, head: runRecord });
     }));
   }
-  await places.mend(options.now);
+  await limiterRepair.mend(options.now);
   await removeOrphans(entries, ids);
   for (const state of ["blocked", "failed"] as const) await removeStaleKeys(entries, state);
   return entries.repairs;
 }
 
-/** Nodes remove a due key that is left over, but cannot notice that a key is missing. */
+/**
+ * Adds the missing index keys of a run. Nodes remove a stale due key by themselves, but cannot notice that a key is
+ * missing.
+ */
 async function addIndexKeys(entries: RestoredEntries, stored: StoredHead): Promise<void> {
   const { runs } = entries;
-  const [, ...indexing] = runs.replacing({ id: stored.id, revision: 0 }, stored.head);
-  for (const step of indexing) {
+  const [, ...indexSteps] = runs.replacing({ id: stored.id, revision: 0 }, stored.head);
+  for (const step of indexSteps) {
     if (await runs.get(step.key) === undefined) await entries.commit(runs.unchanged(stored), step);
   }
 }
 
-/** Returns the head that the run has afterwards; `undefined` if the run is removed. */
-async function mendRun(
+/** Repairs one run. Returns its run record afterwards, or `undefined` if the run is removed. */
+async function repairRun(
   entries: RestoredEntries,
   stored: StoredHead,
   { now, onLoss }: MendOptions,
 ): Promise<Head | undefined> {
   const { runs } = entries;
-  const { id, head } = stored;
-  if (head.ended !== undefined) {
-    const hasResult = !head.deleting && head.state !== "canceled";
-    if (hasResult && await runs.get(runs.keys.log(id, head.lastEntry!)) === undefined) {
+  const { id, head: runRecord } = stored;
+  if (runRecord.ended !== undefined) {
+    const hasResult = !runRecord.deleting && runRecord.state !== "canceled";
+    if (hasResult && await runs.get(runs.keys.log(id, runRecord.lastEntry!)) === undefined) {
       onLoss(id, "It has ended, but the backup lacks its result");
     }
-    return head;
+    return runRecord;
   }
-  const journal = await runs.journal(id, head);
-  const rest = journal.damage === undefined
+  const journal = await runs.journal(id, runRecord);
+  const entriesAfterGap = journal.damage === undefined
     ? []
     : (await entries.all(runs.keys.under("log", id))).filter(({ key }) => indexOf(key) >= journal.entries);
-  // An entry that cannot be read is no fault of the backup. A node blocks such a run, and its entries are kept.
-  if (rest[0]?.key === runs.keys.log(id, journal.entries)) return head;
+  // If a journal entry exists but cannot be read, the backup is not at fault. Leave the run's entries as they are: a
+  // node will block the run.
+  if (entriesAfterGap[0]?.key === runs.keys.log(id, journal.entries)) return runRecord;
   const [first] = journal.facts;
-  if (first?.kind !== "start" || (first.restart?.started ?? first.time) !== head.started) {
+  if (first?.kind !== "start" || (first.restart?.started ?? first.time) !== runRecord.started) {
     await entries.commit(...runs.replacing(stored, undefined));
     onLoss(id, "It is left out, because the backup lacks its input: start it again");
     return undefined;
@@ -98,25 +103,31 @@ async function mendRun(
       { key, value },
     ) => [idOf(key), decode<StoredSignal>(value)]),
   );
-  const mended = reconcile({
-    head,
+  const reconciled = reconcile({
+    head: runRecord,
     facts: journal.facts,
-    hasGap: rest.length > 0,
-    ...sorted(signals, journal),
+    hasGap: entriesAfterGap.length > 0,
+    ...classifySignals(signals, journal),
   }, now);
-  const strays = mended.strays.map((digest) => runs.keys.under("in", id) + digest);
-  for (const key of [...rest.map(({ key }) => key), ...strays]) {
+  const straySignalKeys = reconciled.strays.map((digest) => runs.keys.under("in", id) + digest);
+  for (const key of [...entriesAfterGap.map(({ key }) => key), ...straySignalKeys]) {
     await entries.commit(runs.unchanged(stored), { key, value: null });
   }
-  if (mended.head !== head) await entries.commit(...runs.replacing(stored, mended.head));
-  if (mended.loss !== undefined) {
-    onLoss(id, mended.loss + (mended.head.state === "blocked" ? ". It is blocked until you resume it" : ""));
+  if (reconciled.head !== runRecord) await entries.commit(...runs.replacing(stored, reconciled.head));
+  if (reconciled.loss !== undefined) {
+    onLoss(
+      id,
+      reconciled.loss + (reconciled.head.state === "blocked" ? ". It is blocked until you resume it" : ""),
+    );
   }
-  return mended.head;
+  return reconciled.head;
 }
 
-/** Tells the signals that the journal may still take from those that are spent. A restart has spent all but the unread signals. */
-function sorted(
+/**
+ * Splits the stored signals into those that the run may still receive, and those that it has consumed (`spent`). A
+ * restart has consumed all signals except those that it lists as unread.
+ */
+function classifySignals(
   stored: ReadonlyMap<string, StoredSignal>,
   { facts, entries }: Journal,
 ): Pick<RestoredRun, "signals" | "spent"> {
@@ -131,7 +142,10 @@ function sorted(
   return { signals, spent };
 }
 
-/** A journal without a head would keep its id from ever being started. */
+/**
+ * Removes journals and signals that have no run record. A leftover journal would prevent its id from ever being started
+ * again.
+ */
 async function removeOrphans(entries: RestoredEntries, ids: ReadonlySet<string>): Promise<void> {
   const { runs } = entries;
   for (const area of ["log", "in"] as const) {

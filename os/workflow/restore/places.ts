@@ -1,5 +1,5 @@
 /**
- * Rebuilds the gates and queues of a workflow's limit from the heads of its runs.
+ * Rebuilds the limiter states and queues of a workflow's limit from its run records.
  *
  * @module
  */
@@ -9,91 +9,98 @@ import type { Head, StoredHead } from "../store/head.ts";
 import { idOf } from "../store/keys.ts";
 import type { RestoredEntries } from "./entries.ts";
 
-/** What is mended of a stored gate. Its other fields are kept. */
-type Gate = Readonly<Record<"running" | "waiting" | "last", number>>;
+/** The fields of a stored limiter state that are repaired. Its other fields stay unchanged. */
+type LimiterCounts = Readonly<Record<"running" | "waiting" | "last", number>>;
 
-/** The runs that name one gate. */
-interface Holders {
+/** The runs whose records refer to one limiter state: how many hold a permit, and which are queued. */
+interface LimiterRuns {
   running: number;
   readonly queue: { readonly id: string; readonly queued: number }[];
 }
 
-/** The places at the gates of one workflow. */
+/** Rebuilds the limiter states and queues of one workflow. */
 export class Places {
   readonly #entries: RestoredEntries;
-  readonly #gates = new Map<string, Holders>();
-  /** The gates as they were before the first head was read. So no repair overwrites what a node does meanwhile. */
-  readonly #stored = new Map<string, { readonly gate: Gate; readonly revision: number }>();
+  readonly #runsByLimiter = new Map<string, LimiterRuns>();
+  /**
+   * The limiter states as they were before the first run record was read. Repairs depend on these revisions, so that
+   * they cannot overwrite what a node writes meanwhile.
+   */
+  readonly #storedLimiters = new Map<string, { readonly gate: LimiterCounts; readonly revision: number }>();
 
   constructor(entries: RestoredEntries) {
     this.#entries = entries;
   }
 
-  /** Reads which gates and queues there are. */
+  /** Reads which limiter states and queues exist. */
   async read(): Promise<void> {
     const { keys } = this.#entries.runs;
     for (const { key, value, revision } of await this.#entries.all(keys.of("gate"))) {
-      this.#stored.set(idOf(key), { gate: decode(value), revision });
-      this.#holdersOf(idOf(key));
+      this.#storedLimiters.set(idOf(key), { gate: decode(value), revision });
+      this.#runsOfLimiter(idOf(key));
     }
     for await (const page of this.#entries.pages(keys.of("queue"))) {
-      for (const { key } of page) this.#holdersOf(key.split("/").at(-2)!);
+      for (const { key } of page) this.#runsOfLimiter(key.split("/").at(-2)!);
     }
   }
 
-  /** Counts the place of a run. */
+  /** Counts a run as holding a permit of its limiter, or as queued there. */
   add({ id, head: { gate, queued } }: Omit<StoredHead, "revision">): void {
     if (gate === undefined) return;
-    if (queued === undefined) this.#holdersOf(gate).running++;
-    else this.#holdersOf(gate).queue.push({ id, queued });
+    if (queued === undefined) this.#runsOfLimiter(gate).running++;
+    else this.#runsOfLimiter(gate).queue.push({ id, queued });
   }
 
-  /** Makes the gates and queues agree with the runs that were added. */
+  /** Makes the limiter states and queues agree with the runs that were added. */
   async mend(now: number): Promise<void> {
-    for (const [name, holders] of this.#gates) await this.#mendGate(name, holders, now);
+    for (const [name, limiterRuns] of this.#runsByLimiter) await this.#repairLimiter(name, limiterRuns, now);
   }
 
-  async #mendGate(name: string, holders: Holders, now: number): Promise<void> {
+  async #repairLimiter(name: string, limiterRuns: LimiterRuns, now: number): Promise<void> {
     const entries = this.#entries;
     const { keys } = entries.runs;
-    const { gate = { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision = 0 } =
-      this.#stored.get(name) ?? {};
-    const unchanged = { key: keys.of("gate", name), revision };
-    const change = async (id: string, fields: Partial<Head>): Promise<void> => {
+    const { gate: limiter = { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision = 0 } =
+      this.#storedLimiters.get(name) ?? {};
+    const limiterUnchanged = { key: keys.of("gate", name), revision };
+    const updateRun = async (id: string, fields: Partial<Head>): Promise<void> => {
       const stored = await entries.runs.existing(id);
-      await entries.commit(unchanged, ...entries.runs.replacing(stored, { ...stored.head, ...fields }));
+      await entries.commit(
+        limiterUnchanged,
+        ...entries.runs.replacing(stored, { ...stored.head, ...fields }),
+      );
     };
-    const listed = new Map(
+    const queueEntries = new Map(
       (await entries.all(keys.under("queue", name))).map(({ key, value }) => [key, decode(value)]),
     );
-    let { running } = holders;
+    let { running } = limiterRuns;
     let waiting = 0;
-    let place = 0;
-    for (const { id, queued } of holders.queue.sort((a, b) => a.queued - b.queued)) {
-      // Only the code knows the limit. It allows at least as many runs as the gate has counted.
-      if (running < Math.max(1, gate.running)) {
+    let position = 0;
+    for (const { id, queued } of limiterRuns.queue.sort((a, b) => a.queued - b.queued)) {
+      // Admit queued runs up to the stored count of running runs. Only the code knows the real limit, but it allows at
+      // least that many.
+      if (running < Math.max(1, limiter.running)) {
         running++;
-        await change(id, { state: "running", due: now, queued: undefined, reason: undefined });
+        await updateRun(id, { state: "running", due: now, queued: undefined, reason: undefined });
         continue;
       }
       waiting++;
-      // A gate that was empty for a moment gives out the same numbers again.
-      place = Math.max(place + 1, queued);
-      if (place !== queued) await change(id, { queued: place });
-      const key = keys.queue(name, place);
-      if (listed.get(key) !== id) await entries.commit(unchanged, { key, value: encode(id) });
-      listed.delete(key);
+      // Make the positions unique, because a limiter that was empty for a moment assigns the same numbers again.
+      position = Math.max(position + 1, queued);
+      if (position !== queued) await updateRun(id, { queued: position });
+      const key = keys.queue(name, position);
+      if (queueEntries.get(key) !== id) await entries.commit(limiterUnchanged, { key, value: encode(id) });
+      queueEntries.delete(key);
     }
-    for (const key of listed.keys()) await entries.commit(unchanged, { key, value: null });
-    if (running === gate.running && waiting === gate.waiting && place <= gate.last) return;
+    for (const key of queueEntries.keys()) await entries.commit(limiterUnchanged, { key, value: null });
+    if (running === limiter.running && waiting === limiter.waiting && position <= limiter.last) return;
     const value = running === 0
       ? null
-      : encode({ ...gate, running, waiting, last: Math.max(place, gate.last) });
-    await entries.commit({ ...unchanged, value });
+      : encode({ ...limiter, running, waiting, last: Math.max(position, limiter.last) });
+    await entries.commit({ ...limiterUnchanged, value });
   }
 
-  #holdersOf(gate: string): Holders {
-    if (!this.#gates.has(gate)) this.#gates.set(gate, { running: 0, queue: [] });
-    return this.#gates.get(gate)!;
+  #runsOfLimiter(gate: string): LimiterRuns {
+    if (!this.#runsByLimiter.has(gate)) this.#runsByLimiter.set(gate, { running: 0, queue: [] });
+    return this.#runsByLimiter.get(gate)!;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Brings the head, the journal and the signals of one run into agreement. A backup that is no snapshot has each of them
- * from another moment. The journal decides: a step that it lacks runs again.
+ * Makes the run record, the journal and the signals of one run consistent. In a backup that is not a snapshot, each of
+ * them is from a different moment. The journal takes precedence: a step that is missing from it runs again.
  *
  * @module
  */
@@ -10,98 +10,117 @@ import { timeLineOf } from "../inspect/time_line.ts";
 import type { Fact } from "../replay/facts.ts";
 import type { Head, UnreadSignal } from "../store/head.ts";
 
-/** What a restore has brought of a run that has not ended. */
+/** The restored data of a run that has not ended. */
 export interface RestoredRun {
-  /** It may be older or newer than the facts. */
+  /** The run record, which may be older or newer than the journal. */
   readonly head: Head;
-  /** The facts up to the first entry that is missing. */
+  /** The journal entries up to the first gap. */
   readonly facts: readonly Fact[];
-  /** Whether the journal had entries after the missing entry. */
+  /** Whether the journal continued after a gap. */
   readonly hasGap: boolean;
-  /** The data of its stored signals, by digest. */
+  /** The data of the run's stored signals, by digest. */
   readonly signals: ReadonlyMap<string, Uint8Array>;
-  /** Its spent signals by digest, and whether the journal reaches the entry that has spent each. @default {none} */
+  /**
+   * The run's consumed signals, by digest. The value is whether the restored journal includes the entry that consumed
+   * the signal. @default {none}
+   */
   readonly spent?: ReadonlyMap<string, boolean>;
 }
 
-/** How a run goes on. */
+/** How a restored run continues. */
 export interface Reconciled {
-  /** The same object if the run is whole. */
+  /** The run record to store. It is the same object as before if the run needs no repair. */
   readonly head: Head;
-  /** The digests of signals to delete. A repeated `send` would otherwise be taken for a duplicate. */
+  /** The digests of the stored signals to delete. Otherwise a repeated `send` would be mistaken for a duplicate. */
   readonly strays: readonly string[];
-  /** What a person must know, because no node can make up for it. */
+  /** A description of what was lost. A person must be informed, because no node can recover it. */
   readonly loss?: string | undefined;
 }
 
-/** Returns the head with which a run continues, or is visibly blocked. */
+/** Returns the run record with which a restored run continues, or is visibly blocked. */
 export function reconcile(run: RestoredRun, now: number): Reconciled {
-  const { head, facts, hasGap } = run;
-  const { inbox, missing, strays } = matchSignals(run);
+  const { head: runRecord, facts, hasGap } = run;
+  const { inbox, missing, strays: straySignals } = matchSignals(run);
   const losses = new Set([
     ...hasGap ? ["a part of its journal, whose steps will run again"] : [],
     ...missing.map(({ signal }) => `the signal "${signal}", which must be sent again`),
-    ...strays.length > 0 ? ["a signal, which must be sent again"] : [],
+    ...straySignals.length > 0 ? ["a signal, which must be sent again"] : [],
   ]);
   const loss = losses.size === 0 ? undefined : `The backup lacks ${[...losses].join(", and ")}`;
-  const isInboxWhole = inbox.length === head.inbox.length;
-  // A run that has not begun keeps its turn under its limit.
-  if (((head.unclaimed && facts.length === 1) || head.requeued) && !hasGap) {
-    return { head: isInboxWhole ? head : { ...head, inbox }, strays, loss };
+  const isInboxUnchanged = inbox.length === runRecord.inbox.length;
+  // A run that has not begun keeps its position in the queue of its limit.
+  if (((runRecord.unclaimed && facts.length === 1) || runRecord.requeued) && !hasGap) {
+    return { head: isInboxUnchanged ? runRecord : { ...runRecord, inbox }, strays: straySignals, loss };
   }
-  const missesCancel = !head.canceled &&
+  const lacksCancellation = !runRecord.canceled &&
     facts.some(({ kind, value }) => (kind === "undo" || kind === "end") && value === undefined);
-  const disagrees = head.unclaimed || missesCancel || (head.state === "waiting" && !hasSameWaits(run));
-  if (loss === undefined && isInboxWhole && !disagrees) return { head, strays };
-  const begun: Head = {
-    ...head,
+  const isInconsistent = runRecord.unclaimed || lacksCancellation ||
+    (runRecord.state === "waiting" && !hasSameWaits(run));
+  if (loss === undefined && isInboxUnchanged && !isInconsistent) {
+    return { head: runRecord, strays: straySignals };
+  }
+  const resetRecord: Head = {
+    ...runRecord,
     inbox,
     owner: undefined,
     unclaimed: undefined,
     requeued: undefined,
     queued: undefined,
-    ...missesCancel && { canceled: true },
+    ...lacksCancellation && { canceled: true },
   };
   return {
     head: loss === undefined
-      ? { ...begun, due: now }
-      : { ...begun, state: "blocked", reason: loss, due: undefined },
-    strays,
+      ? { ...resetRecord, due: now }
+      : { ...resetRecord, state: "blocked", reason: loss, due: undefined },
+    strays: straySignals,
     loss,
   };
 }
 
-/** Whether a parked run waits for what its journal says. If not, nothing may ever wake it. */
+/**
+ * Whether the open tasks in a parked run's record match those in its journal. If they do not, the run might never be
+ * woken.
+ */
 function hasSameWaits({ head: { open = [] }, facts }: RestoredRun): boolean {
   const recorded = timeLineOf(facts).filter(({ outcome }) => outcome === "open");
   return recorded.length === open.length &&
     open.every(({ name, until }) => recorded.some((task) => task.name === name && task.until === until));
 }
 
-/** Each stored signal must be either unread or taken. For a fact that lacks the digest of its signal, data is compared. */
+/**
+ * Matches the stored signals with the run: each must be either unread or received. If a journal entry lacks the digest
+ * of its signal, the data is compared instead.
+ */
 function matchSignals(
-  { head, facts, signals, spent = new Map() }: RestoredRun,
+  { head: runRecord, facts, signals, spent = new Map() }: RestoredRun,
 ): Readonly<Record<"inbox" | "missing", readonly UnreadSignal[]> & Pick<Reconciled, "strays">> {
-  const named = new Set(facts.map((fact) => fact.kind === "ok" ? fact.digest : undefined));
-  const unread = head.inbox.filter(({ digest }) => !named.has(digest) && !spent.get(digest));
+  const receivedDigests = new Set(
+    facts.map((journalEntry) => journalEntry.kind === "ok" ? journalEntry.digest : undefined),
+  );
+  const unread = runRecord.inbox.filter(({ digest }) => !receivedDigests.has(digest) && !spent.get(digest));
   const data = new Map([...signals].map(([digest, value]) => [digest, toBase64(value)]));
-  const listed = new Set([...named, ...unread.map(({ digest }) => digest)]);
-  const unlisted = Map.groupBy(
-    [...data.keys()].filter((digest) => !listed.has(digest)),
+  const knownDigests = new Set([...receivedDigests, ...unread.map(({ digest }) => digest)]);
+  const unknownDigestsByData = Map.groupBy(
+    [...data.keys()].filter((digest) => !knownDigests.has(digest)),
     (digest) => data.get(digest),
   );
-  for (const fact of facts) {
-    if (fact.kind !== "ok" || fact.signal === undefined || fact.digest !== undefined) continue;
-    const taken = toBase64(fact.value!);
-    if (unlisted.get(taken)?.pop() !== undefined) continue;
+  for (const journalEntry of facts) {
+    if (
+      journalEntry.kind !== "ok" || journalEntry.signal === undefined || journalEntry.digest !== undefined
+    ) continue;
+    const receivedData = toBase64(journalEntry.value!);
+    if (unknownDigestsByData.get(receivedData)?.pop() !== undefined) continue;
     const index = unread.findIndex(({ signal, digest }) =>
-      signal === fact.signal && (data.get(digest) ?? taken) === taken
+      signal === journalEntry.signal && (data.get(digest) ?? receivedData) === receivedData
     );
     if (index >= 0) unread.splice(index, 1);
   }
   return {
     inbox: unread.filter(({ digest }) => data.has(digest)),
     missing: unread.filter(({ digest }) => !data.has(digest)),
-    strays: [...[...unlisted.values()].flat(), ...[...spent.keys()].filter((digest) => !spent.get(digest))],
+    strays: [
+      ...[...unknownDigestsByData.values()].flat(),
+      ...[...spent.keys()].filter((digest) => !spent.get(digest)),
+    ],
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Gives the step of a blocked run a new key, after an operator has found that the step has not taken effect. The old key stays
- * refused at the called service, and needs no permission there to be freed.
+ * Gives the step of a blocked run a new key, after an operator has found that the step has not taken effect. The called
+ * service keeps refusing the old key, so the operator needs no permission to free it there.
  *
  * @module
  */
@@ -13,22 +13,34 @@ import { publicId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
 
 /**
- * Returns the head of a run with a new key for the step or the undo that its reason names. The operator has checked only that one.
+ * Returns the run record with a new key for the step or undo that the run's `reason` names. Other steps keep their
+ * keys, because the operator has checked only that step.
  *
- * @throws {MuonError} `failed_precondition`, unless that step waits for an operator. A step that muon repeats by itself needs its
- * key, because its last attempt may have taken effect since the operator has looked.
+ * @throws {MuonError} `failed_precondition`, unless that step waits for an operator. A step that muon retries by itself
+ *   must keep its key, because its last attempt may have taken effect since the operator checked.
  */
-export async function withNewKey(runs: RunStore, { id, head }: Omit<StoredHead, "revision">): Promise<Head> {
-  const { step } = fieldsOf(head);
-  const waits = head.state === "blocked" && head.due === undefined;
-  const facts = waits ? (await runs.journal(id, head)).facts : [];
-  const last = facts.findLast((fact): fact is TaskFact => "name" in fact && fact.name === step);
-  if (last === undefined || !(last.type === "undo" || (last.type === "step" && last.kind === "retry"))) {
+export async function withNewKey(
+  runs: RunStore,
+  { id, head: runRecord }: Omit<StoredHead, "revision">,
+): Promise<Head> {
+  const { step } = fieldsOf(runRecord);
+  const waitsForOperator = runRecord.state === "blocked" && runRecord.due === undefined;
+  const facts = waitsForOperator ? (await runs.journal(id, runRecord)).facts : [];
+  const lastStepEntry = facts.findLast((journalEntry): journalEntry is TaskFact =>
+    "name" in journalEntry && journalEntry.name === step
+  );
+  if (
+    lastStepEntry === undefined ||
+    !(lastStepEntry.type === "undo" || (lastStepEntry.type === "step" && lastStepEntry.kind === "retry"))
+  ) {
     throw ownError(
       "failed_precondition",
       `The run "${publicId(id)}" has no step that waits for an operator, so no step gets a new key`,
     );
   }
-  const task = `${last.type} ${last.name}`;
-  return { ...head, newKeys: { ...head.newKeys, [task]: (head.newKeys?.[task] ?? 0) + 1 } };
+  const taskKey = `${lastStepEntry.type} ${lastStepEntry.name}`;
+  return {
+    ...runRecord,
+    newKeys: { ...runRecord.newKeys, [taskKey]: (runRecord.newKeys?.[taskKey] ?? 0) + 1 },
+  };
 }

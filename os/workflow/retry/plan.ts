@@ -15,81 +15,95 @@ import { publicId, storedId } from "../store/run_id.ts";
 import type { Entry, Patience } from "../store/run_store.ts";
 import { entriesIn, errorsIn, replayed, rewritten } from "./rewriting.ts";
 
-/** What a retry needs of a workflow. */
+/** The parts of a workflow's engine that a retry needs. */
 export type RetryingEngine = Pick<Sibling, "parts" | "worker">;
 
 /** What a retry changes in one run. */
 export interface Plan {
-  /** The workflow of the run. */
+  /** The engine of the run's workflow. */
   readonly engine: RetryingEngine;
   /** The run, which has ended. */
   readonly stored: StoredHead;
-  /** @default {the run needs no place under a limit} */
+  /** @default The name of the limiter state for the run's key. @default {no limit applies to the run} */
   readonly gate: string | undefined;
-  /** The entries to replace while the run still counts as ended. There may be too many for one commit. */
+  /** The journal batches to replace first, while the run still counts as ended. There may be too many for one commit. */
   readonly first: readonly Entry[];
-  /** The entries to replace together with the head. */
+  /** The journal batches to replace in the same commit as the run record. */
   readonly last: readonly Entry[];
-  /** The children that have failed the run, and those that it has canceled. */
+  /** The plans for the children whose errors made the run fail, and for the children that the run has canceled. */
   readonly children: readonly Plan[];
 }
 
 /**
  * Plans the retry of a run that has failed, or of a child that its parent has canceled.
  *
- * @throws {MuonError} As {@link refusal}.
+ * @throws {MuonError} The error of {@link refusal}, if the run cannot be retried.
  */
 export async function planOf(engine: RetryingEngine, stored: StoredHead, call: Patience): Promise<Plan> {
-  const { id, head } = stored;
-  const entries = await entriesOf(engine, stored);
-  // A child that was canceled before it began has no fact `undo`.
-  const undo = entries.find(({ facts }) => facts[0]?.kind === "undo");
-  const before = entries.filter(({ index }) => index < (undo?.index ?? Infinity));
-  const late = entries.filter(({ index }) => index > (undo?.index ?? Infinity));
-  const undone = tasksIn(late).find(({ type }) => type === "undo");
-  if (undone !== undefined) throw refusal(id, `it has run ${labelOf(undone)}`);
+  const { id, head: runRecord } = stored;
+  const batches = await readBatches(engine, stored);
+  // The `undo` entry may be missing: a child that was canceled before it began has none.
+  const undoBatch = batches.find(({ facts }) => facts[0]?.kind === "undo");
+  const batchesBeforeUndo = batches.filter(({ index }) => index < (undoBatch?.index ?? Infinity));
+  const batchesAfterUndo = batches.filter(({ index }) => index > (undoBatch?.index ?? Infinity));
+  const undoTaskEntry = taskEntriesIn(batchesAfterUndo).find(({ type }) => type === "undo");
+  if (undoTaskEntry !== undefined) throw refusal(id, `it has run ${labelOf(undoTaskEntry)}`);
 
-  const failure = undo?.facts[0]?.kind === "undo" ? undo.facts[0] : undefined;
-  // The method has failed because of this entry, so nothing depends on its errors. Earlier retries leave empty entries.
-  const cause = failure?.reason === undefined ? undefined : before.findLast(({ facts }) => facts.length > 0);
-  const repeated = new Set(errorsIn([...cause ? [cause] : [], ...late]));
+  const failure = undoBatch?.facts[0]?.kind === "undo" ? undoBatch.facts[0] : undefined;
+  // The last batch before the undos made the method fail, so no later entry depends on its errors. Skip the empty
+  // batches that earlier retries have left.
+  const causeBatch = failure?.reason === undefined
+    ? undefined
+    : batchesBeforeUndo.findLast(({ facts }) => facts.length > 0);
+  const errorsToRetry = new Set(errorsIn([...causeBatch ? [causeBatch] : [], ...batchesAfterUndo]));
   const step = failure && fieldsOf(failure).step;
-  const culprit = errorsIn(before).find(({ name }) => name === step);
-  if (culprit !== undefined && !repeated.has(culprit)) {
-    const goesOn = (errors: ReadonlySet<Fact>): Promise<boolean> =>
-      wouldGoOn(engine, stored, [...before, ...late].flatMap((entry) => rewritten(entry, errors).facts));
-    if (await goesOn(new Set([...repeated, culprit]))) repeated.add(culprit);
-    else if (!await goesOn(repeated)) {
-      throw refusal(id, `it has gone on after the error of ${labelOf(culprit)}`);
+  const failedStepEntry = errorsIn(batchesBeforeUndo).find(({ name }) => name === step);
+  if (failedStepEntry !== undefined && !errorsToRetry.has(failedStepEntry)) {
+    const continuesWith = (errors: ReadonlySet<Fact>): Promise<boolean> =>
+      wouldContinue(
+        engine,
+        stored,
+        [...batchesBeforeUndo, ...batchesAfterUndo].flatMap((batch) => rewritten(batch, errors).facts),
+      );
+    if (await continuesWith(new Set([...errorsToRetry, failedStepEntry]))) errorsToRetry.add(failedStepEntry);
+    else if (!await continuesWith(errorsToRetry)) {
+      throw refusal(id, `it has gone on after the error of ${labelOf(failedStepEntry)}`);
     }
   }
 
   const children: Plan[] = [];
-  for (const { child } of repeated) {
-    if (child !== undefined) children.push(...await childPlan(engine, child, call));
+  for (const { child } of errorsToRetry) {
+    if (child !== undefined) children.push(...await planChildRetry(engine, child, call));
   }
-  const changed = entries.filter(({ facts }) =>
-    facts.some((fact) => fact.kind === "cancel" || repeated.has(fact as TaskFact))
+  const changedBatches = batches.filter(({ facts }) =>
+    facts.some((journalEntry) =>
+      journalEntry.kind === "cancel" || errorsToRetry.has(journalEntry as TaskFact)
+    )
   );
   return {
     engine,
     stored,
-    gate: engine.parts.gates.nameFor(decode(entries[0]!.facts[0]!.value), head.parent),
-    first: changed.filter((entry) => entry !== cause).map((entry) => rewritten(entry, repeated)),
-    last: [...cause ? [rewritten(cause, repeated)] : [], ...undo ? [{ ...undo, facts: [] }] : []],
+    gate: engine.parts.gates.nameFor(decode(batches[0]!.facts[0]!.value), runRecord.parent),
+    first: changedBatches.filter((batch) => batch !== causeBatch).map((batch) =>
+      rewritten(batch, errorsToRetry)
+    ),
+    last: [
+      ...causeBatch ? [rewritten(causeBatch, errorsToRetry)] : [],
+      ...undoBatch ? [{ ...undoBatch, facts: [] }] : [],
+    ],
     children,
   };
 }
 
 /** Returns the error for a run that cannot be retried. */
-export function refusal(id: string, why: string): MuonError {
-  return new MuonError("failed_precondition", `The run "${publicId(id)}" cannot be retried: ${why}`, {
+export function refusal(id: string, reason: string): MuonError {
+  return new MuonError("failed_precondition", `The run "${publicId(id)}" cannot be retried: ${reason}`, {
     id: ERROR_ID,
   });
 }
 
-/** A child needs no plan if an earlier retry, which was interrupted, has already reached it. */
-async function childPlan(
+/** Returns the plan for a child. A child needs no plan if an earlier, interrupted retry has already continued it. */
+async function planChildRetry(
   parent: RetryingEngine,
   { workflow, id, account }: ChildRun,
   call: Patience,
@@ -103,26 +117,32 @@ async function childPlan(
   return state === "canceled" || state === "failed" ? [await planOf(engine, stored, call)] : [];
 }
 
-/** Returns the entries of a journal without its end. */
-async function entriesOf({ parts: { runs } }: RetryingEngine, { id, head }: StoredHead): Promise<Entry[]> {
-  const journal = await runs.journal(id, head);
-  if (journal.damage !== undefined || journal.entries !== head.lastEntry! + 1) {
+/** Returns the batches of a journal, without the last batch, which ends the run. */
+async function readBatches(
+  { parts: { runs } }: RetryingEngine,
+  { id, head: runRecord }: StoredHead,
+): Promise<Entry[]> {
+  const journal = await runs.journal(id, runRecord);
+  if (journal.damage !== undefined || journal.entries !== runRecord.lastEntry! + 1) {
     throw refusal(id, "it has just been changed, or its journal is damaged");
   }
-  return entriesIn(journal, head).slice(0, -1);
+  return entriesIn(journal, runRecord).slice(0, -1);
 }
 
-/** Whether the present code fits some facts, and does not fail with them. A request on the edge has no method to ask. */
-async function wouldGoOn(
-  { parts, worker: { method } }: RetryingEngine,
+/**
+ * Whether the current code can replay the journal entries without a mismatch or a failure. Returns `false` in a request
+ * on the edge, where the method is not available.
+ */
+async function wouldContinue(
+  { parts: dependencies, worker: { method } }: RetryingEngine,
   stored: StoredHead,
   facts: readonly Fact[],
 ): Promise<boolean> {
-  if (method === undefined || stored.head.version > parts.workflow.settings.version) return false;
-  const { mismatch, outcome } = await replayed({ parts, method }, stored, facts);
+  if (method === undefined || stored.head.version > dependencies.workflow.settings.version) return false;
+  const { mismatch, outcome } = await replayed({ parts: dependencies, method }, stored, facts);
   return mismatch === undefined && outcome?.as !== "failed";
 }
 
-function tasksIn(entries: readonly Entry[]): TaskFact[] {
-  return entries.flatMap(({ facts }) => facts.filter((fact) => "name" in fact));
+function taskEntriesIn(batches: readonly Entry[]): TaskFact[] {
+  return batches.flatMap(({ facts }) => facts.filter((journalEntry) => "name" in journalEntry));
 }

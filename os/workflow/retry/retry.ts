@@ -1,5 +1,6 @@
 /**
- * Lets a failed run go on. Its last errors become failed attempts, and its end is removed, so its steps keep their keys.
+ * Continues a failed run. Its last errors are rewritten as failed attempts, and its `end` entry is removed, so its
+ * steps keep their keys.
  *
  * @module
  */
@@ -13,7 +14,7 @@ import type { Entry, Patience } from "../store/run_store.ts";
 import { type Plan, planOf, refusal, type RetryingEngine } from "./plan.ts";
 
 /**
- * Makes a failed run due again, or lets it queue for its limit.
+ * Makes a failed run due again, or puts it into the queue of its limit.
  *
  * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
  */
@@ -23,7 +24,7 @@ export function retryRun(engine: RetryingEngine, id: string, call: Patience): Pr
     const stored = await runs.existing(id, call);
     const { parent, state } = stored.head;
     if (state !== "failed") throw refusal(id, `its state is ${state}`);
-    if (parent === undefined) return await carryOut(await planOf(engine, stored, call), call);
+    if (parent === undefined) return await applyRetryPlan(await planOf(engine, stored, call), call);
     throw refusal(
       id,
       `it is a child. Retry its parent, the run "${publicId(parent.id)}" of ${parent.workflow}`,
@@ -31,21 +32,21 @@ export function retryRun(engine: RetryingEngine, id: string, call: Patience): Pr
   });
 }
 
-/** Only the last commit changes what callers see, so a retry that is interrupted can be repeated. */
-async function carryOut(plan: Plan, call: Patience): Promise<void | typeof CONFLICT> {
+/** Applies a retry plan. Only the last commit changes what callers see, so an interrupted retry can be repeated. */
+async function applyRetryPlan(plan: Plan, call: Patience): Promise<void | typeof CONFLICT> {
   const { engine: { parts: { runs, gates, system: { clock } }, worker }, stored, gate } = plan;
-  const { id, head: ended } = stored;
-  const writing = ({ index, facts }: Entry): KvStep => ({
+  const { id, head: endedRecord } = stored;
+  const writeStepOf = ({ index, facts }: Entry): KvStep => ({
     key: runs.keys.log(id, index),
     value: encode(facts),
   });
-  for (const child of plan.children) if (await carryOut(child, call) === CONFLICT) return CONFLICT;
-  for (const entry of plan.first) {
-    if (await runs.commit([runs.unchanged(stored), writing(entry)], call) === undefined) return CONFLICT;
+  for (const child of plan.children) if (await applyRetryPlan(child, call) === CONFLICT) return CONFLICT;
+  for (const batch of plan.first) {
+    if (await runs.commit([runs.unchanged(stored), writeStepOf(batch)], call) === undefined) return CONFLICT;
   }
-  const entering = gate === undefined ? undefined : await gates.entering(gate, id);
-  const head: Head = {
-    ...ended,
+  const limiterEntry = gate === undefined ? undefined : await gates.entering(gate, id);
+  const runRecord: Head = {
+    ...endedRecord,
     ended: undefined,
     lastEntry: undefined,
     canceled: undefined,
@@ -54,17 +55,18 @@ async function carryOut(plan: Plan, call: Patience): Promise<void | typeof CONFL
     blocks: undefined,
     takeovers: undefined,
     state: "running",
-    rewrites: (ended.rewrites ?? 0) + 1,
+    rewrites: (endedRecord.rewrites ?? 0) + 1,
     due: Math.floor(clock.wall()),
-    // Preview 4 knows only new runs at a gate.
-    ...entering && { due: undefined, ...entering.admission, requeued: true, format: ended.format ?? 2 },
+    // Use at least format 2, because the release preview 4 expects only new runs at a limiter, not retried runs.
+    ...limiterEntry &&
+      { due: undefined, ...limiterEntry.admission, requeued: true, format: endedRecord.format ?? 2 },
   };
   const revision = await runs.commit([
-    ...runs.replacing(stored, head),
-    ...plan.last.map(writing),
-    { key: runs.keys.log(id, ended.lastEntry!), value: null },
-    ...entering?.steps ?? [],
+    ...runs.replacing(stored, runRecord),
+    ...plan.last.map(writeStepOf),
+    { key: runs.keys.log(id, endedRecord.lastEntry!), value: null },
+    ...limiterEntry?.steps ?? [],
   ], call);
   if (revision === undefined) return CONFLICT;
-  worker.expect(head.due);
+  worker.expect(runRecord.due);
 }

@@ -1,5 +1,5 @@
 /**
- * Takes back errors in a journal: they become failed attempts, so their tasks run again with the same keys.
+ * Rewrites errors in a journal as failed attempts, so that their tasks run again with the same keys.
  *
  * @module
  */
@@ -13,40 +13,49 @@ import type { Head, StoredHead } from "../store/head.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Entry, Journal } from "../store/run_store.ts";
 
-/** Splits a journal into its entries. */
+/** Splits a journal into its batches, each of which holds the entries of one commit. */
 export function entriesIn({ facts, lengths }: Journal, { firstEntry = 0 }: Head): Entry[] {
-  let taken = 0;
-  return lengths.map((length, at) => ({
-    index: firstEntry + at,
-    facts: facts.slice(taken, taken += length),
+  let offset = 0;
+  return lengths.map((length, position) => ({
+    index: firstEntry + position,
+    facts: facts.slice(offset, offset += length),
   }));
 }
 
-/** Turns some errors into failed attempts, and takes back the cancellations of children. */
+/** Returns a journal batch in which the given errors are failed attempts, and the cancellations of children are removed. */
 export function rewritten({ index, facts }: Entry, errors: ReadonlySet<Fact>): Entry {
   return {
     index,
-    facts: facts.filter(({ kind }) => kind !== "cancel").map((fact) => {
-      if (!errors.has(fact)) return fact;
-      const { value: _, ...attempt } = fact as TaskFact;
-      return { ...attempt, kind: "retry", until: fact.time };
+    facts: facts.filter(({ kind }) => kind !== "cancel").map((journalEntry) => {
+      if (!errors.has(journalEntry)) return journalEntry;
+      const { value: _, ...attempt } = journalEntry as TaskFact;
+      return { ...attempt, kind: "retry", until: journalEntry.time };
     }),
   };
 }
 
-/** Runs the present code on some facts of a run, to see whether they would fit. */
+/** Replays journal entries of a run with the current code, to check whether they match it. */
 export async function replayed(
-  { parts, method }: { readonly parts: EngineParts; readonly method: WorkflowMethod },
+  { parts: dependencies, method }: { readonly parts: EngineParts; readonly method: WorkflowMethod },
   { id, head: { version, begun } }: Omit<StoredHead, "revision">,
   facts: readonly Fact[],
 ): Promise<Replay> {
-  const inTurn = methodTurns(parts, parts.log.with({ run: publicId(id) }));
-  const replay = new Replay({ workflow: parts.workflow, method, id: publicId(id), version, begun, inTurn });
-  for (const fact of facts) await replay.apply(fact);
+  const runInTick = methodTurns(dependencies, dependencies.log.with({ run: publicId(id) }));
+  const replay = new Replay({
+    workflow: dependencies.workflow,
+    method,
+    id: publicId(id),
+    version,
+    begun,
+    inTurn: runInTick,
+  });
+  for (const journalEntry of facts) await replay.apply(journalEntry);
   return replay;
 }
 
-/** Returns the errors of tasks in some entries. */
-export function errorsIn(entries: readonly Entry[]): TaskFact[] {
-  return entries.flatMap(({ facts }) => facts.filter((fact): fact is TaskFact => fact.kind === "error"));
+/** Returns the `error` entries of the tasks in the given journal batches. */
+export function errorsIn(batches: readonly Entry[]): TaskFact[] {
+  return batches.flatMap(({ facts }) =>
+    facts.filter((journalEntry): journalEntry is TaskFact => journalEntry.kind === "error")
+  );
 }

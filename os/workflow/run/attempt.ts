@@ -1,5 +1,6 @@
 /**
- * One attempt of a step or of an undo: its context, its span, its timeout, and the fact that it results in.
+ * One attempt of a step or of an undo: its context, its span, its timeout, and the journal entry that records its
+ * result.
  *
  * @module
  */
@@ -39,34 +40,40 @@ import { isDeliberate } from "./uncaught_faults.ts";
 
 /** The run that an attempt belongs to. */
 export interface AttemptScope {
-  /** What all parts of the engine share. */
+  /** The dependencies of the workflow's engine. */
   readonly parts: EngineParts;
   /** The method, and what the context of a step needs. */
   readonly host: JobHost;
   /** The id under which the run is stored. */
   readonly id: string;
-  /** Has the metadata and the account that steps inherit. */
+  /** The run's first journal entry, which has the metadata and the account that steps inherit. */
   readonly start: StartFact;
-  /** As the option of the workflow. */
+  /** The run's effective `onFault` setting. */
   readonly onFault: "block" | "fail" | undefined;
-  /** Whether the run has the rules of the edition for errors. */
+  /** Whether only a deliberate error may fail the run, as the edition's rules require. */
   readonly judgesErrors: boolean;
-  /** As the field of the head. */
+  /** How often an operator has given each task a new key, from the run record. */
   readonly newKeys: Head["newKeys"];
 }
 
-/** With these, the called service lacks a deploy, or this service lacks valid credentials. */
-const SETUP_FAULTS: readonly Status[] = ["unimplemented", "unauthenticated"];
-/** The most characters of an error that a span gets. */
-const MAX_DETAIL = 10_000;
+/**
+ * The statuses that point to a setup problem: the called service has not been deployed with the method yet, or this
+ * service lacks valid credentials.
+ */
+const SETUP_FAULT_STATUSES: readonly Status[] = ["unimplemented", "unauthenticated"];
+/** The maximum length of an error message in a span. */
+const MAX_SPAN_DETAIL_LENGTH = 10_000;
 
-/** The context of a step. Its log names the run and the step, where that of an event names a topic. */
+/**
+ * The context of a step. Its logger adds the run and the step to each line, instead of the topic that an event's logger
+ * adds.
+ */
 class StepContext extends ServerCall implements HasCause {
   [CAUSE]: string | undefined;
   readonly #log: () => Logger;
 
-  constructor({ parts, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
-    const { member, settings: { errors } } = parts.workflow;
+  constructor({ parts: dependencies, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
+    const { member, settings: { errors } } = dependencies.workflow;
     super(host.server, {
       service: host.service,
       definition: { name: member, member, idempotent: true, errors },
@@ -76,7 +83,8 @@ class StepContext extends ServerCall implements HasCause {
       metadata: Metadata.trusted(new Map(start.metadata)),
       carrier,
     });
-    this.#log = () => parts.log.with({ run: publicId(id), [step.type]: step.name, trace: this.traceId });
+    this.#log = () =>
+      dependencies.log.with({ run: publicId(id), [step.type]: step.name, trace: this.traceId });
     if (start.account === undefined) return;
     this.values.set(ACCOUNT, decodeAccount(start.account));
     this.values.set(CARRIED, {
@@ -94,15 +102,15 @@ class StepContext extends ServerCall implements HasCause {
 export class Attempt implements Carrier {
   readonly peer = { address: "workflow" };
   readonly deadline: number | undefined;
-  /** Whether it has ended with a fault that blocks its run. */
+  /** Whether the attempt has ended with a fault that blocks its run. */
   blocksRun = false;
-  /** Whether that block must last until `resume`, because a call of the step may have taken effect. */
+  /** Whether the run must stay blocked until an operator resumes it, because a call of the step may have taken effect. */
   needsOperator = false;
   /** Whether `once` has refused a call of the step, because an earlier call may have taken effect. */
   hasUnknownOutcome = false;
   readonly #scope: AttemptScope;
   readonly #step: Step;
-  readonly #ended = Promise.withResolvers<unknown>();
+  readonly #result = Promise.withResolvers<unknown>();
   #controller: AbortController | undefined;
   #onFirstUse: (() => void) | undefined;
 
@@ -112,138 +120,157 @@ export class Attempt implements Carrier {
     this.deadline = step.timeout === Infinity ? undefined : scope.parts.system.clock.now() + step.timeout;
   }
 
-  /** Created when it is first read, as a signal costs more than an empty step. */
+  /**
+   * The attempt's abort signal. It is created on first use, because creating a signal costs more than running an empty
+   * step.
+   */
   get signal(): AbortSignal {
     if (this.#controller === undefined) this.#onFirstUse?.();
     return (this.#controller ??= new AbortController()).signal;
   }
 
-  /** Calls back once the work uses its signal, or now if it has done so. Until then, an abort cannot stop the work. */
+  /**
+   * Calls `callback` when the step's work first reads its signal, or immediately if it already has. Until then, an
+   * abort cannot stop the work.
+   */
   whenAbortable(callback: () => void): void {
     if (this.#controller === undefined) this.#onFirstUse = callback;
     else callback();
   }
 
-  /** Asks the work to end. */
+  /** Aborts the signal of the step's work. The attempt still waits for the work to end. */
   abort(reason: MuonError): void {
     (this.#controller ??= new AbortController()).abort(reason);
   }
 
-  /** Asks the work to end, and waits no longer for it. */
+  /** Aborts the signal of the step's work, and fails the attempt without waiting for the work. */
   giveUp(reason: MuonError): void {
-    this.#ended.reject(reason);
+    this.#result.reject(reason);
     this.abort(reason);
   }
 
-  /** Does the work, and returns what to record. Never rejects. */
+  /** Runs the step's work, and returns the journal entry to record. Never rejects. */
   async run(): Promise<TaskFact> {
     const { parts: { system: { clock }, workflow }, host: { recorder } } = this.#scope;
     const { type, name, timeout } = this.#step;
     const ctx = new StepContext(this.#scope, this.#step, this);
     const traceparent = ctx.metadata.get(TRACEPARENT)!;
     const endpoint = `${workflow.member}/${type === "undo" ? "undo " : ""}${name}`;
-    const what = { kind: "server", service: workflow.service, endpoint } as const;
+    const spanInfo = { kind: "server", service: workflow.service, endpoint } as const;
     if (recorder?.samples(isSampled(traceparent))) {
-      joinSpan(ctx, recorder.open(what, traceparent, ctx.metadata));
+      joinSpan(ctx, recorder.open(spanInfo, traceparent, ctx.metadata));
     }
     const began = Math.floor(clock.wall());
     const timer = timeout === Infinity ? undefined : clock.after(timeout, () => {
       const message = `The timeout of ${labelOf(this.#step)} is over after ${timeout} ms`;
       this.giveUp(new MuonError("deadline_exceeded", message, { id: ERROR_ID }));
     });
-    let end: SpanEnd = {};
+    let spanEnd: SpanEnd = {};
     let failure: unknown;
     let hasReturned = false;
     try {
-      (ctx.span?.within?.(() => this.#work(ctx)) ?? this.#work(ctx)).then(
-        this.#ended.resolve,
-        this.#ended.reject,
+      (ctx.span?.within?.(() => this.#runWork(ctx)) ?? this.#runWork(ctx)).then(
+        this.#result.resolve,
+        this.#result.reject,
       );
-      clock.track?.(this.#ended.promise);
-      const output = await this.#ended.promise;
+      clock.track?.(this.#result.promise);
+      const output = await this.#result.promise;
       hasReturned = true;
       const value = type === "undo" ? undefined : encodeValue(output, `output of ${labelOf(this.#step)}`);
       return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };
     } catch (thrown) {
       const error = MuonError.from(thrown);
       failure = this.#controller === undefined ? thrown : unwrapAbort(thrown, this.#controller.signal);
-      const shown = failure === thrown ? error : MuonError.from(failure);
-      end = { status: shown.status, detail: shown.detail.slice(0, MAX_DETAIL) };
+      const reportedError = failure === thrown ? error : MuonError.from(failure);
+      spanEnd = {
+        status: reportedError.status,
+        detail: reportedError.detail.slice(0, MAX_SPAN_DETAIL_LENGTH),
+      };
       ctx.log.warn(`${type} failed`, {
         attempt: this.#step.failures + 1,
         error: loggable(failure),
         ...hintFor(thrown),
       });
-      if (ctx.span === undefined) recorder?.keep({ ...what, ...end, ms: clock.wall() - began }, traceparent);
+      if (ctx.span === undefined) {
+        recorder?.keep({ ...spanInfo, ...spanEnd, ms: clock.wall() - began }, traceparent);
+      }
       this.hasUnknownOutcome = hasUnknownOutcome(error);
       this.blocksRun = this.#isBlockedBy(error, hasReturned);
       this.needsOperator = this.blocksRun && this.#scope.judgesErrors && this.hasUnknownOutcome;
       return {
-        ...this.#factOf(error, () => this.#chosenPause(thrown, ctx.log)),
+        ...this.#failureEntryOf(error, () => this.#customRetryDelay(thrown, ctx.log)),
         began,
         reason: reasonOf(thrown),
         ...this.needsOperator && { neededOperator: true },
       };
     } finally {
       timer?.cancel();
-      ctx.span?.end(end, failure);
+      ctx.span?.end(spanEnd, failure);
     }
   }
 
-  async #work(ctx: StepContext): Promise<unknown> {
+  async #runWork(ctx: StepContext): Promise<unknown> {
     const { parts: { workflow }, id, start, newKeys } = this.#scope;
     const { type, name, work, undo, output, failures } = this.#step;
-    const keyOf = (type: Step["type"]): string => {
-      const round = newKeys?.[`${type} ${name}`];
-      const task = round === undefined ? [type, name] : [type, name, round];
+    const stepKeyOf = (type: Step["type"]): string => {
+      const newKeyCount = newKeys?.[`${type} ${name}`];
+      const task = newKeyCount === undefined ? [type, name] : [type, name, newKeyCount];
       return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...task);
     };
-    const attempt = { key: keyOf(type), attempt: failures + 1 };
+    const attempt = { key: stepKeyOf(type), attempt: failures + 1 };
     ctx[CAUSE] = attempt.key;
     return await (type === "step"
       ? work(ctx, attempt)
-      : undo!(ctx, decode(output), { ...attempt, stepKey: keyOf("step") }));
+      : undo!(ctx, decode(output), { ...attempt, stepKey: stepKeyOf("step") }));
   }
 
-  /** @param hasReturned Whether the work has succeeded, so that the error is about its output. */
+  /** @param hasReturned Whether the work itself has succeeded, so that the error concerns its output. */
   #isBlockedBy(error: MuonError, hasReturned: boolean): boolean {
     const { type, retry, failures, hasOwnAttempts, neededOperator } = this.#step;
-    const isLast = failures + 1 >= retry.attempts;
+    const isLastAttempt = failures + 1 >= retry.attempts;
     if (this.#scope.onFault !== "block") return false;
-    // A `catch` would take such an error for a refusal, and might charge another card.
-    const isUnknown = this.#scope.judgesErrors && this.hasUnknownOutcome && !isDeliberate(error);
-    // Otherwise each `resume` would use up an attempt, until the last one throws.
-    if (isLast && hasOwnAttempts) return isUnknown && neededOperator === true;
+    // An unknown outcome must not reach the method. A `catch` would mistake the error for a refusal, and might, for
+    // example, charge another card.
+    const isOutcomeUnknown = this.#scope.judgesErrors && this.hasUnknownOutcome && !isDeliberate(error);
+    // If the step has already needed an operator, an unknown outcome blocks the run even after the last attempt.
+    // Otherwise each `resume` would use up an attempt, until the last attempt throws.
+    if (isLastAttempt && hasOwnAttempts) return isOutcomeUnknown && neededOperator === true;
     // Any other error of an undo is recorded, and the run then waits for `resume`.
-    if (type === "undo") return isLast && isFailure(error) && !this.hasUnknownOutcome;
-    if (isFailure(error)) return isLast;
-    if (isUnknown) return true;
-    // A value that a schema refuses is seldom an answer: a field is misspelt, or two services have different releases.
-    const isMisfit = error.details?.some((detail) => detail.type === "muon.Issues") === true;
+    if (type === "undo") return isLastAttempt && isFailure(error) && !this.hasUnknownOutcome;
+    if (isFailure(error)) return isLastAttempt;
+    if (isOutcomeUnknown) return true;
+    // Treat a schema violation as a fault. It is seldom a deliberate response: usually a field is misspelt, or two
+    // services run different releases.
+    const isSchemaViolation = error.details?.some((detail) => detail.type === "muon.Issues") === true;
     return hasReturned ||
-      ((isMisfit || SETUP_FAULTS.includes(error.status)) && declaredOf(error) === undefined);
+      ((isSchemaViolation || SETUP_FAULT_STATUSES.includes(error.status)) && declaredOf(error) === undefined);
   }
 
-  #factOf(error: MuonError, chosenPause: () => number | undefined): TaskFact {
+  #failureEntryOf(error: MuonError, customRetryDelay: () => number | undefined): TaskFact {
     const { clock, random } = this.#scope.parts.system;
     const { type, name, retry, failures } = this.#step;
     const time = Math.floor(clock.wall());
-    // The head says when a blocked run is tried again, so the step is due as soon as the run is resumed.
+    // Make the step due immediately, so that it runs as soon as the run is resumed. The run record determines when a
+    // blocked run is tried again.
     if (this.blocksRun) return { kind: "retry", type, name, time, until: time };
     if (!isFailure(error) || failures + 1 >= retry.attempts) {
       return { kind: "error", type, name, time, value: encodeError(error) };
     }
-    // Beyond 2 ** 1023, a backoff of 0 would give NaN.
-    const pause = chosenPause() ?? retryDelay(retry, Math.min(failures + 1, 1_000), random.next());
-    return { kind: "retry", type, name, time, until: time + Math.ceil(pause) };
+    // Cap the attempt number, because the backoff factor overflows beyond 2 ** 1023, and a backoff of 0 would then give
+    // NaN.
+    const delay = customRetryDelay() ?? retryDelay(retry, Math.min(failures + 1, 1_000), random.next());
+    return { kind: "retry", type, name, time, until: time + Math.ceil(delay) };
   }
 
-  /** The pause may come from the header of another server, so a wrong value must not stop the step. */
-  #chosenPause(thrown: unknown, log: Logger): number | undefined {
+  /**
+   * Returns the delay that the step's `retryAfter` chooses. An invalid value is logged and ignored, because it may come
+   * from another server's header, and must not stop the step.
+   */
+  #customRetryDelay(thrown: unknown, log: Logger): number | undefined {
     try {
-      const pause = this.#step.retryAfter?.(thrown);
-      if (pause === undefined || Number.isFinite(pause)) return pause && Math.max(0, pause);
-      throw new RangeError(`It must return a number of ms, or undefined: it returned ${valueText(pause)}`);
+      const delay = this.#step.retryAfter?.(thrown);
+      if (delay === undefined || Number.isFinite(delay)) return delay && Math.max(0, delay);
+      throw new RangeError(`It must return a number of ms, or undefined: it returned ${valueText(delay)}`);
     } catch (error) {
       log.warn("retryAfter has failed; the step gets its usual pause", { error: loggable(error) });
       return undefined;
@@ -251,7 +278,10 @@ export class Attempt implements Carrier {
   }
 }
 
-/** Says what the method will not see of an error. Giving it more would change what existing methods do. */
+/**
+ * Returns a log hint if the error has fields that the method will not receive. They are not passed on, because that
+ * would change what existing methods do.
+ */
 function hintFor(thrown: unknown): { readonly hint?: string } {
   const isSubclass = thrown instanceof MuonError && thrown.constructor !== MuonError;
   if (!isSubclass && !isPlainObject(thrown)) return {};

@@ -1,5 +1,5 @@
 /**
- * Decides what a run must do next for its children. No I/O.
+ * Decides what a run must do next for its children. This module does no I/O.
  *
  * @module
  */
@@ -7,46 +7,63 @@
 import type { Call } from "../replay/tasks.ts";
 import type { Head } from "../store/head.ts";
 
-/** Work on the runs of some calls. */
+/** A child task: one action that a parent performs on the child runs of several calls. */
 export interface Errand {
-  /** `collect` reads the results of children. `check` looks for children that have ended without a notice. */
+  /**
+   * The action. `collect` reads the results of children. `check` finds children that have ended without notifying the
+   * parent.
+   */
   readonly to: "start" | "collect" | "cancel" | "check";
-  /** The calls that it is for. */
+  /** The calls whose children the action applies to. */
   readonly calls: readonly Call[];
 }
 
-/** The next errand, and its time. */
+/** The next child task, and when it is due. */
 export interface DueErrand {
   /** What to do. */
   readonly errand: Errand;
-  /** It may be in the past, if no node was running: a child that has ended in time still wins its race. */
+  /**
+   * When the child task is due. The time may be in the past if no node was running, so that a child that ended in time
+   * still wins its race.
+   */
   readonly at: number;
 }
 
-/** The most children that are started, read or canceled at a time. A commit has 100 steps, and a start needs 3. */
+/**
+ * The maximum number of children that are started, read or canceled at a time. A commit may have 100 steps, and
+ * starting a child needs 3.
+ */
 export const MOST_CHILDREN = 30;
-/** The shortest and the longest time between two checks, in ms. */
-const CHECK = { first: 60_000, longest: 86_400_000 } as const;
+/**
+ * The shortest and the longest interval between two checks for children that have ended without notifying their parent,
+ * in ms.
+ */
+const CHILD_CHECK_INTERVAL = { first: 60_000, longest: 86_400_000 } as const;
 
 /**
- * Returns the next errand for the open calls of a run.
+ * Returns the next child task for the open calls of a run.
  *
  * @param until Children that have ended after this time are left for later.
  */
 export function nextErrand(
   calls: readonly Call[],
-  { head, isUndoing, now, until }:
+  { head: runRecord, isUndoing, now, until }:
     & Readonly<Record<"now" | "until", number>>
     & { readonly head: Head; readonly isUndoing: boolean },
 ): DueErrand | undefined {
   if (calls.length === 0) return undefined;
   const unstarted = calls.filter(({ child }) => child === undefined);
-  const byTag = new Map(calls.flatMap((call) => call.child === undefined ? [] : [[call.tag, call]]));
-  const notices = (head.notices ?? []).filter(({ call, time }) => byTag.has(call) && time <= until);
-  // Starts come first, but each end of a child writes all notices again.
+  const startedCallsByTag = new Map(
+    calls.flatMap((call) => call.child === undefined ? [] : [[call.tag, call]]),
+  );
+  const notices = (runRecord.notices ?? []).filter(({ call, time }) =>
+    startedCallsByTag.has(call) && time <= until
+  );
+  // Start children before collecting results, unless many notifications have piled up: each child that ends rewrites
+  // all notifications in the run record.
   if (notices.length >= (unstarted.length === 0 ? 1 : MOST_CHILDREN)) {
-    const ended = notices.slice(0, MOST_CHILDREN).map(({ call }) => byTag.get(call)!);
-    return { errand: { to: "collect", calls: ended }, at: Math.min(now, notices[0]!.time) };
+    const endedCalls = notices.slice(0, MOST_CHILDREN).map(({ call }) => startedCallsByTag.get(call)!);
+    return { errand: { to: "collect", calls: endedCalls }, at: Math.min(now, notices[0]!.time) };
   }
   if (unstarted.length > 0) {
     return { errand: { to: "start", calls: unstarted.slice(0, MOST_CHILDREN) }, at: now };
@@ -55,11 +72,15 @@ export function nextErrand(
   if (uncanceled.length > 0) {
     return { errand: { to: "cancel", calls: uncanceled.slice(0, MOST_CHILDREN) }, at: now };
   }
-  return { errand: { to: "check", calls }, at: nextCheck(calls, head) };
+  return { errand: { to: "check", calls }, at: nextCheckTime(calls, runRecord) };
 }
 
-/** A restore, a failover or a node of preview 4 can end or lose a child without a notice. The checks become rarer. */
-function nextCheck(calls: readonly Call[], { checked = 0 }: Head): number {
-  const oldest = calls.reduce((earliest, { began }) => Math.min(earliest, began!), Infinity);
-  return checked + Math.min(Math.max(CHECK.first, checked - oldest), CHECK.longest);
+/**
+ * Returns when to check the children next. The checks become rarer over time. They are needed because a restore, a
+ * failover or a node of the release preview 4 can end or lose a child without a notification.
+ */
+function nextCheckTime(calls: readonly Call[], { checked = 0 }: Head): number {
+  const oldestStart = calls.reduce((earliest, { began }) => Math.min(earliest, began!), Infinity);
+  return checked +
+    Math.min(Math.max(CHILD_CHECK_INTERVAL.first, checked - oldestStart), CHILD_CHECK_INTERVAL.longest);
 }

@@ -1,6 +1,6 @@
 /**
- * Starts, reads and cancels the children of a run. The owner of the run commits what comes of it, so a child is stored in the
- * same commit as the fact of its call.
+ * Starts, reads and cancels the children of a run. The run's owner commits the results, so a child is stored in the
+ * same commit as the journal entry of its call.
  *
  * @module
  */
@@ -30,55 +30,58 @@ import { LONGEST_ID, publicId, storedId } from "../store/run_id.ts";
 import type { Patience } from "../store/run_store.ts";
 import { type Errand, MOST_CHILDREN } from "./calls.ts";
 
-/** The run whose children are meant. */
+/** The parent run on whose children a child task works. */
 export interface Family {
-  /** What all parts of its engine share. */
+  /** The dependencies of the parent's engine. */
   readonly parts: EngineParts;
-  /** Its stored id. */
+  /** The id under which the parent is stored. */
   readonly id: string;
-  /** Its head. */
+  /** The parent's run record. */
   readonly head: Head;
-  /** Has the metadata and the account that its children inherit. */
+  /** The parent's first journal entry, which has the metadata and the account that its children inherit. */
   readonly start: StartFact;
-  /** Whether it has failed or is canceled. */
+  /** Whether the parent has failed or is canceled. */
   readonly isUndoing: boolean;
-  /** Limits the waits for the store. */
+  /** The timeout for store operations. */
   readonly patience: Patience;
-  /** The present time, in ms since the epoch. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
 }
 
-/** What blocks a run as soon as its running steps have ended. */
+/** A problem with a child call, which blocks the parent as soon as its running steps have ended. */
 export interface CallFault {
-  /** For people. */
+  /** A description of the problem, for people. */
   readonly reason: string;
-  /** Recorded with the block. Such a run waits for an operator. @default {the run is tried again later} */
+  /**
+   * A journal entry to record together with the block. If it is set, the run waits for an operator.
+   * @default {the run is tried again later}
+   */
   readonly fact?: TaskFact;
 }
 
-/** What to commit after an errand. */
+/** What to commit after a child task. */
 export interface Report {
-  /** The facts of the calls. */
+  /** The journal entries of the calls. */
   readonly facts: readonly TaskFact[];
-  /** The new notices of the head. @default {they stay} */
+  /** The new list of child notifications for the run record. @default {the list is unchanged} */
   readonly notices?: readonly Notice[];
-  /** The steps that store children. */
+  /** The commit steps that store new children. */
   readonly steps?: readonly KvStep[];
-  /** Call it after the commit. */
+  /** A function to call after the commit has succeeded. */
   readonly onCommit?: () => void;
-  /** If it is set, there is nothing to commit. */
+  /** A problem that blocks the run. If it is set, there is nothing to commit. */
   readonly fault?: CallFault;
 }
 
-/** Prepares the commit of an errand. It can be repeated. */
-export function perform(family: Family, { to, calls }: Errand): Promise<Report> {
-  return { start, collect, cancel, check }[to](family, calls);
+/** Performs a child task, and returns what to commit. It is safe to repeat. */
+export function perform(parentRun: Family, { to, calls }: Errand): Promise<Report> {
+  return { start, collect, cancel, check }[to](parentRun, calls);
 }
 
-/** Starts the first child, and as many of the next as can share its commit. */
-async function start(family: Family, calls: readonly Call[]): Promise<Report> {
-  const together = canShareCommit(family, calls);
-  const reports = await Promise.all(together.map((call) => startOne(family, call)));
+/** Starts the first child, and as many of the following children as can share its commit. */
+async function start(parentRun: Family, calls: readonly Call[]): Promise<Report> {
+  const callsInCommit = callsSharingCommit(parentRun, calls);
+  const reports = await Promise.all(callsInCommit.map((call) => startChild(parentRun, call)));
   const steps = reports.flatMap(({ steps = [] }) => steps);
   const bytes = steps.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
   if (bytes > MAX_VALUE || reports.some(({ fault, notices }) => (fault ?? notices) !== undefined)) {
@@ -91,58 +94,69 @@ async function start(family: Family, calls: readonly Call[]): Promise<Report> {
   };
 }
 
-/** A commit can change each key only once, so it has at most one child with a limit, and no id twice. */
-function canShareCommit({ parts }: Family, calls: readonly Call[]): readonly Call[] {
+/**
+ * Returns the first calls whose children can be started in one commit. A commit can change each key only once, so it
+ * has at most one child with a limit, and no id twice.
+ */
+function callsSharingCommit({ parts: dependencies }: Family, calls: readonly Call[]): readonly Call[] {
   let bytes = 0;
   const end = calls.findIndex(({ workflow, id, input }, index) =>
-    parts.findSibling(workflow)?.parts.workflow.settings.limit !== undefined ||
+    dependencies.findSibling(workflow)?.parts.workflow.settings.limit !== undefined ||
     (id !== undefined && calls.findIndex((other) => other.id === id) < index) ||
     (bytes += input.length) > MAX_VALUE / 2
   );
   return end < 0 ? calls : calls.slice(0, Math.max(1, end));
 }
 
-async function startOne(family: Family, call: Call): Promise<Report> {
-  const { parts, id, head, start: { metadata, account, isCaused }, patience, now } = family;
+async function startChild(parentRun: Family, call: Call): Promise<Report> {
+  const {
+    parts: dependencies,
+    id,
+    head: runRecord,
+    start: { metadata, account, isCaused },
+    patience: storeCallOptions,
+    now,
+  } = parentRun;
   const { workflow, tag } = call;
   const parent: Parent = {
-    workflow: parts.workflow.member,
+    workflow: dependencies.workflow.member,
     id,
     call: tag,
-    places: parts.gates.placesOf(head),
-    onFault: onFaultOf(parts, head),
+    places: dependencies.gates.placesOf(runRecord),
+    onFault: onFaultOf(dependencies, runRecord),
   };
-  const engine = parts.findSibling(workflow);
+  const engine = dependencies.findSibling(workflow);
   if (engine === undefined) {
-    return refused(call, `${parts.workflow.service} has no workflow ${valueText(workflow)}`);
+    return cannotBeginResult(call, `${dependencies.workflow.service} has no workflow ${valueText(workflow)}`);
   }
   let input: CheckedInput;
   try {
     input = await inputOf(engine.parts, decode(call.input), parent);
   } catch (error) {
-    return refused(call, reasonOf(error));
+    return cannotBeginResult(call, reasonOf(error));
   }
   const { runs, workflow: { member, settings } } = engine.parts;
-  const starter = head.account ?? accountAt(family.start);
+  const starterAccount = runRecord.account ?? accountAt(parentRun.start);
   const child: ChildRun = {
     workflow: member,
     id: call.id ?? defaultId(publicId(id), call),
-    ...settings.perAccount && starter !== undefined && { account: starter },
+    ...settings.perAccount && starterAccount !== undefined && { account: starterAccount },
   };
   const childId = storedId(child.id, child.account);
-  const opened: TaskFact = { ...factOf(call, "open", now), child };
-  const existing = await runs.head(childId, patience);
-  const isOwn = existing?.head.parent?.call === tag;
-  // A restore may have brought the head of a child that has ended, but not its result.
-  const isLost = isOwn && existing.head.ended !== undefined &&
-    await endOf(runs, existing, patience) === undefined;
+  const openEntry: TaskFact = { ...callEntryOf(call, "open", now), child };
+  const existing = await runs.head(childId, storeCallOptions);
+  const isChildOfThisCall = existing?.head.parent?.call === tag;
+  // A restore may have brought back the run record of an ended child without its result. Delete such a child, and start
+  // it again.
+  const isLost = isChildOfThisCall && existing.head.ended !== undefined &&
+    await endOf(runs, existing, storeCallOptions) === undefined;
   if (existing?.head.deleting || isLost) await deleteRun(runs, existing);
-  else if (isOwn) return { facts: [opened], notices: noticing(family, [call]) };
+  else if (isChildOfThisCall) return { facts: [openEntry], notices: withNoticesFor(parentRun, [call]) };
   else if (existing !== undefined) {
     const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
-    return { facts: [failureOf(call, new MuonError("already_exists", text, { id: ERROR_ID }), now)] };
+    return { facts: [errorEntryOf(call, new MuonError("already_exists", text, { id: ERROR_ID }), now)] };
   }
-  const fact = {
+  const startEntry = {
     kind: "start",
     value: input.value,
     metadata,
@@ -153,23 +167,26 @@ async function startOne(family: Family, call: Call): Promise<Report> {
   const created = await creating(engine.parts, {
     ...input,
     id: childId,
-    fact,
-    account: starter,
+    fact: startEntry,
+    account: starterAccount,
     parent,
-    parentHead: head,
+    parentHead: runRecord,
   });
   return {
-    facts: [opened],
+    facts: [openEntry],
     steps: [...runs.replacing({ id: childId, revision: 0 }, created.head), ...created.steps],
     onCommit: () => engine.worker.expect(created.head.due),
   };
 }
 
-function refused(call: Call, why: string): Report {
-  return { facts: [], fault: { reason: `Cannot begin ${labelOf(call)}: ${why}` } };
+function cannotBeginResult(call: Call, reason: string): Report {
+  return { facts: [], fault: { reason: `Cannot begin ${labelOf(call)}: ${reason}` } };
 }
 
-/** The tag keeps the children of each start and restart apart, and keeps strangers from taking the id first. */
+/**
+ * Returns the default id of a child. The call's tag makes the id unique for each start and restart of the parent, and
+ * prevents other callers from taking the id first.
+ */
 function defaultId(parentId: string, { name, tag }: Call): string {
   const suffix = `/${tag.slice(0, 12)}`;
   const characters = [...`${parentId}/${name}`].slice(0, LONGEST_ID);
@@ -177,87 +194,97 @@ function defaultId(parentId: string, { name, tag }: Call): string {
   return characters.join("") + suffix;
 }
 
-async function collect(family: Family, calls: readonly Call[]): Promise<Report> {
-  const found = await Promise.all(calls.map((call) => resultOf(family, call)));
-  const facts = found.filter((fact) => fact !== undefined);
+async function collect(parentRun: Family, calls: readonly Call[]): Promise<Report> {
+  const results = await Promise.all(calls.map((call) => readChildResult(parentRun, call)));
+  const facts = results.filter((journalEntry) => journalEntry !== undefined);
   const missing = facts.find(({ kind }) => kind === "retry");
   if (missing !== undefined) return { facts: [], fault: { reason: missing.reason!, fact: missing } };
-  // A call with a fact keeps its notice until the fact is recorded, as an entry may not have room for all facts.
-  const running = new Set(calls.filter((_, index) => found[index] === undefined).map(({ tag }) => tag));
-  return { facts, notices: (family.head.notices ?? []).filter(({ call }) => !running.has(call)) };
+  // Keep a call's notification until its journal entry is recorded, because one commit may not have capacity for all
+  // entries.
+  const runningTags = new Set(calls.filter((_, index) => results[index] === undefined).map(({ tag }) => tag));
+  return { facts, notices: (parentRun.head.notices ?? []).filter(({ call }) => !runningTags.has(call)) };
 }
 
-/** Returns the fact that a child results in; `undefined` if it has not ended. */
-async function resultOf(family: Family, call: Call): Promise<TaskFact | undefined> {
-  const { parts, isUndoing, patience, now } = family;
+/** Returns the journal entry for a child's result, or `undefined` if the child has not ended. */
+async function readChildResult(parentRun: Family, call: Call): Promise<TaskFact | undefined> {
+  const { parts: dependencies, isUndoing, patience: storeCallOptions, now } = parentRun;
   const { workflow, id } = call.child!;
-  const stored = await childOf(family, call);
+  const stored = await readChild(parentRun, call);
   if (stored !== undefined && stored.head.ended === undefined) return undefined;
-  const end = stored && await endOf(parts.runs.ofSibling(workflow), stored, patience);
+  const end = stored && await endOf(dependencies.runs.ofSibling(workflow), stored, storeCallOptions);
   if (end === undefined) {
     const missing = `The child "${id}" of ${workflow} has been deleted or lost`;
-    if (isUndoing) return failureOf(call, new MuonError("not_found", missing, { id: ERROR_ID }), now);
-    return { ...factOf(call, "retry", now), reason: `${missing}. To start it again, resume this run` };
+    if (isUndoing) return errorEntryOf(call, new MuonError("not_found", missing, { id: ERROR_ID }), now);
+    return { ...callEntryOf(call, "retry", now), reason: `${missing}. To start it again, resume this run` };
   }
-  if (end.state === "done") return { ...factOf(call, "ok", now), value: end.value };
+  if (end.state === "done") return { ...callEntryOf(call, "ok", now), value: end.value };
   const failure = end.state === "failed"
-    ? { ...factOf(call, "error", now), value: end.value, reason: stored!.head.reason! }
-    : failureOf(call, canceledError(id), now);
+    ? { ...callEntryOf(call, "error", now), value: end.value, reason: stored!.head.reason! }
+    : errorEntryOf(call, canceledError(id), now);
   return { ...failure, child: call.child!, ...stored!.head.hasUndone && { hasUndone: true } };
 }
 
-/** Each child gets a notice: it may have ended already. */
-async function cancel(family: Family, calls: readonly Call[]): Promise<Report> {
-  const { parts, patience, now } = family;
-  const unknown: string[] = [];
+/** Cancels children. The parent gets a notification for each child, because the child may have ended already. */
+async function cancel(parentRun: Family, calls: readonly Call[]): Promise<Report> {
+  const { parts: dependencies, patience: storeCallOptions, now } = parentRun;
+  const uncancelable: string[] = [];
   await Promise.all(calls.map(async (call) => {
-    const stored = await childOf(family, call);
+    const stored = await readChild(parentRun, call);
     if (stored === undefined || stored.head.ended !== undefined) return;
     const { workflow, id } = call.child!;
-    const engine = parts.findSibling(workflow);
+    const engine = dependencies.findSibling(workflow);
     if (engine === undefined) {
-      return void unknown.push(`the child "${id}": this code lacks its workflow ${workflow}`);
+      return void uncancelable.push(`the child "${id}": this code lacks its workflow ${workflow}`);
     }
     try {
-      await engine.operations.cancel({ id: stored.id, byParent: true }, patience);
+      await engine.operations.cancel({ id: stored.id, byParent: true }, storeCallOptions);
     } catch (error) {
       if (!["failed_precondition", "not_found"].includes(MuonError.from(error).status)) throw error;
     }
   }));
-  if (unknown.length > 0) return { facts: [], fault: { reason: `Cannot cancel ${unknown[0]}` } };
-  return { facts: calls.map((call) => factOf(call, "cancel", now)), notices: noticing(family, calls) };
+  if (uncancelable.length > 0) return { facts: [], fault: { reason: `Cannot cancel ${uncancelable[0]}` } };
+  return {
+    facts: calls.map((call) => callEntryOf(call, "cancel", now)),
+    notices: withNoticesFor(parentRun, calls),
+  };
 }
 
-async function check(family: Family, calls: readonly Call[]): Promise<Report> {
-  const over: Call[] = [];
-  for (let from = 0; from < calls.length; from += MOST_CHILDREN) {
+async function check(parentRun: Family, calls: readonly Call[]): Promise<Report> {
+  const endedOrLostCalls: Call[] = [];
+  for (let offset = 0; offset < calls.length; offset += MOST_CHILDREN) {
     await Promise.all(
-      calls.slice(from, from + MOST_CHILDREN).map(async (call) => {
-        const stored = await childOf(family, call);
-        if (stored === undefined || stored.head.ended !== undefined) over.push(call);
+      calls.slice(offset, offset + MOST_CHILDREN).map(async (call) => {
+        const stored = await readChild(parentRun, call);
+        if (stored === undefined || stored.head.ended !== undefined) endedOrLostCalls.push(call);
       }),
     );
   }
-  return { facts: [], notices: noticing(family, over) };
+  return { facts: [], notices: withNoticesFor(parentRun, endedOrLostCalls) };
 }
 
-/** After the deletion of a child, another run may have its id. */
-async function childOf({ parts, patience }: Family, { child, tag }: Call): Promise<StoredHead | undefined> {
-  const stored = await parts.runs.ofSibling(child!.workflow).head(
+/**
+ * Returns the stored child of a call, or `undefined` if it is gone. The tag is checked, because another run may take
+ * the id after the child is deleted.
+ */
+async function readChild(
+  { parts: dependencies, patience: storeCallOptions }: Family,
+  { child, tag }: Call,
+): Promise<StoredHead | undefined> {
+  const stored = await dependencies.runs.ofSibling(child!.workflow).head(
     storedId(child!.id, child!.account),
-    patience,
+    storeCallOptions,
   );
   return stored?.head.parent?.call === tag && !stored.head.deleting ? stored : undefined;
 }
 
-function noticing({ head: { notices = [] }, now }: Family, calls: readonly Call[]): readonly Notice[] {
+function withNoticesFor({ head: { notices = [] }, now }: Family, calls: readonly Call[]): readonly Notice[] {
   return calls.reduce((all, { tag }) => withNotice(all, { call: tag, time: now }), notices);
 }
 
-function factOf({ type, name }: Call, kind: TaskFact["kind"], time: number): TaskFact {
+function callEntryOf({ type, name }: Call, kind: TaskFact["kind"], time: number): TaskFact {
   return { kind, type, name, time };
 }
 
-function failureOf(call: Call, error: MuonError, time: number): TaskFact {
-  return { ...factOf(call, "error", time), value: encodeError(error), reason: reasonOf(error) };
+function errorEntryOf(call: Call, error: MuonError, time: number): TaskFact {
+  return { ...callEntryOf(call, "error", time), value: encodeError(error), reason: reasonOf(error) };
 }

@@ -1,6 +1,6 @@
 /**
- * Names the owner of a claim, and tells that owner that its run has changed. Otherwise the owner would notice a cancellation
- * only when it next renews its lease.
+ * Creates the owner id of a claim, and notifies the owning node when its run has changed. Without the notification, the
+ * owner would notice a cancellation only when it next renews its lease.
  *
  * @module
  */
@@ -12,10 +12,10 @@ import { callTo, placesOf, recordsOf } from "../../nodes/places.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
 import type { StoredHead } from "../store/head.ts";
 
-/** How long the owner has to respond, in ms. */
-const TIMEOUT = 2_000;
+/** How long the owning node has to respond to a notification, in ms. */
+const NOTIFY_TIMEOUT = 2_000;
 
-/** The owners of one workflow's runs. */
+/** Identifies and notifies the nodes that own the runs of one workflow. */
 export class ClaimOwners {
   readonly #workflow: NamedWorkflow;
   readonly #context: ResourceContext;
@@ -25,13 +25,19 @@ export class ClaimOwners {
     this.#context = context;
   }
 
-  /** Returns the `owner` for a new claim of this node: `UUID@ADDRESS`. Earlier releases only compare that text. */
+  /**
+   * Returns the `owner` for a new claim of this node: `UUID@ADDRESS`. Earlier releases do not parse this text, but only
+   * compare it.
+   */
   newOwner(): string {
     const address = this.#context.address();
     return uuid(this.#context.system.entropy) + (address === undefined ? "" : `@${address}`);
   }
 
-  /** Asks the node that owns a run to read its head again. Never rejects: the next renewal of the lease is the fallback. */
+  /**
+   * Requests the node that owns a run to read the run record again. This never rejects, because the owner also notices
+   * the change when it next renews its lease.
+   */
   async notify({ id, head: { owner = "" } }: StoredHead): Promise<void> {
     const { caller, registry, log } = this.#context;
     const { service, member } = this.#workflow;
@@ -39,13 +45,16 @@ export class ClaimOwners {
     if (address === "" || address === this.#context.address()) return;
     try {
       // Call only a registered node of the service, whatever address the store holds.
-      const owning = placesOf(await recordsOf(registry, { service })).find(({ node }) =>
+      const ownerLocation = placesOf(await recordsOf(registry, { service })).find(({ node }) =>
         node.address === address
       );
-      if (owning === undefined) return;
+      if (ownerLocation === undefined) return;
       const request = { workflow: member, action: REREAD, id };
       await Array.fromAsync(
-        caller.call(service, "Debug.Workflows", request, { ...callTo(owning.node), timeout: TIMEOUT }),
+        caller.call(service, "Debug.Workflows", request, {
+          ...callTo(ownerLocation.node),
+          timeout: NOTIFY_TIMEOUT,
+        }),
       );
     } catch (error) {
       log.debug("cannot tell the owner of a run that the run has changed", {

@@ -18,7 +18,10 @@ import { labelOf } from "../replay/tasks.ts";
 import type { Conclusion } from "./decision.ts";
 import { isDeliberate } from "./uncaught_faults.ts";
 
-/** Returns what to record for the end of a method. An output that cannot be recorded is a bug, which a deploy can mend. */
+/**
+ * Returns what to record for the end of a method. An output that cannot be recorded counts as a bug, which a deploy can
+ * fix.
+ */
 export async function concluded(
   outcome: Outcome,
   { member, settings: { output, errors } }: NamedWorkflow,
@@ -30,9 +33,10 @@ export async function concluded(
     const definition = { name: member, member, idempotent: false, errors };
     const reply = asReply(outcome.error, { entry: { service, definition }, over: false });
     const { task } = outcome;
-    const failed = `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
-    // With a status such as `unavailable`, callers would ask again, and take the node that responds for broken.
-    const error = isFailure(reply) ? abortedError(outcome.error, failed, service) : reply;
+    const failureText = `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
+    // Replace a status such as `unavailable` with `aborted`. Otherwise callers would retry, and consider the responding
+    // node broken.
+    const error = isFailure(reply) ? abortedError(outcome.error, failureText, service) : reply;
     const fields = {
       step: task?.name,
       status: outcome.error.status,
@@ -41,21 +45,24 @@ export async function concluded(
     return {
       as: "failed",
       value: encodeError(error),
-      ...explained(`${failed}: `, reasonOf(outcome.error), fields),
+      ...explained(`${failureText}: `, reasonOf(outcome.error), fields),
     };
   }
   try {
-    const what = `output of ${member}`;
+    const label = `output of ${member}`;
     const checked = output === undefined
       ? outcome.output
-      : await validate(output, outcome.output, what, "internal");
-    return { as: "returned", value: encodeValue(checked, what) };
+      : await validate(output, outcome.output, label, "internal");
+    return { as: "returned", value: encodeValue(checked, label) };
   } catch (error) {
     return { as: "bug", reason: reasonOf(error) };
   }
 }
 
-/** A parent, or a step that waits for the result, fails in turn only if the original error was deliberate. */
+/**
+ * Returns the `aborted` error of a failed run. It counts as deliberate only if the original error was, so only then
+ * does it also fail a parent, or a step that waits for the result.
+ */
 function abortedError(original: MuonError, detail: string, { name: id }: ServiceDefinition): MuonError {
   return isDeliberate(original)
     ? new MuonError("aborted", detail, { id })

@@ -1,5 +1,5 @@
 /**
- * Finds the runs that are due. A look reads one range of keys, however many runs wait for a later time.
+ * Finds the runs that are due. A scan reads one range of index keys, however many runs wait for a later time.
  *
  * @module
  */
@@ -10,60 +10,72 @@ import { indexValue, saysEnded, type StoredHead, versionIn } from "../store/head
 import { idOf, timeOf } from "../store/keys.ts";
 import type { RunStore } from "../store/run_store.ts";
 
-/** A run whose time has come. */
+/** A run that is due. */
 export interface DueRun {
   /** Id of the run. */
   readonly id: string;
-  /** When it became due. */
+  /** When the run became due. */
   readonly time: number;
-  /** The entry that says so. */
+  /** The run's entry in the due index. */
   readonly entry: KvEntry;
 }
 
-/** What a look has found. */
+/** The result of a scan of the due index. */
 export interface Look {
   /** The runs to claim, oldest first. */
   readonly due: readonly DueRun[];
-  /** When the next run is due, as far as the look has seen; `Infinity`: none is. */
+  /** When the next run is due, within the scanned range, or `Infinity` if none was found. */
   readonly next: number;
-  /** When the runs that the look has passed became due for their deletion. @default {there are none} */
+  /**
+   * The range of due times of the ended runs that the scan has skipped, and that are due for deletion.
+   * @default {there are none}
+   */
   readonly expired?: Span | undefined;
 }
 
-/** The first and the last of some times. */
+/** A range of times, including both ends. */
 export type Span = Readonly<Record<"from" | "to", number>>;
 
-/** What a look wants. */
+/** The options of a scan of the due index. */
 export interface LookOptions {
-  /** The most runs to return. */
+  /** The maximum number of runs to return. */
   readonly room: number;
-  /** How far to look into the future, in ms. */
+  /** How far into the future to scan, in ms. */
   readonly ahead: number;
-  /** Whether to pass over a run for now. */
+  /** Whether to skip a run in this scan. */
   readonly skips: (id: string) => boolean;
-  /** Whether the node knows of no run that is due. @default {false} */
+  /** Whether this is a routine poll, because the node knows of no run that is due. @default {false} */
   readonly poll?: boolean;
 }
 
-/** How long before the oldest run that was left a look begins, in ms. Commits take time, and clocks differ. */
-const OVERLAP = 10_000;
-/** Time between two looks that begin at the first key, in ms. */
-const FULL_LOOK = 30_000;
-const PAGE = 256;
-/** After a look has found expired runs, further runs may expire for so long without a look, in ms. They share a batch. */
-const GATHER = 1_000;
+/**
+ * How far before the oldest remaining run a scan begins, in ms. The overlap allows for slow commits, and for clocks
+ * that differ.
+ */
+const SCAN_OVERLAP = 10_000;
+/** The interval between two full scans, which begin at the first key, in ms. */
+const FULL_SCAN_INTERVAL = 30_000;
+const MAX_PAGE_SIZE = 256;
+/**
+ * After a scan has found expired runs, how long further expiries do not trigger a scan, in ms. These runs are then
+ * deleted in one batch.
+ */
+const EXPIRY_BATCH_WINDOW = 1_000;
 
-/** The due runs of one workflow. SQL servers walk over deleted keys for a while, so a look begins where the last one ended. */
+/**
+ * Scans the due index of one workflow. A scan begins where the previous scan ended, because SQL servers still have to
+ * step over deleted keys for a while.
+ */
 export class DueRuns {
   readonly #runs: RunStore;
   readonly #clock: Clock;
   readonly #version: number;
-  /** All runs before this time have been taken. */
+  /** The time before which all due runs have been claimed. */
   #cursor = 0;
-  #fullLookAt = -Infinity;
-  #gathersUntil = -Infinity;
-  /** Whether the next look reads heads, to tell the runs that an earlier release has ended from live runs. */
-  #readsHeads = false;
+  #lastFullScanAt = -Infinity;
+  #batchExpiriesUntil = -Infinity;
+  /** Whether the next scan also reads run records, to distinguish live runs from runs that an earlier release has ended. */
+  #shouldReadRecords = false;
 
   /** @param version The version of this node's code. Runs of a higher version are left to other nodes. */
   constructor(runs: RunStore, clock: Clock, version: number) {
@@ -72,85 +84,95 @@ export class DueRuns {
     this.#version = version;
   }
 
-  /** Takes note that a run has ended although its key does not say so. Many more such runs may follow. */
+  /**
+   * Makes the next scan read run records. Call it when a run has ended although its index entry does not show that,
+   * because many more such runs may follow.
+   */
   suspectEnded(): void {
-    this.#readsHeads = true;
+    this.#shouldReadRecords = true;
   }
 
-  /** Makes the next look begin at the first key. */
+  /** Makes the next scan begin at the first key. */
   rewind(): void {
-    this.#fullLookAt = -Infinity;
+    this.#lastFullScanAt = -Infinity;
   }
 
   /** Returns the live runs that have been due for longest. */
-  async look({ room, ahead, skips, poll }: LookOptions): Promise<Look> {
+  async look({ room: capacity, ahead, skips, poll }: LookOptions): Promise<Look> {
     const { keys } = this.#runs;
     const now = this.#clock.wall();
-    if (this.#clock.now() - this.#fullLookAt >= FULL_LOOK) {
-      this.#fullLookAt = this.#clock.now();
+    if (this.#clock.now() - this.#lastFullScanAt >= FULL_SCAN_INTERVAL) {
+      this.#lastFullScanAt = this.#clock.now();
       this.#cursor = 0;
     }
     const before = ahead === Infinity ? undefined : keys.due(now + ahead + 1);
-    let after = keys.due(Math.min(this.#cursor, now) - OVERLAP);
-    let oldest = now;
+    let after = keys.due(Math.min(this.#cursor, now) - SCAN_OVERLAP);
+    let oldestDueTime = now;
     let next = Infinity;
     let nextExpiry = Infinity;
     let expired: Span | undefined;
-    const readsHeads = this.#readsHeads;
-    this.#readsHeads = false;
+    const shouldReadRecords = this.#shouldReadRecords;
+    this.#shouldReadRecords = false;
     const due: DueRun[] = [];
-    for (let limit = Math.min(PAGE, room + 1);; limit = Math.min(PAGE, 4 * limit)) {
+    for (let limit = Math.min(MAX_PAGE_SIZE, capacity + 1);; limit = Math.min(MAX_PAGE_SIZE, 4 * limit)) {
       const page = await this.#runs.list(keys.of("due"), { after, before, limit, poll });
-      const own = page.filter(({ value }) => versionIn(value) <= this.#version);
-      const ended = readsHeads
-        ? await endedAmong(this.#runs, own.filter(({ key }) => timeOf(key) <= now))
+      const supportedEntries = page.filter(({ value }) => versionIn(value) <= this.#version);
+      const ended = shouldReadRecords
+        ? await endedAmong(this.#runs, supportedEntries.filter(({ key }) => timeOf(key) <= now))
         : undefined;
-      if (ended?.size) this.#readsHeads = true;
-      for (const entry of own) {
+      if (ended?.size) this.#shouldReadRecords = true;
+      for (const entry of supportedEntries) {
         const run = { id: idOf(entry.key), time: timeOf(entry.key), entry };
         if (saysEnded(entry.value) || ended?.has(entry)) {
-          if (run.time > now) nextExpiry = Math.min(nextExpiry, Math.max(run.time, this.#gathersUntil));
+          if (run.time > now) nextExpiry = Math.min(nextExpiry, Math.max(run.time, this.#batchExpiriesUntil));
           else {
             expired = { from: expired?.from ?? run.time, to: run.time };
-            // A test in virtual time expects the deletion at its exact time.
-            if (!this.#clock.virtual) this.#gathersUntil = now + GATHER;
+            // Do not delay deletions on a virtual clock, because a test expects them at their exact time.
+            if (!this.#clock.virtual) this.#batchExpiriesUntil = now + EXPIRY_BATCH_WINDOW;
           }
           continue;
         }
-        oldest = Math.min(oldest, run.time);
+        oldestDueTime = Math.min(oldestDueTime, run.time);
         if (run.time <= now && skips(run.id)) continue;
-        if (run.time <= now && due.length < room) due.push(run);
+        if (run.time <= now && due.length < capacity) due.push(run);
         else next = Math.min(next, run.time);
       }
       if (next < Infinity || page.length < limit) break;
       after = page.at(-1)!.key;
       if (timeOf(after) >= nextExpiry) break;
     }
-    // A claim may fail, so the cursor passes a live run only when its key is gone.
-    this.#cursor = oldest;
+    // Move the cursor past a live run only when its key is gone, because claiming the run may fail.
+    this.#cursor = oldestDueTime;
     return { due, next: Math.min(next, nextExpiry), expired };
   }
 }
 
-/** Returns those due keys whose runs have ended although the keys do not say so. */
+/** Returns the entries of the due index whose runs have ended although the entries do not show that. */
 export async function endedAmong(runs: RunStore, entries: readonly KvEntry[]): Promise<ReadonlySet<KvEntry>> {
-  const unsaid = entries.filter(({ value }) => !saysEnded(value));
-  const heads = await Promise.all(unsaid.map(({ key }) => runs.head(idOf(key))));
-  return new Set(unsaid.filter((_, at) => heads[at]?.head.ended !== undefined));
+  const possiblyLive = entries.filter(({ value }) => !saysEnded(value));
+  const records = await Promise.all(possiblyLive.map(({ key }) => runs.head(idOf(key))));
+  return new Set(possiblyLive.filter((_, position) => records[position]?.head.ended !== undefined));
 }
 
 /**
- * Returns the steps that replace a due key with the key that the head of its run calls for. Usually another node has moved
- * the key since the look, and then the commit is refused. A key can only disagree with its head for good after a restore of
- * a backup that was no snapshot.
+ * Returns the steps that replace a key of the due index with the key that the run record requires. Usually another node
+ * has moved the key since the scan, and then the commit is refused. A key can disagree with its run record permanently
+ * only after a restore from a backup that was not a snapshot.
  */
 export function mendingDueKey(runs: RunStore, entry: KvEntry, stored: StoredHead | undefined): KvStep[] {
   const id = idOf(entry.key);
   const due = stored?.head.due;
-  const right = due === undefined ? [] : [{ key: runs.keys.due(due, id), value: indexValue(stored!.head) }];
+  const correctSteps = due === undefined
+    ? []
+    : [{ key: runs.keys.due(due, id), value: indexValue(stored!.head) }];
   return [
     runs.unchanged(stored ?? { id, revision: 0 }),
-    { key: entry.key, value: null, revision: entry.revision, ...right.find(({ key }) => key === entry.key) },
-    ...right.filter(({ key }) => key !== entry.key),
+    {
+      key: entry.key,
+      value: null,
+      revision: entry.revision,
+      ...correctSteps.find(({ key }) => key === entry.key),
+    },
+    ...correctSteps.filter(({ key }) => key !== entry.key),
   ];
 }

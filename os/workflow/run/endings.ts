@@ -8,25 +8,25 @@ import type { RunState } from "../flow.ts";
 
 /** How a run has ended. */
 export interface RunEnd {
-  /** Its last state. */
+  /** The run's final state. */
   readonly state: RunState;
-  /** Its encoded output or error. */
+  /** The run's encoded output or error. */
   readonly value?: Uint8Array | undefined;
 }
 
-/** The ends of the runs of one workflow. */
+/** Counts and announces the runs of one workflow that end on this node. */
 export class Endings {
-  /** Number of runs that this node has ended, by their last state. */
+  /** The number of runs that this node has ended, by their final state. */
   readonly counts: Map<RunState, number> = new Map([["done", 0], ["failed", 0], ["canceled", 0]]);
   readonly #listeners = new Map<string, Set<(end: RunEnd) => void>>();
 
-  /** Takes note that this node has committed the end of a run. */
+  /** Records that this node has committed the end of a run, and calls the run's listeners. */
   ended(id: string, end: RunEnd): void {
     this.counts.set(end.state, this.counts.get(end.state)! + 1);
     for (const listener of this.#listeners.get(id) ?? []) listener(end);
   }
 
-  /** Calls back if this node ends a run, until the result is disposed. */
+  /** Calls `listener` if this node ends the run. Dispose the result to stop listening. */
   listen(id: string, listener: (end: RunEnd) => void): Disposable {
     const listeners = this.#listeners.get(id) ?? new Set();
     this.#listeners.set(id, listeners.add(listener));

@@ -1,5 +1,6 @@
 /**
- * Works on one run from its claim until it is parked, blocked or ended: replay, decide, commit, and again.
+ * Executes one run from its claim until it is parked, blocked or ended, in a loop of three phases: replay, decide and
+ * commit.
  *
  * @module
  */
@@ -37,28 +38,28 @@ export interface ExecutionOptions extends Pick<AttemptScope, "parts" | "host"> {
 
 /** A run that this node has just claimed, or started as its owner. */
 export interface ClaimedRun {
-  /** The head that this node has written. */
+  /** The run record with the claim that this node has written. */
   readonly claim: Claim;
-  /** Has the facts that `parked` lacks. */
+  /** The run's journal. If `parked` is set, it has only the entries that were added since. */
   readonly journal: Journal;
-  /** The run as this node has left it earlier. @default {the method is called anew} */
+  /** The cached state of the run, if this node has parked it earlier. @default {the method is replayed from the start} */
   readonly parked?: ParkedRun | undefined;
 }
 
-/** A run in the memory of its owner. */
+/** A run that the owning node is executing, with its state in memory. */
 export class Execution {
   readonly #options: ExecutionOptions;
   readonly #id: string;
   readonly #ownership: Ownership;
   readonly #replay: Replay;
   readonly #wakeup = new Wakeup();
-  /** The attempts that run, or whose facts are not recorded yet, by name. */
-  readonly #busy = new Map<string, Attempt>();
-  #finished: TaskFact[] = [];
-  /** The recorded facts that the replay has not got yet. */
-  #unapplied: readonly Fact[];
-  /** Whether no method has got those facts yet. */
-  #areNew: boolean;
+  /** The attempts that are running, or whose results are not recorded yet, by step name. */
+  readonly #activeAttempts = new Map<string, Attempt>();
+  #finishedEntries: TaskFact[] = [];
+  /** The recorded journal entries that have not been applied to the replay yet. */
+  #unappliedEntries: readonly Fact[];
+  /** Whether the unapplied journal entries are new, rather than replayed. */
+  #areEntriesNew: boolean;
   #conclusion: Conclusion | undefined;
   #callFault: CallFault | undefined;
   #restart: Execution["restart"];
@@ -66,67 +67,70 @@ export class Execution {
   #isAbandoned = false;
   readonly #replayed = Promise.withResolvers<void>();
   /** Settles when {@link Execution.run} has ended. */
-  readonly #left = Promise.withResolvers<void>();
+  readonly #released = Promise.withResolvers<void>();
 
   constructor(options: ExecutionOptions, { claim, journal, parked }: ClaimedRun) {
-    const { parts, host, isStopping } = options;
+    const { parts: dependencies, host, isStopping } = options;
     this.#options = options;
     this.#id = claim.id;
     this.#ownership = new Ownership(
-      { parts, isStopping, onLapse: (error) => this.#lapse(error) },
+      { parts: dependencies, isStopping, onLapse: (error) => this.#onLeaseExpired(error) },
       claim,
       journal,
     );
-    this.#unapplied = parked?.unapplied.concat(journal.facts) ?? journal.facts;
-    this.#areNew = journal.skipped === 0 && journal.facts.length === 1;
+    this.#unappliedEntries = parked?.unapplied.concat(journal.facts) ?? journal.facts;
+    this.#areEntriesNew = journal.skipped === 0 && journal.facts.length === 1;
     const log = this.#log;
     this.#replay = parked?.replay ?? new Replay({
-      workflow: parts.workflow,
+      workflow: dependencies.workflow,
       method: host.method,
       id: publicId(claim.id),
       version: claim.head.version,
       begun: claim.head.begun,
       log,
-      inTurn: methodTurns(parts, log),
+      inTurn: methodTurns(dependencies, log),
     });
-    this.#replay.onLateBug = (reason) => void this.#blockLate(reason);
+    this.#replay.onLateBug = (reason) => void this.#blockForLateBug(reason);
     this.#replay.mismatch = journal.damage;
   }
 
-  /** Resolves when the method has got the journal, or this node has left the run. */
+  /** Resolves when the journal has been replayed, or this node has released the run. */
   get replayed(): Promise<void> {
-    return Promise.race([this.#replayed.promise, this.#left.promise]);
+    return Promise.race([this.#replayed.promise, this.#released.promise]);
   }
 
-  /** The head as this node last saw it. */
+  /** The run record as this node last saw it. */
   get head(): Head {
     return this.#ownership.head;
   }
 
-  /** What a later claim can continue with; `undefined` unless this node has parked the run. */
+  /**
+   * The state with which a later claim can continue without a replay. It is `undefined` unless this node has parked the
+   * run.
+   */
   get parked(): ParkedRun | undefined {
     const { owner, state, firstEntry = 0, rewrites } = this.head;
-    // A retry may take back the beginning of the undos.
+    // Do not cache a run that is undoing, because a retry may remove the journal entry that began the undos.
     if (owner !== undefined || (state !== "running" && state !== "waiting") || this.restart !== undefined) {
       return undefined;
     }
     const end = this.#ownership.journalEnd;
-    return { replay: this.#replay, unapplied: this.#unapplied, end, firstEntry, rewrites };
+    return { replay: this.#replay, unapplied: this.#unappliedEntries, end, firstEntry, rewrites };
   }
 
-  /** The entry of the journal with which this node has restarted the run, if it has. */
+  /** The index and revision of the journal batch with which this node has restarted the run, if it has. */
   get restart(): Readonly<Record<"index" | "revision", number>> | undefined {
     return this.#restart;
   }
 
   /** Describes the tasks that have not ended; `undefined` during a replay. */
   openTasks(): Head["open"] {
-    return this.#unapplied.length > 0
+    return this.#unappliedEntries.length > 0
       ? undefined
       : activeHead(this.head, this.#replay, this.#replay.tasks()).open;
   }
 
-  /** Reads the head again at once, because a call to this node has changed it. */
+  /** Makes the execution read the run record again immediately, because a call to this node has changed it. */
   refresh(): void {
     this.#isHeadStale = true;
     this.#wakeup.raise();
@@ -134,20 +138,20 @@ export class Execution {
 
   /** Aborts the running steps. A node that stops then records the finished steps, and parks the run. */
   interrupt(): void {
-    this.#giveUpAttempts("This node no longer works on the run");
+    this.#abandonAttempts("This node no longer works on the run");
     this.#wakeup.raise();
   }
 
-  /** Aborts the running steps, and records nothing more. Another node continues when the lease has ended. */
+  /** Aborts the running steps, and records nothing more. Another node continues the run when the lease has expired. */
   abandon(): void {
     this.#isAbandoned = true;
     this.interrupt();
   }
 
-  /** Resolves when this node has left the run. Never rejects. */
+  /** Executes the run, and resolves when this node has released it. Never rejects. */
   async run(): Promise<void> {
     try {
-      while (this.head.owner !== undefined && !this.#isAbandoned) await this.#round();
+      while (this.head.owner !== undefined && !this.#isAbandoned) await this.#runRound();
     } catch (error) {
       if (error instanceof LostRun) this.#reportLoss();
       else if (!this.#isAbandoned) {
@@ -155,7 +159,7 @@ export class Execution {
       }
     }
     this.abandon();
-    this.#left.resolve();
+    this.#released.resolve();
   }
 
   get #log(): Logger {
@@ -172,24 +176,27 @@ export class Execution {
     );
   }
 
-  /** Ends the steps that can be aborted, as they could overlap with those of a new owner. The others may still be recorded. */
-  #lapse(error: unknown): void {
+  /**
+   * Handles the expiry of the lease during a store outage. Aborts the steps that can be aborted, because they could
+   * overlap with the steps of a new owner. The results of the other steps may still be recorded.
+   */
+  #onLeaseExpired(error: unknown): void {
     this.#log.warn("cannot record a run; its lease ends, and this node waits for the store", { error });
-    for (const [name, attempt] of this.#busy) {
+    for (const [name, attempt] of this.#activeAttempts) {
       attempt.whenAbortable(() => {
-        if (this.#busy.get(name) !== attempt || this.#ownership.isSure()) return;
-        this.#giveUpAttempts("The lease of the run has ended", [name]);
+        if (this.#activeAttempts.get(name) !== attempt || this.#ownership.isSure()) return;
+        this.#abandonAttempts("The lease of the run has ended", [name]);
         this.#wakeup.raise();
       });
     }
   }
 
-  async #round(): Promise<void> {
-    const { parts, isStopping } = this.#options;
-    const { workflow, system: { clock } } = parts;
+  async #runRound(): Promise<void> {
+    const { parts: dependencies, isStopping } = this.#options;
+    const { workflow, system: { clock } } = dependencies;
     const ownership = this.#ownership;
     const replay = this.#replay;
-    await this.#catchUp();
+    await this.#applyRecordedEntries();
     this.#wakeup.clear();
     if (this.#isHeadStale) {
       this.#isHeadStale = false;
@@ -199,7 +206,7 @@ export class Execution {
     if (this.#isAbandoned) return;
     if (this.head.canceled && replay.undoing === undefined) {
       const reason = new MuonError("canceled", "The run is canceled", { id: ERROR_ID });
-      for (const attempt of this.#busy.values()) attempt.abort(reason);
+      for (const attempt of this.#activeAttempts.values()) attempt.abort(reason);
     }
     const now = Math.floor(clock.wall());
     const decision = decide({
@@ -207,178 +214,200 @@ export class Execution {
       conclusion: this.#conclusion,
       head: this.head,
       size: ownership.size,
-      busy: this.#busy,
-      finished: this.#finished,
+      busy: this.#activeAttempts,
+      finished: this.#finishedEntries,
       callFault: this.#callFault,
       version: workflow.settings.version,
-      format: getsFormat3(parts, this.head) ? 3 : 2,
+      format: getsFormat3(dependencies, this.head) ? 3 : 2,
       isStopping: isStopping(),
       retention: workflow.settings.retention,
-      blocksWhenFull: onFaultOf(parts, this.head) === "block",
+      blocksWhenFull: onFaultOf(dependencies, this.head) === "block",
       now,
     });
-    for (const step of decision.begin ?? []) if (ownership.isSure()) this.#begin(step);
-    if (decision.errand !== undefined) return await this.#runErrand(decision.errand, now);
+    for (const step of decision.begin ?? []) if (ownership.isSure()) this.#beginStep(step);
+    if (decision.errand !== undefined) return await this.#runChildTask(decision.errand, now);
     if (decision.blocksForThrown) return await this.#blockForThrown(now);
-    const writesHead = changesHead(this.head, replay, decision) || ownership.untilRenewal() <= 0;
-    const head = decision.leave ?? (writesHead ? headAfter(this.head, replay, decision) : undefined);
-    if (head !== undefined || decision.facts?.length) return await this.#record(decision, head);
-    const pause = Math.min(ownership.untilRenewal(), (decision.next ?? Infinity) - now);
-    await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(pause)), raise));
+    const mustWriteRecord = changesHead(this.head, replay, decision) || ownership.untilRenewal() <= 0;
+    const runRecord = decision.leave ??
+      (mustWriteRecord ? headAfter(this.head, replay, decision) : undefined);
+    if (runRecord !== undefined || decision.facts?.length) return await this.#record(decision, runRecord);
+    const delay = Math.min(ownership.untilRenewal(), (decision.next ?? Infinity) - now);
+    await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(delay)), raise));
   }
 
-  /** Passes the recorded facts to the method. On a busy node, a long journal takes longer than a lease. */
-  async #catchUp(): Promise<void> {
-    for (const [index, fact] of this.#unapplied.entries()) {
+  /**
+   * Applies the recorded journal entries to the method. The lease is renewed in between, because on a busy node a long
+   * journal takes longer than a lease.
+   */
+  async #applyRecordedEntries(): Promise<void> {
+    for (const [index, journalEntry] of this.#unappliedEntries.entries()) {
       if (this.#isAbandoned) return;
       if (index > 0 && this.#ownership.untilRenewal() <= 0) {
         await this.#ownership.commit({ facts: [], head: this.head });
       }
-      await this.#replay.apply(fact, this.#areNew);
+      await this.#replay.apply(journalEntry, this.#areEntriesNew);
     }
-    this.#unapplied = [];
+    this.#unappliedEntries = [];
     this.#replayed.resolve();
   }
 
   async #conclude(outcome: Outcome): Promise<Conclusion> {
-    const { parts, host } = this.#options;
-    const isFault = outcome.as === "failed" && judgesErrors(parts, this.head) &&
+    const { parts: dependencies, host } = this.#options;
+    const isFault = outcome.as === "failed" && judgesErrors(dependencies, this.head) &&
       !this.#replay.thrown.every(({ error }) => isDeliberate(error));
-    return isFault ? { as: "fault" } : await concluded(outcome, parts.workflow, host.service);
+    return isFault ? { as: "fault" } : await concluded(outcome, dependencies.workflow, host.service);
   }
 
   async #blockForThrown(now: number): Promise<void> {
-    const { parts, host: { method } } = this.#options;
-    const run = { parts, method, id: this.#id, head: this.head, replay: this.#replay, now };
-    const journal = await this.#ownership.untilStoreResponds(() => parts.runs.journal(run.id, run.head));
-    const { entries, head } = await blockOf(run, journal);
+    const { parts: dependencies, host: { method } } = this.#options;
+    const run = { parts: dependencies, method, id: this.#id, head: this.head, replay: this.#replay, now };
+    const journal = await this.#ownership.untilStoreResponds(() =>
+      dependencies.runs.journal(run.id, run.head)
+    );
+    const { entries, head: runRecord } = await blockOf(run, journal);
     for (const replaced of entries.slice(0, -1)) {
       if (!await this.#ownership.commit({ facts: [], replaced })) return;
     }
-    if (!await this.#ownership.commit({ facts: [], replaced: entries.at(-1), head })) return;
-    logLeaving(this.#log, head, this.#replay.outcome);
+    if (!await this.#ownership.commit({ facts: [], replaced: entries.at(-1), head: runRecord })) return;
+    logLeaving(this.#log, runRecord, this.#replay.outcome);
   }
 
-  #begin(step: Step): void {
-    const { parts, host } = this.#options;
+  #beginStep(step: Step): void {
+    const { parts: dependencies, host } = this.#options;
     const attempt = new Attempt({
-      parts,
+      parts: dependencies,
       host,
       id: this.#id,
       start: this.#replay.start!,
-      onFault: onFaultOf(parts, this.head),
-      judgesErrors: judgesErrors(parts, this.head),
+      onFault: onFaultOf(dependencies, this.head),
+      judgesErrors: judgesErrors(dependencies, this.head),
       newKeys: this.head.newKeys,
     }, step);
-    this.#busy.set(step.name, attempt);
-    // The copy has what the method has entered, and keeps what the step enters from the next step.
-    const inOwnContext = host.inScope ?? captureContext(parts.system.platform);
-    void inOwnContext(() => attempt.run()).then((fact) => {
-      if (this.#busy.get(step.name) !== attempt) return;
-      this.#finished.push(fact);
+    this.#activeAttempts.set(step.name, attempt);
+    // Run the step in a copy of the async context. The copy has the scopes that the method has entered, and scopes that
+    // this step enters do not leak into the next step.
+    const inOwnContext = host.inScope ?? captureContext(dependencies.system.platform);
+    void inOwnContext(() => attempt.run()).then((journalEntry) => {
+      if (this.#activeAttempts.get(step.name) !== attempt) return;
+      this.#finishedEntries.push(journalEntry);
       this.#wakeup.raise();
     });
   }
 
-  async #runErrand(errand: Errand, now: number): Promise<void> {
-    const { head } = this;
+  async #runChildTask(childTask: Errand, now: number): Promise<void> {
+    const { head: runRecord } = this;
     const { start, undoing } = this.#replay;
-    const family = {
+    const parentRun = {
       parts: this.#options.parts,
       id: this.#id,
-      head,
+      head: runRecord,
       start: start!,
       isUndoing: undoing !== undefined,
       now,
     };
-    const report = await this.#ownership.untilStoreResponds(async (patience) =>
-      await perform({ ...family, patience }, errand)
+    const childTaskResult = await this.#ownership.untilStoreResponds(async (storeCallOptions) =>
+      await perform({ ...parentRun, patience: storeCallOptions }, childTask)
     );
-    this.#callFault = report.fault;
-    if (report.fault !== undefined) return;
-    const facts = batchOf(report.facts);
-    const informed: Head = {
-      ...head,
-      format: head.format ?? 2,
-      notices: report.notices ?? head.notices,
+    this.#callFault = childTaskResult.fault;
+    if (childTaskResult.fault !== undefined) return;
+    const facts = batchOf(childTaskResult.facts);
+    const recordWithNotices: Head = {
+      ...runRecord,
+      format: runRecord.format ?? 2,
+      notices: childTaskResult.notices ?? runRecord.notices,
       checked: now,
     };
-    await this.#record({ facts }, headAfter(informed, this.#replay, { facts }), report.steps);
-    if (this.#unapplied.length > 0) report.onCommit?.();
+    await this.#record(
+      { facts },
+      headAfter(recordWithNotices, this.#replay, { facts }),
+      childTaskResult.steps,
+    );
+    if (this.#unappliedEntries.length > 0) childTaskResult.onCommit?.();
   }
 
   async #record(
-    { facts: decided = [], taken }: Decision,
-    head: Head | undefined,
-    further: readonly KvStep[] = [],
+    { facts: decidedEntries = [], taken: receivedSignal }: Decision,
+    runRecord: Head | undefined,
+    extraSteps: readonly KvStep[] = [],
   ): Promise<void> {
     const { endings, workflow: { settings: { retention } } } = this.#options.parts;
     const { entries } = this.#ownership.size;
-    const facts = [...decided];
-    const steps = [...further];
-    if (taken !== undefined) {
-      const entry = await this.#entryOf(taken);
+    const facts = [...decidedEntries];
+    const steps = [...extraSteps];
+    if (receivedSignal !== undefined) {
+      const entry = await this.#readSignalEntry(receivedSignal);
       const value = entry && decode<StoredSignal>(entry.value).value;
       if (value === undefined) {
-        this.#replay.mismatch = `The data of the signal "${taken.signal}" is missing in the store`;
+        this.#replay.mismatch = `The data of the signal "${receivedSignal.signal}" is missing in the store`;
         return;
       }
       facts.push({ ...facts.pop()!, value });
       if (this.head.restarts !== undefined) steps.push(spending(entry!, { spentBy: entries, retention }));
     }
-    const shareBefore = shareOfLimit(this.#ownership.size);
-    if (!await this.#ownership.commit({ facts, head, steps })) return;
-    this.#unapplied = facts;
-    this.#areNew = true;
+    const usageBefore = shareOfLimit(this.#ownership.size);
+    if (!await this.#ownership.commit({ facts, head: runRecord, steps })) return;
+    this.#unappliedEntries = facts;
+    this.#areEntriesNew = true;
     if (facts[0]?.kind === "start") {
       this.#restart = { index: entries, revision: this.#ownership.lastRevision };
     }
-    // Undos go on without the child that could not be started.
+    // Clear the fault, so that the undos proceed without the child that could not be started.
     if (facts[0]?.kind === "undo") this.#callFault = undefined;
-    for (const fact of this.#finished) if (facts.includes(fact)) this.#busy.delete(fact.name);
-    this.#finished = this.#finished.filter((fact) => this.#busy.has(fact.name));
-    if (shareBefore < 0.5 && shareOfLimit(this.#ownership.size) >= 0.5) {
+    for (const journalEntry of this.#finishedEntries) {
+      if (facts.includes(journalEntry)) this.#activeAttempts.delete(journalEntry.name);
+    }
+    this.#finishedEntries = this.#finishedEntries.filter((journalEntry) =>
+      this.#activeAttempts.has(journalEntry.name)
+    );
+    if (usageBefore < 0.5 && shareOfLimit(this.#ownership.size) >= 0.5) {
       this.#log.warn(
         "the journal of a run has half of its largest size; return flow.restart(…), or start a successor",
         this.#ownership.size,
       );
     }
-    if (head === undefined || head.owner !== undefined) return;
-    logLeaving(this.#log, head, this.#replay.outcome);
-    if (head.ended !== undefined) endings.ended(this.#id, { state: head.state, value: facts.at(-1)?.value });
-  }
-
-  #entryOf({ digest }: UnreadSignal): Promise<KvEntry | undefined> {
-    const { runs } = this.#options.parts;
-    const key = runs.keys.under("in", this.#id) + digest;
-    return this.#ownership.untilStoreResponds((patience) => runs.get(key, patience));
-  }
-
-  /** The results of these attempts are not recorded, so their steps run again with all their attempts. */
-  #giveUpAttempts(why: string, names: Iterable<string> = this.#busy.keys()): void {
-    const finished = new Set(this.#finished.map(({ name }) => name));
-    for (const name of names) {
-      if (finished.has(name)) continue;
-      const attempt = this.#busy.get(name)!;
-      this.#busy.delete(name);
-      attempt.giveUp(new MuonError("canceled", why, { id: ERROR_ID }));
+    if (runRecord === undefined || runRecord.owner !== undefined) return;
+    logLeaving(this.#log, runRecord, this.#replay.outcome);
+    if (runRecord.ended !== undefined) {
+      endings.ended(this.#id, { state: runRecord.state, value: facts.at(-1)?.value });
     }
   }
 
-  /** With a wait still open, a method that awaits a timer looks like a waiting method. So it may be parked already. */
-  async #blockLate(reason: string): Promise<void> {
+  #readSignalEntry({ digest }: UnreadSignal): Promise<KvEntry | undefined> {
+    const { runs } = this.#options.parts;
+    const key = runs.keys.under("in", this.#id) + digest;
+    return this.#ownership.untilStoreResponds((storeCallOptions) => runs.get(key, storeCallOptions));
+  }
+
+  /** Abandons running attempts. Their results are not recorded, so their steps run again without losing an attempt. */
+  #abandonAttempts(reason: string, names: Iterable<string> = this.#activeAttempts.keys()): void {
+    const finishedNames = new Set(this.#finishedEntries.map(({ name }) => name));
+    for (const name of names) {
+      if (finishedNames.has(name)) continue;
+      const attempt = this.#activeAttempts.get(name)!;
+      this.#activeAttempts.delete(name);
+      attempt.giveUp(new MuonError("canceled", reason, { id: ERROR_ID }));
+    }
+  }
+
+  /**
+   * Blocks a run whose method has continued outside a replay. The run may be parked already: while a wait is open, a
+   * method that awaits a timer looks like a waiting method.
+   */
+  async #blockForLateBug(reason: string): Promise<void> {
     if (this.#replay.undoing !== undefined) {
       return this.#log.error(
         "a run that undoes cannot use flow; an undo that does so waits until its timeout",
         { reason },
       );
     }
-    // A step that uses `flow` would wait until its timeout.
-    this.#giveUpAttempts(reason);
+    // Abandon the running attempts, because a step that uses `flow` would otherwise wait until its timeout.
+    this.#abandonAttempts(reason);
     this.#wakeup.raise();
-    await this.#left.promise;
+    await this.#released.promise;
     if (this.head.state !== "waiting") return;
-    const head = blockedHead(this.head, reason, this.#options.parts.system.clock.wall());
-    await this.#record({}, head).catch((error) => this.#log.error("a run cannot go on", { reason, error }));
+    const runRecord = blockedHead(this.head, reason, this.#options.parts.system.clock.wall());
+    await this.#record({}, runRecord).catch((error) =>
+      this.#log.error("a run cannot go on", { reason, error })
+    );
   }
 }

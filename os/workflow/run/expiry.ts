@@ -1,5 +1,6 @@
 /**
- * Deletes the runs whose retention is over. It takes no slots, and works on one batch at a time, so live runs do not wait.
+ * Deletes the runs whose retention period is over. Deletion uses no concurrency slots, and handles one batch at a time,
+ * so live runs do not have to wait.
  *
  * @module
  */
@@ -18,118 +19,126 @@ import { mendingDueKey, type Span } from "./due_runs.ts";
 
 /** Options of {@link Expiry}. */
 export interface ExpiryOptions {
-  /** Whether the node works on live runs. */
+  /** Whether the node is executing live runs. */
   readonly isBusy: () => boolean;
-  /** Called with the time of a key that a look must find: it was moved, or has turned out to be that of a live run. */
+  /**
+   * Called with the time of a due key that the next scan must find, because the key was moved, or has turned out to
+   * belong to a live run.
+   */
   readonly onDue: (time: number) => void;
 }
 
-/** How many runs a batch has. */
-const BATCH = 64;
-/** How much longer a child is kept whose parent has not read its result yet, in ms. */
-const KEPT_FOR_PARENT = 3_600_000;
-/** The pause after a failure, in ms. */
-const PAUSE = 1_000;
-/** How many times as long as a batch has taken a busy node pauses after it. */
-const YIELD = 3;
+/** How many runs are deleted in one batch. */
+const RUNS_PER_BATCH = 64;
+/** How much longer an expired child stays in the store if its parent has not read its result yet, in ms. */
+const EXTRA_RETENTION_FOR_PARENT = 3_600_000;
+/** The delay before the next attempt after a failure, in ms. */
+const RETRY_DELAY = 1_000;
+/** After each batch, a busy node pauses for this multiple of the time that the batch took. */
+const BUSY_PAUSE_FACTOR = 3;
 
-/** The expired runs of one workflow. */
+/** Deletes the expired runs of one workflow. */
 export class Expiry {
-  readonly #parts: EngineParts;
+  readonly #dependencies: EngineParts;
   readonly #options: ExpiryOptions;
   readonly #inOwnContext: RunInContext;
-  /** The due times that are still to be swept. */
-  #left: Span | undefined;
-  #working: Promise<void> | undefined;
+  /** The range of due times that has not been swept yet. */
+  #pendingRange: Span | undefined;
+  #activeSweep: Promise<void> | undefined;
 
-  constructor(parts: EngineParts, options: ExpiryOptions) {
-    this.#parts = parts;
+  constructor(dependencies: EngineParts, options: ExpiryOptions) {
+    this.#dependencies = dependencies;
     this.#options = options;
-    this.#inOwnContext = captureContext(parts.system.platform);
+    this.#inOwnContext = captureContext(dependencies.system.platform);
   }
 
   /** Whether runs are being deleted. */
   get isWorking(): boolean {
-    return this.#working !== undefined;
+    return this.#activeSweep !== undefined;
   }
 
   /** Resolves when no runs are being deleted. */
   async idle(): Promise<void> {
-    await this.#working;
+    await this.#activeSweep;
   }
 
-  /** Deletes, in the background, the ended runs that became due in a span of time. */
+  /** Deletes, in the background, the ended runs that became due in a range of time. */
   sweep({ from, to }: Span, stopping: AbortSignal): void {
-    this.#left = { from: Math.min(from, this.#left?.from ?? from), to: Math.max(to, this.#left?.to ?? to) };
-    this.#working ??= this.#inOwnContext(() => this.#work(stopping));
+    this.#pendingRange = {
+      from: Math.min(from, this.#pendingRange?.from ?? from),
+      to: Math.max(to, this.#pendingRange?.to ?? to),
+    };
+    this.#activeSweep ??= this.#inOwnContext(() => this.#sweepPending(stopping));
   }
 
-  async #work(stopping: AbortSignal): Promise<void> {
-    const { log, system: { clock } } = this.#parts;
+  async #sweepPending(stopping: AbortSignal): Promise<void> {
+    const { log, system: { clock } } = this.#dependencies;
     do {
-      const span = this.#left!;
-      this.#left = undefined;
+      const range = this.#pendingRange!;
+      this.#pendingRange = undefined;
       try {
-        await this.#sweep(span, stopping);
+        await this.#sweep(range, stopping);
       } catch (error) {
         if (stopping.aborted) break;
         log.warn("cannot delete expired runs now; it is tried again", { error });
-        await sleep(clock, PAUSE, { signal: stopping }).catch(() => {});
-        this.#options.onDue(span.from);
+        await sleep(clock, RETRY_DELAY, { signal: stopping }).catch(() => {});
+        this.#options.onDue(range.from);
       }
-    } while (this.#left !== undefined && !stopping.aborted);
-    this.#working = undefined;
+    } while (this.#pendingRange !== undefined && !stopping.aborted);
+    this.#activeSweep = undefined;
   }
 
   async #sweep({ from, to }: Span, stopping: AbortSignal): Promise<void> {
-    const { runs, endings, workflow: { settings: { version } }, system: { clock } } = this.#parts;
+    const { runs, endings, workflow: { settings: { version } }, system: { clock } } = this.#dependencies;
     const countEnded = (): number => [...endings.counts.values()].reduce((sum, count) => sum + count);
     const endedBefore = countEnded();
     const before = runs.keys.due(to + 1);
     let failure: { readonly error: unknown } | undefined;
     for (let after = runs.keys.due(from), swept = 0; !stopping.aborted;) {
       const began = clock.now();
-      const page = await runs.list(runs.keys.of("due"), { after, before, limit: BATCH });
-      const own = page.filter(({ value }) => versionIn(value) <= version);
-      // A run that cannot be read must not keep the runs behind it.
+      const page = await runs.list(runs.keys.of("due"), { after, before, limit: RUNS_PER_BATCH });
+      const supportedEntries = page.filter(({ value }) => versionIn(value) <= version);
+      // Continue after an error, so that one unreadable run does not prevent the deletion of the runs after it.
       const stepsOf = (entry: KvEntry): Promise<readonly KvStep[]> =>
-        this.#expiring(entry).catch((cause): KvStep[] => {
+        this.#expiryStepsOf(entry).catch((cause): KvStep[] => {
           failure = { error: new Error(`The run "${publicId(idOf(entry.key))}" is left`, { cause }) };
           return [];
         });
-      await commitEach(runs, own, { stepsOf, attempts: 2 });
-      if (page.length < BATCH) break;
+      await commitEach(runs, supportedEntries, { stepsOf, attempts: 2 });
+      if (page.length < RUNS_PER_BATCH) break;
       after = page.at(-1)!.key;
       swept += page.length;
-      // A node that deletes as many runs as it ends keeps up, so only the rest gives way to live runs.
+      // Pause for live runs only after this node has deleted more runs than it has ended meanwhile, so that deletion
+      // always keeps up.
       if (this.#options.isBusy() && swept > countEnded() - endedBefore) {
-        await sleep(clock, YIELD * (clock.now() - began), { signal: stopping });
+        await sleep(clock, BUSY_PAUSE_FACTOR * (clock.now() - began), { signal: stopping });
       }
     }
     if (failure !== undefined) throw failure.error;
   }
 
-  /** Returns the steps that delete the run of a due key, or that keep it for longer. */
-  async #expiring(entry: KvEntry): Promise<readonly KvStep[]> {
-    const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#parts;
+  /** Returns the steps that delete the run of a due key, or that extend its retention. */
+  async #expiryStepsOf(entry: KvEntry): Promise<readonly KvStep[]> {
+    const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
     const stored = await runs.head(idOf(entry.key));
     if (stored?.head.ended === undefined || stored.head.due !== timeOf(entry.key)) {
-      // A look passes over a key that says that its run has ended, so no slot would mend it.
+      // Leave the key of a live run to the scan for due runs. But repair a key that is marked as ended here, because
+      // that scan skips it.
       if (!saysEnded(entry.value) && stored?.head.ended === undefined) return [];
       if ((await runs.get(entry.key))?.revision !== entry.revision) return [];
       await runs.commit(mendingDueKey(runs, entry, stored));
       this.#options.onDue(stored?.head.due ?? Infinity);
       return [];
     }
-    const { head } = stored;
-    // The retention may have been raised since the run has ended.
-    let keptUntil = head.deleting ? -Infinity : head.ended! + retention;
-    if (!head.deleting && keptUntil <= clock.wall() && await isAwaited(runs, head)) {
-      keptUntil = clock.wall() + KEPT_FOR_PARENT;
+    const { head: runRecord } = stored;
+    // Compute the expiry again, because the retention may have been raised since the run ended.
+    let retainUntil = runRecord.deleting ? -Infinity : runRecord.ended! + retention;
+    if (!runRecord.deleting && retainUntil <= clock.wall() && await isAwaited(runs, runRecord)) {
+      retainUntil = clock.wall() + EXTRA_RETENTION_FOR_PARENT;
     }
-    if (keptUntil > clock.wall()) {
-      this.#options.onDue(keptUntil);
-      return runs.replacing(stored, { ...head, due: dueAt(keptUntil) });
+    if (retainUntil > clock.wall()) {
+      this.#options.onDue(retainUntil);
+      return runs.replacing(stored, { ...runRecord, due: dueAt(retainUntil) });
     }
     const deletion = await deleting(runs, stored);
     if (deletion.head === undefined) return deletion.steps;

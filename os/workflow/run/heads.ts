@@ -1,5 +1,5 @@
 /**
- * The heads that the owner of a run writes. No I/O.
+ * Builds the run records that the owner of a run writes. This module does no I/O.
  *
  * @module
  */
@@ -9,25 +9,25 @@ import type { Replay } from "../replay/replay.ts";
 import { describeTask, type Task } from "../replay/tasks.ts";
 import { dueAt, type Head, type UnreadSignal } from "../store/head.ts";
 
-/** The facts of a commit. */
+/** The journal entries that one commit records. */
 export interface Recording {
-  /** The facts to record. @default {none} */
+  /** The journal entries to record. @default {none} */
   readonly facts?: readonly Fact[];
-  /** The signal that the last fact takes. Its data is still to be read. */
+  /** The signal that the wait in the last journal entry receives. Its data has not been read yet. */
   readonly taken?: UnreadSignal | undefined;
 }
 
-/** The most open tasks that a head lists. */
+/** The maximum number of open tasks that a run record lists. */
 export const MOST_LISTED = 100;
-/** The first and the longest time until a blocked run is tried again, in ms. */
-const BLOCKED = { first: 60_000, longest: 3_600_000 } as const;
+/** The first and the longest delay until a blocked run is tried again, in ms. */
+const BLOCKED_RETRY_DELAY = { first: 60_000, longest: 3_600_000 } as const;
 
-/** Returns the head of a run that is blocked, and is tried again later. */
-export function blockedHead(head: Head, reason: string, now: number): Head {
-  const blocks = head.blocks ?? 0;
-  const due = dueAt(now + Math.min(BLOCKED.first * 2 ** blocks, BLOCKED.longest));
+/** Returns the record of a run that is blocked, and will be tried again later. */
+export function blockedHead(runRecord: Head, reason: string, now: number): Head {
+  const blocks = runRecord.blocks ?? 0;
+  const due = dueAt(now + Math.min(BLOCKED_RETRY_DELAY.first * 2 ** blocks, BLOCKED_RETRY_DELAY.longest));
   return {
-    ...head,
+    ...runRecord,
     state: "blocked",
     reason,
     blocks: blocks + 1,
@@ -37,10 +37,10 @@ export function blockedHead(head: Head, reason: string, now: number): Head {
   };
 }
 
-/** Returns the head of a run that makes progress. */
-export function activeHead(head: Head, { undoing }: Replay, tasks: readonly Task[]): Head {
+/** Returns the record of a run that is running or undoing, with its open tasks. */
+export function activeHead(runRecord: Head, { undoing }: Replay, tasks: readonly Task[]): Head {
   return {
-    ...head,
+    ...runRecord,
     state: undoing === undefined ? "running" : "undoing",
     reason: undoing?.reason,
     reasonFields: undefined,
@@ -48,16 +48,16 @@ export function activeHead(head: Head, { undoing }: Replay, tasks: readonly Task
   };
 }
 
-/** Returns the head of a run that begins anew. */
+/** Returns the record of a run that has just restarted. */
 export function restartedHead(
-  head: Head,
+  runRecord: Head,
   restart: Readonly<Record<"restarts" | "version" | "firstEntry" | "due", number>> & Pick<Head, "format">,
 ): Head {
   return {
-    ...head,
+    ...runRecord,
     ...restart,
     state: "running",
-    firstVersion: head.firstVersion ?? head.version,
+    firstVersion: runRecord.firstVersion ?? runRecord.version,
     owner: undefined,
     open: undefined,
     reason: undefined,
@@ -68,30 +68,44 @@ export function restartedHead(
   };
 }
 
-/** Whether the head must be written with some facts. Most steps leave it as it is. */
-export function changesHead(head: Head, replay: Replay, { facts = [], taken }: Recording): boolean {
-  const { state, takeovers, blocks } = progressBy(head, replay, facts);
-  return taken !== undefined || state !== head.state || takeovers !== head.takeovers ||
-    blocks !== head.blocks;
+/**
+ * Whether recording these journal entries also requires a write of the run record. Most steps leave the record
+ * unchanged.
+ */
+export function changesHead(
+  runRecord: Head,
+  replay: Replay,
+  { facts = [], taken: receivedSignal }: Recording,
+): boolean {
+  const { state, takeovers, blocks } = progressFieldsAfter(runRecord, replay, facts);
+  return receivedSignal !== undefined || state !== runRecord.state || takeovers !== runRecord.takeovers ||
+    blocks !== runRecord.blocks;
 }
 
-/** Returns the head of a run whose owner records some facts, and goes on. */
-export function headAfter(head: Head, replay: Replay, { facts = [], taken }: Recording): Head {
-  const ending = new Set(
-    facts.map((fact) => fact.kind === "ok" || fact.kind === "error" ? fact.name : undefined),
+/** Returns the run record for a commit in which the owner records journal entries, and keeps the run. */
+export function headAfter(
+  runRecord: Head,
+  replay: Replay,
+  { facts = [], taken: receivedSignal }: Recording,
+): Head {
+  const endedTaskNames = new Set(
+    facts.map((journalEntry) =>
+      journalEntry.kind === "ok" || journalEntry.kind === "error" ? journalEntry.name : undefined
+    ),
   );
-  const tasks = replay.tasks().filter(({ name }) => !ending.has(name));
-  const calls = head.notices && new Set(tasks.map((task) => task.type === "call" ? task.tag : undefined));
+  const tasks = replay.tasks().filter(({ name }) => !endedTaskNames.has(name));
+  const openCallTags = runRecord.notices &&
+    new Set(tasks.map((task) => task.type === "call" ? task.tag : undefined));
   return {
-    ...activeHead(head, replay, tasks),
-    ...progressBy(head, replay, facts),
+    ...activeHead(runRecord, replay, tasks),
+    ...progressFieldsAfter(runRecord, replay, facts),
     ...facts[0]?.kind === "undo" && { reason: facts[0].reason, open: undefined },
-    inbox: head.inbox.filter((signal) => signal !== taken),
-    notices: head.notices?.filter(({ call }) => calls!.has(call)),
+    inbox: runRecord.inbox.filter((signal) => signal !== receivedSignal),
+    notices: runRecord.notices?.filter(({ call }) => openCallTags!.has(call)),
   };
 }
 
-function progressBy(
+function progressFieldsAfter(
   { takeovers, blocks }: Head,
   { undoing }: Replay,
   facts: readonly Fact[],
@@ -99,7 +113,8 @@ function progressBy(
   return {
     state: undoing === undefined && facts[0]?.kind !== "undo" ? "running" : "undoing",
     takeovers: facts.length === 0 ? takeovers : undefined,
-    // A failed attempt shows that the node is alive, but not that the cause of a block is gone.
+    // Do not reset `blocks` after a failed attempt. The attempt shows that the node is alive, but not that the cause of
+    // the block is gone.
     blocks: facts.every(({ kind }) => kind === "retry" || kind === "error") ? blocks : undefined,
   };
 }

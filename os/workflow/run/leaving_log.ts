@@ -1,5 +1,5 @@
 /**
- * What a node logs when it leaves a run.
+ * Logs the state of a run when the owning node releases it.
  *
  * @module
  */

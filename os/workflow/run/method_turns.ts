@@ -1,5 +1,5 @@
 /**
- * Gives the method of a workflow its turns of the event loop.
+ * Runs the method of a workflow in separate ticks of the event loop.
  *
  * @module
  */
@@ -8,7 +8,11 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { EngineParts } from "../parts.ts";
 import type { ReplayOptions } from "../replay/replay.ts";
 
-/** A helper of the method may fail days before the method awaits it. That must not end the process in every replay. */
+/**
+ * Returns a function that runs the method for one tick, and logs unhandled rejections where the platform can contain
+ * them. A helper of the method may fail days before the method awaits it, and that must not crash the process in every
+ * replay.
+ */
 export function methodTurns(
   { system: { platform }, nextTurn }: EngineParts,
   log: Logger,

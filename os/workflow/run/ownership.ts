@@ -1,6 +1,6 @@
 /**
- * The commits of the node that owns a run. Each depends on the head, so a former owner can record nothing. The lease only
- * keeps other nodes from repeating work.
+ * The commits of the node that owns a run. Each commit is conditional on the run record's revision, so a former owner
+ * can record nothing. The lease only prevents other nodes from repeating work.
  *
  * @module
  */
@@ -22,13 +22,13 @@ export interface Claim extends StoredHead {
   readonly sentAt: number;
 }
 
-/** One commit of an owner. */
+/** What the owner of a run writes in one commit. */
 export interface Change {
-  /** The facts to add to the journal. */
+  /** The entries to add to the journal. */
   readonly facts: readonly Fact[];
-  /** The new head. If it has an owner, the lease is renewed. @default {the head stays} */
+  /** The new run record. If it has an owner, the lease is renewed. @default {the run record is unchanged} */
   readonly head?: Head | undefined;
-  /** An entry of the journal with other facts, in a commit that adds none. */
+  /** An existing journal batch to overwrite. Such a commit adds no journal entries. */
   readonly replaced?: Entry | undefined;
   /** Further steps of the commit. */
   readonly steps?: readonly KvStep[] | undefined;
@@ -36,28 +36,31 @@ export interface Change {
 
 /** Options of {@link Ownership}. */
 export interface OwnershipOptions {
-  /** What all parts of the engine share. */
+  /** The dependencies of the workflow's engine. */
   readonly parts: EngineParts;
-  /** Whether the node stops, and so waits for the store only while the lease lasts. */
+  /** Whether the node is stopping, and so waits for the store only while the lease lasts. */
   readonly isStopping: () => boolean;
-  /** Called if the store is still away at the end of the lease. Another node may then take the run. */
+  /** Called if the store is still unreachable when the lease expires. Another node may then take over the run. */
   readonly onLapse: (error: unknown) => void;
 }
 
 /** Thrown if the run no longer belongs to this node. */
 export class LostRun extends Error {}
 
-/** The pause before the store is asked again, in ms. */
-const RETRY = 200;
+/** The delay before a failed store operation is retried, in ms. */
+const RETRY_DELAY = 200;
 
-/** The right of this node to add facts to a run. */
+/** This node's right to add entries to the journal of a run. */
 export class Ownership {
   readonly #options: OwnershipOptions;
   readonly #runs: RunStore;
   readonly #clock: Clock;
-  /** The option `lease`. It sets the time between renewals, also while takeovers make the lease longer. */
-  readonly #usualLease: number;
-  readonly #patience: Patience;
+  /**
+   * The configured option `lease`. It determines the interval between renewals, even while takeovers make the actual
+   * lease longer.
+   */
+  readonly #configuredLease: number;
+  readonly #storeCallOptions: Patience;
   #stored: StoredHead;
   #renewedAt: number;
   #size: { readonly facts: number; readonly entries: number; readonly bytes: number };
@@ -65,20 +68,21 @@ export class Ownership {
   #lastEntry: Uint8Array;
 
   constructor(options: OwnershipOptions, claim: Claim, journal: Journal) {
-    const { parts } = options;
+    const { parts: dependencies } = options;
     this.#options = options;
-    this.#runs = parts.runs;
-    this.#clock = parts.system.clock;
-    this.#usualLease = parts.workflow.settings.lease;
-    // After a freeze, the run may still be this node's, so the store gets some time even then.
-    this.#patience = {
-      service: parts.workflow.service,
-      remaining: () => Math.max(this.#leaseLeft(), this.#usualLease / 3),
+    this.#runs = dependencies.runs;
+    this.#clock = dependencies.system.clock;
+    this.#configuredLease = dependencies.workflow.settings.lease;
+    // Give the store some time even if the lease has expired, because after a freeze of the process the run may still
+    // belong to this node.
+    this.#storeCallOptions = {
+      service: dependencies.workflow.service,
+      remaining: () => Math.max(this.#leaseLeft(), this.#configuredLease / 3),
     };
     this.#stored = claim;
     this.#renewedAt = claim.sentAt;
     this.#size = {
-      facts: journal.skipped + countOf(journal.facts),
+      facts: journal.skipped + countLimitedEntries(journal.facts),
       entries: journal.entries,
       bytes: journal.bytes,
     };
@@ -86,7 +90,7 @@ export class Ownership {
     this.#lastEntry = journal.last;
   }
 
-  /** The head as this node last saw it. */
+  /** The run record as this node last saw it. */
   get head(): Head {
     return this.#stored.head;
   }
@@ -101,33 +105,38 @@ export class Ownership {
     return { ...this.#size, last: this.#lastEntry };
   }
 
-  /** The revision of the journal's last entry. */
+  /** The revision of the journal's last batch. */
   get lastRevision(): number {
     return this.#lastRevision;
   }
 
   /** Returns the time until the lease should be renewed, in ms. */
   untilRenewal(): number {
-    return this.#leaseLeft() - (this.#lease - this.#usualLease / 3);
+    return this.#leaseLeft() - (this.#leaseDuration - this.#configuredLease / 3);
   }
 
-  /** Whether a step may begin. A process that was frozen may just have read the success of an old commit. */
+  /**
+   * Whether enough of the lease is left to begin a step. A successful commit does not prove that: the process may have
+   * been frozen before it read the response.
+   */
   isSure(): boolean {
-    return this.#leaseLeft() > Math.max(RETRY, this.#usualLease / 10);
+    return this.#leaseLeft() > Math.max(RETRY_DELAY, this.#configuredLease / 10);
   }
 
-  /** Whether the lease has ended. The run still belongs to this node until another node claims it. */
+  /** Whether the lease has expired. The run still belongs to this node until another node claims it. */
   hasLapsed(): boolean {
     return this.#leaseLeft() <= 0;
   }
 
   /**
-   * Reads the head again, which a signal or a cancel may have changed.
+   * Reads the run record again, because a signal or a cancellation may have changed it.
    *
    * @throws {LostRun}
    */
   async refresh(): Promise<void> {
-    const stored = await this.untilStoreResponds((patience) => this.#runs.head(this.#stored.id, patience));
+    const stored = await this.untilStoreResponds((storeCallOptions) =>
+      this.#runs.head(this.#stored.id, storeCallOptions)
+    );
     if (this.head.owner === undefined || stored?.head.owner !== this.head.owner) throw new LostRun();
     this.#stored = stored;
   }
@@ -140,39 +149,46 @@ export class Ownership {
   commit(change: Change): Promise<boolean> {
     const { gates } = this.#options.parts;
     const { gate, parent } = this.head;
-    const { head } = change;
-    if (head?.ended === undefined) return this.#commit(change, change.steps ?? []);
-    const end = async (): Promise<boolean> =>
+    const { head: runRecord } = change;
+    if (runRecord?.ended === undefined) return this.#commit(change, change.steps ?? []);
+    const commitEnd = async (): Promise<boolean> =>
       await this.#commit(
         change,
-        await this.untilStoreResponds(async (patience) => [
+        await this.untilStoreResponds(async (storeCallOptions) => [
           ...await gates.leaving(this.head),
-          ...await notifying(this.#runs, head, patience),
+          ...await notifying(this.#runs, runRecord, storeCallOptions),
         ]),
       );
-    if (gate !== undefined) return gates.inTurn(gate, end);
+    if (gate !== undefined) return gates.inTurn(gate, commitEnd);
     if (parent === undefined) return this.#commit(change, []);
-    return this.#runs.store.turns.run(this.#runs.keys.ofSibling(parent.workflow).of("run", parent.id), end);
+    return this.#runs.store.turns.run(
+      this.#runs.keys.ofSibling(parent.workflow).of("run", parent.id),
+      commitEnd,
+    );
   }
 
-  /** Repeats an operation while the store is away, also after the lease has ended: other nodes may be cut off, too. */
-  async untilStoreResponds<T>(operation: (patience: Patience) => Promise<T>): Promise<T> {
+  /**
+   * Retries an operation while the store is unreachable. It continues even after the lease has expired, because other
+   * nodes may be cut off, too.
+   */
+  async untilStoreResponds<T>(operation: (storeCallOptions: Patience) => Promise<T>): Promise<T> {
     const { isStopping, onLapse } = this.#options;
     for (let isReported = false;;) {
       try {
-        return await operation(this.#patience);
+        return await operation(this.#storeCallOptions);
       } catch (error) {
-        const lapses = this.#leaseLeft() <= RETRY;
-        const isOver = this.head.owner === undefined || (lapses && isStopping()) || this.#runs.store.closed;
-        if (isOver || !isRetryable(error)) throw error;
-        if (lapses && !isReported) onLapse(error);
-        isReported ||= lapses;
-        await sleep(this.#clock, RETRY);
+        const isLeaseExpiring = this.#leaseLeft() <= RETRY_DELAY;
+        const mustStop = this.head.owner === undefined || (isLeaseExpiring && isStopping()) ||
+          this.#runs.store.closed;
+        if (mustStop || !isRetryable(error)) throw error;
+        if (isLeaseExpiring && !isReported) onLapse(error);
+        isReported ||= isLeaseExpiring;
+        await sleep(this.#clock, RETRY_DELAY);
       }
     }
   }
 
-  async #commit(change: Change, further: readonly KvStep[]): Promise<boolean> {
+  async #commit(change: Change, extraSteps: readonly KvStep[]): Promise<boolean> {
     const runs = this.#runs;
     const { id } = this.#stored;
     const { facts, entries, bytes } = this.#size;
@@ -181,32 +197,34 @@ export class Ownership {
     const isRestart = change.facts[0]?.kind === "start";
     const mebibytes = Math.floor(((isRestart ? 0 : bytes) + (entry?.value.length ?? 0)) / 2 ** 20) ||
       undefined;
-    const sized = mebibytes === this.head.mebibytes
+    const recordWithSize = mebibytes === this.head.mebibytes
       ? change.head
       : { ...change.head ?? this.head, mebibytes };
-    const head = sized?.owner === undefined
-      ? sized
-      : { ...sized, due: Math.ceil(this.#clock.wall() + leaseOf(sized, this.#usualLease)) };
+    const runRecord = recordWithSize?.owner === undefined ? recordWithSize : {
+      ...recordWithSize,
+      due: Math.ceil(this.#clock.wall() + leaseOf(recordWithSize, this.#configuredLease)),
+    };
     const lastKey = runs.keys.log(id, entries - 1);
     const { replaced } = change;
     const rewrite = replaced && { key: runs.keys.log(id, replaced.index), value: encode(replaced.facts) };
     const lastRewrite = rewrite?.key === lastKey ? rewrite : undefined;
     const steps = [
-      ...head === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, head),
-      // A failover may lose the last entries and keep the head. The next entry must then not leave a gap.
+      ...runRecord === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, runRecord),
+      // Make the commit conditional on the journal's last batch. A failover may lose the last batches but keep the run
+      // record, and the next batch must then not leave a gap.
       ...this.#lastRevision === 0 ? [] : [{ ...lastRewrite, key: lastKey, revision: this.#lastRevision }],
       ...rewrite === lastRewrite ? [] : [rewrite!],
       ...entry === undefined ? [] : [entry],
-      ...further,
+      ...extraSteps,
     ];
-    // Only these very steps are repeated, so it does not matter which of the attempts takes effect.
-    let revision = await this.untilStoreResponds((patience) => runs.commit(steps, patience));
+    // Retrying is safe: each attempt sends identical steps, so it does not matter which one takes effect.
+    let revision = await this.untilStoreResponds((storeCallOptions) => runs.commit(steps, storeCallOptions));
     if (revision === undefined) {
       await this.refresh();
-      revision = await this.#revisionOfOwn(entry);
+      revision = await this.#revisionIfWritten(entry);
       if (revision === undefined) return false;
-    } else if (head !== undefined) {
-      this.#stored = { id, head, revision };
+    } else if (runRecord !== undefined) {
+      this.#stored = { id, head: runRecord, revision };
       this.#renewedAt = sentAt;
     }
     if (lastRewrite !== undefined) {
@@ -215,7 +233,7 @@ export class Ownership {
     }
     if (entry !== undefined) {
       this.#size = {
-        facts: facts + countOf(change.facts),
+        facts: facts + countLimitedEntries(change.facts),
         entries: entries + 1,
         bytes: bytes + entry.value.length,
       };
@@ -225,13 +243,16 @@ export class Ownership {
     return true;
   }
 
-  /** After a refusal: returns the revision of the entry if an attempt whose response was lost has written it. */
-  async #revisionOfOwn(entry: { readonly value: Uint8Array } | undefined): Promise<number | undefined> {
+  /**
+   * After a refused commit, checks whether an earlier attempt, whose response was lost, has written the journal batch.
+   * If so, returns the batch's revision.
+   */
+  async #revisionIfWritten(entry: { readonly value: Uint8Array } | undefined): Promise<number | undefined> {
     const { entries } = this.#size;
     const [last, next] = await Promise.all(
       [entries - 1, entries].map((index) =>
-        this.untilStoreResponds((patience) =>
-          this.#runs.get(this.#runs.keys.log(this.#stored.id, index), patience)
+        this.untilStoreResponds((storeCallOptions) =>
+          this.#runs.get(this.#runs.keys.log(this.#stored.id, index), storeCallOptions)
         )
       ),
     );
@@ -245,20 +266,26 @@ export class Ownership {
     });
   }
 
-  get #lease(): number {
-    return leaseOf(this.head, this.#usualLease);
+  get #leaseDuration(): number {
+    return leaseOf(this.head, this.#configuredLease);
   }
 
-  /** Other nodes go by the wall clock, which can be set back. The steady clock may stand still while a machine sleeps. */
+  /**
+   * Returns the time left on the lease, as the smaller value of two clocks. Other nodes use the wall clock, which can
+   * be set back. The steady clock may stand still while a machine sleeps.
+   */
   #leaseLeft(): number {
     return Math.min(
-      this.#renewedAt + this.#lease - this.#clock.now(),
+      this.#renewedAt + this.#leaseDuration - this.#clock.now(),
       (this.head.due ?? 0) - this.#clock.wall(),
     );
   }
 }
 
-/** Attempts that are repeated do not count, or else an outage would use up a journal. Its bytes still limit them. */
-function countOf(facts: readonly Fact[]): number {
+/**
+ * Counts journal entries toward the size limit. Failed attempts that are retried do not count, or else an outage would
+ * fill the journal. The byte limit still applies to them.
+ */
+function countLimitedEntries(facts: readonly Fact[]): number {
   return facts.reduce((count, { kind }) => kind === "retry" ? count : count + 1, 0);
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps the methods of long runs that this node has parked. Otherwise each pause would cost a replay of the whole journal,
- * and the cost of a run would grow with the square of its pauses.
+ * Caches the method state of long runs that this node has parked. Otherwise each sleep or wait would cost a replay of
+ * the whole journal, and the cost of a run would grow with the square of their number.
  *
  * @module
  */
@@ -9,44 +9,50 @@ import type { Fact } from "../replay/facts.ts";
 import type { Replay } from "../replay/replay.ts";
 import type { JournalEnd } from "../store/run_store.ts";
 
-/** A run as its owner has left it. */
+/** The in-memory state of a run at the time its owner parked it. */
 export interface ParkedRun {
-  /** The state of its method. */
+  /** The state of the run's method. */
   readonly replay: Replay;
-  /** The recorded facts that the replay has not got yet. */
+  /** The recorded journal entries that have not been applied to the replay yet. */
   readonly unapplied: readonly Fact[];
-  /** The end of the journal, after those facts. */
+  /** The end of the journal, including the unapplied entries. */
   readonly end: JournalEnd;
-  /** The index of the journal's first entry. */
+  /** The index of the journal's first batch. */
   readonly firstEntry: number;
-  /** As the field of the head. */
+  /** How often the journal had been rewritten, from the run record. */
   readonly rewrites: number | undefined;
 }
 
-/** A shorter journal is cheap to replay, so most runs need no memory while they wait. */
-const FEWEST_FACTS = 64;
-/** The most bytes that the journals of all kept runs may have. */
-const MOST_BYTES = 16 * 2 ** 20;
+/**
+ * The minimum journal length for a run to be cached. A shorter journal is cheap to replay, so most runs need no memory
+ * while they wait.
+ */
+const MIN_CACHED_JOURNAL_LENGTH = 64;
+/** The maximum total size of the journals of all cached runs, in bytes. */
+const MAX_CACHED_BYTES = 16 * 2 ** 20;
 
 /** The parked runs of one workflow. It is only a cache: any node may claim these runs. */
 export class ParkedRuns {
-  /** In the order in which they were parked. */
+  /** The cached runs, in the order in which they were parked. */
   readonly #runs = new Map<string, ParkedRun>();
   #bytes = 0;
 
-  /** Keeps a run if its journal is long, and forgets the oldest runs to make room. */
+  /** Caches a run if its journal is long, and evicts the oldest runs if the cache is too large. */
   keep(id: string, run: ParkedRun): void {
-    if (Math.max(run.end.facts, run.end.entries - run.firstEntry) < FEWEST_FACTS) return;
+    if (Math.max(run.end.facts, run.end.entries - run.firstEntry) < MIN_CACHED_JOURNAL_LENGTH) return;
     this.take(id);
     this.#runs.set(id, run);
     this.#bytes += run.end.bytes;
-    for (const oldest of this.#runs.keys()) {
-      if (this.#bytes <= MOST_BYTES) break;
-      this.take(oldest);
+    for (const oldestId of this.#runs.keys()) {
+      if (this.#bytes <= MAX_CACHED_BYTES) break;
+      this.take(oldestId);
     }
   }
 
-  /** Removes a run. Returns it, unless its method has met a bug: only a new replay can get past that. */
+  /**
+   * Removes a run from the cache, and returns it. Returns `undefined` if its method has hit a bug, because only a new
+   * replay can get past that.
+   */
   take(id: string): ParkedRun | undefined {
     const run = this.#runs.get(id);
     if (run === undefined) return undefined;

@@ -12,15 +12,15 @@ import type { UnreadSignal } from "../store/head.ts";
 export interface EndedPause {
   /** The task that ends. */
   readonly pause: Pause;
-  /** When it was over. That may be long ago, if no node was running. */
+  /** When the sleep or wait was over. That may be long ago, if no node was running. */
   readonly at: number;
-  /** The signal that it takes. @default {its time is over} */
+  /** The signal that the wait receives. @default {the deadline has passed} */
   readonly taken?: UnreadSignal;
 }
 
 /**
- * Returns the pauses that are over, in the order in which they ended. After an outage, a signal that came in time still
- * wins against its timeout, and a late signal does not.
+ * Returns the sleeps and waits that are over, in the order in which they ended. After an outage, a signal that arrived
+ * in time still wins against its timeout, and a late signal does not.
  */
 export function endedPauses(
   pauses: readonly Pause[],
@@ -35,16 +35,17 @@ export function endedPauses(
     );
     const deadline = pause.until ?? pause.deadlineFrom(now);
     if (index >= 0) {
-      const [taken] = unread.splice(index, 1);
-      ended.push({ pause, at: taken!.time, taken });
+      const [receivedSignal] = unread.splice(index, 1);
+      ended.push({ pause, at: receivedSignal!.time, taken: receivedSignal });
     } else if (deadline <= now) ended.push({ pause, at: deadline });
   }
-  // Signals of the same ms keep the order of the inbox.
-  const rankOf = ({ taken }: EndedPause): number => taken === undefined ? inbox.length : inbox.indexOf(taken);
+  // Signals that were sent in the same millisecond keep their order in the inbox.
+  const rankOf = ({ taken: receivedSignal }: EndedPause): number =>
+    receivedSignal === undefined ? inbox.length : inbox.indexOf(receivedSignal);
   return ended.sort((a, b) => a.at - b.at || rankOf(a) - rankOf(b));
 }
 
-/** Returns the fact with which a pause begins. */
+/** Returns the journal entry that begins a sleep or wait. */
 export function beginningOf({ type, name, date, deadlineFrom }: Pause, now: number): TaskFact {
   const until = date ?? deadlineFrom(now);
   return { kind: "open", type, name, time: now, ...until < Infinity && { until } };

@@ -1,36 +1,39 @@
 /**
- * Limits the bytes of the large journals of a workflow that a node reads and replays at the same time.
- * A replay only computes, so more of them at once would need more memory, and end no sooner.
+ * Limits the total size of the large journals of a workflow that a node reads and replays at the same time. A replay
+ * uses only the CPU, so running more at once would need more memory, and finish no sooner.
  *
  * @module
  */
 
-/** Has room for two full journals. */
-const MOST_MEBIBYTES = 32;
+/** The total size of the journals that may be replayed at once, in MiB. It is enough for two full journals. */
+const BUDGET_MEBIBYTES = 32;
 
-/** Admits replays in the order in which they ask, so that small journals cannot keep a large one waiting. */
+/** Admits replays in the order of their requests, so that small journals cannot starve a large journal. */
 export class ReplayBudget {
   readonly #queue: { readonly share: number; readonly admit: () => void }[] = [];
-  #free = MOST_MEBIBYTES;
+  #freeMebibytes = BUDGET_MEBIBYTES;
 
-  /** Resolves when there is room for a journal. The function that it returns frees that room, and may be called again. */
+  /**
+   * Resolves when the budget has capacity for a journal. The returned function frees that capacity, and is safe to call
+   * more than once.
+   */
   async take(mebibytes: number): Promise<() => void> {
-    let share = Math.min(mebibytes, MOST_MEBIBYTES);
+    let reserved = Math.min(mebibytes, BUDGET_MEBIBYTES);
     await new Promise<void>((admit) => {
-      this.#queue.push({ share, admit });
+      this.#queue.push({ share: reserved, admit });
       this.#admit();
     });
     return () => {
-      this.#free += share;
-      share = 0;
+      this.#freeMebibytes += reserved;
+      reserved = 0;
       this.#admit();
     };
   }
 
   #admit(): void {
-    while (this.#queue.length > 0 && this.#queue[0]!.share <= this.#free) {
-      const { share, admit } = this.#queue.shift()!;
-      this.#free -= share;
+    while (this.#queue.length > 0 && this.#queue[0]!.share <= this.#freeMebibytes) {
+      const { share: reserved, admit } = this.#queue.shift()!;
+      this.#freeMebibytes -= reserved;
       admit();
     }
   }

@@ -1,5 +1,6 @@
 /**
- * Warns once if runs wait long because all slots of a node are taken. Such a wait has no other sign: the runs count as running.
+ * Warns once if runs wait a long time because all concurrency slots of a node are taken. Nothing else shows such a
+ * wait, because the runs count as running.
  *
  * @module
  */
@@ -9,40 +10,48 @@ import type { EngineParts } from "../parts.ts";
 import { DueRuns } from "./due_runs.ts";
 import type { Slots } from "./slots.ts";
 
-/** A wait of this length is reported, in ms. A node whose slots are all taken also checks at this interval. */
-const LONG_WAIT = 30_000;
+/**
+ * How long a run must have waited for a slot before a warning is logged, in ms. It is also the interval of the checks
+ * while all slots are taken.
+ */
+const SLOT_WAIT_WARNING_THRESHOLD = 30_000;
 
-/** Watches the slots of one workflow. It reads the store only while all of them are taken. */
+/** Monitors the concurrency slots of one workflow. It reads the store only while all slots are taken. */
 export class SlotWaits {
-  readonly #parts: EngineParts;
+  readonly #dependencies: EngineParts;
   #timer: Timer | undefined;
-  #isOver = false;
+  #isStopped = false;
 
-  constructor(parts: EngineParts) {
-    this.#parts = parts;
+  constructor(dependencies: EngineParts) {
+    this.#dependencies = dependencies;
   }
 
   /** Schedules a check if all slots are taken. */
   watch(slots: Slots): void {
-    if (slots.room > 0 || this.#isOver) return;
+    if (slots.room > 0 || this.#isStopped) return;
     const options = { background: true, routine: true };
-    this.#timer ??= this.#parts.system.clock.after(LONG_WAIT, () => void this.#check(slots), options);
+    this.#timer ??= this.#dependencies.system.clock.after(
+      SLOT_WAIT_WARNING_THRESHOLD,
+      () => void this.#check(slots),
+      options,
+    );
   }
 
   /** Ends the checks. */
   stop(): void {
-    this.#isOver = true;
+    this.#isStopped = true;
     this.#timer?.cancel();
   }
 
   async #check(slots: Slots): Promise<void> {
-    const { runs, log, workflow: { settings: { concurrency, version } }, system: { clock } } = this.#parts;
-    // The worker reports a store that is down.
-    const look = slots.room > 0 ? undefined : await new DueRuns(runs, clock, version)
+    const { runs, log, workflow: { settings: { concurrency, version } }, system: { clock } } =
+      this.#dependencies;
+    // Ignore errors here, because the worker already reports a store that is down.
+    const scan = slots.room > 0 ? undefined : await new DueRuns(runs, clock, version)
       .look({ room: 1, ahead: 0, skips: (id) => slots.skips(id) }).catch((): undefined => undefined);
-    const waited = clock.wall() - (look?.due[0]?.time ?? Infinity);
+    const waited = clock.wall() - (scan?.due[0]?.time ?? Infinity);
     this.#timer = undefined;
-    if (waited < LONG_WAIT || this.#isOver) return this.watch(slots);
+    if (waited < SLOT_WAIT_WARNING_THRESHOLD || this.#isStopped) return this.watch(slots);
     this.stop();
     log.warn(
       "runs wait because all slots of this node are taken; raise the workflow's option concurrency, or add nodes",

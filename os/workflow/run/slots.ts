@@ -18,44 +18,50 @@ import { ReplayBudget } from "./replay_budget.ts";
 
 /** Options of {@link Slots}. */
 export interface SlotsOptions extends ExecutionOptions {
-  /** Called when a slot is free again, with the time at which a run is then due. */
+  /** Called when a slot is free again, with the time at which a run is next due. */
   readonly onFree: (due: number | undefined) => void;
-  /** Called when further runs have got their turns. */
+  /** Called when the workflow's limit has admitted further runs. */
   readonly onAdmitted: () => void;
-  /** Called if a run that seemed due has ended, and only waits for its deletion. */
+  /** Called if a run that seemed due has ended, and is only waiting to be deleted. */
   readonly onEnded: () => void;
 }
 
 interface Slot {
   execution?: Execution;
-  /** Whether the head may not be what the slot knows, so that the run may be due when the slot is free. */
+  /**
+   * Whether the run record may have changed without the slot knowing, so that the run may be due when the slot is
+   * freed.
+   */
   isTouched?: boolean;
-  /** When to look again after the slot is free. */
+  /** When to scan for due runs again after the slot is freed. */
   due?: number | undefined;
-  /** Frees the room that its journal has in the budget for replays. */
+  /** Frees the capacity that the run's journal takes in the replay budget. */
   endReplay?: () => void;
   readonly freed: Promise<void>;
 }
 
-/** How long a slot stays taken after its store has failed, in ms. Otherwise the node would try again without a pause. */
-const PAUSE = 1_000;
-/** How long owners have to renew their leases after an outage of the store, in ms. */
-const GRACE = 1_000;
-/** How long a node tries to park its runs after the time for its stop is over, in ms. */
-const HAND_OVER = 1_000;
+/** How long a slot stays taken after a store failure, in ms. Otherwise the node would retry without a delay. */
+const RETRY_DELAY = 1_000;
+/** How long other owners get to renew their leases after a store outage, before this node takes over their runs, in ms. */
+const OUTAGE_GRACE_PERIOD = 1_000;
+/** How long a node tries to park its runs after its shutdown timeout has passed, in ms. */
+const HAND_OVER_TIMEOUT = 1_000;
 
-/** The runs of one workflow that this node works on. */
+/** The concurrency slots of one workflow on this node. Each taken slot holds a run that the node is executing. */
 export class Slots {
   readonly #options: SlotsOptions;
-  readonly #taken = new Map<string, Slot>();
-  /** A run must not inherit the async context of the call that has started or woken it. */
+  readonly #slotsByRunId = new Map<string, Slot>();
+  /**
+   * Runs a function in the async context in which the slots were created. A run must not inherit the context of the
+   * call that started or woke it.
+   */
   readonly #inOwnContext: RunInContext;
-  /** The slot of the run that may have killed other nodes. */
-  #suspect: Slot | undefined;
-  /** The ids of further such runs, which wait for that slot. */
+  /** The slot of the suspect run: a run that was taken over so often that it may have crashed other nodes. */
+  #suspectSlot: Slot | undefined;
+  /** The ids of further suspect runs, which wait until the suspect slot is free. */
   readonly #otherSuspects = new Set<string>();
-  readonly #parked = new ParkedRuns();
-  readonly #replays = new ReplayBudget();
+  readonly #parkedRuns = new ParkedRuns();
+  readonly #replayBudget = new ReplayBudget();
   /** Until when this node takes over no run from another owner, on the steady clock. */
   #graceEnd = -Infinity;
   #isAbandoned = false;
@@ -65,41 +71,41 @@ export class Slots {
     this.#inOwnContext = captureContext(options.parts.system.platform);
   }
 
-  /** Number of further runs that this node may claim. */
+  /** The number of free slots, which is how many more runs this node may claim. */
   get room(): number {
     return this.#options.isStopping()
       ? 0
-      : this.#options.parts.workflow.settings.concurrency - this.#taken.size;
+      : this.#options.parts.workflow.settings.concurrency - this.#slotsByRunId.size;
   }
 
-  /** Whether this node works on no run. */
+  /** Whether this node is executing no run. */
   get isEmpty(): boolean {
-    return this.#taken.size === 0;
+    return this.#slotsByRunId.size === 0;
   }
 
-  /** Whether this node would not claim a run now, even if it had room. */
+  /** Whether this node would not claim a run now, even if a slot were free. */
   skips(id: string): boolean {
-    return this.#taken.has(id) || (this.#otherSuspects.has(id) && this.#hasSuspect());
+    return this.#slotsByRunId.has(id) || (this.#otherSuspects.has(id) && this.#hasSuspect());
   }
 
-  /** Returns a head with a new claim of this node. */
-  claimed(head: Head): Head {
+  /** Returns the run record with a new claim by this node. */
+  claimed(runRecord: Head): Head {
     const { system: { clock }, workflow, owners } = this.#options.parts;
-    const takeovers = head.owner === undefined ? head.takeovers : (head.takeovers ?? 0) + 1;
+    const takeovers = runRecord.owner === undefined ? runRecord.takeovers : (runRecord.takeovers ?? 0) + 1;
     return {
-      ...head,
+      ...runRecord,
       // A blocked run stays blocked until its replay has succeeded.
-      ...head.state === "waiting" && { state: "running", reason: undefined },
+      ...runRecord.state === "waiting" && { state: "running", reason: undefined },
       owner: owners.newOwner(),
       due: Math.ceil(clock.wall() + leaseOf({ takeovers }, workflow.settings.lease)),
       unclaimed: undefined,
       requeued: undefined,
-      begun: head.unclaimed ? Math.floor(clock.wall()) : head.begun,
+      begun: runRecord.unclaimed ? Math.floor(clock.wall()) : runRecord.begun,
       takeovers,
     };
   }
 
-  /** Keeps a slot for a run whose start is being committed. Returns `false` if there is none. */
+  /** Reserves a slot for a run whose start is being committed. Returns `false` if no slot is free. */
   reserve(id: string, starting: Promise<ClaimedRun | undefined>): boolean {
     return this.#occupy(id, async (slot) => {
       const started = await starting;
@@ -108,7 +114,7 @@ export class Slots {
     });
   }
 
-  /** Claims a run that a look has found. Returns `false` if there is no slot for it. */
+  /** Claims a run that a scan has found. Returns `false` if there is no slot for it. */
   take(run: DueRun): boolean {
     return this.#occupy(run.id, async (slot) => {
       const { runs } = this.#options.parts;
@@ -118,71 +124,77 @@ export class Slots {
     });
   }
 
-  /** Acts on a head that a call to this node has just written. Returns `false` if the run is due, and has to wait. */
+  /**
+   * Continues a run, if it is due, after a call to this node has changed its record. Returns `false` if the run is due,
+   * but has to wait for a slot.
+   */
   wake(stored: StoredHead): boolean {
     const { system: { clock }, workflow } = this.#options.parts;
     const { owner, due = Infinity, version } = stored.head;
     if (this.touch(stored.id)) return true;
     if (owner !== undefined || due > clock.wall() || version > workflow.settings.version) return true;
-    return this.#occupy(stored.id, (free) => this.#claim(free, stored));
+    return this.#occupy(stored.id, (freeSlot) => this.#claim(freeSlot, stored));
   }
 
-  /** Takes note that this node has changed the head of a run. Returns `false` if the run has no slot here. */
+  /** Notifies a run's slot that this node has changed the run record. Returns `false` if the run has no slot here. */
   touch(id: string): boolean {
-    const slot = this.#taken.get(id);
+    const slot = this.#slotsByRunId.get(id);
     if (slot === undefined) return false;
     slot.isTouched = true;
     slot.execution?.refresh();
     return true;
   }
 
-  /** Returns the execution of a run, if its head names this node as the owner. */
-  executionOf({ id, head }: StoredHead): Execution | undefined {
-    const execution = this.#taken.get(id)?.execution;
-    return head.owner !== undefined && execution?.head.owner === head.owner ? execution : undefined;
+  /** Returns the execution of a run, if its record names this node as the owner. */
+  executionOf({ id, head: runRecord }: StoredHead): Execution | undefined {
+    const execution = this.#slotsByRunId.get(id)?.execution;
+    return runRecord.owner !== undefined && execution?.head.owner === runRecord.owner ? execution : undefined;
   }
 
-  /** Resolves when the runs of this moment have been left. */
+  /** Resolves when all runs that have a slot now have been released. */
   async drained(): Promise<void> {
-    await Promise.all([...this.#taken.values()].map(({ freed }) => freed));
+    await Promise.all([...this.#slotsByRunId.values()].map(({ freed }) => freed));
   }
 
-  /** Takes note that the store responds again. The leases that have ended meanwhile say nothing about their owners. */
+  /**
+   * Starts a grace period without takeovers, because the store responds again. A lease that expired during the outage
+   * does not show that its owner is dead.
+   */
   noteEndOfOutage(): void {
-    this.#graceEnd = this.#options.parts.system.clock.now() + GRACE;
+    this.#graceEnd = this.#options.parts.system.clock.now() + OUTAGE_GRACE_PERIOD;
   }
 
-  /** Aborts all steps, and parks their runs. So other nodes neither wait for the leases nor count a takeover. */
+  /** Aborts all steps, and parks their runs, so that other nodes neither wait for the leases nor count a takeover. */
   async handOver(): Promise<void> {
     const { parts: { system: { clock } }, isStopping } = this.#options;
     if (isStopping()) {
-      for (const { execution } of this.#taken.values()) execution?.interrupt();
-      await waitAtMost(clock, HAND_OVER, this.drained(), { background: false });
+      for (const { execution } of this.#slotsByRunId.values()) execution?.interrupt();
+      await waitAtMost(clock, HAND_OVER_TIMEOUT, this.drained(), { background: false });
     }
     this.#isAbandoned = true;
-    for (const { execution } of this.#taken.values()) execution?.abandon();
+    for (const { execution } of this.#slotsByRunId.values()) execution?.abandon();
   }
 
   #occupy(id: string, work: (slot: Slot) => Promise<void>): boolean {
-    if (this.room <= 0 || this.#taken.has(id)) return false;
+    if (this.room <= 0 || this.#slotsByRunId.has(id)) return false;
     const { parts: { log, system: { clock } }, onFree, isStopping } = this.#options;
     const { promise: freed, resolve } = Promise.withResolvers<void>();
     const slot: Slot = { freed };
-    this.#taken.set(id, slot);
+    this.#slotsByRunId.set(id, slot);
     void this.#inOwnContext(async (): Promise<void> => {
       try {
         await work(slot).finally(() => slot.endReplay?.());
       } catch (error) {
         log.warn("cannot continue a run now; it is tried again", { run: publicId(id), error });
         slot.isTouched = true;
-        if (!isStopping()) await sleep(clock, PAUSE);
+        if (!isStopping()) await sleep(clock, RETRY_DELAY);
       }
-      const wasSuspect = this.#suspect === slot;
+      const wasSuspect = this.#suspectSlot === slot;
       if (wasSuspect) {
-        this.#suspect = undefined;
+        this.#suspectSlot = undefined;
         this.#otherSuspects.clear();
       }
-      this.#taken.delete(id);
+      this.#slotsByRunId.delete(id);
       resolve();
       onFree(slot.isTouched || wasSuspect ? clock.wall() : slot.due);
     });
@@ -192,48 +204,54 @@ export class Slots {
   async #claim(slot: Slot, stored: StoredHead): Promise<void> {
     const { runs, gates, log, system: { clock } } = this.#options.parts;
     if (stored.head.ended !== undefined) return this.#options.onEnded();
-    // A node of preview 4 does not know that a run which was retried can be in a queue, and has woken it.
+    // Put a queued run back to sleep. A node of the release preview 4 has woken it, because that release does not know
+    // that a retried run can be queued.
     if (stored.head.queued !== undefined) {
       return void await runs.replace(stored, { ...stored.head, due: undefined });
     }
     if (stored.head.mebibytes !== undefined && slot.endReplay === undefined) {
-      return await this.#claimInTurn(slot, stored);
+      return await this.#claimWithinReplayBudget(slot, stored);
     }
-    // If the owner renews its lease meanwhile, the store refuses the claim.
-    const grace = stored.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
-    if (grace > 0) await sleep(clock, grace);
+    // Wait out the grace period. If the owner renews its lease meanwhile, the store refuses this claim.
+    const graceLeft = stored.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
+    if (graceLeft > 0) await sleep(clock, graceLeft);
     if (await gates.beginning(stored.head)) this.#options.onAdmitted();
-    const head = this.claimed(stored.head);
-    const { takeovers = 0 } = head;
+    const runRecord = this.claimed(stored.head);
+    const { takeovers = 0 } = runRecord;
     if (takeovers >= MAX_TAKEOVERS) {
       const reason = `${takeovers} nodes in a row have died or frozen while they worked on the run`;
-      const blocked: Head = {
-        ...head,
+      const blockedRecord: Head = {
+        ...runRecord,
         state: "blocked",
         reason,
         owner: undefined,
         due: undefined,
         takeovers: SUSPECT_TAKEOVERS,
       };
-      if (await runs.replace(stored, blocked)) log.error("run blocked", { run: publicId(stored.id), reason });
+      if (await runs.replace(stored, blockedRecord)) {
+        log.error("run blocked", { run: publicId(stored.id), reason });
+      }
       return;
     }
     if (takeovers >= SUSPECT_TAKEOVERS) {
       if (this.#hasSuspect()) return void this.#otherSuspects.add(stored.id);
-      this.#suspect = slot;
+      this.#suspectSlot = slot;
     }
     const sentAt = clock.now();
-    const claim = await runs.replace(stored, head);
-    // Another node has claimed the run, or a call has changed its head and left it due.
+    const claim = await runs.replace(stored, runRecord);
+    // Another node has claimed the run, or a call has changed its record and left it due.
     if (claim === undefined) slot.isTouched = true;
-    // With `await`, this function would keep the journal in memory for as long as the steps run.
-    else return this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#read(stored) });
+    // Return without `await`, or this function would keep the journal in memory for as long as the steps run.
+    else return this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#readJournal(stored) });
   }
 
-  /** A large journal waits for its turn before the claim. So no lease runs out meanwhile, and another node may take the run. */
-  async #claimInTurn(slot: Slot, { id, head }: StoredHead): Promise<void> {
+  /**
+   * Claims a run with a large journal once the replay budget has capacity. Waiting before the claim means that no lease
+   * expires meanwhile, and that another node may take the run.
+   */
+  async #claimWithinReplayBudget(slot: Slot, { id, head: runRecord }: StoredHead): Promise<void> {
     const { parts: { runs, workflow, system: { clock } }, isStopping } = this.#options;
-    slot.endReplay = await this.#replays.take(head.mebibytes!);
+    slot.endReplay = await this.#replayBudget.take(runRecord.mebibytes!);
     if (isStopping() || this.#isAbandoned) return;
     const stored = await runs.head(id);
     const { due = Infinity, version = Infinity } = stored?.head ?? {};
@@ -241,14 +259,15 @@ export class Slots {
     else slot.isTouched = true;
   }
 
-  /** Reads the journal of a run, or only its new facts if this node still has the run's method. */
-  async #read({ id, head }: StoredHead): Promise<Omit<ClaimedRun, "claim">> {
+  /** Reads the journal of a run, or only its new entries if this node has cached the state of the run's method. */
+  async #readJournal({ id, head: runRecord }: StoredHead): Promise<Omit<ClaimedRun, "claim">> {
     const { runs } = this.#options.parts;
-    const parked = this.#parked.take(id);
-    const journal = parked?.firstEntry === (head.firstEntry ?? 0) && parked.rewrites === head.rewrites
-      ? await runs.journalAfter(id, parked.end)
-      : undefined;
-    return journal === undefined ? { journal: await runs.journal(id, head) } : { journal, parked };
+    const parked = this.#parkedRuns.take(id);
+    const journal =
+      parked?.firstEntry === (runRecord.firstEntry ?? 0) && parked.rewrites === runRecord.rewrites
+        ? await runs.journalAfter(id, parked.end)
+        : undefined;
+    return journal === undefined ? { journal: await runs.journal(id, runRecord) } : { journal, parked };
   }
 
   #execute(slot: Slot, run: ClaimedRun): Promise<void> {
@@ -263,19 +282,20 @@ export class Slots {
     if (slot.isTouched) execution.refresh();
     await (this.#options.host.inScope?.(() => execution.run()) ?? execution.run());
     const { parked } = execution;
-    if (parked !== undefined) this.#parked.keep(claim.id, parked);
-    // The end of a run with a place may have let another run in.
-    const hasFreedPlace = claim.head.gate !== undefined && execution.head.ended !== undefined;
-    slot.due = hasFreedPlace ? execution.head.ended : execution.head.due;
+    if (parked !== undefined) this.#parkedRuns.keep(claim.id, parked);
+    // If a run that held a permit of the limit has ended, scan again now, because another run may have been admitted.
+    const hasFreedPermit = claim.head.gate !== undefined && execution.head.ended !== undefined;
+    slot.due = hasFreedPermit ? execution.head.ended : execution.head.due;
     if (execution.head.ended !== undefined) wakeParent(this.#options.parts, execution.head);
     const { restart } = execution;
     const { runs, workflow: { settings: { retention } } } = this.#options.parts;
     if (restart !== undefined) await tidyAfterRestart(runs, claim.id, { ...restart, retention });
   }
 
-  /** A run is no longer suspected once it has recorded a fact. */
+  /** Whether a suspect run occupies a slot. A run stops being a suspect once it has recorded a journal entry. */
   #hasSuspect(): boolean {
-    const execution = this.#suspect?.execution;
-    return this.#suspect !== undefined && (execution === undefined || execution.head.takeovers !== undefined);
+    const execution = this.#suspectSlot?.execution;
+    return this.#suspectSlot !== undefined &&
+      (execution === undefined || execution.head.takeovers !== undefined);
   }
 }

@@ -22,85 +22,105 @@ import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 
 /** A run whose method has thrown a fault, and whose running steps are recorded. */
 export interface FaultedRun extends Pick<Family, "parts" | "id" | "head" | "now"> {
-  /** The user's code. */
+  /** The workflow's method, which is the user's code. */
   readonly method: WorkflowMethod;
-  /** Has the errors. */
+  /** The state of the method, including the errors that it has thrown. */
   readonly replay: Replay;
 }
 
-/** How to block a run. */
+/** The writes that block a run. */
 export interface Block {
-  /** The entries to replace, one in each commit, in this order. */
+  /** The journal batches to replace, one per commit, in this order. */
   readonly entries: readonly Entry[];
-  /** The head for the last commit. */
+  /** The run record for the last commit. */
   readonly head: Head;
 }
 
-const HOW_TO_UNDO =
+const HOW_TO_UNDO_HINT =
   ". To fail the run and undo its steps, throw a declared error, or your own MuonError with a status such as failed_precondition";
 
-/** Whether an error is a decision of users' code, and so may undo a run. */
+/** Whether the user's code has raised an error on purpose, so that the error may fail a run and start its undos. */
 export function isDeliberate(error: MuonError): boolean {
   return declaredOf(error) !== undefined || !(isFailure(error) || isOwnError(error));
 }
 
-/** Plans the block. The errors of the steps are taken back, unless later facts depend on them. */
+/**
+ * Plans how to block a run. The errors of its steps are rewritten as failed attempts, unless later journal entries
+ * depend on them.
+ */
 export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block> {
-  const { head, replay, now } = run;
+  const { head: runRecord, replay, now } = run;
   const faults = [...replay.thrown, ...replay.lateErrors].filter(({ error }) => !isDeliberate(error));
   const [{ error, task }] = faults as [Uncaught];
-  const entries = entriesIn(journal, head);
-  const recorded = new Map(errorsIn(entries).map((fact) => [fact.name, fact]));
-  const culprit = task && recorded.get(task.name);
-  const because = (lead: string, advice = ""): Explanation =>
-    explained(lead, (culprit?.reason ?? reasonOf(error)) + advice, { step: task?.name });
-  const blocked = (open: Replay, { reason, reasonFields }: Explanation): Head => ({
-    ...blockedHead(activeHead(head, open, open.tasks()), reason!, now),
+  const batches = entriesIn(journal, runRecord);
+  const errorEntriesByName = new Map(
+    errorsIn(batches).map((journalEntry) => [journalEntry.name, journalEntry]),
+  );
+  const failedTaskEntry = task && errorEntriesByName.get(task.name);
+  const explain = (prefix: string, advice = ""): Explanation =>
+    explained(prefix, (failedTaskEntry?.reason ?? reasonOf(error)) + advice, { step: task?.name });
+  const blockedRecordOf = (methodState: Replay, { reason, reasonFields }: Explanation): Head => ({
+    ...blockedHead(activeHead(runRecord, methodState, methodState.tasks()), reason!, now),
     reasonFields,
   });
-  // A child that has ended would only give the same error again.
-  if (culprit === undefined || culprit.child !== undefined) {
-    const lead = task === undefined
+  // Do not rewrite the error of a child, because a child that has ended would only return the same error again.
+  if (failedTaskEntry === undefined || failedTaskEntry.child !== undefined) {
+    const prefix = task === undefined
       ? "The method has thrown an error that is not deliberate: "
       : `The method has not caught the error of ${labelOf(task)}: `;
-    return { entries: [], head: blocked(replay, because(lead, HOW_TO_UNDO)) };
+    return { entries: [], head: blockedRecordOf(replay, explain(prefix, HOW_TO_UNDO_HINT)) };
   }
 
-  const factsOf = (some: readonly Uncaught[]): Set<TaskFact> =>
-    new Set(some.flatMap(({ task }) => task && recorded.get(task.name) || []).filter(({ child }) => !child));
-  const repeated = factsOf(faults);
-  const trial = await replayed(run, run, entries.flatMap((entry) => rewritten(entry, repeated).facts));
+  const stepErrorEntriesOf = (errors: readonly Uncaught[]): Set<TaskFact> =>
+    new Set(
+      errors.flatMap(({ task }) => task && errorEntriesByName.get(task.name) || []).filter(({ child }) =>
+        !child
+      ),
+    );
+  const errorsToRetry = stepErrorEntriesOf(faults);
+  const trial = await replayed(run, run, batches.flatMap((batch) => rewritten(batch, errorsToRetry).facts));
   if (trial.mismatch !== undefined) {
-    const lead = `The method has gone on after the error of ${labelOf(culprit)} ` +
+    const prefix = `The method has gone on after the error of ${labelOf(failedTaskEntry)} ` +
       "with another task, as in catch or finally. " +
       "So resume cannot repeat the failed step. Deploy a method that handles the error, or cancel the run: ";
-    return { entries: [], head: blocked(replay, because(lead)) };
+    return { entries: [], head: blockedRecordOf(replay, explain(prefix)) };
   }
 
-  const risky = factsOf(faults.filter(needsOperator));
-  const hasAny = (facts: ReadonlySet<unknown>) => (entry: Entry): boolean =>
-    entry.facts.some((fact) => facts.has(fact));
-  const changed = entries.filter(hasAny(repeated));
-  // If this node dies between two commits, the next owner must still find an error that needs an operator.
-  const ordered = [...changed.filter((entry) => !hasAny(risky)(entry)), ...changed.filter(hasAny(risky))];
-  const [first] = risky;
-  const isUnknown = faults.some(({ error, task }) => task?.name === first?.name && hasUnknownOutcome(error));
-  const others = first === undefined ? [] : otherFailedSteps(first, trial.tasks(), [...repeated]);
-  const advice = first && (isUnknown || others.length > 0) ? noEffectAdvice(first, others) : "";
+  const errorsNeedingOperator = stepErrorEntriesOf(faults.filter(needsOperator));
+  const hasAny = (facts: ReadonlySet<unknown>) => (batch: Entry): boolean =>
+    batch.facts.some((journalEntry) => facts.has(journalEntry));
+  const changedBatches = batches.filter(hasAny(errorsToRetry));
+  // Rewrite the errors that need an operator last. If this node dies between two commits, the next owner must still
+  // find such an error.
+  const ordered = [
+    ...changedBatches.filter((batch) => !hasAny(errorsNeedingOperator)(batch)),
+    ...changedBatches.filter(hasAny(errorsNeedingOperator)),
+  ];
+  const [first] = errorsNeedingOperator;
+  const isOutcomeUnknown = faults.some(({ error, task }) =>
+    task?.name === first?.name && hasUnknownOutcome(error)
+  );
+  const otherSteps = first === undefined ? [] : otherFailedSteps(first, trial.tasks(), [...errorsToRetry]);
+  const advice = first && (isOutcomeUnknown || otherSteps.length > 0)
+    ? noEffectAdvice(first, otherSteps)
+    : "";
   const explanation = first === undefined
-    ? because(`An attempt of ${labelOf(culprit)} has failed: `)
+    ? explain(`An attempt of ${labelOf(failedTaskEntry)} has failed: `)
     : explained(`Only resume repeats ${labelOf(first)}: `, first.reason! + advice, { step: first.name });
   return {
-    entries: ordered.map((entry) => rewritten(entry, repeated)),
+    entries: ordered.map((batch) => rewritten(batch, errorsToRetry)),
     head: {
-      ...blocked(trial, explanation),
+      ...blockedRecordOf(trial, explanation),
       ...first !== undefined && { due: undefined },
-      rewrites: (head.rewrites ?? 0) + 1,
+      rewrites: (runRecord.rewrites ?? 0) + 1,
     },
   };
 }
 
-/** A further attempt could take effect twice, or would be more than the method has allowed. */
+/**
+ * Whether an operator must decide about another attempt, because it could take effect twice, or would exceed the
+ * attempts that the method has allowed.
+ */
 function needsOperator({ error, task }: Uncaught): boolean {
   if (hasUnknownOutcome(error)) return true;
   return task !== undefined && isStep(task) && task.hasOwnAttempts &&

@@ -7,23 +7,23 @@
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { Store } from "../../kv/stores.ts";
 
-/** A notice for one loop. A notice that comes while the loop works ends its next wait at once. */
+/** Wakes one loop. A wake-up that arrives while the loop is working ends its next wait immediately. */
 export class Wakeup {
   #isRaised = false;
   #resolve: (() => void) | undefined;
 
-  /** Ends the present wait, or the next wait. */
+  /** Ends the current wait, or the next wait if the loop is not waiting. */
   readonly raise = (): void => {
     this.#isRaised = true;
     this.#resolve?.();
   };
 
-  /** Forgets the notices so far. A loop calls this before it looks at its state. */
+  /** Discards pending wake-ups. A loop calls this before it checks its state. */
   clear(): void {
     this.#isRaised = false;
   }
 
-  /** Waits for a notice, or for a timer. */
+  /** Waits for a wake-up, or for a timer. */
   async wait(setTimer: (raise: () => void) => Timer | undefined): Promise<void> {
     if (!this.#isRaised) {
       const timer = setTimer(this.raise);
@@ -34,8 +34,9 @@ export class Wakeup {
   }
 
   /**
-   * In virtual time, raises a notice at each change under a prefix: a loop that asked every second would make days slow.
-   * Returns whether it does so. Only the store `memory` reports its changes without timers of its own.
+   * On a virtual clock, wakes the loop at each change under a prefix, because polling every second would make simulated
+   * days slow. Returns whether the watch was started. It works only with the store `memory`, because only that store
+   * reports changes without its own timers.
    */
   async followInVirtualTime(
     { store, clock }: { readonly store: Store; readonly clock: Clock },

@@ -1,6 +1,6 @@
 /**
- * The loop with which a node looks for the due runs of a workflow. There is no recovery phase: the runs of a dead node
- * become due when their leases end.
+ * The loop in which a node scans for the due runs of a workflow. There is no recovery phase: the runs of a dead node
+ * become due when their leases expire.
  *
  * @module
  */
@@ -19,74 +19,90 @@ import { Expiry } from "./expiry.ts";
 import { Slots } from "./slots.ts";
 import { Wakeup } from "./wakeup.ts";
 
-/** Time between two looks for the runs that other nodes have left, in ms. */
-const POLL = 1_000;
-/** Time between two looks at all gates of a rate, in ms: at least, and for each page of gates. */
-const GATE_PAUSE = { least: 5_000, page: 1_000 } as const;
-/** How long a worker on the edge begins steps, in ms. An alarm of Cloudflare may take 15 minutes, and a step 5. */
-const EDGE_SHIFT = 9 * 60_000;
+/** The interval between two scans for due runs that other nodes have released, in ms. */
+const POLL_INTERVAL = 1_000;
+/**
+ * The interval between two checks of all limiter states of a rate limit, in ms: the minimum (`least`), and the time for
+ * each page of states (`page`).
+ */
+const LIMITER_CHECK_INTERVAL = { least: 5_000, page: 1_000 } as const;
+/**
+ * How long a worker on the edge keeps beginning new steps, in ms. A Cloudflare alarm may run for 15 minutes, and a step
+ * for 5.
+ */
+const EDGE_WORK_DURATION = 9 * 60_000;
 
-/** Works on the runs of one workflow. */
+/** Executes the runs of one workflow on this node. */
 export class Worker {
-  /** Finds runs by their state and their start. */
+  /** The index that finds runs by their state and their start time. */
   readonly index: RunIndex;
-  readonly #parts: EngineParts;
+  readonly #dependencies: EngineParts;
   readonly #expiry: Expiry;
-  readonly #due: DueRuns;
+  readonly #dueRuns: DueRuns;
   readonly #wakeup = new Wakeup();
   #slots: Slots | undefined;
   #method: WorkflowMethod | undefined;
   /** When the next run is known to be due, in ms since the epoch. */
-  #next = Infinity;
+  #nextDueAt = Infinity;
   /** Whether due runs may be waiting because all slots were taken. */
   #isBehind = false;
   #isFailing = false;
-  /** Whether the store announces the changes that other nodes make to runs. */
-  #hearsOthers = false;
+  /** Whether the store notifies this node of the changes that other nodes make to runs. */
+  #receivesAnnouncements = false;
 
-  constructor(parts: EngineParts) {
-    this.#parts = parts;
-    this.#due = new DueRuns(parts.runs, parts.system.clock, parts.workflow.settings.version);
-    this.index = new RunIndex(parts);
-    this.#expiry = new Expiry(parts, {
+  constructor(dependencies: EngineParts) {
+    this.#dependencies = dependencies;
+    this.#dueRuns = new DueRuns(
+      dependencies.runs,
+      dependencies.system.clock,
+      dependencies.workflow.settings.version,
+    );
+    this.index = new RunIndex(dependencies);
+    this.#expiry = new Expiry(dependencies, {
       isBusy: () => this.#slots?.isEmpty === false,
       onDue: (time) => {
-        if (time <= parts.system.clock.wall()) this.#due.rewind();
+        if (time <= dependencies.system.clock.wall()) this.#dueRuns.rewind();
         this.expect(time);
       },
     });
   }
 
-  /** Whether this node works on a run, or deletes some. */
+  /** Whether this node is executing a run, or deleting expired runs. */
   get isWorking(): boolean {
     return this.#slots?.isEmpty === false || this.#expiry.isWorking;
   }
 
-  /** The runs that this node works on; `undefined` before its start, and in a request on the edge. */
+  /**
+   * The slots of the runs that this node is executing. It is `undefined` before the worker starts, and in a request on
+   * the edge.
+   */
   get slots(): Slots | undefined {
     return this.#slots;
   }
 
-  /** The code of the workflow; `undefined` before the start, and in a request on the edge. */
+  /** The workflow's method. It is `undefined` before the worker starts, and in a request on the edge. */
   get method(): WorkflowMethod | undefined {
     return this.#method;
   }
 
-  /** Returns the slots, unless due runs wait for them: a stream of new runs must not keep older runs waiting. */
+  /**
+   * Returns the slots for a new run, or `undefined` if due runs are waiting for them. A stream of new runs must not
+   * starve older runs.
+   */
   slotsForNewRuns(): Slots | undefined {
     return this.#isBehind ? undefined : this.#slots;
   }
 
-  /** Takes note that a run is due at a time, so that it need not wait for the next look. */
+  /** Notifies the worker that a run is due at a time, so that the run need not wait for the next poll. */
   readonly expect = (time: number = Infinity): void => {
-    if (time >= this.#next) return;
-    this.#next = time;
+    if (time >= this.#nextDueAt) return;
+    this.#nextDueAt = time;
     this.#wakeup.raise();
   };
 
-  /** Takes note that this node has changed the head of a run, which may now be due. */
+  /** Notifies the worker that this node has changed the record of a run, which may now be due. */
   noteChangeOf(id: string): void {
-    if (!this.#slots?.touch(id)) this.expect(this.#parts.system.clock.wall());
+    if (!this.#slots?.touch(id)) this.expect(this.#dependencies.system.clock.wall());
   }
 
   /** Works until the service stops, and then until its runs are parked. */
@@ -100,24 +116,31 @@ export class Worker {
 
   /** For the edge: works until no run is due, or its time is over. Returns when the next run is due. */
   async workUntilIdle(job: HostedJob): Promise<number> {
-    const { clock } = this.#parts.system;
-    const shift = new AbortController();
-    const timer = clock.after(EDGE_SHIFT, () => shift.abort());
-    await this.#work(job, { stopping: shift.signal, endsWhenIdle: true });
+    const { clock } = this.#dependencies.system;
+    const timeLimit = new AbortController();
+    const timer = clock.after(EDGE_WORK_DURATION, () => timeLimit.abort());
+    await this.#work(job, { stopping: timeLimit.signal, endsWhenIdle: true });
     timer.cancel();
-    this.#due.rewind();
-    const { next, expired } = await this.#due.look({ room: 0, ahead: Infinity, skips: () => false });
-    return Math.min(next, expired?.from ?? Infinity);
+    this.#dueRuns.rewind();
+    const { next: nextDueAt, expired } = await this.#dueRuns.look({
+      room: 0,
+      ahead: Infinity,
+      skips: () => false,
+    });
+    return Math.min(nextDueAt, expired?.from ?? Infinity);
   }
 
-  /** Aborts all steps and leaves their runs to other nodes, because the time for the stop is over. */
+  /** Aborts all steps and leaves their runs to other nodes, because the shutdown timeout has passed. */
   async handOver(): Promise<void> {
     await this.#slots?.handOver();
   }
 
-  /** With a rate, once is not enough: nodes with the earlier code give out turns until the deploy is over. */
+  /**
+   * Admits the queued runs that the current limit allows. With a rate limit this is repeated, because nodes with the
+   * earlier code keep assigning time slots until the deploy is over.
+   */
   async #applyLimit(stopping: AbortSignal): Promise<void> {
-    const { gates, log, system: { clock } } = this.#parts;
+    const { gates, log, system: { clock } } = this.#dependencies;
     let isFailing = false;
     while (!stopping.aborted) {
       let pages = 0;
@@ -136,8 +159,11 @@ export class Worker {
         isFailing = true;
       }
       if (!gates.hasRate) return;
-      const pause = untilBeat(clock, Math.max(GATE_PAUSE.least, pages * GATE_PAUSE.page));
-      await sleep(clock, pause, { signal: stopping, background: true, routine: true }).catch(() => {});
+      const delay = untilBeat(
+        clock,
+        Math.max(LIMITER_CHECK_INTERVAL.least, pages * LIMITER_CHECK_INTERVAL.page),
+      );
+      await sleep(clock, delay, { signal: stopping, background: true, routine: true }).catch(() => {});
     }
   }
 
@@ -145,20 +171,20 @@ export class Worker {
     job: HostedJob,
     { stopping, endsWhenIdle }: { readonly stopping: AbortSignal; readonly endsWhenIdle: boolean },
   ): Promise<void> {
-    const { runs: { store, keys }, system: { clock }, nextTurn } = this.#parts;
+    const { runs: { store, keys }, system: { clock }, nextTurn } = this.#dependencies;
     const wakeup = this.#wakeup;
     const slots = new Slots({
-      parts: this.#parts,
+      parts: this.#dependencies,
       host: job.host,
       isStopping: () => stopping.aborted,
       onAdmitted: () => this.expect(clock.wall()),
       onEnded: () => {
-        this.#due.suspectEnded();
+        this.#dueRuns.suspectEnded();
         this.expect(clock.wall());
       },
       onFree: (due) => {
         this.expect(due);
-        if (endsWhenIdle || this.#next <= clock.wall()) wakeup.raise();
+        if (endsWhenIdle || this.#nextDueAt <= clock.wall()) wakeup.raise();
       },
     });
     this.#slots = slots;
@@ -166,70 +192,78 @@ export class Worker {
     stopping.addEventListener("abort", wakeup.raise);
     const isNotified = !endsWhenIdle &&
       await wakeup.followInVirtualTime({ store, clock }, keys.of("due"), stopping);
-    const waits = new SlotWaits(this.#parts);
+    const slotWaitMonitor = new SlotWaits(this.#dependencies);
     let pollAt = -Infinity;
-    const announced = (): void => {
-      pollAt = Math.min(pollAt, clock.now() + untilBeat(clock, POLL));
+    const onAnnouncement = (): void => {
+      pollAt = Math.min(pollAt, clock.now() + untilBeat(clock, POLL_INTERVAL));
       wakeup.raise();
     };
     while (!stopping.aborted) {
-      // Runs that end in the same turn share one look.
+      // Wait for the end of this tick of the event loop, so that runs which end in the same tick share one scan.
       await nextTurn();
       wakeup.clear();
-      if (slots.room > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#next)) {
-        const period = this.#hearsOthers && slots.isEmpty ? SLOW_BEAT : POLL;
-        pollAt = clock.now() + untilBeat(clock, period);
-        void this.#followOthers(announced, stopping);
-        await this.#look(job, slots, { ahead: isNotified ? Infinity : period, stopping });
+      if (slots.room > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#nextDueAt)) {
+        const pollInterval = this.#receivesAnnouncements && slots.isEmpty ? SLOW_BEAT : POLL_INTERVAL;
+        pollAt = clock.now() + untilBeat(clock, pollInterval);
+        void this.#followAnnouncements(onAnnouncement, stopping);
+        await this.#scanDueRuns(job, slots, { ahead: isNotified ? Infinity : pollInterval, stopping });
       }
-      if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#next > clock.wall())) break;
-      // A full node has not looked, so it looks as soon as a slot is free.
-      if (slots.room === 0 && (isNotified || clock.now() >= pollAt)) this.#next = -Infinity;
-      const needsSlot = slots.room === 0 && this.#next <= clock.wall();
+      if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#nextDueAt > clock.wall())) break;
+      // A node without free slots has skipped its scan, so make it scan as soon as a slot is free.
+      if (slots.room === 0 && (isNotified || clock.now() >= pollAt)) this.#nextDueAt = -Infinity;
+      const needsSlot = slots.room === 0 && this.#nextDueAt <= clock.wall();
       this.#isBehind ||= needsSlot;
-      waits.watch(slots);
+      slotWaitMonitor.watch(slots);
       await wakeup.wait((raise): Timer | undefined => {
         if (needsSlot) return undefined;
-        if (isNotified) return this.#next === Infinity ? undefined : clock.at!(this.#next, raise);
-        return clock.after(Math.max(0, Math.min(pollAt - clock.now(), this.#next - clock.wall())), raise);
+        if (isNotified) return this.#nextDueAt === Infinity ? undefined : clock.at!(this.#nextDueAt, raise);
+        return clock.after(
+          Math.max(0, Math.min(pollAt - clock.now(), this.#nextDueAt - clock.wall())),
+          raise,
+        );
       });
     }
-    waits.stop();
+    slotWaitMonitor.stop();
     await Promise.all([slots.drained(), this.#expiry.idle()]);
     this.#slots = undefined;
   }
 
   /**
-   * Where statements are billed, an idle node looks rarely, unless a change is announced. A node may crash before it has
-   * announced its claim, so a lease must last until the next look.
+   * Subscribes to the store's change announcements, so that an idle node can scan rarely where statements are billed.
+   * This requires a lease that lasts until the next scan, because a node may crash before it has announced its claim.
    */
-  async #followOthers(announced: () => void, stopping: AbortSignal): Promise<void> {
-    const { runs: { store, keys }, workflow, system: { clock } } = this.#parts;
+  async #followAnnouncements(onAnnouncement: () => void, stopping: AbortSignal): Promise<void> {
+    const { runs: { store, keys }, workflow, system: { clock } } = this.#dependencies;
     if (!savesStatements(clock) || workflow.settings.lease < SLOW_BEAT) return;
     const kv = await store.open().catch((): undefined => undefined) as WithAnnouncements | undefined;
-    this.#hearsOthers =
-      await kv?.[FOLLOW_ANNOUNCEMENTS]?.(bucketOf(keys.of("due")), announced, stopping) === true;
-    if (!this.#hearsOthers) announced();
+    this.#receivesAnnouncements =
+      await kv?.[FOLLOW_ANNOUNCEMENTS]?.(bucketOf(keys.of("due")), onAnnouncement, stopping) === true;
+    if (!this.#receivesAnnouncements) onAnnouncement();
   }
 
-  async #look(
+  async #scanDueRuns(
     job: HostedJob,
     slots: Slots,
     { ahead, stopping }: { readonly ahead: number; readonly stopping: AbortSignal },
   ): Promise<void> {
-    const { log, system: { clock } } = this.#parts;
-    const poll = clock.wall() < this.#next;
-    this.#next = Infinity;
-    let next = clock.wall() + POLL;
+    const { log, system: { clock } } = this.#dependencies;
+    const poll = clock.wall() < this.#nextDueAt;
+    this.#nextDueAt = Infinity;
+    let nextDueAt = clock.wall() + POLL_INTERVAL;
     try {
-      const look = await this.#due.look({ room: slots.room, ahead, poll, skips: (id) => slots.skips(id) });
+      const scan = await this.#dueRuns.look({
+        room: slots.room,
+        ahead,
+        poll,
+        skips: (id) => slots.skips(id),
+      });
       if (this.#isFailing) slots.noteEndOfOutage();
       this.#isFailing = false;
-      if ((look.due.length === 0 && look.expired === undefined) || !await job.isLeftToOthers?.()) {
-        if (look.expired !== undefined) this.#expiry.sweep(look.expired, stopping);
-        // Starts may have taken the room meanwhile.
-        const left = look.due.filter((run) => !slots.take(run));
-        next = left[0]?.time ?? look.next;
+      if ((scan.due.length === 0 && scan.expired === undefined) || !await job.isLeftToOthers?.()) {
+        if (scan.expired !== undefined) this.#expiry.sweep(scan.expired, stopping);
+        // New runs may have taken the free slots during the scan.
+        const unclaimed = scan.due.filter((run) => !slots.take(run));
+        nextDueAt = unclaimed[0]?.time ?? scan.next;
       }
     } catch (error) {
       if (!this.#isFailing && !job.stopping.aborted) {
@@ -237,7 +271,7 @@ export class Worker {
       }
       this.#isFailing = true;
     }
-    this.#isBehind = next <= clock.wall();
-    this.#next = Math.min(this.#next, next);
+    this.#isBehind = nextDueAt <= clock.wall();
+    this.#nextDueAt = Math.min(this.#nextDueAt, nextDueAt);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Deletes a run. Its head goes last, so that a new run with the same id meets nothing old.
+ * Deletes a run. The run record is deleted last, so that a new run with the same id finds no old entries.
  *
  * @module
  */
@@ -8,37 +8,40 @@ import type { KvStep } from "../../store/kv.ts";
 import type { Head, StoredHead } from "./head.ts";
 import type { RunStore } from "./run_store.ts";
 
-/** The most entries of the journal, and the most signals, that one commit deletes. */
-const BATCH = 46;
+/** The maximum number of journal batches that one commit deletes. It deletes up to the same number of signals. */
+const DELETIONS_PER_COMMIT = 46;
 
 /** One commit of a deletion. */
-interface Deletion {
+interface DeletionCommit {
   readonly steps: readonly KvStep[];
-  /** The head afterwards, if entries are left. */
+  /** The run record after the commit, or `undefined` if the commit completes the deletion. */
   readonly head: Head | undefined;
 }
 
 /**
- * Deletes a run that has ended. Several nodes may do so at once. Each commit depends on the head, so a slow node cannot
- * delete the entries of a later run. If the node dies, the run is still due, and another node deletes the rest.
+ * Deletes a run that has ended. Several nodes may do so at once. Each commit is conditional on the run record, so a
+ * slow node cannot delete the entries of a later run with the same id. If the node dies, the run is still due, and
+ * another node deletes the rest.
  */
-export async function deleteRun(runs: RunStore, ended: StoredHead): Promise<void> {
-  let stored = ended;
+export async function deleteRun(runs: RunStore, endedRun: StoredHead): Promise<void> {
+  let stored = endedRun;
   for (;;) {
-    const { steps, head } = await deleting(runs, stored);
+    const { steps, head: runRecord } = await deleting(runs, stored);
     const revision = await runs.commit(steps);
-    if (revision === undefined || head === undefined) return;
-    stored = { id: stored.id, head, revision };
+    if (revision === undefined || runRecord === undefined) return;
+    stored = { id: stored.id, head: runRecord, revision };
   }
 }
 
 /** Prepares the next commit of the deletion of a run. */
-export async function deleting(runs: RunStore, stored: StoredHead): Promise<Deletion> {
+export async function deleting(runs: RunStore, stored: StoredHead): Promise<DeletionCommit> {
   const pages = await Promise.all(
-    (["log", "in"] as const).map((area) => runs.list(runs.keys.under(area, stored.id), { limit: BATCH })),
+    (["log", "in"] as const).map((area) =>
+      runs.list(runs.keys.under(area, stored.id), { limit: DELETIONS_PER_COMMIT })
+    ),
   );
-  const isLast = pages.every((page) => page.length < BATCH);
-  const head = isLast ? undefined : { ...stored.head, deleting: true as const };
+  const isLastCommit = pages.every((page) => page.length < DELETIONS_PER_COMMIT);
+  const runRecord = isLastCommit ? undefined : { ...stored.head, deleting: true as const };
   const deletions = pages.flat().map(({ key }): KvStep => ({ key, value: null }));
-  return { steps: [...runs.replacing(stored, head), ...deletions], head };
+  return { steps: [...runs.replacing(stored, runRecord), ...deletions], head: runRecord };
 }

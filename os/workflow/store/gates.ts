@@ -1,9 +1,10 @@
 /**
- * The option `limit` of a workflow. A run takes its place at the gate of its key in the commit of its start, and hands the
- * place on in the commit of its end. So no place is lost with a node.
+ * Enforces the option `limit` of a workflow. A run takes a permit from the limiter state of its key in the commit of
+ * its start, and passes the permit on in the commit of its end. So no permit is lost when a node dies.
  *
- * Runs wait for the rate in the same queue. While they do, a run that has its turn also has a place, and lets the next runs
- * in when it begins. If a node of an earlier release begins that run, its end lets them in at the latest.
+ * Runs that wait for the rate limit use the same queue. While runs are queued, a run that has been given a time slot
+ * also holds a permit, and admits the next runs when it begins. If a node of an earlier release begins that run, the
+ * next runs are admitted when it ends, at the latest.
  *
  * @module
  */
@@ -29,56 +30,61 @@ import {
 } from "./pacing.ts";
 import type { RunStore } from "./run_store.ts";
 
-/** The stored gate of one key. */
-interface Gate extends Pacing {
-  /** Number of runs that have a place. */
+/** The stored limiter state of one key. */
+interface RunLimiterState extends Pacing {
+  /** The number of runs that hold a permit. */
   running: number;
-  /** Number of runs that wait for a place. */
+  /** The number of runs that are queued for a permit. */
   waiting: number;
-  /** The number that the last of those got in the queue. */
+  /** The queue position that was assigned last. */
   last: number;
   /**
-   * The number of the run that was last let in from the queue. A read of the queue begins after it, because a store may keep
-   * the traces of deleted keys for long. Earlier releases leave it as it is, which only makes that read longer. @default {0}
+   * The queue position of the run that was admitted last. A read of the queue begins after this position, because a
+   * store may retain traces of deleted keys for a long time. Earlier releases do not update it, which only makes that
+   * read longer. @default {0}
    */
   passed?: number;
 }
 
-/** What a gate decides about a run. */
+/** The fields of a run record that say whether the limiter has admitted or queued the run. */
 export type Admission = Pick<Head, "state" | "due" | "gate" | "queued" | "reason">;
 
-/** The most runs that one commit lets in. More than one fit at a high rate, or after the limit was raised. */
-const MOST_ADMITTED = 16;
-/** The most gates that one read lists. */
-const PAGE = 256;
-/** Why a run waits. */
-const REASONS = {
+/**
+ * The maximum number of runs that one commit admits. Several runs can be admitted at once at a high rate, or after the
+ * limit was raised.
+ */
+const MAX_ADMITTED_PER_COMMIT = 16;
+/** The maximum number of limiter states that one read lists. */
+const PAGE_SIZE = 256;
+/** The `reason` of a run that waits for the limit. */
+const WAIT_REASONS = {
   runs: "Its key has as many runs as the limit allows",
   rate: "Its key begins runs as fast as the limit allows",
 } as const;
 
-/** The gates of one workflow. */
+/** The limiters of one workflow, one for each key of its option `limit`. */
 export class Gates {
   readonly #runs: RunStore;
-  readonly #member: string;
+  readonly #workflowName: string;
   readonly #limit: WorkflowSettings["limit"];
   readonly #clock: Clock;
 
   constructor(runs: RunStore, { member, settings }: NamedWorkflow, clock: Clock) {
     this.#runs = runs;
-    this.#member = member;
+    this.#workflowName = member;
     this.#limit = settings.limit;
     this.#clock = clock;
   }
 
   /** Whether the limit has a rate. */
   get hasRate(): boolean {
-    return this.#rateNow().pace.rate < Infinity;
+    return this.#rateAndTime().pace.rate < Infinity;
   }
 
   /**
-   * Returns the name of the gate for an input; `undefined` if the workflow has no limit. A child also needs no place at a
-   * gate at which a parent has one: the two would wait for each other.
+   * Returns the name of the limiter state for an input, or `undefined` if the workflow has no limit. It is also
+   * `undefined` for a child whose ancestor holds a permit of the same limiter, because the two runs would wait for each
+   * other.
    *
    * @throws {TypeError} If `by` returns no text.
    */
@@ -89,191 +95,217 @@ export class Gates {
       throw new TypeError(`limit.by must return a text: it returned ${valueText(key)}`);
     }
     const name = digest(key).slice(0, 32);
-    return parent?.places.includes(`${this.#member}/${name}`) ? undefined : name;
+    return parent?.places.includes(`${this.#workflowName}/${name}`) ? undefined : name;
   }
 
-  /** Returns {@link Parent.places} for the children of a run. */
-  placesOf({ gate, parent }: Head): readonly string[] {
-    const holdsPlace = gate !== undefined && this.#limit !== undefined && this.#limit.runs < Infinity;
-    return [...parent?.places ?? [], ...holdsPlace ? [`${this.#member}/${gate}`] : []];
+  /** Returns the permits that a run and its ancestors hold, as {@link Parent.places} for the run's children. */
+  placesOf({ gate: limiterName, parent }: Head): readonly string[] {
+    const holdsPermit = limiterName !== undefined && this.#limit !== undefined && this.#limit.runs < Infinity;
+    return [...parent?.places ?? [], ...holdsPermit ? [`${this.#workflowName}/${limiterName}`] : []];
   }
 
-  /** Repeats a commit that changes a gate until it has no conflict. Those of this process wait for each other. */
+  /**
+   * Retries a commit that changes a limiter state until it has no conflict. Within this process, the commits for one
+   * limiter state run one at a time.
+   */
   inTurn<T>(name: string, attempt: () => Promise<T | typeof CONFLICT>): Promise<T> {
     return this.#runs.store.turns.run(this.#runs.keys.of("gate", name), attempt);
   }
 
-  /** Returns the steps with which a new run takes a place or joins the queue, and what its head must say. */
+  /** Returns the steps with which a new run takes a permit or joins the queue, and the fields for its run record. */
   async entering(
     name: string,
     id: string,
   ): Promise<{ readonly steps: KvStep[]; readonly admission: Admission }> {
-    const { gate, revision } = await this.#read(name);
-    const steps = await this.#admitWaiting(name, gate);
+    const { gate: limiter, revision } = await this.#read(name);
+    const steps = await this.#admitWaiting(name, limiter);
     let admission: Admission;
-    if (gate.waiting === 0 && this.#isOpen(gate)) admission = this.#admit(name, gate, { id, isLast: true });
-    else {
-      gate.waiting++;
-      gate.last++;
-      steps.push({ key: this.#runs.keys.queue(name, gate.last), value: encode(id) });
+    if (limiter.waiting === 0 && this.#canAdmit(limiter)) {
+      admission = this.#admit(name, limiter, { id, isLast: true });
+    } else {
+      limiter.waiting++;
+      limiter.last++;
+      steps.push({ key: this.#runs.keys.queue(name, limiter.last), value: encode(id) });
       admission = {
         state: "waiting",
         gate: name,
-        queued: gate.last,
-        reason: this.#room(gate) > 0 && this.hasRate ? REASONS.rate : REASONS.runs,
+        queued: limiter.last,
+        reason: this.#freePermits(limiter) > 0 && this.hasRate ? WAIT_REASONS.rate : WAIT_REASONS.runs,
       };
     }
-    return { steps: [...steps, this.#writing(name, gate, revision)], admission };
+    return { steps: [...steps, this.#writeStepOf(name, limiter, revision)], admission };
   }
 
-  /** Returns the steps with which a run gives up its place, or leaves the queue. */
-  async leaving(head: Head): Promise<KvStep[]> {
-    const { gate: name, queued, due } = head;
+  /** Returns the steps with which a run releases its permit, or leaves the queue. */
+  async leaving(runRecord: Head): Promise<KvStep[]> {
+    const { gate: name, queued, due } = runRecord;
     if (name === undefined) return [];
-    const { gate, revision } = await this.#read(name);
+    const { gate: limiter, revision } = await this.#read(name);
     if (queued !== undefined) {
-      gate.waiting--;
-      return [{ key: this.#runs.keys.queue(name, queued), value: null }, this.#writing(name, gate, revision)];
+      limiter.waiting--;
+      return [
+        { key: this.#runs.keys.queue(name, queued), value: null },
+        this.#writeStepOf(name, limiter, revision),
+      ];
     }
-    gate.running--;
-    if (isAtGate(head) && gate.booked !== undefined && gate.booked.at === due) cancelTurn(gate);
-    const steps = await this.#admitWaiting(name, gate);
-    return [...steps, this.#writing(name, gate, revision)];
-  }
-
-  /** Call it before a run is claimed, so that no crash can come between. Returns whether it has let further runs in. */
-  async beginning(head: Head): Promise<boolean> {
-    const { gate: name, state } = head;
-    if (name === undefined || !isAtGate(head) || !(this.hasRate || state === "waiting")) return false;
-    return await this.inTurn(name, () => this.#admitSome(name));
+    limiter.running--;
+    if (isAtGate(runRecord) && limiter.booked !== undefined && limiter.booked.at === due) cancelTurn(limiter);
+    const steps = await this.#admitWaiting(name, limiter);
+    return [...steps, this.#writeStepOf(name, limiter, revision)];
   }
 
   /**
-   * Lets in the runs that a deploy has left waiting, as the next start or end of their key may be months away. Returns the
-   * number of pages that it has read.
+   * Admits the next queued runs when a run begins, and returns whether any were admitted. Call it before the run is
+   * claimed, so that a crash after the claim cannot skip this step.
+   */
+  async beginning(runRecord: Head): Promise<boolean> {
+    const { gate: name, state } = runRecord;
+    if (name === undefined || !isAtGate(runRecord) || !(this.hasRate || state === "waiting")) return false;
+    return await this.inTurn(name, () => this.#admitBatch(name));
+  }
+
+  /**
+   * Admits the queued runs that a deploy has left waiting, because the next start or end of their key may be months
+   * away. Returns the number of pages that were read.
    */
   async admitAfterDeploy(stopping: AbortSignal): Promise<number> {
     let after: string | undefined;
     for (let pages = 1;; pages++) {
       const page = await this.#runs.list(this.#runs.keys.of("gate"), {
         after,
-        limit: PAGE,
+        limit: PAGE_SIZE,
         poll: after === undefined,
       });
       for (const { key, value } of page) {
         const name = idOf(key);
-        let isBehind = this.#isBehind(gateOf(value));
-        while (isBehind && !stopping.aborted) isBehind = await this.inTurn(name, () => this.#admitSome(name));
+        let isBehind = this.#isBehind(decodeLimiterState(value));
+        while (isBehind && !stopping.aborted) {
+          isBehind = await this.inTurn(name, () => this.#admitBatch(name));
+        }
       }
-      if (page.length < PAGE || stopping.aborted) return pages;
+      if (page.length < PAGE_SIZE || stopping.aborted) return pages;
       after = page.at(-1)!.key;
     }
   }
 
-  /** Returns whether the queue has become shorter, or a run begins sooner. */
-  async #admitSome(name: string): Promise<boolean | typeof CONFLICT> {
-    const { gate, revision } = await this.#read(name);
-    if (!this.#isBehind(gate)) return false;
-    const steps = await this.#admitWaiting(name, gate);
-    return await this.#runs.commit([...steps, this.#writing(name, gate, revision)]) === undefined
+  /**
+   * Admits as many queued runs as one commit allows. Returns whether the queue has become shorter, or a run begins
+   * sooner.
+   */
+  async #admitBatch(name: string): Promise<boolean | typeof CONFLICT> {
+    const { gate: limiter, revision } = await this.#read(name);
+    if (!this.#isBehind(limiter)) return false;
+    const steps = await this.#admitWaiting(name, limiter);
+    return await this.#runs.commit([...steps, this.#writeStepOf(name, limiter, revision)]) === undefined
       ? CONFLICT
       : steps.length > 0;
   }
 
-  /** Whatever changes the queue also changes the gate. So if these reads are stale, their commit is refused. */
-  async #admitWaiting(name: string, gate: Gate): Promise<KvStep[]> {
-    const steps = canBeginSooner(gate, this.#rateNow()) ? await this.#rebook(name, gate) : [];
-    if (gate.waiting <= 0 || !this.#isOpen(gate)) return steps;
-    const limit = Math.min(gate.waiting, this.#room(gate), MOST_ADMITTED);
+  /**
+   * Returns the steps that admit the runs at the front of the queue. Every change of the queue also changes the limiter
+   * state, so the commit is refused if these reads are stale.
+   */
+  async #admitWaiting(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
+    const steps = canBeginSooner(limiter, this.#rateAndTime()) ? await this.#rebook(name, limiter) : [];
+    if (limiter.waiting <= 0 || !this.#canAdmit(limiter)) return steps;
+    const limit = Math.min(limiter.waiting, this.#freePermits(limiter), MAX_ADMITTED_PER_COMMIT);
     const queue = this.#runs.keys.under("queue", name);
-    const front = await this.#runs.list(queue, {
-      after: this.#runs.keys.queue(name, gate.passed ?? 0),
+    const frontEntries = await this.#runs.list(queue, {
+      after: this.#runs.keys.queue(name, limiter.passed ?? 0),
       limit,
     });
-    for (const entry of front) {
-      if (!this.#isOpen(gate)) break;
+    for (const entry of frontEntries) {
+      if (!this.#canAdmit(limiter)) break;
       const stored = await this.#runs.head(decode(entry.value));
-      gate.waiting--;
-      gate.passed = Number(entry.key.slice(queue.length));
+      limiter.waiting--;
+      limiter.passed = Number(entry.key.slice(queue.length));
       steps.push({ key: entry.key, value: null });
       if (stored?.head.queued === undefined) continue;
-      const admission = this.#admit(name, gate, { id: stored.id, isLast: entry === front.at(-1) });
+      const admission = this.#admit(name, limiter, { id: stored.id, isLast: entry === frontEntries.at(-1) });
       steps.push(...this.#runs.replacing(stored, { ...stored.head, ...admission }));
     }
     return steps;
   }
 
-  /** Returns the steps that move the run with a distant turn to its turn at the present rate. */
-  async #rebook(name: string, gate: Gate): Promise<KvStep[]> {
-    const { id, at } = gate.booked!;
+  /** Returns the steps that move the run with a distant time slot to its slot under the current rate. */
+  async #rebook(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
+    const { id, at } = limiter.booked!;
     const stored = await this.#runs.head(id);
-    // A node of an earlier release may have canceled the run.
+    // Check that the run still waits for this slot, because a node of an earlier release may have canceled it.
     if (
       stored === undefined || !isAtGate(stored.head) || stored.head.gate !== name || stored.head.due !== at
     ) {
-      gate.booked = undefined;
+      limiter.booked = undefined;
       return [];
     }
-    cancelTurn(gate);
-    return this.#runs.replacing(stored, { ...stored.head, ...this.#giveTurn(gate, id) });
+    cancelTurn(limiter);
+    return this.#runs.replacing(stored, { ...stored.head, ...this.#assignTimeSlot(limiter, id) });
   }
 
-  /** @param run `isLast`: whether no further run is let in by the same commit. */
-  #admit(name: string, gate: Gate, run: { readonly id: string; readonly isLast: boolean }): Admission {
-    const turn = this.#giveTurn(gate, run.id);
-    // A queue may be left from code that had `runs`. Without a rate, each end must then still let further runs in.
-    const leadsQueue = gate.waiting > 0 && (run.isLast || !this.hasRate);
-    const takesPlace = this.#room(gate) < Infinity || leadsQueue || !this.#isOpen(gate);
-    if (takesPlace) gate.running++;
-    return { ...turn, gate: takesPlace ? name : undefined, queued: undefined };
+  /** @param run `isLast`: whether this is the last run that the commit admits. */
+  #admit(
+    name: string,
+    limiter: RunLimiterState,
+    run: { readonly id: string; readonly isLast: boolean },
+  ): Admission {
+    const slotFields = this.#assignTimeSlot(limiter, run.id);
+    // A queue may be left over from earlier code that had `limit.runs`. Without a rate, each admitted run must then
+    // hold a permit, so that its end admits further runs.
+    const leadsQueue = limiter.waiting > 0 && (run.isLast || !this.hasRate);
+    const takesPermit = this.#freePermits(limiter) < Infinity || leadsQueue || !this.#canAdmit(limiter);
+    if (takesPermit) limiter.running++;
+    return { ...slotFields, gate: takesPermit ? name : undefined, queued: undefined };
   }
 
-  #giveTurn(gate: Gate, id: string): Pick<Head, "state" | "due" | "reason"> {
-    const { pace, now } = this.#rateNow();
-    const at = bookTurn(gate, id, { pace, now });
+  #assignTimeSlot(limiter: RunLimiterState, id: string): Pick<Head, "state" | "due" | "reason"> {
+    const { pace, now } = this.#rateAndTime();
+    const at = bookTurn(limiter, id, { pace, now });
     return at > now
-      ? { state: "waiting", due: dueAt(at), reason: REASONS.rate }
+      ? { state: "waiting", due: dueAt(at), reason: WAIT_REASONS.rate }
       : { state: "running", due: now, reason: undefined };
   }
 
   /** Whether a run waits for longer than the limit requires. */
-  #isBehind(gate: Gate): boolean {
-    return (gate.waiting > 0 && this.#isOpen(gate)) || canBeginSooner(gate, this.#rateNow());
+  #isBehind(limiter: RunLimiterState): boolean {
+    return (limiter.waiting > 0 && this.#canAdmit(limiter)) || canBeginSooner(limiter, this.#rateAndTime());
   }
 
-  /** Whether a further run may be let in. */
-  #isOpen(gate: Gate): boolean {
-    return this.#room(gate) > 0 && !isBookedOut(gate, this.#clock.wall());
+  /** Whether the limiter can admit another run. */
+  #canAdmit(limiter: RunLimiterState): boolean {
+    return this.#freePermits(limiter) > 0 && !isBookedOut(limiter, this.#clock.wall());
   }
 
-  #rateNow(): RateNow {
+  #rateAndTime(): RateNow {
     const { rate = Infinity, burst = 1 } = this.#limit ?? {};
     return { pace: { rate, burst }, now: Math.floor(this.#clock.wall()) };
   }
 
-  #room({ running }: Gate): number {
+  #freePermits({ running }: RunLimiterState): number {
     return (this.#limit?.runs ?? Infinity) - running;
   }
 
-  async #read(name: string): Promise<{ readonly gate: Gate; readonly revision: number }> {
+  async #read(name: string): Promise<{ readonly gate: RunLimiterState; readonly revision: number }> {
     const entry = await this.#runs.get(this.#runs.keys.of("gate", name));
     if (entry === undefined) {
       return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0, counted: 0 }, revision: 0 };
     }
-    return { gate: gateOf(entry.value), revision: entry.revision };
+    return { gate: decodeLimiterState(entry.value), revision: entry.revision };
   }
 
-  /** A gate without runs is kept only as long as its rate needs it. */
-  #writing(name: string, gate: Gate, revision: number): KvStep {
-    const step = { key: this.#runs.keys.of("gate", name), value: encode(gate), revision };
-    if (gate.running > 0 || gate.waiting > 0) return step;
-    const ttl = Math.min(MAX_TTL, Math.ceil(gate.restedAt - this.#clock.wall()));
+  /**
+   * Returns the step that writes a limiter state. A state without runs is stored only as long as its rate limit needs
+   * it.
+   */
+  #writeStepOf(name: string, limiter: RunLimiterState, revision: number): KvStep {
+    const step = { key: this.#runs.keys.of("gate", name), value: encode(limiter), revision };
+    if (limiter.running > 0 || limiter.waiting > 0) return step;
+    const ttl = Math.min(MAX_TTL, Math.ceil(limiter.restedAt - this.#clock.wall()));
     return ttl > 0 ? { ...step, ttl } : { ...step, value: null };
   }
 }
 
-function gateOf(value: Uint8Array): Gate {
-  const gate = decode<Gate>(value);
-  noteForeignTurns(gate);
-  return gate;
+function decodeLimiterState(value: Uint8Array): RunLimiterState {
+  const limiter = decode<RunLimiterState>(value);
+  noteForeignTurns(limiter);
+  return limiter;
 }

@@ -1,5 +1,6 @@
 /**
- * The head of a run: the one entry on whose revision every commit of the run depends. This is a stored format.
+ * The run record: the one store entry of a run on whose revision every commit of that run is conditional. This is a
+ * stored format.
  *
  * @module
  */
@@ -10,89 +11,116 @@ import { decode, encode } from "../replay/facts.ts";
 import type { Group } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 
-/** A signal that no wait has taken. */
+/** A signal that was sent to a run, and that no wait has received yet. */
 export interface UnreadSignal {
   /** Name of the signal. */
   readonly signal: string;
-  /** The last part of the key under which its data is stored. */
+  /** The last part of the store key that holds the signal's data. */
   readonly digest: string;
-  /** When it was sent. */
+  /** When the signal was sent. */
   readonly time: number;
 }
 
-/** The data of a signal. It is kept as long as its run, so that a repeated `send` is recognized. */
+/** The stored data of a signal. It stays in the store as long as its run, so that a repeated `send` is recognized. */
 export interface StoredSignal {
-  /** What the schema of the signal has returned. @default {the signal is spent} */
+  /**
+   * The encoded data, as the signal's schema has returned it.
+   * @default {the signal has been consumed, and its data was dropped}
+   */
   readonly value?: Uint8Array;
   /** The digest of the data as it was sent. */
   readonly digest: string;
-  /** How often the run had restarted when the signal was sent. Preview 4 does not note it. */
+  /** How often the run had restarted when the signal was sent. The release preview 4 does not record this. */
   readonly restarts?: number;
-  /** In a run that restarts, a signal that was taken is spent, and expires: the index of a journal entry that proves it. */
+  /**
+   * The index of a journal batch that proves that the signal was received. It is set only in a run that restarts, where
+   * a received signal loses its data and expires.
+   */
   readonly spentBy?: number;
 }
 
-/** The run that waits for a child. */
+/** The parent run that waits for a child. */
 export interface Parent {
-  /** Name of its method. */
+  /** The stored name of the parent's workflow. */
   readonly workflow: string;
-  /** Its stored id. */
+  /** The id under which the parent is stored. */
   readonly id: string;
-  /** The tag of its call. */
+  /** The tag that identifies the parent's call of this child. */
   readonly call: string;
-  /** The places that it and its own parents have under limits, as `method/gate`. */
+  /**
+   * The permits of limits that the parent and its ancestors hold, each as the workflow's name, a slash, and the name of
+   * the limiter state.
+   */
   readonly places: readonly string[];
-  /** Applies to the child, unless its workflow has the option itself. */
+  /** The parent's `onFault` setting. It applies to the child, unless the child's workflow sets the option itself. */
   readonly onFault?: "block" | "fail" | undefined;
 }
 
-/** Tells a parent to look at a child, which has probably ended. */
+/** A notification that a parent should check one of its children, which has probably ended. */
 export interface Notice {
-  /** The tag of the call. */
+  /** The tag that identifies the parent's call of the child. */
   readonly call: string;
   /** When the child ended. */
   readonly time: number;
 }
 
-/** The head of a run. Times are in ms since the epoch. */
+/** The run record, which holds the current state of a run. Times are in ms since the epoch. */
 export interface Head extends Explanation {
   /** The state that callers see. */
   readonly state: RunState;
   /** The version of the workflow at the start, or at the last restart. */
   readonly version: number;
-  /** 2, if preview 4 would misread the run. 3, if it began or restarted with the edition, whose rules it keeps. */
+  /**
+   * The stored format. 2 marks a run that the release preview 4 would misread. 3 marks a run that began or restarted
+   * with an edition, and keeps that edition's rules.
+   */
   readonly format?: 2 | 3;
-  /** The time of the first fact. */
+  /** The time of the first journal entry. */
   readonly started: number;
-  /** The account that has started the run. Preview 4 has not noted it. */
+  /** The account that started the run. The release preview 4 did not record it. */
   readonly account?: string | undefined;
-  /** The digests of what has caused its start, and the starts of the runs that it has replaced. Newest first. */
+  /** Digests of the causes of this run's start, and of the starts of the runs that it has replaced, newest first. */
   readonly causes?: readonly string[] | undefined;
-  /** How often errors in its journal were taken back. A replay from before that is stale. @default {0} */
+  /**
+   * How often errors in the journal were rewritten as failed attempts. A cached replay from before a rewrite is stale.
+   * @default {0}
+   */
   readonly rewrites?: number | undefined;
-  /** How often an operator has given a task a new key since the last restart, under `step NAME` or `undo NAME`. */
+  /**
+   * How often an operator has given each task a new key since the last restart. The keys are `step NAME` or `undo
+   * NAME`.
+   */
   readonly newKeys?: Readonly<Record<string, number>> | undefined;
   /** How often the run has restarted. @default {0} */
   readonly restarts?: number | undefined;
-  /** In a run that has restarted, the version at its start. A restore may take the run back there. */
+  /**
+   * In a run that has restarted, the version at its first start. A restore from a backup may return the run to that
+   * start.
+   */
   readonly firstVersion?: number;
-  /** The index of the journal's entry with the last restart. @default {0} */
+  /** The index of the journal batch that holds the last restart. @default {0} */
   readonly firstEntry?: number | undefined;
-  /** The size of the journal in whole MiB, so that a node knows it before the claim. Preview 5 does not update it. @default {0} */
+  /**
+   * The size of the journal in whole MiB, so that a node knows it before it claims the run. The release preview 5 does
+   * not update it. @default {0}
+   */
   readonly mebibytes?: number | undefined;
   /** The run that has started this run with `flow.call`. */
   readonly parent?: Parent | undefined;
-  /** The children to look at, oldest first. */
+  /** Notifications about children that have probably ended, oldest first. */
   readonly notices?: readonly Notice[] | undefined;
   /** When the run last started, read or canceled a child. */
   readonly checked?: number | undefined;
   /** The digest of the input as it was sent, to recognize a second start. */
   readonly input: string;
-  /** Oldest first. */
+  /** The unread signals, oldest first. */
   readonly inbox: readonly UnreadSignal[];
-  /** When a node must look at the run: the end of its lease, its next deadline, or its deletion. @default {never} */
+  /**
+   * When a node must next handle the run: at the expiry of its lease, at its next deadline, or for its deletion.
+   * @default {never}
+   */
   readonly due?: number | undefined;
-  /** Identifies the claim of the node that works on the run. */
+  /** Identifies the claim of the node that is executing the run. */
   readonly owner?: string | undefined;
   /** Whether no node has ever claimed the run. */
   readonly unclaimed?: true | undefined;
@@ -100,78 +128,92 @@ export interface Head extends Explanation {
   readonly requeued?: true | undefined;
   /** When a node first claimed the run. Under a limit, that can be long after its start. */
   readonly begun?: number | undefined;
-  /** How many owners in a row have let their lease end without a new fact. */
+  /** How many consecutive owners have let their lease expire without recording a journal entry. */
   readonly takeovers?: number | undefined;
-  /** How often in a row the run was blocked. */
+  /** How many times in a row the run was blocked. */
   readonly blocks?: number | undefined;
   /** Whether a caller has canceled the run. It may still be undoing. */
   readonly canceled?: true | undefined;
-  /** Whether that caller was its parent. A retry of the parent then takes the cancellation back. */
+  /** Whether the run was canceled by its parent. A retry of the parent then reverts the cancellation. */
   readonly byParent?: true | undefined;
-  /** The tasks that were open when the head was written. */
+  /** The tasks that were open when this record was written. */
   readonly open?: readonly OpenTask[] | undefined;
-  /** The gate at which the run has a place, or waits for a place. */
+  /** The name of the limiter state from which the run holds a permit, or in whose queue it waits. */
   readonly gate?: string | undefined;
-  /** The number of the run in the queue of its gate. */
+  /** The run's position in the queue of its limiter. */
   readonly queued?: number | undefined;
-  /** When the run ended. Only runs in a final state have it. */
+  /** When the run ended. It is set only for runs in a final state. */
   readonly ended?: number | undefined;
-  /** The index of the journal's entry that has the fact `end`. */
+  /** The index of the journal batch that holds the `end` entry. */
   readonly lastEntry?: number | undefined;
-  /** Whether it, or a child that has ended with it, has called an undo. @default {it has not, or the release has not noted it} */
+  /**
+   * Whether the run, or a child that has ended with it, has called an undo.
+   * @default {it has not, or an earlier release did not record it}
+   */
   readonly hasUndone?: true;
-  /** Whether its deletion has begun. For callers, the run is gone. */
+  /** Whether the deletion of the run has begun. For callers, the run no longer exists. */
   readonly deleting?: true;
 }
 
-/** A head as it was read. */
+/** A run record as it was read from the store, with its id and revision. */
 export interface StoredHead {
   /** Id of the run. */
   readonly id: string;
-  /** The decoded value. */
+  /** The decoded run record. */
   readonly head: Head;
-  /** The revision of its entry. */
+  /** The revision of the run record's store entry. */
   readonly revision: number;
 }
 
-/** Added to the stored version of a run. Earlier releases ignore `format`, but leave a higher version to other nodes. */
+/**
+ * The offset that is added to a run's stored version for each format. Earlier releases ignore `format`, but they leave
+ * a run with a higher version to other nodes.
+ */
 const VERSION_OFFSETS = { 2: 1e15, 3: 2e15 } as const;
-/** Added as well if the run has new keys. An earlier release would give a step and its undo the old key. */
+/**
+ * A further offset for the stored version of a run whose steps have new keys. It keeps earlier releases away, which
+ * would give a step and its undo the old key.
+ */
 const NEW_KEYS_OFFSET = 4e15;
-/** After this many takeovers, the run may be what kills its nodes. A node works on only one such run at a time. */
+/** After this many takeovers, the run is suspected of crashing its nodes. A node executes only one such run at a time. */
 export const SUSPECT_TAKEOVERS = 3;
 /** After this many takeovers, the run is blocked until it is resumed. */
 export const MAX_TAKEOVERS = 10;
-/** Takeovers do not make a lease longer than this, in ms. */
-const LONGEST_GROWN_LEASE = 300_000;
+/** The longest lease that repeated takeovers can lead to, in ms. */
+const MAX_EXTENDED_LEASE = 300_000;
 
-/** The tag "self-described CBOR". Decoders pass over it, so every release reads the number that follows. */
+/**
+ * The CBOR tag "self-described CBOR", which marks the index value of an ended run. Decoders skip the tag, so every
+ * release can still read the number that follows.
+ */
 const ENDED_TAG = Uint8Array.of(0xd9, 0xd9, 0xf7);
 
-/** Returns the value that is stored for a head. */
-export function encodeHead(head: Head): Uint8Array {
-  const fields = Object.entries(head).filter(([, value]) => value !== undefined);
-  return encode({ ...Object.fromEntries(fields), version: storedVersion(head) });
+/** Encodes a run record for the store. */
+export function encodeHead(runRecord: Head): Uint8Array {
+  const fields = Object.entries(runRecord).filter(([, value]) => value !== undefined);
+  return encode({ ...Object.fromEntries(fields), version: storedVersion(runRecord) });
 }
 
 /** Reads what {@link encodeHead} has written. */
 export function decodeHead(value: Uint8Array): Head {
-  const head = decode<Head>(value);
-  return (head.format ?? head.newKeys) === undefined ? head : { ...head, ...splitVersion(head.version) };
+  const runRecord = decode<Head>(value);
+  return (runRecord.format ?? runRecord.newKeys) === undefined
+    ? runRecord
+    : { ...runRecord, ...splitVersion(runRecord.version) };
 }
 
-/** Returns the value of the keys that list a run as due, blocked or failed. */
-export function indexValue(head: Head): Uint8Array {
-  const version = encode(storedVersion(head));
-  return head.ended === undefined ? version : Uint8Array.of(...ENDED_TAG, ...version);
+/** Returns the value that is stored under a run's keys in the indexes of due, blocked and failed runs. */
+export function indexValue(runRecord: Head): Uint8Array {
+  const version = encode(storedVersion(runRecord));
+  return runRecord.ended === undefined ? version : Uint8Array.of(...ENDED_TAG, ...version);
 }
 
-/** Whether an {@link indexValue} says that its run has ended. Earlier releases say so for no run. */
+/** Whether an {@link indexValue} marks its run as ended. Earlier releases never write that mark. */
 export function saysEnded(value: Uint8Array): boolean {
-  return ENDED_TAG.every((byte, at) => value[at] === byte);
+  return ENDED_TAG.every((byte, position) => value[position] === byte);
 }
 
-/** Returns the part of the index of runs in which a state belongs. */
+/** Returns the group of the run index that holds the runs in a state. */
 export function groupOfState(state: RunState): Group {
   return state === "done" || state === "failed" || state === "canceled" ? state : "live";
 }
@@ -181,9 +223,12 @@ export function versionIn(value: Uint8Array): number {
   return splitVersion(decode<number>(value)).version;
 }
 
-/** The stored version names the format, because an earlier release may write another format into that field. */
-function splitVersion(stored: number): Pick<Head, "version" | "format"> {
-  const version = stored % NEW_KEYS_OFFSET;
+/**
+ * Splits a stored version into the real version and the format. The format is taken from the version, because an
+ * earlier release may write another value into the field `format`.
+ */
+function splitVersion(versionWithOffsets: number): Pick<Head, "version" | "format"> {
+  const version = versionWithOffsets % NEW_KEYS_OFFSET;
   const format = ([3, 2] as const).find((format) => version > VERSION_OFFSETS[format]);
   return format === undefined ? { version } : { version: version - VERSION_OFFSETS[format], format };
 }
@@ -193,32 +238,37 @@ function storedVersion({ version, format, newKeys }: Head): number {
     (newKeys === undefined ? 0 : NEW_KEYS_OFFSET);
 }
 
-/** Whether a run has not begun since its start or its retry. Under a limit, only its gate may make it due. */
+/** Whether a run has not begun since its start or its retry. Under a limit, only its limiter may make such a run due. */
 export function isAtGate({ unclaimed, requeued }: Head): boolean {
   return unclaimed === true || requeued === true;
 }
 
-/** Makes a run due. An owner notices a change by its next commit. */
-export function woken(head: Head, now: number): Head {
-  return head.owner === undefined ? { ...head, due: Math.min(head.due ?? now, now) } : head;
+/**
+ * Returns the record with the run due now. The record of a run with an owner is unchanged, because the owner notices a
+ * change at its next commit.
+ */
+export function woken(runRecord: Head, now: number): Head {
+  return runRecord.owner === undefined
+    ? { ...runRecord, due: Math.min(runRecord.due ?? now, now) }
+    : runRecord;
 }
 
 /**
- * Returns the lease of a claim, in ms. It doubles from the second takeover in a row: the owners may be alive, and in a step
- * that blocks their process.
+ * Returns the duration of a claim's lease, in ms. It doubles with each consecutive takeover from the second on, because
+ * the owners may be alive, but in a step that blocks their process.
  */
 export function leaseOf({ takeovers = 0 }: Pick<Head, "takeovers">, configured: number): number {
-  return Math.max(configured, Math.min(configured * 2 ** (takeovers - 1), LONGEST_GROWN_LEASE));
+  return Math.max(configured, Math.min(configured * 2 ** (takeovers - 1), MAX_EXTENDED_LEASE));
 }
 
-/** Returns the head of a run that ends now. */
+/** Returns the record of a run that ends now. */
 export function endedHead(
-  head: Head,
+  runRecord: Head,
   { retention, ...end }:
     & Pick<Head, "state" | keyof Explanation>
     & Readonly<Record<"ended" | "lastEntry" | "retention", number>>,
 ): Head {
-  const cleared = {
+  const clearedFields = {
     owner: undefined,
     open: undefined,
     reason: undefined,
@@ -227,17 +277,20 @@ export function endedHead(
     queued: undefined,
     notices: undefined,
   };
-  return { ...head, ...cleared, ...end, due: dueAt(end.ended + retention) };
+  return { ...runRecord, ...clearedFields, ...end, due: dueAt(end.ended + retention) };
 }
 
-/** Returns a time as {@link Head.due}. A time beyond the range of dates never comes. */
+/**
+ * Converts a time to a value for {@link Head.due}. A time beyond the range of dates becomes `undefined`, which means
+ * never.
+ */
 export function dueAt(time: number): number | undefined {
   return time <= 8.64e15 ? Math.ceil(time) : undefined;
 }
 
 /** Describes a run for its callers and operators. */
-export function statusOf({ id, head }: StoredHead): RunStatus {
-  const { state, version, started, ended, reason, open = [], inbox, restarts } = head;
+export function statusOf({ id, head: runRecord }: StoredHead): RunStatus {
+  const { state, version, started, ended, reason, open = [], inbox, restarts } = runRecord;
   return {
     id: publicId(id),
     state,

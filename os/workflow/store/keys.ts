@@ -1,115 +1,130 @@
 /**
- * The keys of a workflow in the bucket `muon.flow`. This is a stored format.
+ * The store keys of a workflow in the bucket `muon.flow`. This is a stored format.
  *
  * @module
  */
 
-/** The kinds of entries. */
+/** The kinds of store entries that a workflow has. Each kind has its own key prefix. */
 export type Area = "run" | "log" | "in" | "due" | "blocked" | "failed" | "gate" | "queue" | "indexed" | Order;
 
-/** The two orders of the index of runs: by id, and the latest start first. */
+/** The two sort orders of the run index: by id (`state`), and the latest start first (`latest`). */
 export type Order = "state" | "latest";
 
-/** The parts of the index of runs. A run changes between the states of `live` too often to move it each time. */
+/**
+ * The groups of the run index. All runs that have not ended share the group `live`, because they change their state too
+ * often to be moved each time.
+ */
 export const GROUPS = ["live", "done", "failed", "canceled"] as const;
 
 /** One of {@link GROUPS}. */
 export type Group = typeof GROUPS[number];
 
-/** The prefix of the keys that wake the runs of all workflows. */
+/** The common prefix of the due index of all workflows. A key in that index wakes its run at a given time. */
 export const DUE = "muon.flow/due/";
 
-/** Builds and reads the keys of one workflow. */
+/** Builds the store keys of one workflow. */
 export class Keys {
   readonly #service: string;
-  readonly #workflow: string;
+  readonly #workflowPath: string;
 
   constructor(service: string, member: string) {
     this.#service = service;
-    this.#workflow = `${service}/${escaped(member)}`;
+    this.#workflowPath = `${service}/${escapeKeyPart(member)}`;
   }
 
-  /** Returns the keys of another workflow of the same service. */
+  /** Returns the key builder of another workflow of the same service. */
   ofSibling(member: string): Keys {
     return new Keys(this.#service, member);
   }
 
   /** Returns the prefix of a kind of entries, or the key of the entry with an id. */
   of(area: Area, id = ""): string {
-    return `muon.flow/${area}/${this.#workflow}/${escaped(id)}`;
+    return `muon.flow/${area}/${this.#workflowPath}/${escapeKeyPart(id)}`;
   }
 
-  /** Returns the prefix of a run's journal or signals, or of a gate's queue. */
+  /** Returns the key prefix of a run's journal (`log`) or signals (`in`), or of a limiter's queue. */
   under(area: "log" | "in" | "queue", id: string): string {
     return `${this.of(area, id)}/`;
   }
 
-  /** Returns the key of an entry of a journal. Only a run that restarts needs the longer form, which sorts last. */
+  /**
+   * Returns the key of a journal batch. Only a run that restarts reaches the indexes that need the longer format, which
+   * sorts last.
+   */
   log(id: string, index: number): string {
     const digits = index < 1e6 ? String(index).padStart(6, "0") : `x${String(index).padStart(16, "0")}`;
     return this.under("log", id) + digits;
   }
 
-  /** Returns the key of a place in the queue of a gate. */
-  queue(gate: string, place: number): string {
-    return this.under("queue", gate) + String(place).padStart(16, "0");
+  /** Returns the key of a position in the queue of a limiter. */
+  queue(limiterName: string, position: number): string {
+    return this.under("queue", limiterName) + String(position).padStart(16, "0");
   }
 
-  /** Returns the key of a run in the index of runs, from its {@link rankOf}. Without that, it is the prefix of a group. */
+  /**
+   * Returns the key of a run in the run index, given its {@link rankOf}. Without a rank, returns the prefix of the
+   * group.
+   */
   listed(order: Order, group: Group, rank = ""): string {
     return `${this.of(order)}${group}/${rank}`;
   }
 
-  /** Returns both keys of a run in the index of runs. */
+  /** Returns the keys of a run in both sort orders of the run index. */
   bothListed(group: Group, run: { readonly id: string; readonly started: number }): string[] {
     return (["state", "latest"] as const).map((order) => this.listed(order, group, rankOf(order, run)));
   }
 
-  /** Returns the key that says how far the index of runs is complete. */
+  /** Returns the key of the entry that records how far the run index is complete. */
   get progress(): string {
     return this.of("indexed", "progress");
   }
 
-  /** Returns the key that wakes a run. Without an id, it is a bound before all keys of that time. */
+  /**
+   * Returns a run's key in the due index. Without an id, the result sorts before all keys of that time, and serves as a
+   * range bound.
+   */
   due(time: number, id = ""): string {
-    return `${this.of("due")}${String(Math.max(0, Math.floor(time))).padStart(16, "0")}/${escaped(id)}`;
+    return `${this.of("due")}${String(Math.max(0, Math.floor(time))).padStart(16, "0")}/${escapeKeyPart(id)}`;
   }
 }
 
-/** Returns a text that sorts as a run does in an order. Stores list keys only upwards, so the time counts down. */
+/**
+ * Returns a run's sort key for an order of the run index. Stores list keys only in ascending order, so the start time
+ * is inverted to put the latest run first.
+ */
 export function rankOf(
   order: Order,
   { id, started }: { readonly id: string; readonly started: number },
 ): string {
-  if (order === "state") return escaped(id);
-  return `${String(Number.MAX_SAFE_INTEGER - started).padStart(16, "0")}/${escaped(id)}`;
+  if (order === "state") return escapeKeyPart(id);
+  return `${String(Number.MAX_SAFE_INTEGER - started).padStart(16, "0")}/${escapeKeyPart(id)}`;
 }
 
-/** Returns the start of a run from its rank or its key in the order `latest`. */
+/** Returns the start time of a run from its rank, or from its key in the order `latest`. */
 export function startIn(rank: string): number {
   return Number.MAX_SAFE_INTEGER - timeOf(rank);
 }
 
-/** Returns the id of the run with which a key ends. */
+/** Returns the run id at the end of a key. */
 export function idOf(key: string): string {
   return key.slice(key.lastIndexOf("/") + 1).replaceAll("%2F", "/").replaceAll("%25", "%");
 }
 
-/** Returns the index of an entry of a journal. */
+/** Returns the index of a journal batch from its key. */
 export function indexOf(logKey: string): number {
   return Number(idOf(logKey).replace("x", ""));
 }
 
-/** Returns the time of a key that wakes a run. */
+/** Returns the time in a key of the due index. */
 export function timeOf(dueKey: string): number {
   return Number(dueKey.split("/").at(-2));
 }
 
-/** Returns `service/method` of a key that wakes a run; `undefined` for any other key. */
+/** Returns `service/method` from a key of the due index, or `undefined` for any other key. */
 export function workflowOf(key: string): string | undefined {
   return /^muon\.flow\/due\/([^/]+\/[^/]+)\//.exec(key)?.[1];
 }
 
-function escaped(id: string): string {
+function escapeKeyPart(id: string): string {
   return id.replaceAll("%", "%25").replaceAll("/", "%2F");
 }

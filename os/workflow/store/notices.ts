@@ -1,6 +1,6 @@
 /**
- * How the end of a child reaches its parent. The child's last commit leaves a notice in the parent's head, and the parent
- * then reads the result from the child's journal.
+ * Notifies a parent of the end of its child. The child's last commit adds a notification to the parent's run record,
+ * and the parent then reads the result from the child's journal.
  *
  * @module
  */
@@ -9,33 +9,34 @@ import type { KvStep } from "../../store/kv.ts";
 import { type Head, type Notice, type Parent, type StoredHead, woken } from "./head.ts";
 import type { Patience, RunStore } from "./run_store.ts";
 
-/** Returns the steps that tell the parent of a run, if it has one, about its end. */
+/** Returns the steps that notify a run's parent that the run has ended. There are none if the run has no parent. */
 export async function notifying(runs: RunStore, { parent, ended }: Head, call?: Patience): Promise<KvStep[]> {
-  const stored = await waitingParent(runs, parent, call);
-  // A parent that was retried looks at its children by itself. The same commit may also let it pass its gate.
+  const stored = await readLiveParent(runs, parent, call);
+  // Do not notify a parent that was retried and requeued, because it checks its children by itself. Also, the same
+  // commit may change its record, to admit it under its limit.
   if (stored === undefined || stored.head.requeued) return [];
-  const head = {
+  const runRecord = {
     ...stored.head,
     notices: withNotice(stored.head.notices, { call: parent!.call, time: ended! }),
   };
   return runs.ofSibling(parent!.workflow).replacing(
     stored,
-    head.state === "blocked" ? head : woken(head, ended!),
+    runRecord.state === "blocked" ? runRecord : woken(runRecord, ended!),
   );
 }
 
-/** Whether the parent of a run that has ended is still to read its result. */
+/** Whether the parent of an ended run has yet to read the run's result. */
 export async function isAwaited(runs: RunStore, { parent }: Head): Promise<boolean> {
-  const { notices = [], requeued = false } = (await waitingParent(runs, parent))?.head ?? {};
+  const { notices = [], requeued = false } = (await readLiveParent(runs, parent))?.head ?? {};
   return requeued || notices.some(({ call }) => call === parent!.call);
 }
 
-/** Adds a notice, unless its call has one. */
+/** Adds a notification to the list, unless there already is one for the same call. */
 export function withNotice(notices: readonly Notice[] = [], notice: Notice): readonly Notice[] {
   return notices.some(({ call }) => call === notice.call) ? notices : [...notices, notice];
 }
 
-async function waitingParent(
+async function readLiveParent(
   runs: RunStore,
   parent: Parent | undefined,
   call?: Patience,

@@ -1,61 +1,77 @@
 /**
- * The option `rate` of a workflow's limit. No I/O.
+ * Implements the option `rate` of a workflow's limit. This module does no I/O.
  *
- * Only the runs at the front of a queue get their turns, and at most one run of a key has a turn that is more than a moment
- * away. That turn can be taken back, if its run is canceled or the rate is raised.
+ * Only the runs at the front of a queue get time slots, and at most one run of a key has a slot that is more than a
+ * moment away. That slot can be revoked if its run is canceled or the rate is raised.
  *
  * @module
  */
 
 import { nextTurn, type RateNow, restedAtFor, takeTurn, type TurnCount } from "../../limits/gate.ts";
 
-/** What a stored gate says about its rate. Times are in ms since the epoch. */
+/** The fields of a stored limiter state that concern its rate limit. Times are in ms since the epoch. */
 export interface Pacing extends TurnCount {
-  /** The last turn that was given out, with the count before that turn. @default {it was not in the future} */
+  /**
+   * The last time slot that was assigned, with the usage before that assignment, so that it can be revoked.
+   * @default {the last slot was not in the future}
+   */
   booked?: { readonly id: string; readonly at: number; readonly before: TurnCount } | undefined;
-  /** `restedAt` as it was last written together with these fields. Preview 4 changes only `restedAt`. */
+  /**
+   * The value of `restedAt` when these fields were last written. A difference shows a write by the release preview 4,
+   * which changes only `restedAt`.
+   */
   counted?: number;
-  /** Until when runs may have turns from preview 4, which nobody can find and take back. @default {0} */
+  /**
+   * Until when runs may hold time slots that the release preview 4 has assigned. These slots cannot be found or
+   * revoked. @default {0}
+   */
   fixedUntil?: number;
 }
 
-/** How far ahead several runs may have their turns, in ms. So a high rate does not need a commit for each run. */
-const AHEAD = 500;
+/**
+ * How far into the future several runs may hold time slots at once, in ms. This lets a high rate admit several runs per
+ * commit.
+ */
+const BOOKING_WINDOW = 500;
 
-/** Takes note of the turns that an earlier release has given out. Call it after each read. */
-export function noteForeignTurns(gate: Pacing): void {
-  if (gate.restedAt === gate.counted) return;
-  Object.assign(gate, { counted: gate.restedAt, fixedUntil: gate.restedAt, booked: undefined });
+/** Updates a limiter state for the time slots that an earlier release has assigned. Call it after each read. */
+export function noteForeignTurns(limiter: Pacing): void {
+  if (limiter.restedAt === limiter.counted) return;
+  Object.assign(limiter, { counted: limiter.restedAt, fixedUntil: limiter.restedAt, booked: undefined });
 }
 
-/** Whether further runs must wait in the queue, because a run waits for a distant turn. */
+/** Whether further runs must stay in the queue, because a run already holds a distant time slot. */
 export function isBookedOut({ booked }: Pacing, now: number): boolean {
-  return booked !== undefined && booked.at > now + AHEAD;
+  return booked !== undefined && booked.at > now + BOOKING_WINDOW;
 }
 
-/** Gives a run the next turn, and returns its time. */
-export function bookTurn(gate: Pacing, id: string, { pace, now }: RateNow): number {
-  gate.booked = undefined;
+/** Assigns the next time slot to a run, and returns its time. */
+export function bookTurn(limiter: Pacing, id: string, { pace, now }: RateNow): number {
+  limiter.booked = undefined;
   if (pace.rate === Infinity) return now;
-  const isFixed = (gate.fixedUntil ?? 0) > now;
-  const { at, restedAt } = nextTurn(isFixed ? gate.restedAt : restedAtFor(gate, { pace, now }), pace, now);
-  if (at > now) gate.booked = { id, at, before: { restedAt: gate.restedAt, raised: gate.raised } };
-  if (isFixed) gate.restedAt = restedAt;
-  else takeTurn(gate, restedAt, { pace, now });
-  gate.counted = gate.restedAt;
+  const hasLegacySlots = (limiter.fixedUntil ?? 0) > now;
+  const { at, restedAt } = nextTurn(
+    hasLegacySlots ? limiter.restedAt : restedAtFor(limiter, { pace, now }),
+    pace,
+    now,
+  );
+  if (at > now) limiter.booked = { id, at, before: { restedAt: limiter.restedAt, raised: limiter.raised } };
+  if (hasLegacySlots) limiter.restedAt = restedAt;
+  else takeTurn(limiter, restedAt, { pace, now });
+  limiter.counted = limiter.restedAt;
   return at;
 }
 
-/** Takes back the turn in {@link Pacing.booked}. */
-export function cancelTurn(gate: Pacing): void {
-  const { restedAt, raised } = gate.booked!.before;
-  Object.assign(gate, { restedAt, raised, counted: restedAt, booked: undefined });
+/** Revokes the time slot in {@link Pacing.booked}. */
+export function cancelTurn(limiter: Pacing): void {
+  const { restedAt, raised } = limiter.booked!.before;
+  Object.assign(limiter, { restedAt, raised, counted: restedAt, booked: undefined });
 }
 
-/** Whether a run waits for a distant turn, and would get an earlier turn at this rate. */
-export function canBeginSooner(gate: Pacing, { pace, now }: RateNow): boolean {
-  if (!isBookedOut(gate, now)) return false;
-  const trial = { ...gate };
+/** Whether a run waits for a distant time slot, and would get an earlier slot at the current rate. */
+export function canBeginSooner(limiter: Pacing, { pace, now }: RateNow): boolean {
+  if (!isBookedOut(limiter, now)) return false;
+  const trial = { ...limiter };
   cancelTurn(trial);
-  return bookTurn(trial, gate.booked!.id, { pace, now }) < gate.booked!.at;
+  return bookTurn(trial, limiter.booked!.id, { pace, now }) < limiter.booked!.at;
 }

@@ -1,5 +1,6 @@
 /**
- * Keeps a run that restarts from growing: its earlier journal is deleted, and the signals that it has taken expire.
+ * Prevents a run that restarts from growing without bound: its earlier journal is deleted, and the signals that it has
+ * received expire.
  *
  * @module
  */
@@ -10,16 +11,18 @@ import type { StoredSignal } from "./head.ts";
 import { idOf } from "./keys.ts";
 import type { RunStore } from "./run_store.ts";
 
-/** The most entries that one commit deletes or replaces. */
-const BATCH = 90;
+/** The maximum number of store entries that one commit deletes or replaces. */
+const ENTRIES_PER_COMMIT = 90;
 
-/** The index and the revision of the journal's entry with a restart, and the retention of the workflow. */
-type Restart = Readonly<Record<"index" | "revision" | "retention", number>>;
+/** The index and the revision of the journal batch that holds a restart, and the retention of the workflow. */
+type RestartInfo = Readonly<Record<"index" | "revision" | "retention", number>>;
 
 /**
- * Returns the step that drops the data of a signal. The rest is kept for `retention`, so that a repeated `send` is recognized.
+ * Returns the step that drops the data of a received signal. The rest of its entry is stored for `retention`, so that a
+ * repeated `send` is recognized.
  *
- * @param spentBy As {@link StoredSignal.spentBy}.
+ * @param spentBy The index of a journal batch that proves that the signal was received. See
+ *   {@link StoredSignal.spentBy}.
  */
 export function spending(
   { key, value }: Pick<KvEntry, "key" | "value">,
@@ -30,44 +33,49 @@ export function spending(
 }
 
 /**
- * Deletes the entries before a restart, also those that a dead node has left. Each commit depends on the entry of the restart,
- * so a slow node cannot delete the entries of a later run with the same id.
+ * Deletes the journal batches before a restart, including those that a dead node has left. Each commit is conditional
+ * on the restart's batch, so a slow node cannot delete the entries of a later run with the same id.
  */
 export async function tidyAfterRestart(
   runs: RunStore,
   id: string,
-  { index, revision, retention }: Restart,
+  { index, revision, retention }: RestartInfo,
 ): Promise<void> {
   const key = runs.keys.log(id, index);
   for (;;) {
-    const page = await runs.list(runs.keys.under("log", id), { before: key, limit: BATCH });
+    const page = await runs.list(runs.keys.under("log", id), { before: key, limit: ENTRIES_PER_COMMIT });
     if (page[0]?.key === runs.keys.log(id, 0)) {
-      await spendTakenSignals(runs, id, { index, revision, retention });
+      await dropReceivedSignalData(runs, id, { index, revision, retention });
     }
     const deletions = page.map((entry): KvStep => ({ key: entry.key, value: null }));
-    if (await runs.commit([{ key, revision }, ...deletions]) === undefined || page.length < BATCH) return;
+    if (
+      await runs.commit([{ key, revision }, ...deletions]) === undefined || page.length < ENTRIES_PER_COMMIT
+    ) return;
   }
 }
 
-/** Until its first restart, a run keeps the signals that it takes. Afterwards it spends each signal at once. */
-async function spendTakenSignals(
+/**
+ * Drops the data of the signals that a run has received before its first restart. Until then a run retains that data;
+ * afterwards it drops the data as soon as it receives a signal.
+ */
+async function dropReceivedSignalData(
   runs: RunStore,
   id: string,
-  { index, revision, retention }: Restart,
+  { index, revision, retention }: RestartInfo,
 ): Promise<void> {
-  const how = { spentBy: index, retention };
+  const dropOptions = { spentBy: index, retention };
   let after: string | undefined;
   for (;;) {
-    const page = await runs.list(runs.keys.under("in", id), { after, limit: BATCH });
-    // Without the entry of the restart, these may be the signals of a later run with the same id.
+    const page = await runs.list(runs.keys.under("in", id), { after, limit: ENTRIES_PER_COMMIT });
+    // Stop if the restart's batch is gone, because these may then be the signals of a later run with the same id.
     if ((await runs.get(runs.keys.log(id, index)))?.revision !== revision) return;
-    // The head is read last, so its inbox has each of these signals that is unread.
+    // Read the run record after the signals, so that its inbox includes every listed signal that is still unread.
     const unread = new Set((await runs.head(id))?.head.inbox.map(({ digest }) => digest));
     const steps = page
       .filter(({ key, value }) => !unread.has(idOf(key)) && decode<StoredSignal>(value).spentBy === undefined)
-      .map((signal): KvStep => ({ ...spending(signal, how), revision: signal.revision }));
+      .map((signal): KvStep => ({ ...spending(signal, dropOptions), revision: signal.revision }));
     if (steps.length > 0 && await runs.commit(steps) === undefined) continue;
-    if (page.length < BATCH) return;
+    if (page.length < ENTRIES_PER_COMMIT) return;
     after = page.at(-1)!.key;
   }
 }

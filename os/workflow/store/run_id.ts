@@ -7,21 +7,22 @@
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { digest } from "../../responses/digest.ts";
 
-/** The most bytes of an id that a caller gives, in all releases. */
+/** The maximum length of an id that a caller gives, in bytes. It is the same in all releases. */
 export const LONGEST_ID = 128;
-const DIGEST = 32;
+const ACCOUNT_DIGEST_LENGTH = 32;
 
 /**
- * Returns the id in the store. For a run of an account, it is longer than any id that a caller can give. So no caller can name
- * the run directly, not even through a node that does not know `perAccount`.
+ * Returns the id under which a run is stored. For a run that belongs to an account, the result is longer than any id
+ * that a caller can give. So no caller can address the run directly, not even through a node that does not know
+ * `perAccount`.
  */
 export function storedId(id: string, account: string | undefined): string {
   if (account === undefined) return id;
-  const owned = `${id}@${digest(account).slice(0, DIGEST)}`;
-  return owned + ".".repeat(Math.max(0, LONGEST_ID + 1 - utf8(owned).length));
+  const idWithAccount = `${id}@${digest(account).slice(0, ACCOUNT_DIGEST_LENGTH)}`;
+  return idWithAccount + ".".repeat(Math.max(0, LONGEST_ID + 1 - utf8(idWithAccount).length));
 }
 
-/** Whether a stored id is that of a run which belongs to an account. */
+/** Whether a stored id identifies a run that belongs to an account. */
 export function isOwned(stored: string): boolean {
   return stored.includes("@") && utf8(stored).length > LONGEST_ID;
 }

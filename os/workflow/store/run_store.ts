@@ -14,48 +14,51 @@ import { decodeHead, encodeHead, groupOfState, type Head, indexValue, type Store
 import type { Keys } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 
-/** Limits the wait for the store, and gets its spans. */
+/** The options of a store operation: the time that it may take, and the service and span that it is traced under. */
 export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
 
-/** The facts of a run, and what its owner needs to add further facts. */
+/**
+ * The journal of a run, and what its owner needs to append to it. The journal is stored in batches: one store entry for
+ * each commit.
+ */
 export interface Journal {
-  /** The facts that were read, oldest first. */
+  /** The journal entries that were read, oldest first. */
   readonly facts: readonly Fact[];
-  /** How many of them each entry has. */
+  /** How many journal entries each batch has. */
   readonly lengths: readonly number[];
-  /** {@link JournalEnd.facts} of the earlier entries, which the reader already had. */
+  /** The count {@link JournalEnd.facts} of the earlier batches, which were not read because the reader already had them. */
   readonly skipped: number;
-  /** The index of the next entry. Each entry has the facts of one commit. */
+  /** The index of the next batch. Each batch has the journal entries of one commit. */
   readonly entries: number;
-  /** The size of all entries. */
+  /** The total size of all batches, in bytes. */
   readonly bytes: number;
-  /** The revision of the last entry. */
+  /** The revision of the last batch. */
   readonly revision: number;
-  /** The value of the last entry. */
+  /** The encoded value of the last batch. */
   readonly last: Uint8Array;
-  /** What is wrong with the entry after these facts. @default {the journal is whole} */
+  /** What is wrong with the batch that follows these entries. @default {the journal is intact} */
   readonly damage?: string;
 }
 
-/** The facts of one commit. */
+/** A journal batch: the journal entries of one commit, which are stored under one key. */
 export interface Entry {
-  /** Its place in the journal. */
+  /** The position of the batch in the journal. */
   readonly index: number;
-  /** Oldest first. */
+  /** The journal entries, oldest first. */
   readonly facts: readonly Fact[];
 }
 
-/** Where a journal ended at some time. */
+/** Where a journal ended when it was last read or written. */
 export interface JournalEnd extends Pick<Journal, "entries" | "bytes" | "last"> {
-  /** Number of the facts that count towards the limit of a journal. */
+  /** The number of journal entries that count toward the journal's size limit. */
   readonly facts: number;
 }
 
-/** The most steps of a commit, and the most bytes of a value, that a store must allow. */
+/** The number of steps per commit, and the size of a value in bytes, that a store must support for workflows. */
 export const NEEDS = { steps: 100, maxValue: 900_000 } as const;
-const JOURNAL_PAGE = 256;
+const JOURNAL_PAGE_SIZE = 256;
 
-/** @throws {MuonError} `unimplemented`, if a store cannot keep workflows. */
+/** @throws {MuonError} `unimplemented`, if a store lacks an ability that workflows need. */
 export function checkAbilities(kv: Kv): void {
   const { name, can } = kv;
   const weakness = weaknessOf(can) ?? (can.ranges !== true ? "cannot list ranges of keys" : undefined) ??
@@ -71,7 +74,7 @@ export function checkAbilities(kv: Kv): void {
   );
 }
 
-/** The entries of one workflow. */
+/** Gives access to the store entries of one workflow. */
 export class RunStore {
   readonly store: Store;
   readonly keys: Keys;
@@ -83,12 +86,12 @@ export class RunStore {
     this.keys = keys;
   }
 
-  /** Returns the entries of another workflow of the same service. One commit can change both. */
+  /** Returns the run store of another workflow of the same service. One commit can change the entries of both. */
   ofSibling(member: string): RunStore {
     return new RunStore(this.store, this.keys.ofSibling(member));
   }
 
-  /** Returns an entry. */
+  /** Reads a store entry. */
   get(key: string, call?: Patience): Promise<KvEntry | undefined> {
     return this.store.use((kv, options) => kv.get(key, options), call, "get muon.flow");
   }
@@ -108,12 +111,12 @@ export class RunStore {
     );
   }
 
-  /** As {@link Kv.commit}. */
+  /** Commits steps as {@link Kv.commit} does. Returns the new revision, or `undefined` after a conflict. */
   commit(steps: readonly KvStep[], call?: Patience): Promise<number | undefined> {
     this.onCommit?.(steps.reduce((count, { value }) => value === undefined ? count : count + 1, 0));
     return this.store.use(
       async (kv, options) => {
-        // A store that was away when the service started has not been checked.
+        // Check the store here too, because it was not checked at startup if it was unreachable then.
         checkAbilities(kv);
         return await kv.commit(steps, options);
       },
@@ -122,14 +125,14 @@ export class RunStore {
     );
   }
 
-  /** Returns the head of a run, also while the run is being deleted. */
+  /** Reads the record of a run, even if the run is being deleted. */
   async head(id: string, call?: Patience): Promise<StoredHead | undefined> {
     const entry = await this.get(this.keys.of("run", id), call);
     return entry && { id, head: decodeHead(entry.value), revision: entry.revision };
   }
 
   /**
-   * Returns the head of a run that a caller has named.
+   * Reads the record of a run that must exist, and that is not being deleted.
    *
    * @throws {MuonError} `not_found`, if there is no such run.
    */
@@ -140,38 +143,48 @@ export class RunStore {
     throw new MuonError("not_found", text, { id: ERROR_ID });
   }
 
-  /** Returns the step that lets a commit succeed only if a head is unchanged. */
+  /** Returns the step that lets a commit succeed only if a run record is unchanged. */
   unchanged({ id, revision }: Pick<StoredHead, "id" | "revision">): KvStep {
     return { key: this.keys.of("run", id), revision };
   }
 
   /**
-   * Returns the steps that replace a head if it is unchanged, and keep the lists of due, blocked and failed runs true.
+   * Returns the steps that replace a run record if it is unchanged, and update the indexes of due, blocked and failed
+   * runs.
    *
-   * @param from The head that was read. A new run has no head, and the revision 0.
-   * @param head `undefined` deletes the head.
+   * @param from The run record that was read. A new run has no record, and the revision 0.
+   * @param runRecord The new run record, or `undefined` to delete the record.
    */
-  replacing(from: Omit<StoredHead, "head"> & { readonly head?: Head }, head: Head | undefined): KvStep[] {
-    const before = this.#indexKeys(from.id, from.head);
-    const after = this.#indexKeys(from.id, head);
-    const hasSameValue = head?.version === from.head?.version && head?.format === from.head?.format &&
-      head?.newKeys === from.head?.newKeys && head?.ended === from.head?.ended;
-    const added = hasSameValue ? after.filter((key) => !before.includes(key)) : after;
+  replacing(
+    from: Omit<StoredHead, "head"> & { readonly head?: Head },
+    runRecord: Head | undefined,
+  ): KvStep[] {
+    const oldIndexKeys = this.#indexKeys(from.id, from.head);
+    const newIndexKeys = this.#indexKeys(from.id, runRecord);
+    const hasSameValue = runRecord?.version === from.head?.version &&
+      runRecord?.format === from.head?.format &&
+      runRecord?.newKeys === from.head?.newKeys && runRecord?.ended === from.head?.ended;
+    const keysToWrite = hasSameValue
+      ? newIndexKeys.filter((key) => !oldIndexKeys.includes(key))
+      : newIndexKeys;
     return [
-      { ...this.unchanged(from), value: head === undefined ? null : encodeHead(head) },
-      ...before.filter((key) => !after.includes(key)).map((key): KvStep => ({ key, value: null })),
-      ...added.map((key) => ({ key, value: indexValue(head!) })),
-      ...head === undefined || head.deleting ? this.#unlisting(from.id, from.head) : [],
+      { ...this.unchanged(from), value: runRecord === undefined ? null : encodeHead(runRecord) },
+      ...oldIndexKeys.filter((key) => !newIndexKeys.includes(key)).map((key): KvStep => ({
+        key,
+        value: null,
+      })),
+      ...keysToWrite.map((key) => ({ key, value: indexValue(runRecord!) })),
+      ...runRecord === undefined || runRecord.deleting ? this.#indexRemovalSteps(from.id, from.head) : [],
     ];
   }
 
-  /** Replaces a head. Returns `undefined` if the head has changed since it was read. */
-  async replace(from: StoredHead, head: Head): Promise<StoredHead | undefined> {
-    const revision = await this.commit(this.replacing(from, head));
-    return revision === undefined ? undefined : { id: from.id, head, revision };
+  /** Replaces a run record. Returns `undefined` if the record has changed since it was read. */
+  async replace(from: StoredHead, runRecord: Head): Promise<StoredHead | undefined> {
+    const revision = await this.commit(this.replacing(from, runRecord));
+    return revision === undefined ? undefined : { id: from.id, head: runRecord, revision };
   }
 
-  /** Returns the step that adds an entry to a journal. */
+  /** Returns the step that appends a batch of entries to a journal. */
   appending(id: string, index: number, facts: readonly Fact[]): KvStep & { readonly value: Uint8Array } {
     return { key: this.keys.log(id, index), value: encode(facts), revision: 0 };
   }
@@ -182,8 +195,9 @@ export class RunStore {
   }
 
   /**
-   * Reads what was added to a journal. Returns `undefined` if the journal has been replaced: by a new run with the same id,
-   * a restore or a failover. These may repeat a revision, so the check compares the last entry, whose facts have times.
+   * Reads what was appended to a journal since a known end. Returns `undefined` if the journal has been replaced by a
+   * new run with the same id, a restore or a failover. These may repeat a revision, so the check compares the bytes of
+   * the last batch, whose entries contain times.
    */
   async journalAfter(id: string, { facts, entries, bytes, last }: JournalEnd): Promise<Journal | undefined> {
     const entry = await this.get(this.keys.log(id, entries - 1));
@@ -191,48 +205,51 @@ export class RunStore {
     return await this.#journalFrom(id, { skipped: facts, entries, bytes, revision: entry.revision, last });
   }
 
-  async #journalFrom(id: string, known: Omit<Journal, "facts" | "lengths" | "damage">): Promise<Journal> {
-    const read = { ...known, facts: [] as Fact[], lengths: [] as number[] };
-    const damaged = (): Journal => ({
-      ...read,
-      damage: `Entry ${read.entries} of the journal is missing or damaged`,
+  async #journalFrom(id: string, knownEnd: Omit<Journal, "facts" | "lengths" | "damage">): Promise<Journal> {
+    const journal = { ...knownEnd, facts: [] as Fact[], lengths: [] as number[] };
+    const damagedJournal = (): Journal => ({
+      ...journal,
+      damage: `Entry ${journal.entries} of the journal is missing or damaged`,
     });
-    let after = known.entries === 0 ? undefined : this.keys.log(id, known.entries - 1);
+    let after = knownEnd.entries === 0 ? undefined : this.keys.log(id, knownEnd.entries - 1);
     for (;;) {
-      const page = await this.list(this.keys.under("log", id), { after, limit: JOURNAL_PAGE });
+      const page = await this.list(this.keys.under("log", id), { after, limit: JOURNAL_PAGE_SIZE });
       for (const { key, value, revision } of page) {
-        const facts = key === this.keys.log(id, read.entries) ? factsIn(value) : undefined;
-        if (facts === undefined) return damaged();
-        read.facts.push(...facts);
-        read.lengths.push(facts.length);
-        read.entries++;
-        read.bytes += value.length;
-        read.revision = revision;
-        read.last = value;
+        const facts = key === this.keys.log(id, journal.entries) ? factsIn(value) : undefined;
+        if (facts === undefined) return damagedJournal();
+        journal.facts.push(...facts);
+        journal.lengths.push(facts.length);
+        journal.entries++;
+        journal.bytes += value.length;
+        journal.revision = revision;
+        journal.last = value;
       }
-      if (page.length < JOURNAL_PAGE) return read.bytes === 0 ? damaged() : read;
+      if (page.length < JOURNAL_PAGE_SIZE) return journal.bytes === 0 ? damagedJournal() : journal;
       after = page.at(-1)!.key;
     }
   }
 
-  /** The index of runs learns only of heads that exist, so a deletion removes the keys itself. */
-  #unlisting(id: string, head: Head | undefined): KvStep[] {
-    if (head === undefined || head.deleting) return [];
-    return [...new Set(["live", groupOfState(head.state)] as const)]
-      .flatMap((group): string[] => this.keys.bothListed(group, { id, started: head.started }))
+  /**
+   * Returns the steps that remove a run from the run index. A deletion must do this itself, because the index only
+   * learns about run records that exist.
+   */
+  #indexRemovalSteps(id: string, runRecord: Head | undefined): KvStep[] {
+    if (runRecord === undefined || runRecord.deleting) return [];
+    return [...new Set(["live", groupOfState(runRecord.state)] as const)]
+      .flatMap((group): string[] => this.keys.bothListed(group, { id, started: runRecord.started }))
       .map((key): KvStep => ({ key, value: null }));
   }
 
-  #indexKeys(id: string, head: Head | undefined): string[] {
+  #indexKeys(id: string, runRecord: Head | undefined): string[] {
     return [
-      ...head?.due === undefined ? [] : [this.keys.due(head.due, id)],
-      ...head?.state === "blocked" ? [this.keys.of("blocked", id)] : [],
-      ...head?.state === "failed" && !head.deleting ? [this.keys.of("failed", id)] : [],
+      ...runRecord?.due === undefined ? [] : [this.keys.due(runRecord.due, id)],
+      ...runRecord?.state === "blocked" ? [this.keys.of("blocked", id)] : [],
+      ...runRecord?.state === "failed" && !runRecord.deleting ? [this.keys.of("failed", id)] : [],
     ];
   }
 }
 
-/** Returns the facts of an entry of a journal; `undefined` if it is damaged. */
+/** Decodes a journal batch into its entries. Returns `undefined` if the batch is damaged. */
 export function factsIn(entry: Uint8Array): readonly Fact[] | undefined {
   try {
     const facts = decode(entry);

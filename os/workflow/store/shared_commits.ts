@@ -1,5 +1,5 @@
 /**
- * Lets changes of many runs share few commits.
+ * Combines the changes of many runs into a few commits.
  *
  * @module
  */
@@ -9,30 +9,34 @@ import { NEEDS, type RunStore } from "./run_store.ts";
 
 /** Options of {@link commitEach}. */
 export interface SharedCommitOptions<T> {
-  /** Returns the steps for an item, with their conditions. After a conflict, it must read anew what they depend on. */
+  /**
+   * Returns the steps for an item, with their conditions. After a conflict, it must read again whatever the steps
+   * depend on.
+   */
   stepsOf(item: T, isRepeat: boolean): Promise<readonly KvStep[]>;
-  /** How often an item is tried. Only the first attempt shares its commit. */
+  /** How often an item is tried. Only the first attempt shares its commit with other items. */
   readonly attempts: number;
 }
 
-/** Commits the steps of each item. Returns `false` if some item has met a conflict in all attempts. */
+/** Commits the steps of each item. Returns `false` if any item has had a conflict in all its attempts. */
 export async function commitEach<T>(
   runs: RunStore,
   items: readonly T[],
   { stepsOf, attempts }: SharedCommitOptions<T>,
 ): Promise<boolean> {
   const commits: { readonly items: T[]; readonly steps: KvStep[] }[] = [];
-  const all = await Promise.all(items.map((item) => stepsOf(item, false)));
+  const stepsPerItem = await Promise.all(items.map((item) => stepsOf(item, false)));
   let keys = new Set<string>();
-  for (const [at, steps] of all.entries()) {
+  for (const [position, steps] of stepsPerItem.entries()) {
     if (steps.length === 0) continue;
-    // A commit must not name a key twice.
-    const isApart = keys.size + steps.length > NEEDS.steps || steps.some(({ key }) => keys.has(key));
-    if (commits.length === 0 || isApart) {
+    // Start a new commit if this one is full or already has one of the keys, because a commit must not name a key
+    // twice.
+    const needsNewCommit = keys.size + steps.length > NEEDS.steps || steps.some(({ key }) => keys.has(key));
+    if (commits.length === 0 || needsNewCommit) {
       commits.push({ items: [], steps: [] });
       keys = new Set();
     }
-    commits.at(-1)!.items.push(items[at]!);
+    commits.at(-1)!.items.push(items[position]!);
     commits.at(-1)!.steps.push(...steps);
     for (const { key } of steps) keys.add(key);
   }
