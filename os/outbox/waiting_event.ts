@@ -115,7 +115,7 @@ export function takeEvent(
 ): TakenEvent {
   const form = recordFormOf(event, options ?? {});
   const isExternal = externalBrokerOf(partsOf(context).broker, topic?.name) !== undefined;
-  const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal });
+  const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal, log: context.log });
   const copy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(options);
   if (copy !== options && copy.metadata !== undefined) copy.metadata = takeOptions(copy.metadata);
   if (copy !== options && copy.at instanceof Date) copy.at = new Date(copy.at);

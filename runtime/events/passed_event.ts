@@ -11,6 +11,7 @@ import type { Codecs } from "../codec/codecs.ts";
 import { PassedValue } from "../model/passed_value.ts";
 import { LIMITS } from "../model/policy.ts";
 import { validate } from "../model/schema/schema.ts";
+import type { Logger } from "../system/log.ts";
 import { isPromise } from "../util/async.ts";
 import { isJsonValue } from "../util/json.ts";
 import {
@@ -22,6 +23,7 @@ import {
   type EventTopic,
 } from "./event_codec.ts";
 import type { RecordForm } from "./record_options.ts";
+import { warnOfUndeclaredKeys } from "./undeclared_keys.ts";
 
 const BYTES = "application/octet-stream";
 
@@ -39,6 +41,8 @@ export interface EventEncoding {
   readonly form?: RecordForm | undefined;
   /** Whether the topic is external, so that the body is the only form of the event. @default {false} */
   readonly isExternal?: boolean;
+  /** Gets the warning about keys that the topic's schema lacks. @default {no warning} */
+  readonly log?: Logger | undefined;
 }
 
 /** Checks and encodes an event as it was passed. */
@@ -68,14 +72,17 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
     // The encoder checks the fields of a message. Its schema would also check keys that are not sent.
     if (typeOf(schema) !== undefined && typeof event === "object" && event !== null) return undefined;
     const checking = validate(schema, event, `event for ${name}`);
-    if (!isPromise(checking)) return undefined;
+    if (!isPromise(checking)) return this.#warnOfUndeclaredKeys(event, checking);
     this.keep();
     // If the caller has changed the object meanwhile, the verdict may be about another value.
     const checkCopy = (otherwise: () => unknown): unknown => {
       const taken = this.current();
       return taken === event ? otherwise() : validate(schema, taken, `event for ${name}`);
     };
-    return checking.then(() => checkCopy(() => {}), () => checkCopy(() => checking));
+    return checking.then(
+      (parsed) => checkCopy(() => this.#warnOfUndeclaredKeys(event, parsed)),
+      () => checkCopy(() => checking),
+    );
   }
 
   /** @throws {MuonError} `invalid_argument`, if the event cannot be encoded. */
@@ -102,5 +109,12 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
     const { topic, codecs, form } = this.#how;
     if (form?.raw) return body.slice();
     return decodeEvent({ id: "", header, body: body.slice() }, codecs, topic.schema);
+  }
+
+  #warnOfUndeclaredKeys(event: unknown, parsed: unknown): undefined {
+    const { topic, log } = this.#how;
+    if (log !== undefined && parsed !== event) {
+      warnOfUndeclaredKeys({ topic: topic.name, event, parsed }, log);
+    }
   }
 }

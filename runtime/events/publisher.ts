@@ -236,6 +236,7 @@ export class Publisher {
       contentType: options.contentType,
       form,
       isExternal,
+      log: this.#options.log,
       report: typeOf(schema) && onDroppedKey(parent, this.#options.log),
     });
     const send: Handler = (final) =>
