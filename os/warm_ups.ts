@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { AnyResource, Resource } from "../runtime/model/resource.ts";
+import type { AnyResource, BuiltIn, Resource } from "../runtime/model/resource.ts";
 
 /** Does with an opened resource what a typical request does. The store is empty. */
 export type WarmUp<T = unknown> = (opened: T) => Promise<unknown>;
@@ -13,7 +13,10 @@ export type WarmUp<T = unknown> = (opened: T) => Promise<unknown>;
 const WARM_UPS = new WeakMap<AnyResource, WarmUp>();
 
 /** Notes how to try out a resource, and returns the resource. */
-export function withWarmUp<T>(warmUp: WarmUp<NoInfer<T>>, resource: Resource<T>): Resource<T> {
+export function withWarmUp<T>(
+  warmUp: WarmUp<NoInfer<T>>,
+  resource: Resource<T> & Partial<BuiltIn>,
+): Resource<T> {
   WARM_UPS.set(resource, warmUp as WarmUp);
   return resource;
 }

@@ -312,6 +312,7 @@ function endsExpiredStreams({ setting }: ResourceContext): boolean | undefined {
 /** {@link auth} with its internal methods. */
 export const authenticator: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(refuseUnsignedToken, {
   name: "auth",
+  isBuiltIn: true,
   open: (context) => new Authenticator(context),
   ready: (opened) => opened.ready(),
   report: (opened) => opened.report(),
@@ -320,6 +321,7 @@ export const authenticator: Resource<Authenticator> = /* @__PURE__ */ withWarmUp
 /** The same, for guards that ask the rules. A service that only checks scopes of an OpenID provider needs no store. */
 export const withRules: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(refuseUnsignedToken, {
   name: "auth rules",
+  isBuiltIn: true,
   open: ({ use }) => use(authenticator),
   ready: (opened) => Promise.all([opened.ready(), opened.loadRules()]),
   report: (opened) => opened.report(),

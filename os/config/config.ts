@@ -5,7 +5,12 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
-import { type AnyResource, IGNORED_CHANGES, type Resource } from "../../runtime/model/resource.ts";
+import {
+  type AnyResource,
+  type BuiltIn,
+  IGNORED_CHANGES,
+  type Resource,
+} from "../../runtime/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkName } from "../store/names.ts";
@@ -62,8 +67,9 @@ export function config<S extends StandardSchemaV1>(
   checkName("config", name);
   const problem = schemaProblem({ schema }, "schema");
   if (problem !== undefined) throw new TypeError(`config("${name}"): ${problem}`);
-  const resource: AnyResource = {
+  const resource: AnyResource & BuiltIn = {
     name: `config ${name}`,
+    isBuiltIn: true,
     open: (context) => new LiveConfig(context, { name, schema, secrets }),
     ready: (live: LiveConfig) => live.ready(),
     report: (live: LiveConfig) => live.report(),

@@ -7,7 +7,7 @@
 import { messageOf } from "../../runtime/model/errors.ts";
 import { type CallPolicy, callPolicyOf } from "../../runtime/model/policy.ts";
 import type { PolicyProvider } from "../../runtime/model/policy_provider.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { withoutNull } from "../../runtime/util/without_null.ts";
@@ -103,8 +103,9 @@ class Policies implements Disposable {
  */
 export function livePolicy(defaults: Partial<CallPolicy> = {}): PolicyProvider & Resource<unknown> {
   const fallback = callPolicyOf(defaults);
-  const provider: PolicyProvider & Resource<Policies> = {
+  const provider: PolicyProvider & Resource<Policies> & BuiltIn = {
     name: "call policies",
+    isBuiltIn: true,
     open: (context) => new Policies(context, fallback),
     ready: (policies) => policies.ready(),
     // The settings may arrive through muon.kv: a wrong timeout must not block its own correction.

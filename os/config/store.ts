@@ -6,7 +6,7 @@
 
 import type { Topic } from "../../runtime/model/context.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -327,8 +327,9 @@ function isJson(value: unknown, depth: number): boolean {
  * await ctx.use(configStore).update("shop", { discount: 0.2 }, { author: "ada", comment: "summer sale" });
  * ```
  */
-export const configStore: Resource<ConfigStore> = {
+export const configStore: Resource<ConfigStore> & BuiltIn = {
   name: "config store",
+  isBuiltIn: true,
   open: (context) => new KvConfigStore(context),
   ready: (store) => (store as KvConfigStore).ready(),
 };

@@ -5,7 +5,12 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type Resource, type ResourceContext, WORKER_STORE } from "../../runtime/model/resource.ts";
+import {
+  type BuiltIn,
+  type Resource,
+  type ResourceContext,
+  WORKER_STORE,
+} from "../../runtime/model/resource.ts";
 import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
 import { type Kv, KV_METHODS } from "../store/kv.ts";
 import type { StoreKind } from "../kv/kinds.ts";
@@ -70,8 +75,9 @@ export class Databases implements AsyncDisposable {
 }
 
 /** The stores of tables, as a resource that other resources use. */
-export const databases: Resource<Databases> = {
+export const databases: Resource<Databases> & BuiltIn = {
   name: "db",
+  isBuiltIn: true,
   open: (context) => new Databases(context),
   ready: (all) => all.of("").ready(),
 };

@@ -8,7 +8,7 @@ import { counted } from "../../runtime/client/detachment.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
+import type { AnyResource, BuiltIn, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { waitAtMost } from "../../runtime/system/clock.ts";
 import { isPromise } from "../../runtime/util/async.ts";
@@ -127,8 +127,9 @@ export function table<T extends object>(
   checkFields(`unique of the table ${name}`, unique, isField);
   const indexed = [...new Set([...index.filter((item) => typeof item === "string"), ...unique])];
   const compound = index.filter((item) => Array.isArray(item)).map((fields) => checkedCompound(name, fields));
-  const resource: Resource<TableCore> = {
+  const resource: Resource<TableCore> & BuiltIn = {
     name: `table ${name}`,
+    isBuiltIn: true,
     open: (context) => {
       const [store, locks] = [context.use(databases).of(name), context.use(stores).of(LOCKS)];
       return new TableCore({ name, schema, index: indexed, compound, unique, context, store, locks });

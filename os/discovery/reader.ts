@@ -6,7 +6,7 @@
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import { DISCOVERY } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
@@ -33,8 +33,9 @@ const RETRY = 1_000;
  * ```
  */
 export function serveDiscoveryReader(service: Service, source: Registry): Service {
-  const copy: Resource<CachedRegistry> = {
+  const copy: Resource<CachedRegistry> & BuiltIn = {
     name: "copy of the registry",
+    isBuiltIn: true,
     open: ({ system, log }) => createCachedRegistry({ registry: source, system, log }),
     // An old copy counts: otherwise a load balancer would drop all readers while the writer is down.
     ready: (cached) =>

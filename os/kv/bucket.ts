@@ -14,7 +14,7 @@ import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
 import { REFUSED_VALUES } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
-import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
+import type { AnyResource, BuiltIn, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import { parseStored } from "../../runtime/model/schema/converted_json.ts";
 import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -56,8 +56,9 @@ export function kv<S extends StandardSchemaV1>(
 ): Resource<Bucket<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
   checkName("bucket", name);
   checkSchema(name, schema);
-  const resource: Resource<BucketCore> = {
+  const resource: Resource<BucketCore> & BuiltIn = {
     name: `kv ${name}`,
+    isBuiltIn: true,
     open: ({ use }) =>
       new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS) }),
     ready: (bucket) => bucket.ready(),

@@ -9,7 +9,7 @@ import { FairLoop } from "../../runtime/broker/fair_loop.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { endedContext } from "../../runtime/model/ended_context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { localStore } from "../../runtime/service/one_host.ts";
 import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
 import { redact } from "../../runtime/system/log.ts";
@@ -445,8 +445,9 @@ export class Stores implements AsyncDisposable {
 }
 
 /** The stores, as a resource that other resources use. */
-export const stores: Resource<Stores> = {
+export const stores: Resource<Stores> & BuiltIn = {
   name: "kv",
+  isBuiltIn: true,
   open: (context) => new Stores(context),
   ready: (all) => all.of("").ready(),
 };

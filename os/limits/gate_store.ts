@@ -13,7 +13,7 @@
  * @module
  */
 
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
@@ -171,8 +171,9 @@ function storeKeyOf(name: string): string {
 }
 
 /** The resource that provides the {@link GateStore} of a process. */
-export const gateStore: Resource<GateStore> = {
+export const gateStore: Resource<GateStore> & BuiltIn = {
   name: "shared limits",
+  isBuiltIn: true,
   open: (context) => new GateStore(context),
   ready: ({ store }) => store.ready(BUCKET),
   report: ({ store }) => [{ name: "store", value: store.url }],

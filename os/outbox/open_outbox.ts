@@ -8,7 +8,8 @@ import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/sche
 import { isPromise } from "../../runtime/util/async.ts";
 import { MysqlOutbox } from "../../engines/mysql/outbox/mysql_outbox.ts";
 import type { MysqlPool, PostgresLayer } from "./orm/layer_types.ts";
-import { clientOf, hasMethods, layerOfPool } from "./orm/layers.ts";
+import { clientOf, hasMethods, isBunSqlWithoutPostgres, layerOfPool } from "./orm/layers.ts";
+import { unsuitableClient } from "./orm/unsuitable_client.ts";
 import type { Backlog, Found, OutboxEntry, OutboxStore, PageOptions, Relayed } from "./outbox_store.ts";
 import { PostgresOutbox } from "../../engines/postgres/outbox/postgres_outbox.ts";
 import type { SqlOutbox, SqlOutboxOptions } from "./sql/sql_outbox.ts";
@@ -24,12 +25,6 @@ export interface OpenOptions extends SqlOutboxOptions {
   readonly layer: PostgresLayer<never> | undefined;
 }
 
-const NEEDS =
-  "outbox needs a database of node:sqlite, bun:sqlite or better-sqlite3 from an open that is not async, " +
-  "what postgres(url) returns, a Pool of pg, or a pool of mysql2. It also takes Drizzle on these clients, " +
-  "TypeORM on PostgreSQL and MySQL, and Kysely and Prisma on PostgreSQL. For Kysely on MySQL or SQLite, write " +
-  "outbox(client, { orm: db })";
-
 /**
  * Opens an outbox in a database.
  *
@@ -40,14 +35,18 @@ export function openOutbox(useDatabase: () => unknown, options: OpenOptions): Tr
   const database = useDatabase();
   if (isPromise(database)) return new DeferredOutbox(async () => onServer(await useDatabase(), options));
   const client = clientOf(database);
-  return isSqlite(client) ? new SqliteOutbox(client, options) : onServer(database, options);
+  return isSqlite(client) ? new SqliteOutbox(client, { ...options, database }) : onServer(database, options);
 }
 
-function onServer(database: unknown, options: OpenOptions): SqlOutbox {
+function onServer(database: unknown, given: OpenOptions): SqlOutbox {
+  const options = { ...given, database };
   if (options.layer !== undefined) {
     return new PostgresOutbox(database, { ...options, layer: options.layer, isCustom: true });
   }
   const client = clientOf(database);
+  if (isBunSqlWithoutPostgres(client)) {
+    throw unsuitableClient(database, "Bun.SQL can have an outbox only on PostgreSQL");
+  }
   const layer = layerOfPool(client);
   if (layer !== undefined) return new PostgresOutbox(client, { ...options, layer, isCustom: false });
   // A pool of mysql2 with callbacks has one with promises.
@@ -55,7 +54,7 @@ function onServer(database: unknown, options: OpenOptions): SqlOutbox {
   if (hasMethods(client, "escapeId") && hasMethods(pool, "getConnection")) {
     return new MysqlOutbox(pool as MysqlPool, options);
   }
-  throw new TypeError(NEEDS);
+  throw unsuitableClient(database, "it is of no kind that the outbox knows");
 }
 
 /** Stands in for an outbox whose database is not open yet. */

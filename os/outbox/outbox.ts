@@ -19,6 +19,7 @@ import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import {
   type AnyResource,
+  type BuiltIn,
   RELAY_DUE,
   type Resource,
   type ResourceContext,
@@ -28,6 +29,7 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
+import { sharedBy } from "../../runtime/util/shared.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
@@ -41,7 +43,8 @@ import type {
 import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
 import { clientOf } from "./orm/layers.ts";
 import { Relays } from "./relay/relays.ts";
-import { SetUpWarnings, warnOfD1 } from "./set_up_warnings.ts";
+import { isD1, SetUpWarnings, warnOfD1 } from "./set_up_warnings.ts";
+import { ClientTrial } from "./sql/client_trial.ts";
 import { laneOf } from "./sql/rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
@@ -160,6 +163,7 @@ export interface OutboxOptions {
  *
  * @param database The resource that opens the database: that of `node:sqlite`, `bun:sqlite` or
  * `better-sqlite3`, a pool of `postgres`, `pg` or `mysql2`, or the database of Drizzle, Kysely, Prisma or TypeORM.
+ * In a test, Drizzle may run on PGlite.
  *
  * @example
  * ```ts
@@ -200,8 +204,9 @@ export function outbox(
 ): Resource<unknown> {
   warnOfNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
   const settings = settingsOf(options);
-  const resource: Resource<Events> & LeavesRows = {
+  const resource: Resource<Events> & LeavesRows & BuiltIn = {
     name: "outbox",
+    isBuiltIn: true,
     editionRows: settings.lane === undefined ? ["ownLane", "scopedFirst"] : ["scopedFirst"],
     open: (context) =>
       openEvents(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
@@ -259,12 +264,17 @@ function openEvents(
     lane === undefined ? applies("ownLane", serviceIn(context, name)) : lane === "service"
   );
   if (orm !== undefined) trackOrm(context.use(orm));
+  const isOnD1 = isD1(resource, context);
+  // D1 gets a warning instead of a trial, because a refusal would also stop the Worker's other methods.
+  if (isOnD1) warnOfD1(resource, context);
+  const trial = layer !== undefined || isOnD1 ? undefined : trialOf(resource, context);
   const store = openOutbox(() => context.use(resource), {
     clock,
     log,
     platform,
     namespace,
     layer,
+    trial,
     owner: uuid(entropy),
     brokerName,
     broker: ownBrokerOf(context),
@@ -272,7 +282,6 @@ function openEvents(
     withLanes,
     startRelay: (lane) => relays.start(lane),
   });
-  if (store instanceof SqliteOutbox) warnOfD1(resource, context);
   relays.start(store);
   const listed = context.use(outboxes).add({
     name: resource.name,
@@ -283,7 +292,14 @@ function openEvents(
     reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
   const setUp = new SetUpWarnings({ log, isOpenedLate, hasOwnLayer: layer !== undefined });
-  return new Events({ store, relays, withLanes, listed, codecs, context, setUp });
+  return new Events({ store, relays, withLanes, listed, codecs, context, setUp, trial });
+}
+
+/** On the edge, each request opens the outbox anew. All requests share one trial, so that only the first pays for it. */
+function trialOf(database: Resource<unknown>, { isolate }: ResourceContext): ClientTrial {
+  if (isolate === undefined) return new ClientTrial();
+  const trials = sharedBy(isolate.memory, "outbox trials", () => new WeakMap<object, ClientTrial>());
+  return trials.get(database) ?? trials.set(database, new ClientTrial()).get(database)!;
 }
 
 function trackOrm(orm: unknown): void {
@@ -300,6 +316,7 @@ interface Parts {
   readonly codecs: Codecs;
   readonly listed: Disposable;
   readonly setUp: SetUpWarnings;
+  readonly trial: ClientTrial | undefined;
   readonly context: ResourceContext;
 }
 
@@ -388,6 +405,7 @@ class Events {
   }
 
   #writerIn(transaction: unknown): Writer {
+    this.#parts.trial?.throwIfRefused();
     this.#parts.setUp.gets(transaction);
     return this.store.writerIn(transaction);
   }

@@ -51,10 +51,14 @@ export class SetUpWarnings {
   }
 }
 
-/** Warns once in an isolate if an SQLite database is Cloudflare's D1, which has batches instead of transactions. */
-export function warnOfD1(database: Resource<unknown>, { isolate, log, use }: ResourceContext): void {
+/** Whether a database is Cloudflare's D1, which looks like SQLite, but has batches instead of transactions. */
+export function isD1(database: Resource<unknown>, { isolate, use }: ResourceContext): boolean {
+  return isolate !== undefined && hasMethods(clientOf(use(database)), "prepare", "exec", "batch");
+}
+
+/** Warns once in an isolate that an outbox cannot work on D1. */
+export function warnOfD1(database: Resource<unknown>, { isolate, log }: ResourceContext): void {
   if (isolate === undefined || isolate.memory.has(warnOfD1)) return;
-  if (!hasMethods(clientOf(use(database)), "batch")) return;
   isolate.memory.set(warnOfD1, true);
   log.warn("an outbox cannot work on D1, which has no transactions", {
     resource: database.name,

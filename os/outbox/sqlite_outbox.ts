@@ -10,6 +10,7 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { bindable, sqlFailure } from "../../runtime/system/database.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
+import { isPromise } from "../../runtime/util/async.ts";
 import { type Claim, recordSync, timersOf } from "./sql/handled.ts";
 import type { SqliteDatabase } from "./orm/layer_types.ts";
 import { clientOf, hasMethods, layerOfTransaction } from "./orm/layers.ts";
@@ -269,6 +270,17 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
       ]);
       after = last;
     }
+  }
+
+  /** The outbox cannot await a client within the program's transaction, so a promise does not count as rows. */
+  protected echo(text: string, bytes: Uint8Array, pauses = 0): unknown {
+    if (hasTransaction(this.#database)) {
+      return this.#waitForProgram(pauses).then(() => this.echo(text, bytes, pauses + 1));
+    }
+    const rows: unknown = this.#run(["SELECT $1 AS topic, $2 AS body", text, bytes]);
+    if (!isPromise(rows)) return rows;
+    rows.then(undefined, () => {});
+    return undefined;
   }
 
   protected async repair(): Promise<void> {

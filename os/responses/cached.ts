@@ -11,7 +11,7 @@ import { CHOSEN_STATUS } from "../../runtime/model/http_response.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
 import type { Site } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
@@ -111,9 +111,10 @@ export function cached(options: CacheOptions): Interceptor {
   }, { editionRows: by === undefined ? ["sharedBy"] : [] });
 }
 
-function partitionInMemory({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
+function partitionInMemory({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> & BuiltIn {
   return {
     name: `cache of ${endpoint.name}`,
+    isBuiltIn: true,
     lasting: true,
     open: ({ system }) => new MemoryShelf(system.clock, limits),
   };

@@ -7,7 +7,7 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import { messageOf, MuonError, type Status, withReason } from "../../runtime/model/errors.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
@@ -265,8 +265,9 @@ export class Claims {
 }
 
 /** The resource that stores idempotency keys, in the store that `--kv` chooses. */
-export const idempotencyKeys: Resource<Claims> = {
+export const idempotencyKeys: Resource<Claims> & BuiltIn = {
   name: "idempotency keys",
+  isBuiltIn: true,
   open: ({ use, system }) => new Claims(use(stores).of(ID), system),
   ready: ({ store }) => store.ready(ID),
   report: ({ store }) => [{ name: "store", value: store.url }],

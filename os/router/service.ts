@@ -6,7 +6,7 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
 import { authorOf } from "../auth/allow.ts";
 import { clientOf, defineService, usesService } from "../service/service.ts";
 import { loadReporter } from "./load.ts";
@@ -33,8 +33,9 @@ export interface RouterMethods {
 }
 
 const ready = (opened: Router) => opened.search({ service: "muon.router" });
-const embedded: Resource<StoreRouter> = {
+const embedded: Resource<StoreRouter> & BuiltIn = {
   name: "router",
+  isBuiltIn: true,
   open: (context) => new StoreRouter(context),
   ready,
 };
@@ -77,6 +78,7 @@ export const routerService: RouterMethods = {
  */
 export const router: Resource<Router> = {
   name: "router",
+  isBuiltIn: true,
   ready,
   open(context) {
     if (!usesService(context, "router")) return context.use(embedded);
@@ -91,4 +93,4 @@ export const router: Resource<Router> = {
       stats: (service) => client.stats({ service }),
     };
   },
-};
+} as Resource<Router> & BuiltIn;

@@ -6,7 +6,13 @@
 
 import { counted } from "../../runtime/client/detachment.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import type {
+  AnyResource,
+  BuiltIn,
+  Resource,
+  ResourceContext,
+  ResourceFact,
+} from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -54,8 +60,9 @@ export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
       `ttl of the lock ${name} must be ${TTL.min} to ${TTL.max} ms: current value is ${valueText(ttl)}`,
     );
   }
-  const resource: Resource<DistributedLock> = {
+  const resource: Resource<DistributedLock> & BuiltIn = {
     name: `lock ${name}`,
+    isBuiltIn: true,
     open(context) {
       const { hostname, pid } = context.system.platform;
       const shared = {

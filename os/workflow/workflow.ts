@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { BuiltIn } from "../../runtime/model/resource.ts";
 import {
   noteMember,
   type WorkflowNote,
@@ -143,8 +144,9 @@ function workflowMetadataOf(options: WorkflowOptions): WorkflowNote | string {
 }
 
 function schedulerOf(declaration: WorkflowDeclaration): Resource<WorkflowScheduler> {
-  const scheduler: Resource<WorkflowScheduler> = {
+  const scheduler: Resource<WorkflowScheduler> & BuiltIn = {
     name: `workflow ${declaration.member}`,
+    isBuiltIn: true,
     open: (context) => new WorkflowScheduler(context, declaration),
     ready: (opened) => opened.ready(),
   };

@@ -32,6 +32,9 @@ const READY_TIMEOUT = 5_000;
 /** How long a stop waits for all resources to close, in ms. */
 const CLOSE_TIMEOUT = 5_000;
 
+const UNASKED_READY =
+  "the ready of a resource is never asked, because uses lists only another resource that has no ready; list this resource, too";
+
 /** Options of {@link Resources}. */
 export interface ResourcesOptions {
   /** Settings and plugins. */
@@ -64,6 +67,8 @@ export class Resources implements AsyncDisposable {
   readonly #checking: RunningChecks<AnyResource, void>;
   /** A resource outlives the call that first uses it, so it must not keep that call's async context, such as its trace. */
   readonly #run: RunInContext;
+  /** For each resource without `ready` that the start has opened, the resources that it has used. */
+  readonly #dependencies = new Map<AnyResource, Set<AnyResource>>();
   #closed = false;
   #isStarting = false;
 
@@ -147,6 +152,7 @@ export class Resources implements AsyncDisposable {
         });
       }
     })).finally(() => this.#isStarting = false);
+    this.#warnOfUnaskedReady(resources);
   }
 
   /** Returns readiness checks for `/readyz`, by the names of the resources. Several may have the same name. */
@@ -220,7 +226,7 @@ export class Resources implements AsyncDisposable {
     this.#opening.push(resource);
     let opened: T;
     try {
-      opened = this.#run(() => resource.open(this.#context));
+      opened = this.#run(() => resource.open(this.#contextFor(resource)));
     } catch (error) {
       throw new OpenError(name, error);
     } finally {
@@ -233,6 +239,36 @@ export class Resources implements AsyncDisposable {
       opened.then(undefined, () => owner.get(resource) === opened && owner.delete(resource));
     }
     return opened;
+  }
+
+  /** During the start, a resource without `ready` gets a `use` that records its dependencies, also after an `await`. */
+  #contextFor(resource: AnyResource): ResourceContext {
+    if (!this.#isStarting || resource.ready !== undefined) return this.#context;
+    const dependencies = new Set<AnyResource>();
+    this.#dependencies.set(resource, dependencies);
+    const use: ResourceContext["use"] = (dependency) => {
+      const opened = this.use(dependency);
+      if (this.#isStarting) dependencies.add(this.actual(dependency));
+      return opened;
+    };
+    return { ...this.#context, use };
+  }
+
+  /** `/readyz` checks only the listed resources. So a listed ORM without `ready` hides the `ready` of its pool. */
+  #warnOfUnaskedReady(resources: readonly AnyResource[]): void {
+    const listed = resources.map((resource) => this.actual(resource));
+    const seen = new Set(listed);
+    const visit = (resource: AnyResource, root: AnyResource): void => {
+      for (const dependency of this.#dependencies.get(resource) ?? []) {
+        if (seen.has(dependency)) continue;
+        seen.add(dependency);
+        if (dependency.ready === undefined) visit(dependency, root);
+        else if (!("isBuiltIn" in dependency)) {
+          this.#options.plugins.log.warn(UNASKED_READY, { resource: dependency.name, usedBy: root.name });
+        }
+      }
+    };
+    for (const resource of listed) visit(resource, resource);
   }
 
   async #ready(resource: AnyResource): Promise<void> {

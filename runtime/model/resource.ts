@@ -30,6 +30,12 @@ export interface ResourceReport {
 // deno-lint-ignore no-explicit-any
 export type AnyResource = Resource<any>;
 
+/** Marks a resource of muon that has `ready`. The start warns of a `ready` that is never asked only if it is the program's. */
+export interface BuiltIn {
+  /** Always `true`. */
+  readonly isBuiltIn: true;
+}
+
 /** Marks a resource that has nothing to open: its `bind` builds the whole value. */
 export const ONLY_BOUND: unique symbol = Symbol.for("muon.resource.onlyBound");
 

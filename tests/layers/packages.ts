@@ -16,6 +16,8 @@ import { npmProject } from "../../tools/servers/install.ts";
 const PRISMA_7 = "7.10.1";
 const PRISMA_8 = "8.0.1";
 const CURRENT = {
+  "@electric-sql/pglite": "0.6.4",
+  "@libsql/client": "0.18.0",
   "@prisma/adapter-mariadb": PRISMA_7,
   "@prisma/adapter-pg": PRISMA_7,
   "@prisma/client": PRISMA_7,
@@ -31,6 +33,7 @@ const CURRENT = {
   "drizzle-orm": "0.45.4",
   "knex": "3.3.0",
   "kysely": "0.29.10",
+  "libsql": "0.5.29",
   "mysql2": "3.27.0",
   "pg": "8.23.1",
   "postgres": "4.3.0",

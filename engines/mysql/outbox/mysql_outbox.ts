@@ -214,6 +214,10 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     await super[Symbol.asyncDispose]();
   }
 
+  protected echo(text: string, bytes: Uint8Array): Promise<unknown> {
+    return this.#pool.use("echo", (on) => on.query(["SELECT $1 AS topic, $2 AS body", text, bytes]));
+  }
+
   protected async repair(): Promise<void> {
     await this.#borrow("repair", async (on) => {
       const found = this.losses.beforeQuery();

@@ -6,7 +6,7 @@
 
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import { fromBase64 } from "../../../runtime/util/bytes.ts";
+import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresLayer, PostgresPool } from "../../../os/outbox/orm/layer_types.ts";
 import { clientOf, hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
@@ -15,7 +15,14 @@ import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
 import { NOTE_TIME, notesInHandled } from "../../../os/outbox/sql/broker_notes.ts";
 import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
 import { timersOf } from "../../../os/outbox/sql/handled.ts";
-import { MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
+import {
+  isOddRows,
+  MARK_HEADER,
+  markOf,
+  refusalOf,
+  type Row,
+  type Statement,
+} from "../../../os/outbox/sql/rows.ts";
 import {
   type AdmittedMarks,
   type LaneLease,
@@ -253,6 +260,16 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 
   protected free(lease: LaneLease): Promise<void> {
     return freeLease(this.#pool, lease, this.#options.owner);
+  }
+
+  protected echo(text: string, bytes: Uint8Array): Promise<unknown> {
+    const row = "SELECT $1 AS topic, decode($2, 'base64') AS body";
+    return this.read([
+      `SELECT topic, ${EXPRESSIONS.body} AS body FROM (${row}) AS given`,
+      text,
+      toBase64(bytes),
+    ])
+      .catch((error) => isOddRows(error) ? undefined : Promise.reject(error));
   }
 
   /** The search path counts only until the tables were found once. The pool's connections may get any other path later. */

@@ -41,6 +41,13 @@ const PG: Layer<{ query(sql: string, values: string[]): Promise<{ rows: object[]
   run: async (on, sql, values) => (await on.query(sql, values)).rows,
 };
 
+/** PGlite has one connection. It queues other statements while a transaction is open, and refuses a transaction that has ended. */
+const PGLITE: typeof PG = {
+  isPostgresPool: (given) => hasMethods(given, "query", "transaction", "execProtocol"),
+  isTransaction: (given) => hasMethods(given, "query", "rollback") && typeof given.closed === "boolean",
+  run: async (on, sql, values) => (await on.query(sql, values)).rows,
+};
+
 interface Kysely {
   executeQuery(query: object): Promise<{ rows: object[]; numAffectedRows?: bigint }>;
   getExecutor(): { adapter: { supportsTransactionalDdl: boolean } };
@@ -105,11 +112,17 @@ const TYPEORM: Layer<{ query<Result>(sql: string, values?: string[]): Promise<Re
   change: async (on, sql) => (await on.query<{ affectedRows: number }>(sql)).affectedRows,
 };
 
-const LAYERS: readonly Layer[] = [POSTGRES, PG, KYSELY, PRISMA_7, PRISMA_8, TYPEORM];
+const LAYERS: readonly Layer[] = [POSTGRES, PG, KYSELY, PRISMA_7, PRISMA_8, TYPEORM, PGLITE];
 
 /** Returns the layer of which an object is the pool for PostgreSQL. */
 export function layerOfPool(given: unknown): Layer | undefined {
   return LAYERS.find((layer) => layer.isPostgresPool(Object(given)));
+}
+
+/** Whether an object is a `Bun.SQL` for another database than PostgreSQL. It has the same methods as the package `postgres`. */
+export function isBunSqlWithoutPostgres(given: unknown): boolean {
+  return POSTGRES.isPostgresPool(Object(given)) &&
+    ["mysql", "mariadb", "sqlite"].includes(String(member(given, "options", "adapter")));
 }
 
 /** Returns the layer of which an object is a transaction. */

@@ -136,6 +136,11 @@ export function oddRows(): MuonError {
   );
 }
 
+/** Whether a query has failed with {@link oddRows}. A client's own errors are no `MuonError`. */
+export function isOddRows(error: unknown): boolean {
+  return error instanceof MuonError && error.status === "failed_precondition";
+}
+
 /** Returns the statement that sets a row aside, with the reason. A damaged row has no id that could be checked. */
 export function refusalOf({ position, event }: OutboxEntry, { reason, leftTo, movedTo }: Refusal): Statement {
   if (movedTo !== undefined) return moveOf(position, event!, movedTo);
@@ -157,6 +162,14 @@ function moveOf(position: string, { id, header }: WaitingEvent, broker: string):
   ];
 }
 
+/** Converts the column `body` from the form that a client returns. Returns `undefined` if the value is no bytes. */
+export function bytesOfBody(body: unknown): Uint8Array | undefined {
+  if (ArrayBuffer.isView(body)) return plainBytes(body as Uint8Array);
+  // Unlike `instanceof`, this also recognizes a buffer of another realm, as in Jest.
+  const isBuffer = Object.prototype.toString.call(body) === "[object ArrayBuffer]";
+  return isBuffer || Array.isArray(body) ? new Uint8Array(body as ArrayLike<number>) : undefined;
+}
+
 /** Returns the event of a row; `undefined` if the row is damaged. */
 export function eventOf({ id, topic, key, header, body }: Row): WaitingEvent | undefined {
   try {
@@ -165,7 +178,7 @@ export function eventOf({ id, topic, key, header, body }: Row): WaitingEvent | u
       topic,
       key,
       header: JSON.parse(String(header)),
-      body: plainBytes(body as Uint8Array),
+      body: bytesOfBody(body),
     });
   } catch {
     return undefined;

@@ -25,6 +25,7 @@ import type { WaitingEvent } from "../waiting_event.ts";
 import { advanceTimer, countEvents, findTimers, moveEvents, timeOf } from "./backlog.ts";
 import { isLate } from "./borrowed_pool.ts";
 import { notedIdsIn } from "./broker_notes.ts";
+import type { ClientTrial, TrialSubject } from "./client_trial.ts";
 import { LaneFinder } from "./lane_finder.ts";
 import { LossDetector } from "./loss_detector.ts";
 import { readOverview } from "./overview.ts";
@@ -69,6 +70,10 @@ export interface SqlOutboxOptions {
   readonly services: readonly string[];
   /** Those of these services that write to a lane of their own. @default {none} */
   readonly withLanes?: readonly string[];
+  /** Checks the client before its first statement. @default {the client is trusted} */
+  readonly trial?: ClientTrial | undefined;
+  /** The program's database, which the trial names if it refuses the client. @default {the client has no name} */
+  readonly database?: unknown;
   /** Starts a relay for the lane of a service. The relay runs until the outbox closes. */
   readonly startRelay: (lane: RelaySource) => void;
 }
@@ -147,6 +152,8 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   protected abstract take(lease: LaneLease, ms: number): Promise<boolean>;
   /** Ends the own lease, and the shared lease unless another lane is being published. */
   protected abstract free(lease: LaneLease): Promise<void>;
+  /** As {@link TrialSubject.echo}. It writes nothing, and runs outside the program's transactions. */
+  protected abstract echo(text: string, bytes: Uint8Array): unknown;
   /** Checks the format of the tables, creates those that are missing, and repairs what a restore may leave behind. */
   protected abstract repair(): Promise<void>;
   /**
@@ -162,7 +169,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   protected abstract admit(marks: AdmittedMarks): Promise<number>;
 
   prepare(): Promise<void> {
-    return this.#prepared ??= this.repair().then(() => this.losses.found([]), (error) => {
+    return this.#prepared ??= this.#tryClientAndRepair().then(() => this.losses.found([]), (error) => {
       this.#prepared = undefined;
       throw error;
     });
@@ -264,6 +271,16 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
       if (!isLate(error)) this.#prepared = undefined;
       throw error;
     }
+  }
+
+  #tryClientAndRepair(): Promise<void> {
+    const { trial, database } = this.#options;
+    const subject: TrialSubject = {
+      database,
+      echo: (text, bytes) => this.echo(text, bytes),
+      repair: () => this.repair(),
+    };
+    return trial?.runBeforeRepair(subject) ?? this.repair();
   }
 
   async #findLanes(broker: string): Promise<Found> {
