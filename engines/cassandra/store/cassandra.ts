@@ -1,5 +1,5 @@
 /**
- * The store `cassandra`: one table for each table, and a lightweight transaction for each write.
+ * The `cassandra` store. Each table of muon is a table in Cassandra, and each write is a lightweight transaction.
  *
  * @module
  */
@@ -42,12 +42,15 @@ import {
   tablesWith,
 } from "../../../os/store/drivers/rows.ts";
 
-/** The package does not tell that a response is arriving. So pages are small, and each counts as progress. */
-const PAGES = { first: 4, bytes: 2 ** 20 } as const;
+/**
+ * The number of rows in the first page of a scan, and the target size of a page in bytes. Pages are small and each page
+ * counts as progress, because `cassandra-driver` does not report that a response is still arriving.
+ */
+const PAGE_SIZES = { first: 4, bytes: 2 ** 20 } as const;
 /** Maximum number of keys whose unconfirmed write is remembered. */
-const DOUBTS = 10_000;
-/** How often a new index is asked whether it is built, and the pause in ms. */
-const BUILDING = { tries: 100, pause: 50 } as const;
+const MAX_UNCONFIRMED_KEYS = 10_000;
+/** How many times to check whether a new index has been built, and the pause between two checks, in ms. */
+const INDEX_BUILD_POLLING = { tries: 100, pause: 50 } as const;
 
 /** The driver's 64-bit integer. */
 interface Long {
@@ -57,24 +60,27 @@ interface Long {
 interface Row {
   readonly key: string;
   readonly value: Uint8Array | null;
-  /** `null` if only the cells of an index are left. */
+  /** The revision of the row, or `null` if the row has expired and only its index cells are left. */
   readonly revision: Long | null;
-  /** In seconds. */
+  /** The remaining time to live, in seconds. */
   readonly ttl: number | null;
 }
 
-/** The result of a transaction. If it was not applied, it has the revision that the row has. */
-interface Outcome {
+/**
+ * The result of a lightweight transaction. If the transaction was not applied, `revision` is the row's current
+ * revision.
+ */
+interface TransactionResult {
   readonly "[applied]": boolean;
   readonly revision?: Long | null;
 }
 
-/** A write of a value. */
+/** A conditional write of a value. */
 interface Update {
   readonly value: Uint8Array;
   readonly revision: number;
   readonly ttl: number | undefined;
-  /** What the row's revision must be; `null`: there is no row. */
+  /** The condition on the row's current revision. The operand `null` requires that the row does not exist. */
   readonly condition: readonly ["=" | "<", number | null];
 }
 
@@ -87,13 +93,16 @@ class CassandraDb implements Db {
   readonly #client: CassandraClient;
   readonly #schema: CassandraSchema;
   readonly #system: System;
-  readonly #indexing = new SharedWork<void>();
-  readonly #pageSizes = new PageSizes(PAGES);
-  readonly #declared = new Declared();
-  readonly #probing = new FreshWork<boolean>();
-  /** The keys with a write that may have been accepted. Only a serial read settles that. */
-  readonly #doubts = new Set<string>();
-  #revision = 0;
+  readonly #indexCreations = new SharedWork<void>();
+  readonly #pageSizes = new PageSizes(PAGE_SIZES);
+  readonly #declaredIndexes = new Declared();
+  readonly #existenceChecks = new FreshWork<boolean>();
+  /**
+   * The keys with a failed write that Cassandra may still have accepted. Only a serial read decides whether such a
+   * write takes effect.
+   */
+  readonly #unconfirmedKeys = new Set<string>();
+  #lastRevision = 0;
 
   constructor(client: CassandraClient, namespace: string, system: System) {
     this.#client = client;
@@ -102,10 +111,10 @@ class CassandraDb implements Db {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const place = placeOf(key);
-    const serial = this.#doubts.has(key);
-    const entry = await untilAborted(this.#read(place, serial), options?.signal);
-    if (serial) this.#doubts.delete(key);
+    const location = placeOf(key);
+    const needsSerialRead = this.#unconfirmedKeys.has(key);
+    const entry = await untilAborted(this.#read(location, needsSerialRead), options?.signal);
+    if (needsSerialRead) this.#unconfirmedKeys.delete(key);
     return entry;
   }
 
@@ -117,7 +126,9 @@ class CassandraDb implements Db {
     try {
       return await untilAborted(committing, options?.signal);
     } catch (error) {
-      if (this.#doubts.add(step.key).size > DOUBTS) this.#doubts.delete(this.#doubts.values().next().value!);
+      if (this.#unconfirmedKeys.add(step.key).size > MAX_UNCONFIRMED_KEYS) {
+        this.#unconfirmedKeys.delete(this.#unconfirmedKeys.values().next().value!);
+      }
       throw error;
     }
   }
@@ -126,11 +137,15 @@ class CassandraDb implements Db {
     prefix: string,
     { after, signal, progressed }: KvListOptions = {},
   ): AsyncGenerator<KvEntry, void> {
-    const first = bucketOf(after ?? "");
+    const firstTable = bucketOf(after ?? "");
     for (const table of (await tablesWith(prefix, () => this.#schema.tables())).sort()) {
-      if (table < first) continue;
+      if (table < firstTable) continue;
       for await (
-        const row of this.#scan(table, [], { after: table === first ? after : undefined, signal, progressed })
+        const row of this.#scan(table, [], {
+          after: table === firstTable ? after : undefined,
+          signal,
+          progressed,
+        })
       ) {
         const entry = entryOf(table, row);
         if (entry.key.startsWith(prefix)) yield entry;
@@ -161,7 +176,7 @@ class CassandraDb implements Db {
       let size = 0;
       const options = { after: after?.key, signal, progressed, fetchSize: Math.min(limit + 1, 4 * PAGE) };
       for await (const row of this.#scan(table, restrictions, options)) {
-        if (!fits(row, query)) continue;
+        if (!matchesFilter(row, query)) continue;
         size += row.value?.length ?? 0;
         if (rows.push(row) >= limit || size >= bytes) break;
       }
@@ -172,27 +187,27 @@ class CassandraDb implements Db {
   }
 
   async count(filter: DbFilter, { signal, progressed }: KvOptions = {}): Promise<number> {
-    // Two searches may find the same row.
+    // Count distinct keys, because two searches may find the same row.
     const keys = new Set<string>();
     await this.#search(filter, async (restrictions) => {
       for await (
         const row of this.#scan(filter.table, restrictions, { signal, progressed, fetchSize: 4 * PAGE })
       ) {
-        if (fits(row, filter)) keys.add(row.key);
+        if (matchesFilter(row, filter)) keys.add(row.key);
       }
     });
     return keys.size;
   }
 
   index(table: string, field: string): Promise<void> {
-    return this.#indexing.run(`${table}/${field}`, async () => {
+    return this.#indexCreations.run(`${table}/${field}`, async () => {
       const { fields } = await this.#schema.extend(table, field);
-      await this.#built(table, field);
-      await this.#repair(table, fields).catch((error) => {
-        // Queries are right without it, so an account may be limited to reading.
+      await this.#waitForIndex(table, field);
+      await this.#repairIndexCells(table, fields).catch((error) => {
+        // Ignore a missing permission, so that a read-only account works. Queries are correct without the repair.
         if (error?.failure !== "denied") throw error;
       });
-      this.#declared.add(table, field);
+      this.#declaredIndexes.add(table, field);
     });
   }
 
@@ -203,64 +218,73 @@ class CassandraDb implements Db {
   async #read({ table, id }: Place, serial: boolean): Promise<KvEntry | undefined> {
     const statement = selection(this.#schema.nameOf(table), [["key = ?", id]]);
     const [row] = (await this.#client.read<Row>(statement, { serial })).rows;
-    return row !== undefined && exists(row) ? entryOf(table, row) : undefined;
+    return row !== undefined && rowExists(row) ? entryOf(table, row) : undefined;
   }
 
   async #commit(
-    place: Place,
+    location: Place,
     { value, revision, ttl }: KvStep,
     options?: KvOptions,
   ): Promise<number | undefined> {
     if (value === null && revision !== 0) {
-      const cql = `DELETE FROM ${this.#schema.nameOf(place.table)} WHERE key = ? IF`;
-      const outcome = await this.#client.write<Outcome>(
+      const cql = `DELETE FROM ${this.#schema.nameOf(location.table)} WHERE key = ? IF`;
+      const outcome = await this.#client.write<TransactionResult>(
         revision === undefined
-          ? [`${cql} EXISTS`, [place.id]]
-          : [`${cql} revision = ?`, [place.id, revision]],
+          ? [`${cql} EXISTS`, [location.id]]
+          : [`${cql} revision = ?`, [location.id, revision]],
       );
       return revision === undefined || outcome?.["[applied]"] ? 0 : undefined;
     }
     if (value) {
-      // Without a condition, any lower revision will do. The row tells if it has a higher one, or none.
+      // A step without a condition may overwrite any lower revision. If the row has a higher revision or does not
+      // exist, the result of the transaction shows that, and the loop tries again.
       for (let current = revision;;) {
         const next = this.#nextRevision(current ?? 0);
-        const isLower = revision === undefined && current !== 0;
-        const condition: Update["condition"] = isLower ? ["<", next] : ["=", current || null];
-        const outcome = await this.#update(place, { value, revision: next, ttl, condition }, options);
+        const acceptsAnyLower = revision === undefined && current !== 0;
+        const condition: Update["condition"] = acceptsAnyLower ? ["<", next] : ["=", current || null];
+        const outcome = await this.#update(location, { value, revision: next, ttl, condition }, options);
         if (outcome["[applied]"]) return next;
         if (revision !== undefined) return undefined;
         current = outcome.revision?.toNumber() ?? 0;
       }
     }
     for (;;) {
-      const old = await this.#read(place, true);
+      const old = await this.#read(location, true);
       if (revision !== undefined && revision !== (old?.revision ?? 0)) return undefined;
       if (old === undefined || ttl === undefined) return 0;
-      // Each cell has its own expiry, so all are written again, also those of the newest index.
-      await this.#schema.read(place.table);
-      const outcome = await this.#update(place, { ...old, ttl, condition: ["=", old.revision] }, options);
+      // Read the current schema, so that the update also rewrites the cells of the newest index. To change the TTL, all
+      // cells must be written again, because each cell has its own expiry.
+      await this.#schema.read(location.table);
+      const outcome = await this.#update(location, { ...old, ttl, condition: ["=", old.revision] }, options);
       if (outcome["[applied]"]) return old.revision;
     }
   }
 
-  /** A deleted row leaves no trace, so revisions follow the clock. Random µs keep those of two processes apart. */
+  /**
+   * Returns a new revision that is greater than `above`. Revisions follow the wall clock, because a deleted row leaves
+   * no revision to count from. Random microseconds keep the revisions of two processes apart.
+   */
   #nextRevision(above: number): number {
     const { clock, random } = this.#system;
-    this.#revision = nextRevision(this.#revision, clock.wall() + random.next());
-    return Math.max(this.#revision, above + 1);
+    this.#lastRevision = nextRevision(this.#lastRevision, clock.wall() + random.next());
+    return Math.max(this.#lastRevision, above + 1);
   }
 
-  async #update({ table, id }: Place, update: Update, options: KvOptions | undefined): Promise<Outcome> {
+  async #update(
+    { table, id }: Place,
+    update: Update,
+    options: KvOptions | undefined,
+  ): Promise<TransactionResult> {
     const { value, revision, ttl, condition: [operator, operand] } = update;
-    // Cassandra counts from the start of the current second.
+    // Add a second, because Cassandra counts a TTL from the start of the current second.
     const seconds = ttl === undefined ? 0 : Math.ceil(ttl / 1_000) + 1;
     const bytes = bufferOf(value);
     for (let tries = 0; tries < SPREADING.tries; tries++) {
       if (tries > 1) await sleep(this.#system.clock, SPREADING.pause);
-      const known = tries === 0 ? this.#schema.recent(table) : undefined;
-      const [cells, values] = indexCells(value, (known ?? await this.#schema.prepare(table)).fields);
+      const cachedLayout = tries === 0 ? this.#schema.recent(table) : undefined;
+      const [cells, values] = indexCells(value, (cachedLayout ?? await this.#schema.prepare(table)).fields);
       throwIfAborted(options);
-      const outcome = await this.#client.write<Outcome>([
+      const outcome = await this.#client.write<TransactionResult>([
         `UPDATE ${this.#schema.nameOf(table)} USING TTL ? SET value = ?, revision = ?, ${cells} ` +
         `WHERE key = ? IF revision ${operator} ?`,
         [seconds, bytes, revision, ...values, id, operand],
@@ -281,33 +305,36 @@ class CassandraDb implements Db {
     const { table, where } = query;
     checkQuery(this, query);
     if (where.length === 0) return await run([]);
-    const attempt = async (known: Layout | undefined) => {
-      const layout = where.every(({ field }) => hasIndex(known, field)) ? known : await this.#layoutOf(table);
-      const declared = this.#declared.of(table);
+    const attempt = async (cachedLayout: Layout | undefined) => {
+      const layout = where.every(({ field }) => hasIndex(cachedLayout, field))
+        ? cachedLayout
+        : await this.#layoutOf(table);
+      const declared = this.#declaredIndexes.of(table);
       checkQuery(this, query, (field) => layout ? hasIndex(layout, field) : declared.includes(field));
       if (layout === undefined) return;
-      // First, or a row that is repaired in between would be missed by both.
-      const behind: Restriction = ["indexed < ?", layout.fields.length];
-      if (await this.#hasAny(table, behind)) await run([behind]);
+      // Search the rows with outdated index cells first. In the other order, both searches would miss a row that is
+      // repaired between them.
+      const hasOutdatedCells: Restriction = ["indexed < ?", layout.fields.length];
+      if (await this.#hasMatchingRow(table, hasOutdatedCells)) await run([hasOutdatedCells]);
       await inGroups(searchesOf(where), run);
     };
-    // The table may have been dropped and created again.
+    // If the cached layout is outdated, retry with a fresh layout: the table may have been dropped and created again.
     await attempt(this.#schema.recent(table)).catch((error) =>
       isOutdated(error) ? attempt(undefined) : Promise.reject(error)
     );
   }
 
-  /** Reads the layout of a table, and creates the indexes again that it has lost. */
+  /** Reads the layout of a table, and recreates any declared index that the table has lost. */
   async #layoutOf(table: string): Promise<Layout | undefined> {
     const layout = await this.#schema.read(table);
-    const lost = this.#declared.of(table).filter((field) => layout && !hasIndex(layout, field));
-    for (const field of lost) await this.index(table, field);
-    return lost.length === 0 ? layout : await this.#schema.read(table);
+    const lostIndexes = this.#declaredIndexes.of(table).filter((field) => layout && !hasIndex(layout, field));
+    for (const field of lostIndexes) await this.index(table, field);
+    return lostIndexes.length === 0 ? layout : await this.#schema.read(table);
   }
 
-  /** Whether a search finds anything. Queries that run at the same time share it. */
-  #hasAny(table: string, restriction: Restriction): Promise<boolean> {
-    return this.#probing.run(`${table}/${restriction}`, async () => {
+  /** Whether any row matches the restriction. Concurrent queries share a single request for this check. */
+  #hasMatchingRow(table: string, restriction: Restriction): Promise<boolean> {
+    return this.#existenceChecks.run(`${table}/${restriction}`, async () => {
       const statement = selection(this.#schema.nameOf(table), [restriction]);
       const { rows, pageState } = await this.#client.read(statement, { fetchSize: 1 });
       return rows.length > 0 || Boolean(pageState);
@@ -319,9 +346,9 @@ class CassandraDb implements Db {
     restrictions: readonly Restriction[],
     { after, signal, progressed, fetchSize = PAGE }: KvListOptions & { readonly fetchSize?: number },
   ): AsyncGenerator<Row, void> {
-    let last = after?.slice(prefixOf(table).length) || undefined;
-    // Two keys may have the same token.
-    const from: Restriction[] = last === undefined ? [] : [["token(key) >= token(?)", last]];
+    let lastKey = after?.slice(prefixOf(table).length) || undefined;
+    // Use `>=`, because two keys may have the same token. The loop below skips the rows up to `lastKey`.
+    const from: Restriction[] = lastKey === undefined ? [] : [["token(key) >= token(?)", lastKey]];
     const statement = selection(this.#schema.nameOf(table), [...restrictions, ...from]);
     const paging = { fetchSize: () => this.#pageSizes.next(table, fetchSize), signal };
     try {
@@ -329,13 +356,16 @@ class CassandraDb implements Db {
         this.#pageSizes.note(table, page);
         progressed?.();
         for (const row of page) {
-          if (last !== undefined && inOrder(this.#positionOf(row.key), this.#positionOf(last)) <= 0) continue;
-          last = undefined;
-          if (exists(row)) yield row;
+          if (
+            lastKey !== undefined &&
+            comparePositions(this.#positionOf(row.key), this.#positionOf(lastKey)) <= 0
+          ) continue;
+          lastKey = undefined;
+          if (rowExists(row)) yield row;
         }
       }
     } catch (error) {
-      // The page may have been too large to arrive in time.
+      // Start again with a small page size, because the page may have been too large to arrive in time.
       this.#pageSizes.forget(table);
       throw error;
     }
@@ -343,17 +373,17 @@ class CassandraDb implements Db {
 
   #merge(some: readonly Row[], others: readonly Row[]): Row[] {
     const rows = new Map([...some, ...others].map((row) => [row.key, row]));
-    return [...rows.keys()].map((key) => this.#positionOf(key)).sort(inOrder).map(({ key }) =>
+    return [...rows.keys()].map((key) => this.#positionOf(key)).sort(comparePositions).map(({ key }) =>
       rows.get(key)!
     );
   }
 
-  #positionOf(key: string): Position {
+  #positionOf(key: string): TokenPosition {
     return { key, token: this.#client.tokenOf(bufferOf(utf8(key))) };
   }
 
-  /** Waits until the indexes of a field take queries. Nodes build them in the background. */
-  async #built(table: string, field: string): Promise<void> {
+  /** Waits until the indexes of a field accept queries. Cassandra's nodes build indexes in the background. */
+  async #waitForIndex(table: string, field: string): Promise<void> {
     const [text, number] = columnsOf(field);
     const probe = selection(this.#schema.nameOf(table), [[
       `indexed = -1 AND "${text}" = '-' AND "${number}" = 0`,
@@ -362,14 +392,14 @@ class CassandraDb implements Db {
       try {
         return void await this.#client.read(probe);
       } catch (error) {
-        if (!isUnavailable(error) && !isOutdated(error) || tries === BUILDING.tries) throw error;
-        await sleep(this.#system.clock, BUILDING.pause);
+        if (!isUnavailable(error) && !isOutdated(error) || tries === INDEX_BUILD_POLLING.tries) throw error;
+        await sleep(this.#system.clock, INDEX_BUILD_POLLING.pause);
       }
     }
   }
 
-  /** Fills the indexes for the rows whose writers did not know all fields. */
-  async #repair(table: string, fields: readonly string[]): Promise<void> {
+  /** Fills in the index cells of the rows whose writers did not know all indexed fields. */
+  async #repairIndexCells(table: string, fields: readonly string[]): Promise<void> {
     const statementOf = ({ key, value, revision, ttl }: Row): Statement => {
       const [cells, values] = indexCells(value!, fields);
       return [
@@ -388,20 +418,20 @@ class CassandraDb implements Db {
   }
 }
 
-interface Position {
+interface TokenPosition {
   readonly key: string;
   readonly token: ReturnType<CassandraClient["tokenOf"]>;
 }
 
-function inOrder(a: Position, b: Position): number {
+function comparePositions(a: TokenPosition, b: TokenPosition): number {
   return a.token.compare(b.token) || byUtf8(a.key, b.key);
 }
 
-function exists({ revision }: Row): boolean {
+function rowExists({ revision }: Row): boolean {
   return revision !== null;
 }
 
-function fits({ value }: Row, { where }: DbFilter): boolean {
+function matchesFilter({ value }: Row, { where }: DbFilter): boolean {
   const row = where.length === 0 || value === null ? undefined : rowOf(value);
   return where.every((condition) => matches(comparable(row?.[condition.field]), condition));
 }

@@ -1,5 +1,5 @@
 /**
- * The connection to Cassandra, by the package `cassandra-driver`, and what its errors mean.
+ * Connects to Cassandra with the package `cassandra-driver`, and translates the driver's errors.
  *
  * @module
  */
@@ -13,12 +13,15 @@ import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import type { DialTlsOptions, Platform } from "../../../runtime/system/platform.ts";
 
-const USAGE = "cassandra://user:password@host:port/keyspace";
-/** How long a node may take, in ms: longer than its own timeouts for writes and reads, whose errors say more. */
+const ADDRESS_USAGE = "cassandra://user:password@host:port/keyspace";
+/**
+ * How long to wait for a node's response, in ms. This is longer than the node's own read and write timeouts, because
+ * the node's timeout errors are more informative.
+ */
 const TIMEOUT = { request: 6_000, schema: 60_000 } as const;
 
-/** The codes of Cassandra's errors that say that nothing was done. */
-const FAILURES: Readonly<Record<number, Failure>> = {
+/** The kind of failure for each Cassandra error code that guarantees that the statement had no effect. */
+const FAILURE_BY_CODE: Readonly<Record<number, Failure>> = {
   0x0100: "login",
   0x2000: "refused",
   0x2100: "denied",
@@ -27,17 +30,17 @@ const FAILURES: Readonly<Record<number, Failure>> = {
 };
 
 /** The code of the error for a prepared statement that a node does not know. */
-const UNPREPARED = 0x2500;
+const UNPREPARED_CODE = 0x2500;
 
 /** A page of a result. */
 export interface Page<Row> {
-  /** Its rows. */
+  /** The rows of the page. */
   readonly rows: readonly Row[];
-  /** Continues the result, if it has more. */
+  /** The cursor for the next page, if the result has more rows. */
   readonly pageState?: string | null | undefined;
 }
 
-/** A statement and the values of its markers. */
+/** A CQL statement, and the values of its `?` placeholders. */
 export type Statement = readonly [cql: string, values?: readonly unknown[]];
 
 interface Token {
@@ -55,7 +58,7 @@ interface Connection {
   once(event: "socketClose", listener: () => void): void;
 }
 
-/** What is used of the package's client. */
+/** The part of the `Client` of `cassandra-driver` that muon uses. */
 interface Driver {
   readonly metadata: { newToken(key: Uint8Array): Token; clearPrepared(): void };
   readonly controlConnection?: {
@@ -68,35 +71,35 @@ interface Driver {
   shutdown(): Promise<void>;
 }
 
-type Class = new (...args: unknown[]) => object;
+type Constructor = new (...args: unknown[]) => object;
 
-interface Package {
+interface DriverPackage {
   readonly Client: new (options: object) => Driver;
   readonly types: { readonly consistencies: Readonly<Record<string, number>> };
   readonly policies: {
-    readonly loadBalancing: Readonly<Record<"TokenAwarePolicy" | "RoundRobinPolicy", Class>>;
-    readonly reconnection: Readonly<Record<"ExponentialReconnectionPolicy", Class>>;
-    readonly retry: Readonly<Record<"FallthroughRetryPolicy", Class>>;
+    readonly loadBalancing: Readonly<Record<"TokenAwarePolicy" | "RoundRobinPolicy", Constructor>>;
+    readonly reconnection: Readonly<Record<"ExponentialReconnectionPolicy", Constructor>>;
+    readonly retry: Readonly<Record<"FallthroughRetryPolicy", Constructor>>;
   };
 }
 
 /**
- * Reads an address.
+ * Parses the address of a Cassandra cluster.
  *
- * @throws {TypeError} If it is invalid.
+ * @throws {TypeError} If the address is invalid.
  */
 export function parseCassandraAddress(address: string): Address {
   const parsed = parseAddress(address, {
     engine: "Cassandra",
-    usage: USAGE,
+    usage: ADDRESS_USAGE,
     port: 9042,
     schemes: { cassandra: { secure: false } },
     path: /^\w{1,48}$/,
     options: { dc: TEXT, consistency: /^(quorum|local_quorum)$/, tls: /^true$/, ca: TEXT, servername: TEXT },
   });
   const { path, options, text } = parsed;
-  const invalid = (why: string) =>
-    new TypeError(`Address of Cassandra must be ${USAGE}: that of ${text} ${why}`);
+  const invalid = (reason: string) =>
+    new TypeError(`Address of Cassandra must be ${ADDRESS_USAGE}: that of ${text} ${reason}`);
   if (path === "") throw invalid("has no keyspace");
   if (options.get("consistency") === "local_quorum" && !options.has("dc")) {
     throw invalid("needs the option dc for local_quorum");
@@ -104,21 +107,27 @@ export function parseCassandraAddress(address: string): Address {
   return { ...parsed, secure: ["tls", "ca", "servername"].some((name) => options.has(name)) };
 }
 
-/** Runs statements. Methods reject with an `EngineError`. */
+/** Runs CQL statements on a Cassandra cluster. Methods reject with an `EngineError`. */
 export class CassandraClient implements AsyncDisposable {
   /** Name of the keyspace. */
   readonly keyspace: string;
   readonly #driver: Driver;
   readonly #servers: string;
-  /** All that the driver has had. When it reconnects, it replaces them, and leaves the old ones connecting for ever. */
+  /**
+   * Every host object that the driver has created. They must be shut down here: when the driver reconnects, it replaces
+   * its hosts, and the old hosts keep trying to connect for ever.
+   */
   readonly #hosts = new Set<Host>();
-  /** Its control connections. If two reconnections race, it forgets the loser's, which stays open. */
+  /**
+   * The driver's open control connections. They must be closed here: if two reconnections race, the driver forgets the
+   * connection of the loser, which stays open.
+   */
   readonly #connections = new Set<Connection>();
-  #closed = false;
+  #isClosed = false;
   readonly #options: Readonly<Record<"read" | "serial" | "write" | "schema", object>>;
 
   private constructor(
-    { Client, policies, types }: Package,
+    { Client, policies, types }: DriverPackage,
     address: Address,
     sslOptions: object | undefined,
   ) {
@@ -128,7 +137,7 @@ export class CassandraClient implements AsyncDisposable {
     this.#servers = address.text;
     this.#driver = new Client({
       contactPoints: servers.map(hostAndPort),
-      // The cluster names its other nodes without their ports.
+      // Use the first server's port for all nodes, because the cluster announces its other nodes without their ports.
       protocolOptions: { port: servers[0]!.port },
       localDataCenter: options.get("dc"),
       ...(user + password === "" ? {} : { credentials: { username: user, password } }),
@@ -141,7 +150,7 @@ export class CassandraClient implements AsyncDisposable {
       socketOptions: { connectTimeout: 4_000, readTimeout: TIMEOUT.request },
       monitorReporting: { enabled: false },
     });
-    this.#trackLeftovers();
+    this.#trackConnections();
     const { quorum, serial, localQuorum, localSerial } = types.consistencies;
     const [consistency, serialConsistency] = options.get("consistency") === "local_quorum"
       ? [localQuorum, localSerial]
@@ -149,7 +158,8 @@ export class CassandraClient implements AsyncDisposable {
     this.#options = {
       read: { prepare: true, isIdempotent: true, consistency },
       serial: { prepare: true, isIdempotent: true, consistency: serialConsistency },
-      // Even "unavailable" can follow an accepted proposal. A second try would then find its own write, and fail.
+      // Never retry a write. Even an "unavailable" error can follow an accepted Paxos proposal, and a retry would then
+      // find its own write and fail its condition.
       write: { prepare: true, consistency, serialConsistency, retry: new retry.FallthroughRetryPolicy() },
       schema: { readTimeout: TIMEOUT.schema },
     };
@@ -160,16 +170,19 @@ export class CassandraClient implements AsyncDisposable {
     address: Address,
     { platform, tls }: { readonly platform: Platform; readonly tls: DialTlsOptions | undefined },
   ): Promise<CassandraClient> {
-    const loaded = await loadPackage<Package & { readonly default?: Package }>("cassandra-driver", {
-      neededBy: "Cassandra",
-      load: async () => {
-        try {
-          return await import("cassandra-driver");
-        } catch (error) {
-          rethrow(error);
-        }
+    const loaded = await loadPackage<DriverPackage & { readonly default?: DriverPackage }>(
+      "cassandra-driver",
+      {
+        neededBy: "Cassandra",
+        load: async () => {
+          try {
+            return await import("cassandra-driver");
+          } catch (error) {
+            rethrow(error);
+          }
+        },
       },
-    });
+    );
     const { options, secure } = address;
     const file = options.get("ca");
     const files = await rotatingCertificates(
@@ -177,10 +190,11 @@ export class CassandraClient implements AsyncDisposable {
         part === "ca" && file ? await readNamedFile(file, { setting: "ca", platform }) : undefined,
       { platform, fallback: tls },
     );
-    // The package's default is to accept any certificate.
-    const checks = { rejectUnauthorized: true, servername: options.get("servername") };
-    const ssl = withCertificates(checks, (part) => {
-      // The package has no hook before it connects. If this attempt fails, the next one has the new file.
+    // Verify certificates explicitly, because `cassandra-driver` accepts any certificate by default.
+    const verification = { rejectUnauthorized: true, servername: options.get("servername") };
+    const ssl = withCertificates(verification, (part) => {
+      // Reload the files in the background, because the driver has no hook that runs before it connects. If this
+      // attempt fails with an old certificate, the next attempt uses the new file.
       void files.reload();
       return files.current[part];
     });
@@ -195,9 +209,10 @@ export class CassandraClient implements AsyncDisposable {
   }
 
   /**
-   * Reads a page. A table that does not exist is empty.
+   * Reads one page of a result. A table that does not exist gives an empty page.
    *
-   * @param options `serial`: it first completes or rules out the writes that are under way.
+   * @param options With `serial`, Cassandra first completes or discards the lightweight transactions that are in
+   *   progress.
    */
   async read<Row>(
     [cql, values]: Statement,
@@ -212,11 +227,11 @@ export class CassandraClient implements AsyncDisposable {
       return await this.#execute([cql, values ?? []], options) as Page<Row>;
     } catch (error) {
       if (lacksTable(error)) return { rows: [] };
-      throw this.#translate(error, "unreachable");
+      throw this.#toEngineError(error, "unreachable");
     }
   }
 
-  /** Reads all pages of a result. It asks `fetchSize` for the number of rows before each. */
+  /** Yields all pages of a result. Calls `fetchSize` before each page, to get the number of rows to request. */
   async *pages<Row>(
     statement: Statement,
     { fetchSize, signal }: { readonly fetchSize: () => number; readonly signal?: AbortSignal | undefined },
@@ -232,27 +247,33 @@ export class CassandraClient implements AsyncDisposable {
     }
   }
 
-  /** Runs a lightweight transaction, at most once. Returns its row, or `undefined` if it {@link isOutdated}. */
+  /**
+   * Runs a lightweight transaction, at most once. Returns the result row, or `undefined` if the node lacks the table or
+   * a column (see {@link isOutdated}).
+   */
   async write<Row>([cql, values]: Statement): Promise<Row | undefined> {
     try {
       return (await this.#execute([cql, values ?? []], this.#options.write)).rows[0] as Row;
     } catch (error) {
       if (isOutdated(error)) return undefined;
-      throw this.#translate(error, "unknown");
+      throw this.#toEngineError(error, "unknown");
     }
   }
 
-  /** Changes the schema. The error for a missing right has the statement, so that an operator can run it. */
+  /**
+   * Runs a statement that changes the schema. If a permission is missing, the error contains the statement, so that an
+   * operator can run it.
+   */
   async define(cql: string): Promise<void> {
     await this.#driver.execute(cql, undefined, this.#options.schema).catch((cause) => {
-      const error = this.#translate(cause, "unreachable");
+      const error = this.#toEngineError(cause, "unreachable");
       throw error.failure === "denied"
         ? this.error("denied", `${messageOf(cause)}. Ask its owner to run: ${cql}`)
         : error;
     });
   }
 
-  /** Returns the token of a key, by which the rows of a table are ordered. */
+  /** Returns the partition token of a key. Cassandra orders the rows of a table by their tokens. */
   tokenOf(key: Uint8Array): Token {
     return this.#driver.metadata.newToken(key);
   }
@@ -263,23 +284,26 @@ export class CassandraClient implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     await this.#driver.shutdown();
-    await this.#endLeftovers();
+    await this.#closeLeakedConnections();
   }
 
-  /** Collects what the driver opens. It may still do so after the close, if a reconnection was under way. */
-  #trackLeftovers(): void {
+  /**
+   * Tracks the hosts and control connections that the driver opens, so that they can be closed. The driver may still
+   * open some after this client is closed, if a reconnection was in progress.
+   */
+  #trackConnections(): void {
     const control = this.#driver.controlConnection;
     control?.hosts?.on("add", (host) => {
       this.#hosts.add(host);
-      if (this.#closed) void this.#endLeftovers();
+      if (this.#isClosed) void this.#closeLeakedConnections();
     });
     if (control?._createConnection === undefined) return;
     const create = control._createConnection.bind(control);
     control._createConnection = async (contactPoint) => {
       const connection = await create(contactPoint);
-      if (this.#closed) {
+      if (this.#isClosed) {
         connection.close();
         throw new Error("the client is closed");
       }
@@ -289,8 +313,11 @@ export class CassandraClient implements AsyncDisposable {
     };
   }
 
-  /** Ends what would keep the process alive after the driver's own shutdown. After a failed connect, that does nothing. */
-  async #endLeftovers(): Promise<void> {
+  /**
+   * Closes the connections and hosts that would keep the process alive after the driver's own `shutdown()`. After a
+   * failed connect, that `shutdown()` does nothing at all.
+   */
+  async #closeLeakedConnections(): Promise<void> {
     const control = this.#driver.controlConnection;
     control?.shutdown();
     for (const connection of [control?.connection, ...this.#connections]) connection?.close();
@@ -299,7 +326,8 @@ export class CassandraClient implements AsyncDisposable {
 
   #execute([cql, values]: Statement, options: object): Promise<Page<unknown>> {
     return this.#driver.execute(cql, values, options).catch((error) => {
-      // It has not run. The driver has failed to prepare it again, and hides why, such as a table that was dropped.
+      // Clear the prepared statements and retry once, which is safe because the statement has not run. The driver has
+      // failed to prepare it again, and hides the cause, such as a dropped table.
       if (!isUnprepared(error)) throw error;
       this.#driver.metadata.clearPrepared();
       return this.#driver.execute(cql, values, options);
@@ -317,35 +345,40 @@ export class CassandraClient implements AsyncDisposable {
     for (
       const { table_name } of await select("table_name FROM system_schema.tables WHERE keyspace_name = ?")
     ) {
-      // With one "_", it would be the name of the table format_2.
+      // The name of the format marker has two underscores, because `muon_format_2` would be a user's table `format_2`.
       checkFormat(`the keyspace ${keyspace}`, /^muon__format_(\d+)$/.exec(table_name)?.[1]);
     }
   }
 
-  #translate(error: unknown, otherwise: Failure): EngineError {
+  #toEngineError(error: unknown, defaultFailure: Failure): EngineError {
     const [inner = error] = Object.values(Object(error).innerErrors ?? {});
     const { name, code } = Object(inner);
     const failure = name === "AuthenticationError"
       ? "login"
       : name === "ArgumentError"
       ? "refused"
-      : FAILURES[code];
-    // The driver has found no node to send it to.
-    const unsent = Object(error).name === "NoHostAvailableError";
+      : FAILURE_BY_CODE[code];
+    // The statement was never sent if the driver found no available node.
+    const wasNotSent = Object(error).name === "NoHostAvailableError";
     const reason = messageOf(Object(inner).message ?? inner).replace(
       /Host \S+ requires authentication.*/,
       "it demands a user and a password",
     );
-    return this.error(failure ?? (unsent ? "unreachable" : otherwise), reason);
+    return this.error(failure ?? (wasNotSent ? "unreachable" : defaultFailure), reason);
   }
 }
 
-/** Whether no node knew the prepared statement, or the driver had just forgotten it. */
+/**
+ * Whether the error means that no node knew the prepared statement, or that the driver had just dropped it from its
+ * cache.
+ */
 function isUnprepared(error: unknown): boolean {
   const { innerErrors = { error } } = Object(error);
-  const all = Object.values(innerErrors ?? {}).map(Object);
-  return all.length > 0 &&
-    all.every(({ code, message }) => code === UNPREPARED || /^Unprepared response invalid/.test(message));
+  const errors = Object.values(innerErrors ?? {}).map(Object);
+  return errors.length > 0 &&
+    errors.every(({ code, message }) =>
+      code === UNPREPARED_CODE || /^Unprepared response invalid/.test(message)
+    );
 }
 
 function lacksTable(error: unknown): boolean {
@@ -353,7 +386,10 @@ function lacksTable(error: unknown): boolean {
   return code === 0x2200 && /^(table \S+ does not exist|unconfigured table)/i.test(message);
 }
 
-/** Whether a statement was refused because the node lacks its table, one of its columns, or an index. */
+/**
+ * Whether a statement was refused because the node's schema lacks the table, a column or an index that the statement
+ * needs.
+ */
 export function isOutdated(error: unknown): boolean {
   const { code, failure, message } = Object(error);
   return (code === 0x2200 || failure === "refused") &&

@@ -1,8 +1,9 @@
 /**
- * How rows are kept in Cassandra, and the statements for them.
+ * How muon's rows are stored in Cassandra, and the statements that read and write them.
  *
- * A field with an index has two columns, as it may be a text or a number. A writer may not have heard of the newest, so each
- * row says in `indexed` how many fields its writer knew. Rows with fewer are searched by their value, until they are repaired.
+ * An indexed field has two columns, because its value may be a text or a number. A writer may not know the newest index
+ * yet, so each row stores in `indexed` how many indexed fields its writer knew. Until a row with a lower count is
+ * repaired, queries read it and test its stored value instead of using the indexes.
  *
  * @module
  */
@@ -13,65 +14,76 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import type { Statement } from "./client.ts";
 
-/** Cassandra's limit for the name of a table. */
-const MAX_NAME = 48;
-/** Cassandra warns of larger texts in an index, in bytes. */
-const MAX_TEXT = 1_024;
-const PLAIN = /^[a-z\d]+(_[a-z\d]+)*$/;
+/** The maximum length of a table name in Cassandra. */
+const MAX_NAME_LENGTH = 48;
+/** The maximum size of an indexed text, in bytes. Cassandra warns of larger texts in an index. */
+const MAX_INDEXED_TEXT_BYTES = 1_024;
+const PLAIN_TABLE_NAME = /^[a-z\d]+(_[a-z\d]+)*$/;
 
-/** A table of muon. */
+/** Identifies a table of muon, by namespace and name. */
 export interface Owner {
-  /** Its namespace; `""`: none. */
+  /** The namespace of the table, or `""` for none. */
   readonly namespace: string;
-  /** Its name. */
+  /** The name of the table in muon. */
   readonly table: string;
 }
 
-/** Returns the name of a table in Cassandra: `muon_orders`, `muon_staging__orders`, or one that ends with a hash. */
+/**
+ * Returns the name that a table has in Cassandra, such as `muon_orders` or `muon_staging__orders`. A name that is too
+ * long or has special characters ends with a hash.
+ */
 export function nameOf({ namespace, table }: Owner): string {
   const name = `muon_${namespace && `${namespace}__`}${table}`.replace(/\W/g, "_").toLowerCase();
-  if (PLAIN.test(table) && name.length <= MAX_NAME) return name;
-  return `${name.slice(0, MAX_NAME - 19)}___${fnv1a64(utf8(`${namespace}/${table}`))}`;
+  if (PLAIN_TABLE_NAME.test(table) && name.length <= MAX_NAME_LENGTH) return name;
+  return `${name.slice(0, MAX_NAME_LENGTH - 19)}___${fnv1a64(utf8(`${namespace}/${table}`))}`;
 }
 
-/** The reverse of {@link nameOf}. Returns `undefined` for other tables, and `"unknown"` if the comment was changed. */
+/**
+ * The reverse of {@link nameOf}. Returns `undefined` for a table that is not muon's. Returns `"unknown"` for a hashed
+ * name if the table's comment, which holds the full name, was changed.
+ */
 export function ownerOf(name: string, comment: string): Owner | "unknown" | undefined {
   const isHashed = /^muon_\w*___[\da-f]{16}$/.test(name);
   const [whole, namespace = "", table = ""] =
     (isHashed ? /^muon (.*?)\/(.*)$/.exec(comment) : /^muon_(?:(\w+)__)?(\w+)$/.exec(name)) ?? [];
-  const owner = { namespace: namespace.replaceAll("_", "-"), table };
-  if (whole !== undefined && nameOf(owner) === name) return owner;
+  const identity = { namespace: namespace.replaceAll("_", "-"), table };
+  if (whole !== undefined && nameOf(identity) === name) return identity;
   return isHashed ? "unknown" : undefined;
 }
 
 /** Returns the statement that creates a table. */
-export function creation(keyspace: string, owner: Owner): string {
-  const name = `"${keyspace}".${nameOf(owner)}`;
-  // Two nodes that create a table at the same time would give it two ids, and lose the rows of one.
+export function creation(keyspace: string, identity: Owner): string {
+  const name = `"${keyspace}".${nameOf(identity)}`;
+  // Derive the table's id from its name. Otherwise, two nodes that create the table at the same time would give it two
+  // ids, and the rows under one id would be lost.
   const id = [name, `${name}.`].map((text) => fnv1a64(utf8(text))).join("")
     .replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
   return `CREATE TABLE IF NOT EXISTS ${name} (key text PRIMARY KEY, value blob, revision bigint, indexed int) ` +
-    `WITH ID = ${id} AND comment = 'muon ${owner.namespace}/${owner.table}'`;
+    `WITH ID = ${id} AND comment = 'muon ${identity.namespace}/${identity.table}'`;
 }
 
-/** Returns the columns of a field, without quotes. */
+/** Returns the names of the two index columns of a field, without quotes. */
 export function columnsOf(field: string): readonly [text: string, number: string] {
   return [`${field}_text`, `${field}_number`];
 }
 
-/** Returns the fields that have columns. */
+/** Returns the fields that have both of their index columns among `columns`, sorted. */
 export function fieldsIn(columns: readonly string[]): string[] {
   return columns.flatMap((column) => /^(\w+)_text$/.exec(column)?.[1] ?? [])
     .filter((field) => columns.includes(columnsOf(field)[1])).sort();
 }
 
-/** Returns the cells of a value. A missing one is -Infinity, and a text that cannot be indexed is Infinity. */
+/**
+ * Returns the text cell and the number cell that index a value. The number cell is -Infinity for a missing value, and
+ * Infinity for a text that cannot be indexed.
+ */
 function cellsOf(value: DbValue): readonly [text: string | null, number: number | null] {
-  const fits = typeof value === "string" && value !== "" && utf8(value).length <= MAX_TEXT;
-  return fits ? [value, null] : [null, rankOf(value) + 0];
+  const isIndexableText = typeof value === "string" && value !== "" &&
+    utf8(value).length <= MAX_INDEXED_TEXT_BYTES;
+  return isIndexableText ? [value, null] : [null, rankOf(value) + 0];
 }
 
-/** Returns the assignments that keep the indexes of a row current. */
+/** Returns the `SET` assignments, and their values, that update the index columns of a row. */
 export function indexCells(value: Uint8Array, fields: readonly string[]): Required<Statement> {
   const row = fields.length === 0 ? undefined : rowOf(value);
   return [
@@ -80,34 +92,41 @@ export function indexCells(value: Uint8Array, fields: readonly string[]): Requir
   ];
 }
 
-/** A part of a `WHERE`, and the values of its markers. */
+/** A condition of a `WHERE` clause, and the values of its `?` placeholders. */
 export type Restriction = readonly [cql: string, ...values: unknown[]];
 
 /**
- * Returns the searches that together find all rows that match, and maybe others. Cassandra has no `OR`, so each value of the
- * shortest list is a search, and other lists are left out.
+ * Returns the searches that together find all matching rows, and possibly other rows too. Cassandra has no `OR`, so
+ * each value of the shortest `in` list becomes a search of its own, and other lists with several values are ignored.
  */
 export function searchesOf(where: readonly DbCondition[]): Restriction[][] {
-  const choices = new Map<string, Restriction[]>();
+  const alternativesByField = new Map<string, Restriction[]>();
   for (const condition of where) {
     const { field } = condition;
     const [text, number] = columnsOf(field);
     if ("in" in condition) {
       const cells = [...new Set(condition.in)].map(cellsOf);
-      choices.set(
+      alternativesByField.set(
         field,
         cells.map(([one, other]) => [`"${one === null ? number : text}" = ?`, one ?? other]),
       );
-    } else if (!choices.has(field)) {
-      const ends = [condition.from, condition.to ?? Infinity].map((end) => Number(end) + 0);
-      choices.set(field, ends[0]! > ends[1]! ? [] : [[`"${number}" >= ? AND "${number}" <= ?`, ...ends]]);
+    } else if (!alternativesByField.has(field)) {
+      const bounds = [condition.from, condition.to ?? Infinity].map((end) => Number(end) + 0);
+      alternativesByField.set(
+        field,
+        bounds[0]! > bounds[1]! ? [] : [[`"${number}" >= ? AND "${number}" <= ?`, ...bounds]],
+      );
     }
   }
-  // Sorted, so that the same fields share a prepared statement.
-  const all = [...choices.keys()].sort().map((field) => choices.get(field)!);
-  const single = all.filter((one) => one.length === 1).flat();
-  const [shortest] = all.filter((one) => one.length !== 1).sort((a, b) => a.length - b.length);
-  return shortest?.map((one) => [...single, one]) ?? [single];
+  // Sort the fields, so that queries on the same fields share a prepared statement.
+  const alternativesPerField = [...alternativesByField.keys()].sort().map((field) =>
+    alternativesByField.get(field)!
+  );
+  const commonRestrictions = alternativesPerField.filter((one) => one.length === 1).flat();
+  const [shortest] = alternativesPerField.filter((one) => one.length !== 1).sort((a, b) =>
+    a.length - b.length
+  );
+  return shortest?.map((one) => [...commonRestrictions, one]) ?? [commonRestrictions];
 }
 
 /** Returns the statement that reads the rows of a table, in the order of their tokens. */

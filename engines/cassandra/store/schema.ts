@@ -9,35 +9,38 @@ import { type CassandraClient, isOutdated } from "./client.ts";
 import { columnsOf, creation, fieldsIn, nameOf, ownerOf } from "./format.ts";
 import { SharedWork } from "../../../os/store/drivers/rows.ts";
 
-/** How long the layout of a table is remembered, in ms. An old one costs time, but gives no wrong result. */
-const REMEMBERED = 5_000;
+/** How long the layout of a table is cached, in ms. An outdated layout costs time, but never gives a wrong result. */
+const LAYOUT_CACHE_TTL = 5_000;
 
-/** How often a node is asked again that does not know a change of the schema yet, and the pause in ms. */
+/** How many times to retry on a node that has not received a schema change yet, and the pause between two tries, in ms. */
 export const SPREADING = { tries: 40, pause: 100 } as const;
 
-/** What a table has. */
+/** The indexed fields and the indexes that a table has in Cassandra. */
 export interface Layout {
-  /** The fields with columns. */
+  /** The fields that have index columns. */
   readonly fields: readonly string[];
   /** The columns with an index. */
   readonly indexes: readonly string[];
 }
 
-/** Whether a field can be searched. */
+/** Whether all indexes exist that a search by the field needs. */
 export function hasIndex(layout: Layout | undefined, field: string): boolean {
   return ["indexed", ...columnsOf(field)].every((column) => layout?.indexes.includes(column));
 }
 
-/** Reads and extends the schema. It sends no statement for what exists, so that an account needs no right to create. */
+/**
+ * Reads and extends the schema. Sends no `CREATE` or `ALTER` for something that already exists, so that an account can
+ * work without those permissions.
+ */
 export class CassandraSchema {
   readonly #client: CassandraClient;
   readonly #namespace: string;
   readonly #clock: Clock;
-  readonly #known = new Map<
+  readonly #cachedLayouts = new Map<
     string,
     { readonly name: string; readonly layout: Layout; readonly at: number }
   >();
-  readonly #preparing = new SharedWork<Layout>();
+  readonly #tableCreations = new SharedWork<Layout>();
 
   constructor(client: CassandraClient, namespace: string, clock: Clock) {
     this.#client = client;
@@ -45,45 +48,48 @@ export class CassandraSchema {
     this.#clock = clock;
   }
 
-  /** Returns the name of a table for statements. */
+  /** Returns the name of a table with its keyspace, for use in statements. */
   nameOf(table: string): string {
-    return this.#known.get(table)?.name ??
+    return this.#cachedLayouts.get(table)?.name ??
       `"${this.#client.keyspace}".${nameOf({ namespace: this.#namespace, table })}`;
   }
 
-  /** Returns the tables that exist. */
+  /** Returns the names of the existing tables of this namespace. */
   async tables(): Promise<string[]> {
     const rows = await this.#select<{ table_name: string; comment: string }>("table_name, comment", "tables");
     return rows.flatMap(({ table_name: name, comment }): string[] => {
-      const owner = ownerOf(name, comment);
-      if (owner !== "unknown") return owner?.namespace === this.#namespace ? [owner.table] : [];
+      const identity = ownerOf(name, comment);
+      if (identity !== "unknown") return identity?.namespace === this.#namespace ? [identity.table] : [];
       throw this.#client.error("refused", `the comment of the table ${name} must be 'muon NAMESPACE/TABLE'`);
     });
   }
 
-  /** Returns the layout of a table, if it was read a short time ago. */
+  /** Returns the cached layout of a table, or `undefined` if it was not read recently. */
   recent(table: string): Layout | undefined {
-    const known = this.#known.get(table);
-    return known !== undefined && this.#clock.now() - known.at < REMEMBERED ? known.layout : undefined;
+    const cached = this.#cachedLayouts.get(table);
+    return cached !== undefined && this.#clock.now() - cached.at < LAYOUT_CACHE_TTL
+      ? cached.layout
+      : undefined;
   }
 
-  /** Reads the layout of a table. Returns `undefined` if it does not exist. */
+  /** Reads the layout of a table. Returns `undefined` if the table does not exist. */
   async read(table: string): Promise<Layout | undefined> {
-    // The indexes come first: their columns are older.
+    // Read the indexes before the columns. A column is created before its index, so the column of each index is then
+    // found too.
     const indexes = await this.#select<{ options: Record<string, string> }>("options", "indexes", table);
     const columns = await this.#select<{ column_name: string }>("column_name", "columns", table);
-    if (columns.length === 0) return void this.#known.delete(table);
+    if (columns.length === 0) return void this.#cachedLayouts.delete(table);
     const layout = {
       fields: fieldsIn(columns.map(({ column_name }) => column_name)),
       indexes: indexes.map(({ options }) => options.target?.replaceAll('"', "") ?? ""),
     };
-    this.#known.set(table, { name: this.nameOf(table), layout, at: this.#clock.now() });
+    this.#cachedLayouts.set(table, { name: this.nameOf(table), layout, at: this.#clock.now() });
     return layout;
   }
 
   /** Reads the layout of a table, and creates the table if it is missing. */
   prepare(table: string): Promise<Layout> {
-    return this.#preparing.run(table, async () => {
+    return this.#tableCreations.run(table, async () => {
       const layout = await this.read(table);
       if (layout !== undefined) return layout;
       await this.#client.define(creation(this.#client.keyspace, { namespace: this.#namespace, table }));
@@ -99,13 +105,16 @@ export class CassandraSchema {
     if (!layout.fields.includes(field)) {
       await this.#alter(`ALTER TABLE ${name} ADD IF NOT EXISTS ("${text}" text, "${number}" double)`);
     }
-    for (const column of ["indexed", text, number].filter((one) => !layout.indexes.includes(one))) {
+    for (const column of ["indexed", text, number].filter((column) => !layout.indexes.includes(column))) {
       await this.#alter(`CREATE INDEX IF NOT EXISTS ON ${name} ("${column}") USING 'sai'`);
     }
     return await this.read(table) ?? layout;
   }
 
-  /** A node lists a table or a column that another client creates before it can use it. */
+  /**
+   * Runs a schema change, and retries while the node's schema is outdated. If another client creates a table or a
+   * column, a node lists it before the node can use it.
+   */
   async #alter(cql: string): Promise<void> {
     for (let tries = 1;; tries++) {
       try {
