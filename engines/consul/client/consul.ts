@@ -24,15 +24,25 @@ import { fetchOf, withServerNames } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 
-/** How long a blocking query waits, in ms. A silent agent is noticed only after that. */
-const WAIT = 5_000;
-/** Reads and writes at once. All processes of a host share the 200 connections that an agent allows an address. */
-const CONNECTIONS = 4;
+/**
+ * How long a blocking query waits for a change, in ms. An agent that has stopped responding is noticed only after this
+ * time.
+ */
+const BLOCKING_QUERY_WAIT = 5_000;
+/**
+ * The default number of concurrent reads and writes. It is low because an agent allows 200 connections for each client
+ * address, which all processes of a host share.
+ */
+const DEFAULT_CONNECTIONS = 4;
 
-/** The variables that name the files of certificates. */
-const CERTIFICATES = { ca: "CONSUL_CACERT", cert: "CONSUL_CLIENT_CERT", key: "CONSUL_CLIENT_KEY" } as const;
+/** The environment variables that name the certificate files. */
+const CERTIFICATE_VARIABLES = {
+  ca: "CONSUL_CACERT",
+  cert: "CONSUL_CLIENT_CERT",
+  key: "CONSUL_CLIENT_KEY",
+} as const;
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "Consul",
   usage: "host:port, https://host:port/path or unix:///path, with a token in CONSUL_HTTP_TOKEN",
   port: 8500,
@@ -42,41 +52,45 @@ const FORM: AddressForm = {
   path: /^[\w.~/-]+$/,
 };
 
-/** Returns the parts of an address, or of `CONSUL_HTTP_ADDR` without one. */
+/** Parses the `address` option, or `CONSUL_HTTP_ADDR` if there is no such option. */
 function addressOf({ address, system: { platform }, options }: ConsulOptions): Address {
-  const form = { ...FORM, options: { dc: TEXT, connections: /^[1-9]\d?$/, ...options } };
-  return parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), form);
+  const format = { ...ADDRESS_FORMAT, options: { dc: TEXT, connections: /^[1-9]\d?$/, ...options } };
+  return parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), format);
 }
 
 /** Options of {@link ConsulClient.open}. */
 export interface ConsulOptions {
   /**
-   * The agents: `host:port`, or `https://host:port` for TLS; several with commas between them. `?dc=` names a datacenter.
+   * The address of the agents: `host:port`, or `https://host:port` for TLS. Separate several agents with commas. `?dc=`
+   * names a datacenter.
    *
    * @default {CONSUL_HTTP_ADDR, or "127.0.0.1:8500"}
    */
   readonly address?: string | undefined;
-  /** More options that the address may have, with their values. @default {none} */
+  /** Further query options that the address may have, each with a pattern for its valid values. @default {none} */
   readonly options?: Readonly<Record<string, RegExp>>;
-  /** Reads and writes at once, unless the address has `?connections=`. @default {4} */
+  /** The maximum number of concurrent reads and writes. `?connections=` in the address overrides it. @default {4} */
   readonly connections?: number;
-  /** Certificates, unless Consul's variables name others. @default {the system's authorities} */
+  /**
+   * The TLS certificates. Consul's environment variables, such as `CONSUL_CACERT`, override them.
+   * @default {the system's authorities}
+   */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, variables and files. */
+  /** Gives access to the clock, the environment variables and the files. */
   readonly system: Pick<System, "clock" | "platform">;
 }
 
-/** What Consul has responded. */
+/** A response from Consul. */
 export interface ConsulResponse<T> {
-  /** The JSON; `undefined` if nothing was found. */
+  /** The parsed JSON body, or `undefined` if the status was 404. */
   readonly body: T | undefined;
   /** The index for the next blocking query, at least 1. */
   readonly index: number;
 }
 
-interface Setup {
+interface ClientConfig {
   readonly servers: readonly Server[];
-  /** The path below which a proxy serves Consul, with its first slash; `""`: none. */
+  /** The path prefix under which a proxy serves Consul, with its leading slash, or `""` for none. */
   readonly base: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly token: () => Promise<string | undefined>;
@@ -86,22 +100,22 @@ interface Setup {
   readonly clock: System["clock"];
 }
 
-/** Asks Consul's agents. Paths begin after `/v1/`. Methods reject with an `EngineError`. */
+/** Sends requests to Consul's agents. Paths are relative to `/v1/`. Methods reject with an `EngineError`. */
 export class ConsulClient {
-  /** The options of the address. */
+  /** The query options of the address, such as `dc`. */
   readonly options: ReadonlyMap<string, string>;
   readonly #cluster: HttpCluster;
-  readonly #setup: Setup;
+  readonly #config: ClientConfig;
 
-  private constructor(setup: Setup) {
-    const { servers, base, concurrency, fetch, clock } = this.#setup = setup;
-    this.options = setup.options;
+  private constructor(config: ClientConfig) {
+    const { servers, base, concurrency, fetch, clock } = this.#config = config;
+    this.options = config.options;
     this.#cluster = new HttpCluster({
       engine: "Consul",
       servers,
       base,
       ping: "/v1/status/leader",
-      judge,
+      judge: classifyFailure,
       concurrency,
       adviceIfClosed:
         ". If the agent closes connections, this host may have reached its limits.http_max_conns_per_client",
@@ -111,10 +125,10 @@ export class ConsulClient {
   }
 
   /**
-   * Reads the address, and the variables of the `consul` command.
+   * Creates a client from the address and from the environment variables that the `consul` command reads.
    *
    * @throws {TypeError} If the address is invalid.
-   * @throws {StartError} If a file that a variable names cannot be read.
+   * @throws {StartError} If a file that an environment variable names cannot be read.
    */
   static async open(options: ConsulOptions): Promise<ConsulClient> {
     const { tls, system: { platform, clock } } = options;
@@ -122,18 +136,22 @@ export class ConsulClient {
     const secure = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
     const servers = parsed.servers.map((server) => ({ ...server, secure: secure || server.secure }));
     const files = await rotatingCertificates(
-      (part) => fileOfVariable(CERTIFICATES[part], platform),
+      (part) => fileOfVariable(CERTIFICATE_VARIABLES[part], platform),
       { platform, fallback: tls },
     );
     const token = await tokenSource(platform);
-    const login = parsed.user + parsed.password === ""
+    const credentials = parsed.user + parsed.password === ""
       ? platform.env("CONSUL_HTTP_AUTH")
       : `${parsed.user}:${parsed.password}`;
-    const headers: Setup["headers"] = login ? { authorization: `Basic ${toBase64(utf8(login))}` } : {};
+    const headers: ClientConfig["headers"] = credentials
+      ? { authorization: `Basic ${toBase64(utf8(credentials))}` }
+      : {};
     const serverName = platform.env("CONSUL_TLS_SERVER_NAME");
     const certificates = serverName ? withServerNames(files.current, [serverName]) : files.current;
     const fetch = reloadingFetch(fetchOf(platform, certificates), { files, clock });
-    const concurrency = Number(parsed.options.get("connections") ?? options.connections ?? CONNECTIONS);
+    const concurrency = Number(
+      parsed.options.get("connections") ?? options.connections ?? DEFAULT_CONNECTIONS,
+    );
     const base = `/${parsed.path}`.replace(/\/+$/, "");
     return new ConsulClient({
       servers,
@@ -147,41 +165,47 @@ export class ConsulClient {
     });
   }
 
-  /** The agents' URLs, for messages. */
+  /** The agents' URLs, for error and log messages. */
   get servers(): string {
     return this.#cluster.servers;
   }
 
-  /** Returns a client for each agent, for what only one agent knows. */
+  /** Returns a separate client for each agent, for requests about state that only one agent has. */
   agents(): ConsulClient[] {
-    return this.#setup.servers.map((server) => new ConsulClient({ ...this.#setup, servers: [server] }));
+    return this.#config.servers.map((server) => new ConsulClient({ ...this.#config, servers: [server] }));
   }
 
   /** Returns a client that closes its connection after each request, so that a load balancer chooses an agent again. */
   reconnecting(): ConsulClient {
-    return new ConsulClient({ ...this.#setup, headers: { ...this.#setup.headers, connection: "close" } });
+    return new ConsulClient({ ...this.#config, headers: { ...this.#config.headers, connection: "close" } });
   }
 
-  /** Returns the token that the next request would have. */
+  /** Returns the ACL token that the next request would send. */
   token(): Promise<string | undefined> {
-    return this.#setup.token();
+    return this.#config.token();
   }
 
-  /** Reads. */
+  /** Sends a GET request. */
   async get<T>(path: string, { signal, progressed }: HttpWait = {}): Promise<ConsulResponse<T>> {
     return this.#resultOf(await this.#cluster.read(await this.#request(path, { signal, progressed })));
   }
 
-  /** Reads as soon as the result has passed an index, or after some seconds. The path must have a query. */
+  /**
+   * Sends a blocking query, which returns as soon as the result's index has passed `index`, or after a few seconds. The
+   * path must contain a `?`.
+   */
   async block<T>(
     path: string,
     { index, signal }: { readonly index: number; readonly signal: AbortSignal },
   ): Promise<ConsulResponse<T>> {
-    const request = await this.#request(`${path}&index=${index}&wait=${WAIT}ms`, { signal });
-    return this.#resultOf(await this.#cluster.poll(request, WAIT));
+    const request = await this.#request(`${path}&index=${index}&wait=${BLOCKING_QUERY_WAIT}ms`, { signal });
+    return this.#resultOf(await this.#cluster.poll(request, BLOCKING_QUERY_WAIT));
   }
 
-  /** Writes, at most once. Its failure is `unknown` if it may have happened. */
+  /**
+   * Sends a PUT request, at most once. If the request fails but may have been applied, the error's failure is
+   * `unknown`.
+   */
   async put<T>(
     path: string,
     body: unknown,
@@ -192,7 +216,10 @@ export class ConsulClient {
     );
   }
 
-  /** Sends a write that may run twice, and whose response has no body. Returns `false` if its subject is unknown. */
+  /**
+   * Sends a PUT request that is safe to repeat, and whose response has no body. Returns `false` if the agent does not
+   * know the check or service.
+   */
   async tell(path: string, body?: unknown): Promise<boolean> {
     return (await this.#cluster.read(await this.#request(path, { method: "PUT", body }))).status === 200;
   }
@@ -203,8 +230,8 @@ export class ConsulClient {
   }
 
   async #request(path: string, rest: Omit<HttpRequest, "path">): Promise<HttpRequest> {
-    const token = await this.#setup.token();
-    const headers = { ...this.#setup.headers, ...(token ? { "x-consul-token": token } : {}) };
+    const token = await this.#config.token();
+    const headers = { ...this.#config.headers, ...(token ? { "x-consul-token": token } : {}) };
     const dc = this.options.get("dc");
     const datacenter = dc === undefined
       ? ""
@@ -220,17 +247,24 @@ export class ConsulClient {
   }
 }
 
-/** Returns a function that gives the current token. Tools such as Vault replace the file, so each request reads it. */
-async function tokenSource(platform: Environment): Promise<Setup["token"]> {
-  const file = await rotating(async () => (await fileOfVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim());
-  const fixed = platform.env("CONSUL_HTTP_TOKEN");
-  return fixed || file.current === undefined ? () => Promise.resolve(fixed) : file.reload;
+/**
+ * Returns a function that gives the current ACL token. Each request reads the token file again, because tools such as
+ * Vault replace the file.
+ */
+async function tokenSource(platform: Environment): Promise<ClientConfig["token"]> {
+  const tokenFile = await rotating(async () =>
+    (await fileOfVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim()
+  );
+  const tokenFromEnv = platform.env("CONSUL_HTTP_TOKEN");
+  return tokenFromEnv || tokenFile.current === undefined
+    ? () => Promise.resolve(tokenFromEnv)
+    : tokenFile.reload;
 }
 
-function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
-  // A transaction whose condition does not hold has the status 409.
+function classifyFailure({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+  // 409 is not a failure: it is the status of a transaction whose condition does not hold.
   if (status === 200 || status === 404 || status === 409) return undefined;
-  // Consul 1.7 has no 404 for these.
+  // Consul 1.7 responds with 500 instead of 404 for an unknown check or service.
   if (status === 500 && /^Unknown (check|service)|does not have associated TTL/.test(text)) return undefined;
   const reason = `${status} ${text.slice(0, 200).trim()}`;
   if (status === 401 || /ACL not found/.test(text)) return ["login", reason];

@@ -1,6 +1,6 @@
 /**
- * Watches any number of Consul's queries over a few connections. Each blocking query holds a connection, and an agent
- * allows 200 to all processes of a host together.
+ * Watches any number of Consul queries over a few connections. Connections are scarce: each blocking query holds one,
+ * and an agent allows only 200 for all processes of a host together.
  *
  * @module
  */
@@ -10,34 +10,43 @@ import { SharedWatch } from "../../../runtime/engine_support/shared_watch.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { ConsulClient, ConsulResponse } from "./consul.ts";
 
-/** Shortest time between two blocking queries for each reader, in ms: a busy server would answer each query at once. */
-const REQUERY = 20;
-/** The limit of that time, however many readers share the query, in ms. */
-const MAX_REQUERY = 1_000;
+/**
+ * The minimum time between two blocking queries, in ms. A shared query multiplies it by the number of its readers.
+ * Without this pause, a busy server would respond to each query at once.
+ */
+const QUERY_INTERVAL = 20;
+/** The upper limit of the pause between two blocking queries, in ms, however many readers share the query. */
+const MAX_QUERY_INTERVAL = 1_000;
 
 /** Options of {@link ConsulWatches}. */
 export interface ConsulWatchesOptions {
-  /** Queries of which at least one gets a new index with each change of anything that is watched. */
+  /**
+   * The paths of queries that together detect any change: whenever something watched changes, at least one of them gets
+   * a new index.
+   */
   readonly anyChange: readonly string[];
-  /** Paces the queries. */
+  /** The clock for the pauses between queries. */
   readonly clock: Clock;
 }
 
-/** One watch has a blocking query of its own. Further watches wait together for any change, and then read again. */
+/**
+ * Watches the results of queries. The first watch has a blocking query of its own. Further watches share the queries
+ * that wait for any change, and read their results again after each change.
+ */
 export class ConsulWatches {
   readonly #client: ConsulClient;
   readonly #clock: Clock;
-  readonly #shared: SharedWatch<number>;
-  #hasOwnQuery = false;
+  readonly #sharedWatch: SharedWatch<number>;
+  #hasDedicatedQuery = false;
 
   constructor(client: ConsulClient, { anyChange, clock }: ConsulWatchesOptions) {
     this.#client = client;
     this.#clock = clock;
-    this.#shared = new SharedWatch((report, signal) => {
+    this.#sharedWatch = new SharedWatch((report, signal) => {
       const indexes = new Map<string, number>();
-      const pause = (): number => Math.min(REQUERY * this.#shared.readers, MAX_REQUERY);
+      const pause = (): number => Math.min(QUERY_INTERVAL * this.#sharedWatch.readers, MAX_QUERY_INTERVAL);
       return Promise.all(anyChange.map(async (path) => {
-        for await (const { index } of this.#block(path, { signal, pause })) {
+        for await (const { index } of this.#watchBlocking(path, { signal, pause })) {
           indexes.set(path, index);
           if (indexes.size === anyChange.length) report(Math.max(...indexes.values()));
         }
@@ -45,23 +54,26 @@ export class ConsulWatches {
     });
   }
 
-  /** Yields Consul's index as soon as no change can be missed, and again after any change. */
+  /**
+   * Yields Consul's index once the watch is established, so that no later change can be missed, and again after each
+   * change.
+   */
   anyChange(signal: AbortSignal): AsyncIterable<number> {
-    return this.#shared.values(signal);
+    return this.#sharedWatch.values(signal);
   }
 
-  /** Yields the result of a query, and again whenever its index moves. The path must have a `?`. */
+  /** Yields the result of a query, and yields it again whenever its index changes. The path must contain a `?`. */
   async *results<T>(path: string, signal: AbortSignal): AsyncGenerator<ConsulResponse<T>, void> {
-    if (this.#hasOwnQuery) return yield* this.#share<T>(path, signal);
-    this.#hasOwnQuery = true;
+    if (this.#hasDedicatedQuery) return yield* this.#watchShared<T>(path, signal);
+    this.#hasDedicatedQuery = true;
     try {
-      yield* this.#block<T>(path, { signal });
+      yield* this.#watchBlocking<T>(path, { signal });
     } finally {
-      this.#hasOwnQuery = false;
+      this.#hasDedicatedQuery = false;
     }
   }
 
-  async *#share<T>(path: string, signal: AbortSignal): AsyncGenerator<ConsulResponse<T>, void> {
+  async *#watchShared<T>(path: string, signal: AbortSignal): AsyncGenerator<ConsulResponse<T>, void> {
     let index: number | undefined;
     try {
       for await (const _ of this.anyChange(signal)) {
@@ -70,24 +82,24 @@ export class ConsulWatches {
         index = response.index;
       }
     } catch (error) {
-      // A token may have the right to this query, and not to the wider queries.
+      // Fall back to a dedicated blocking query: the token may permit this query, but not the wider shared queries.
       if (failureOf(error) !== "denied") throw error;
-      yield* this.#block<T>(path, { signal });
+      yield* this.#watchBlocking<T>(path, { signal });
     }
   }
 
-  async *#block<T>(
+  async *#watchBlocking<T>(
     path: string,
-    { signal, pause = () => REQUERY }: { readonly signal: AbortSignal; readonly pause?: () => number },
+    { signal, pause = () => QUERY_INTERVAL }: { readonly signal: AbortSignal; readonly pause?: () => number },
   ): AsyncGenerator<ConsulResponse<T>, never> {
     let response = await this.#client.get<T>(path, { signal });
     yield response;
     for (;;) {
-      const began = this.#clock.now();
+      const startedAt = this.#clock.now();
       const { index } = response;
       response = await this.#client.block<T>(path, { index, signal });
       if (response.index !== index) yield response;
-      const wait = began + pause() - this.#clock.now();
+      const wait = startedAt + pause() - this.#clock.now();
       if (wait > 0) await sleep(this.#clock, wait, { signal });
     }
   }

@@ -1,6 +1,7 @@
 /**
- * Registers nodes at Consul's agents. A registration lives at one agent, which alone can renew and remove it. An
- * address may lead to several agents, as that of a load balancer does, so a request may reach another agent.
+ * Registers nodes at Consul's agents. A registration is stored at one agent, and only that agent can renew and remove
+ * it. But one address may lead to several agents, for example through a load balancer, so a request may reach the wrong
+ * agent.
  *
  * @module
  */
@@ -14,46 +15,49 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { ConsulClient } from "../client/consul.ts";
 import { type ConsulEntry, type ConsulFormat, type ConsulService, isServing } from "./format.ts";
 
-/** Consul removes a node with a failed check after a minute at the earliest. */
-const REMOVAL = 60_000;
-/** How often a request is repeated to reach the agent that has a node. */
-const ATTEMPTS = 64;
+/** The minimum time before Consul removes a node with a failed check, in ms. Consul supports no less than a minute. */
+const MIN_DEREGISTER_DELAY = 60_000;
+/** The maximum number of times that a request is sent in order to reach the agent at which a node is registered. */
+const MAX_ATTEMPTS = 64;
 
 /** Options of {@link Agents}. */
 export interface AgentsOptions {
-  /** All agents. */
+  /** The client for all agents. */
   readonly client: ConsulClient;
-  /** Translates records. */
+  /** Translates between muon's records and Consul's services. */
   readonly format: ConsulFormat;
-  /** Returns the entries of a service at all agents, also those that fail a check. */
+  /** Returns the entries of a service at all agents, including the entries that fail a check. */
   readonly entries: (service: string) => Promise<readonly ConsulEntry[]>;
-  /** Logs if a registration cannot be removed. */
+  /** Receives a warning if a registration cannot be removed. */
   readonly log: Logger;
 }
 
 /** A node that this process has registered. */
-interface Own {
+interface RegisteredNode {
   readonly record: ServiceRecord;
   readonly ttl: number;
   readonly agent: ConsulClient;
   readonly id: string;
-  /** The agent updates the catalog with the token of the registration, so a new token needs a new registration. */
+  /**
+   * The ACL token at the time of the registration. A new token requires a new registration, because the agent keeps
+   * using the registration's token to update the catalog.
+   */
   readonly token: string | undefined;
 }
 
-/** A node, and its registration for an agent. */
+/** The data needed to register one node at an agent. */
 interface Registration {
   readonly record: ServiceRecord;
   readonly service: Omit<ConsulService, "ID">;
   readonly ttl: number;
 }
 
-/** Registers at the first agent that responds, and moves a node to the next one if its agent no longer does. */
+/** Registers a node at the first agent that responds. If that agent stops responding, the node moves to the next agent. */
 export class Agents implements RecordWriter {
   readonly #options: AgentsOptions;
-  /** Those that have failed are last. */
+  /** A client for each agent, in the order in which they are tried. Agents that were unreachable come last. */
   #agents: readonly ConsulClient[];
-  readonly #own = new Map<string, Own>();
+  readonly #registeredNodes = new Map<string, RegisteredNode>();
 
   constructor(options: AgentsOptions) {
     this.#options = options;
@@ -61,39 +65,46 @@ export class Agents implements RecordWriter {
   }
 
   async put(record: ServiceRecord, ttl: number): Promise<void> {
-    for (const one of byNode(record)) {
-      const service = await this.#options.format.encode(one);
-      const before = this.#own.get(keyOf(one));
+    for (const nodeRecord of byNode(record)) {
+      const service = await this.#options.format.encode(nodeRecord);
+      const previous = this.#registeredNodes.get(keyOf(nodeRecord));
       const token = await this.#options.client.token();
       const agents = this.#agents;
       for (const agent of agents) {
         try {
-          const id = before?.agent === agent
-            ? await this.#update(before, { record: one, service, ttl })
-            : await this.#register(agent, { record: one, service, ttl });
-          this.#own.set(keyOf(one), { record: one, ttl, agent, id, token });
-          // If that agent is gone, its registration expires.
-          if (before !== undefined && before.agent !== agent) {
-            this.#removeAt(before.agent, one, [before.id]).catch(() => {});
+          const id = previous?.agent === agent
+            ? await this.#update(previous, { record: nodeRecord, service, ttl })
+            : await this.#register(agent, { record: nodeRecord, service, ttl });
+          this.#registeredNodes.set(keyOf(nodeRecord), { record: nodeRecord, ttl, agent, id, token });
+          // Remove the node at its previous agent, and ignore a failure: if that agent is gone, the registration
+          // expires.
+          if (previous !== undefined && previous.agent !== agent) {
+            this.#removeAt(previous.agent, nodeRecord, [previous.id]).catch(() => {});
           }
           break;
         } catch (error) {
-          if (!this.#leave(agent, error) || agent === agents.at(-1)) throw error;
+          if (!this.#demoteIfUnreachable(agent, error) || agent === agents.at(-1)) throw error;
         }
       }
     }
   }
 
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
-    for (const one of byNode(record)) {
-      const own = this.#own.get(keyOf(one));
-      if (own?.ttl !== ttl || !sameRecord(own.record, one)) return false;
-      if (own.token !== await own.agent.token()) return false;
+    for (const nodeRecord of byNode(record)) {
+      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
+      if (registered?.ttl !== ttl || !sameRecord(registered.record, nodeRecord)) return false;
+      if (registered.token !== await registered.agent.token()) return false;
       try {
-        const there = await seek(own.agent, (agent) => this.#recordAt(agent, own.id));
-        if (there === undefined || !sameRecord(there, one) || !await pass(own.agent, own.id)) return false;
+        const recordAtAgent = await retryUntilFound(
+          registered.agent,
+          (agent) => this.#recordAt(agent, registered.id),
+        );
+        if (
+          recordAtAgent === undefined || !sameRecord(recordAtAgent, nodeRecord) ||
+          !await passCheck(registered.agent, registered.id)
+        ) return false;
       } catch (error) {
-        if (this.#leave(own.agent, error) && this.#agents.length > 1) return false;
+        if (this.#demoteIfUnreachable(registered.agent, error) && this.#agents.length > 1) return false;
         throw error;
       }
     }
@@ -101,92 +112,99 @@ export class Agents implements RecordWriter {
   }
 
   async remove(record: ServiceRecord): Promise<void> {
-    for (const one of byNode(record)) {
-      const own = this.#own.get(keyOf(one));
-      if (own === undefined) await this.#removeAnothers(one);
-      else await this.#removeOwn(own, one);
-      this.#own.delete(keyOf(one));
+    for (const nodeRecord of byNode(record)) {
+      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
+      if (registered === undefined) await this.#removeForeignNode(nodeRecord);
+      else await this.#removeOwnNode(registered, nodeRecord);
+      this.#registeredNodes.delete(keyOf(nodeRecord));
     }
   }
 
-  /** Returns the id at the agent. */
+  /** Registers a node at an agent, and returns the service id that the node has there. */
   async #register(agent: ConsulClient, registration: Registration): Promise<string> {
-    const id = await this.#freeId(agent, registration.record);
-    await write(agent, id, registration);
+    const id = await this.#chooseFreeId(agent, registration.record);
+    await registerService(agent, id, registration);
     return id;
   }
 
-  /** Registers a node again at the same address. Returns its id. */
-  async #update(before: Own, registration: Registration): Promise<string> {
-    const { agent } = before;
+  /** Registers a node again, through the same agent address as before. Returns the node's service id. */
+  async #update(previous: RegisteredNode, registration: Registration): Promise<string> {
+    const { agent } = previous;
     const { record } = registration;
-    const id = before.id === this.#idsOf(record)[0] ? await this.#freeId(agent, record) : before.id;
-    await write(agent, id, registration);
+    const id = previous.id === this.#idsOf(record)[0] ? await this.#chooseFreeId(agent, record) : previous.id;
+    await registerService(agent, id, registration);
     const copies = await this.#copiesOf(record).catch((): ConsulEntry[] => []);
     if (copies.length <= 1) return id;
-    // Another agent has taken the request. Only with a new id can the old copies be removed without the new copy.
+    // The request has reached a different agent, so the node is registered twice. Register it under a new id, so that
+    // the old copies can be removed without removing the new copy.
     const newId = `${this.#idsOf(record).at(-1)}-${hashOf(id)}`;
-    await write(agent, newId, registration);
+    await registerService(agent, newId, registration);
     await this.#removeOwnCopies(agent, record, newId);
     return newId;
   }
 
-  async #freeId(agent: ConsulClient, record: ServiceRecord): Promise<string> {
-    const [usual, second = usual] = this.#idsOf(record);
-    const holder = await this.#recordAt(agent, usual!) ??
-      [...this.#own.values()].find(({ id }) => id === usual)?.record;
-    return holder === undefined || keyOf(holder) === keyOf(record) ? usual! : second!;
+  async #chooseFreeId(agent: ConsulClient, record: ServiceRecord): Promise<string> {
+    const [plainId, hashedId = plainId] = this.#idsOf(record);
+    const holder = await this.#recordAt(agent, plainId!) ??
+      [...this.#registeredNodes.values()].find(({ id }) => id === plainId)?.record;
+    return holder === undefined || keyOf(holder) === keyOf(record) ? plainId! : hashedId!;
   }
 
-  async #removeOwn(own: Own, record: ServiceRecord): Promise<void> {
-    const { agent, id } = own;
-    if (own.token !== await agent.token() && isNode(await this.#recordAt(agent, id), record)) {
-      await write(agent, id, { ...own, service: await this.#options.format.encode(own.record) });
+  async #removeOwnNode(registered: RegisteredNode, record: ServiceRecord): Promise<void> {
+    const { agent, id } = registered;
+    if (registered.token !== await agent.token() && isSameNode(await this.#recordAt(agent, id), record)) {
+      await registerService(agent, id, {
+        ...registered,
+        service: await this.#options.format.encode(registered.record),
+      });
     }
     await this.#removeAt(agent, record, [id]);
     await this.#removeOwnCopies(agent, record);
   }
 
-  /** Returns whether the agent had the node. */
+  /** Deregisters a node at one agent. Returns whether the node was registered there. */
   async #removeAt(
     agent: ConsulClient,
     record: ServiceRecord,
     ids: readonly string[] = this.#idsOf(record),
   ): Promise<boolean> {
     for (const id of ids) {
-      if (isNode(await this.#recordAt(agent, id), record)) return await deregister(agent, id);
+      if (isSameNode(await this.#recordAt(agent, id), record)) return await deregister(agent, id);
     }
     return false;
   }
 
-  /** Returns the entries of a node that callers find. */
+  /** Returns the catalog entries of a node that callers can find: one for each registration that passes its checks. */
   async #copiesOf(record: ServiceRecord): Promise<ConsulEntry[]> {
     const { format, entries } = this.#options;
     const copies: ConsulEntry[] = [];
     for (const entry of (await entries(record.name)).filter(isServing)) {
-      if (isNode(await format.decode(entry).catch((): undefined => undefined), record)) copies.push(entry);
+      if (isSameNode(await format.decode(entry).catch((): undefined => undefined), record)) {
+        copies.push(entry);
+      }
     }
     return copies;
   }
 
   /**
-   * Removes a node at all agents behind an address, except for the copy with the id `kept`. Only the catalog shows
-   * success: Consul 1.7 also confirms the removal of a node that the agent does not have.
+   * Removes a node at all agents behind an address, except for the copy with the id `exceptId`. Success is checked in
+   * the catalog, because Consul 1.7 also confirms the removal of a node that the agent does not have.
    *
    * @returns The copies that remain.
    */
-  async #removeCopies(agent: ConsulClient, record: ServiceRecord, kept?: string): Promise<ConsulEntry[]> {
+  async #removeCopies(agent: ConsulClient, record: ServiceRecord, exceptId?: string): Promise<ConsulEntry[]> {
     const anyAgent = agent.reconnecting();
-    const unreachable = new Set<string>();
+    const skippedIds = new Set<string>();
     for (let attempts = 1;; attempts *= 2) {
-      const copies = (await this.#copiesOf(record)).filter(({ Service }) => Service.ID !== kept);
-      if (copies.length === 0 || attempts >= ATTEMPTS) return copies;
+      const copies = (await this.#copiesOf(record)).filter(({ Service }) => Service.ID !== exceptId);
+      if (copies.length === 0 || attempts >= MAX_ATTEMPTS) return copies;
       for (const id of new Set(copies.map(({ Service }) => Service.ID))) {
-        if (unreachable.has(id)) continue;
-        // Another program may use the same id for another node at another agent.
-        const there = await seek(anyAgent, (agent) => this.#recordAt(agent, id));
-        if (!isNode(there, record)) {
-          unreachable.add(id);
+        if (skippedIds.has(id)) continue;
+        // Check that the id belongs to this node, because another program may use the same id for a different node at
+        // another agent.
+        const recordAtAgent = await retryUntilFound(anyAgent, (agent) => this.#recordAt(agent, id));
+        if (!isSameNode(recordAtAgent, record)) {
+          skippedIds.add(id);
           continue;
         }
         for (let sent = 0; sent < attempts; sent++) await deregister(anyAgent, id);
@@ -194,10 +212,13 @@ export class Agents implements RecordWriter {
     }
   }
 
-  /** A copy that remains is no failure, as it expires. */
-  async #removeOwnCopies(agent: ConsulClient, record: ServiceRecord, kept?: string): Promise<void> {
-    // An agent works without Consul's servers, but the catalog does not.
-    const copies = await this.#removeCopies(agent, record, kept).catch((): ConsulEntry[] => []);
+  /**
+   * Removes the copies of a node that this process has registered. A copy that remains only causes a warning, because
+   * it expires.
+   */
+  async #removeOwnCopies(agent: ConsulClient, record: ServiceRecord, exceptId?: string): Promise<void> {
+    // Ignore a failure to read the catalog. The catalog needs Consul's servers, while an agent also works without them.
+    const copies = await this.#removeCopies(agent, record, exceptId).catch((): ConsulEntry[] => []);
     if (copies.length === 0) return;
     this.#options.log.warn(
       "a node stays registered until its time to live ends, because the address of Consul no longer leads to its agent",
@@ -205,16 +226,16 @@ export class Agents implements RecordWriter {
     );
   }
 
-  async #removeAnothers(record: ServiceRecord): Promise<void> {
+  async #removeForeignNode(record: ServiceRecord): Promise<void> {
     const { client, format, entries } = this.#options;
     const results = await Promise.allSettled(this.#agents.map(async (agent) => {
-      const wasThere = await this.#removeAt(agent, record);
+      const wasRegistered = await this.#removeAt(agent, record);
       const copies = await this.#removeCopies(agent, record).catch((): ConsulEntry[] => []);
-      return wasThere && copies.length === 0;
+      return wasRegistered && copies.length === 0;
     }));
     if (results.some((result) => result.status === "fulfilled" && result.value)) return;
     for (const entry of await entries(record.name)) {
-      if (!isNode(await format.decode(entry).catch((): undefined => undefined), record)) continue;
+      if (!isSameNode(await format.decode(entry).catch((): undefined => undefined), record)) continue;
       throw results.find((result) => result.status === "rejected")?.reason ?? client.error(
         "refused",
         `the node is registered at the agent "${entry.Node.Node}". ` +
@@ -224,15 +245,17 @@ export class Agents implements RecordWriter {
   }
 
   /**
-   * Returns the ids that a node may have at an agent. Go Micro's is the node's own. The second is for a node that also
-   * serves another service or version, or whose id cannot stand in a path.
+   * Returns the service ids that a node may have at an agent. The first is the node's own id, as in Go Micro. The
+   * second ends with a hash. It is for a node that also serves another service or version, or whose id is not valid in
+   * a URL path.
    */
   #idsOf(record: ServiceRecord): readonly string[] {
     const { id } = record.nodes[0]!;
     const name = this.#options.format.nameInConsul(record.name) ?? "";
-    const second = `${id.replace(/[^\w-]/g, "_")}-${hashOf(name, record.version, id)}`;
-    // All namespaces share the ids of an agent, whose tokens may not even see each other's.
-    return /^\w[\w.-]*$/.test(id) && name === record.name ? [id, second] : [second];
+    const hashedId = `${id.replace(/[^\w-]/g, "_")}-${hashOf(name, record.version, id)}`;
+    // In a namespace, always use the hashed id. All namespaces share the ids of an agent, and a namespace's token may
+    // not even see the ids of the others.
+    return /^\w[\w.-]*$/.test(id) && name === record.name ? [id, hashedId] : [hashedId];
   }
 
   async #recordAt(agent: ConsulClient, id: string): Promise<ServiceRecord | undefined> {
@@ -242,15 +265,18 @@ export class Agents implements RecordWriter {
     return await this.#options.format.decode(entry).catch((): undefined => undefined);
   }
 
-  /** Returns whether another agent may do better. */
-  #leave(agent: ConsulClient, error: unknown): boolean {
+  /**
+   * If the error means that the agent is unreachable, moves the agent to the end of the list and returns `true`, so
+   * that the caller can try another agent.
+   */
+  #demoteIfUnreachable(agent: ConsulClient, error: unknown): boolean {
     if (failureOf(error) !== "unreachable") return false;
     this.#agents = [...this.#agents.filter((other) => other !== agent), agent];
     return true;
   }
 }
 
-async function write(
+async function registerService(
   agent: ConsulClient,
   ID: string,
   { service: { Service: Name, ...rest }, ttl }: Registration,
@@ -258,38 +284,44 @@ async function write(
   const Check = {
     Name: "Renewed by its process",
     TTL: `${Math.ceil(ttl)}ms`,
-    DeregisterCriticalServiceAfter: `${Math.ceil(Math.max(REMOVAL, ttl))}ms`,
+    DeregisterCriticalServiceAfter: `${Math.ceil(Math.max(MIN_DEREGISTER_DELAY, ttl))}ms`,
     Status: "passing",
   };
   await agent.tell("agent/service/register", { ...rest, ID, Name, Check });
-  // A check that exists keeps its status, which may be critical.
-  if (await pass(agent, ID)) return;
+  // Pass the check explicitly, because a check that already exists keeps its status, which may be critical.
+  if (await passCheck(agent, ID)) return;
   throw agent.error(
     "refused",
     "the agent has not registered the node. Is it Consul, or a load balancer for very many agents?",
   );
 }
 
-function pass(address: ConsulClient, id: string): Promise<boolean> {
-  return seek(address, (agent) => agent.tell(`agent/check/pass/service:${id}`));
+function passCheck(address: ConsulClient, id: string): Promise<boolean> {
+  return retryUntilFound(address, (agent) => agent.tell(`agent/check/pass/service:${id}`));
 }
 
 function deregister(agent: ConsulClient, id: string): Promise<boolean> {
   return agent.tell(`agent/service/deregister/${encodeURIComponent(id)}`);
 }
 
-/** Repeats a request over new connections, until it reaches an agent that knows its subject. */
-async function seek<T>(address: ConsulClient, request: (agent: ConsulClient) => Promise<T>): Promise<T> {
+/** Repeats a request over new connections, until it reaches an agent that knows the service or check in question. */
+async function retryUntilFound<T>(
+  address: ConsulClient,
+  request: (agent: ConsulClient) => Promise<T>,
+): Promise<T> {
   let result = await request(address);
-  for (let attempt = 1; !result && attempt < ATTEMPTS; attempt++) {
+  for (let attempt = 1; !result && attempt < MAX_ATTEMPTS; attempt++) {
     result = await request(address.reconnecting());
   }
   return result;
 }
 
-/** A node that another process has registered at another address is not the same. */
-function isNode(there: ServiceRecord | undefined, record: ServiceRecord): boolean {
+/**
+ * Whether `registered` is the node of `record`. A node with the same key that another process has registered at a
+ * different address does not count.
+ */
+function isSameNode(registered: ServiceRecord | undefined, record: ServiceRecord): boolean {
   const { address } = record.nodes[0]!;
-  return there !== undefined && keyOf(there) === keyOf(record) &&
-    (address === "" || there.nodes[0]!.address === address);
+  return registered !== undefined && keyOf(registered) === keyOf(record) &&
+    (address === "" || registered.nodes[0]!.address === address);
 }

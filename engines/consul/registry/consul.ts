@@ -1,5 +1,6 @@
 /**
- * The `consul` registry, in Go Micro's format. Services that other programs have registered are found, too.
+ * The `consul` registry, which stores records in Go Micro's format. It also finds services that other programs have
+ * registered.
  *
  * @module
  */
@@ -23,42 +24,55 @@ import { ConsulWatches } from "../client/watches.ts";
 import { Agents } from "./agents.ts";
 import { type ConsulEntry, ConsulFormat, isServing } from "./format.ts";
 
-/** Reads at once. All processes of a host share the connections that an agent allows. */
-const CONNECTIONS = 2;
-/** The index of one of these moves with each change of any service. The filter leaves the body empty. */
-const ANY_CHANGE = ["catalog/services?", `health/state/any?filter=${encodeURIComponent('Node == ""')}`];
+/**
+ * The default number of concurrent reads. It is low because all processes of a host share the connections that an agent
+ * allows.
+ */
+const DEFAULT_CONNECTIONS = 2;
+/**
+ * Queries that detect any change: whenever a service changes, at least one of them gets a new index. The filter matches
+ * nothing, which keeps the body empty.
+ */
+const ANY_CHANGE_QUERIES = [
+  "catalog/services?",
+  `health/state/any?filter=${encodeURIComponent('Node == ""')}`,
+];
 
 /** Options of {@link createConsulRegistry}. */
 export interface ConsulRegistryOptions {
   /**
-   * The agents: `host:port`, or `https://host:port` for TLS; several with commas between them. The options after `?` are
-   * `dc`, `connections`, `protocol`, `secure` and `servername`.
+   * The address of the agents: `host:port`, or `https://host:port` for TLS. Separate several agents with commas. The
+   * options after `?` are `dc`, `connections`, `protocol`, `secure` and `servername`.
    *
    * @default {CONSUL_HTTP_ADDR, or "127.0.0.1:8500"}
    */
   readonly address?: string | undefined;
-  /** The names of its services begin with `muon-NAMESPACE_`. @default {none} */
+  /** The namespace. In Consul, the names of its services begin with `muon-NAMESPACE_`. @default {none} */
   readonly namespace?: string | undefined;
-  /** Certificates, unless Consul's variables name others. @default {the system's authorities} */
+  /**
+   * The TLS certificates. Consul's environment variables, such as `CONSUL_CACERT`, override them.
+   * @default {the system's authorities}
+   */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, variables and files. */
+  /** Gives access to the clock, the environment variables and the files. */
   readonly system: Pick<System, "clock" | "platform">;
   /**
-   * Whether this process runs until it is stopped. If so, Consul reports changes over connections that stay open, and
-   * would keep any other process from ending. If not, the registry reads once a second.
+   * Returns whether this process runs until it is stopped. If so, the registry watches for changes over connections
+   * that stay open. If not, the registry polls once a second, because open connections would keep the process from
+   * exiting.
    *
    * @default {() => true}
    */
   readonly stays?: () => boolean;
-  /** Logs invalid records, and when Consul cannot be reached. @default {SILENT} */
+  /** Receives a message when a record is invalid, or when Consul cannot be reached. @default {SILENT} */
   readonly log?: Logger;
 }
 
 /**
- * Creates a registry in Consul. Each node has a check with a time to live, which its process passes.
+ * Creates a registry in Consul. Each node has a health check with a time to live, which the node's process renews.
  *
  * @throws {TypeError} If the address is invalid.
- * @throws {StartError} If a file that a variable names cannot be read.
+ * @throws {StartError} If a file that an environment variable names cannot be read.
  *
  * @example
  * ```ts
@@ -77,7 +91,7 @@ export async function createConsulRegistry(options: ConsulRegistryOptions): Prom
     tls,
     system,
     options: FOREIGN_OPTIONS,
-    connections: CONNECTIONS,
+    connections: DEFAULT_CONNECTIONS,
   });
   return createFollowedRegistry(new ConsulBackend(client, options), {
     namespace,
@@ -96,16 +110,16 @@ class ConsulBackend implements FollowedBackend {
   readonly #client: ConsulClient;
   readonly #format: ConsulFormat;
   readonly #watches: ConsulWatches;
-  readonly #skipped: Skipped;
-  /** All services, and the indexes at which they were read. */
-  #all: { readonly indexes: string; readonly records: readonly ServiceRecord[] } | undefined;
+  readonly #skippedRecords: Skipped;
+  /** The cached records of all services, and the Consul indexes at which they were read. */
+  #cachedCatalog: { readonly indexes: string; readonly records: readonly ServiceRecord[] } | undefined;
 
   constructor(client: ConsulClient, { namespace, system, log = SILENT }: ConsulRegistryOptions) {
     this.address = client.servers;
     this.#client = client;
     this.#format = new ConsulFormat(namespace, client.options);
-    this.#watches = new ConsulWatches(client, { anyChange: ANY_CHANGE, clock: system.clock });
-    this.#skipped = new Skipped(this.name, log);
+    this.#watches = new ConsulWatches(client, { anyChange: ANY_CHANGE_QUERIES, clock: system.clock });
+    this.#skippedRecords = new Skipped(this.name, log);
     this.writer = client.options.has("dc")
       ? "an agent registers nodes only in its own datacenter, so leave out ?dc= for that"
       : new Agents({ client, format: this.#format, entries: (service) => this.#entries(service), log });
@@ -116,34 +130,39 @@ class ConsulBackend implements FollowedBackend {
     return await this.#recordsOf(await this.#entries(service, signal));
   }
 
-  /** If an index falls, Consul has lost its state. */
+  /**
+   * Reports the records of a service, or of all services, after each change. An index that decreases means that Consul
+   * has lost its state, and is reported with `anew`.
+   */
   async follow(service: string | undefined, { signal, report }: Follower): Promise<void> {
-    let before = 0;
+    let previousIndex = 0;
     if (service === undefined) {
       for await (const index of this.#watches.anyChange(signal)) {
-        report(await this.#readAll(signal), { anew: index < before });
-        before = index;
+        report(await this.#readAll(signal), { anew: index < previousIndex });
+        previousIndex = index;
       }
       return;
     }
     const path = this.#pathOf(service);
     if (path === undefined) return report([]);
     for await (const { body, index } of this.#watches.results<ConsulEntry[]>(path, signal)) {
-      report(await this.#recordsOf(body ?? []), { anew: index < before });
-      before = index;
+      report(await this.#recordsOf(body ?? []), { anew: index < previousIndex });
+      previousIndex = index;
     }
   }
 
   async #readAll(signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-    const responses = await Promise.all(ANY_CHANGE.map((path) => this.#client.get<object>(path, { signal })));
+    const responses = await Promise.all(
+      ANY_CHANGE_QUERIES.map((path) => this.#client.get<object>(path, { signal })),
+    );
     const catalog = responses[0]!.body;
     if (catalog === undefined) throw this.#client.error("refused", "it has no catalog. Is it Consul?");
     const indexes = JSON.stringify(responses);
-    if (this.#all?.indexes === indexes) return this.#all.records;
+    if (this.#cachedCatalog?.indexes === indexes) return this.#cachedCatalog.records;
     const services = Object.keys(catalog).flatMap((name): string | [] => this.#format.nameInMuon(name) ?? []);
     const entries = await Promise.all(services.map((service) => this.#entries(service, signal)));
     const records = await this.#recordsOf(entries.flat());
-    this.#all = { indexes, records };
+    this.#cachedCatalog = { indexes, records };
     return records;
   }
 
@@ -160,15 +179,18 @@ class ConsulBackend implements FollowedBackend {
     return name && `health/service/${name}?`;
   }
 
-  /** Of the copies of a node at several agents, the newest comes last, and so replaces the others. */
+  /**
+   * Decodes the entries that pass their checks, oldest first. If a node is registered at several agents, its newest
+   * copy thus comes last and replaces the others.
+   */
   async #recordsOf(entries: readonly ConsulEntry[]): Promise<ServiceRecord[]> {
     const records: ServiceRecord[] = [];
-    const changedAt = ({ Service }: ConsulEntry): number => Service.ModifyIndex ?? 0;
-    for (const entry of entries.filter(isServing).sort((a, b) => changedAt(a) - changedAt(b))) {
+    const modifyIndexOf = ({ Service }: ConsulEntry): number => Service.ModifyIndex ?? 0;
+    for (const entry of entries.filter(isServing).sort((a, b) => modifyIndexOf(a) - modifyIndexOf(b))) {
       try {
         records.push(await this.#format.decode(entry));
       } catch (error) {
-        this.#skipped.note(`service ${entry.Service.ID} at the agent ${entry.Node.Node}`, error);
+        this.#skippedRecords.note(`service ${entry.Service.ID} at the agent ${entry.Node.Node}`, error);
       }
     }
     return records;

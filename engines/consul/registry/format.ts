@@ -1,7 +1,10 @@
 /**
- * Records as services of Consul. Go Micro keeps a record in tags, each a letter, `-`, and JSON that is compressed with
- * zlib, in hexadecimal: `v` for the version, `t` for each label of the node, `e` for each endpoint. Its first releases
- * wrote `=` and plain JSON. muon adds `m`, for what that leaves out. Source: go-micro `registry/consul/encoding.go`.
+ * Translates between muon's records and Consul's services.
+ *
+ * Go Micro stores a record in tags. Each tag is a letter, a `-`, and zlib-compressed JSON in hexadecimal. The letter is
+ * `v` for the version, `t` for each label of the node, and `e` for each endpoint. The first releases of Go Micro wrote
+ * `=` and plain JSON instead. muon adds the tag `m`, for the node's id and the service's metadata, which Go Micro's
+ * tags leave out. Source: go-micro `registry/consul/encoding.go`.
  *
  * @module
  */
@@ -13,47 +16,47 @@ import { checkRegistration } from "../../../runtime/registry/registration.ts";
 import { fromHex, text, toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { compress, decompress } from "../../../runtime/util/compression.ts";
 
-/** Most bytes of all tags of a node. Consul's servers take entries of 512 KiB. */
-const MAX_TAGS = 400_000;
-/** Most bytes that come out of one tag. */
-const MAX_JSON = 1_048_576;
-/** Most characters of the tags that are remembered, and of their texts. */
-const REMEMBERED = 8_388_608;
-/** The name of a service in a namespace of muon. */
-const IN_NAMESPACE = /^muon-([a-z][a-z\d-]*)_(.+)$/;
-/** The names that Consul can look up. */
-const NAME = /^\w[\w.-]*$/;
-/** A tag of Go Micro's: `78` begins zlib's format. */
-const PACKED = /^[vtem]-78(?:[\da-f]{2})+$/;
-const PLAIN = /^(?:v=|[te]=\{)/;
+/** The maximum size of all tags of a node together, in bytes. Consul's servers accept entries of up to 512 KiB. */
+const MAX_TAGS_BYTES = 400_000;
+/** The maximum size of one tag after decompression, in bytes. */
+const MAX_UNPACKED_TAG_BYTES = 1_048_576;
+/** The maximum size of the cache of decompressed tags, in characters. Both the tags and their texts count. */
+const MAX_CACHED_CHARS = 8_388_608;
+/** Matches the Consul name of a service in a muon namespace, and captures the namespace and the service. */
+const NAMESPACED_NAME = /^muon-([a-z][a-z\d-]*)_(.+)$/;
+/** Matches the service names that Consul can look up. */
+const VALID_NAME = /^\w[\w.-]*$/;
+/** Matches a compressed tag of Go Micro. `78` is the first byte of zlib's format. */
+const PACKED_TAG = /^[vtem]-78(?:[\da-f]{2})+$/;
+const PLAIN_TAG = /^(?:v=|[te]=\{)/;
 
-/** One node of a service, as an agent has it. */
+/** One node of a service, as it is registered at an agent. */
 export interface ConsulService {
-  /** Its id at its agent. */
+  /** The id of the registration, unique at its agent. */
   readonly ID: string;
   /** Name of the service. */
   readonly Service: string;
-  /** Its host; empty for that of the agent. */
+  /** The node's host. If empty, the agent's host is used. */
   readonly Address: string;
-  /** Its port. */
+  /** The node's port. */
   readonly Port: number;
-  /** Its tags. */
+  /** The node's tags, which hold the record in Go Micro's format. */
   readonly Tags: readonly string[] | null;
-  /** Its labels. */
+  /** The node's labels. */
   readonly Meta: Readonly<Record<string, string>> | null;
-  /** Its share of calls while all checks pass, and while a check warns. @default {1 for both} */
+  /** The node's load-balancing weight while all its checks pass, and while a check has a warning. @default {1 for both} */
   readonly Weights?: { readonly Passing: number; readonly Warning: number } | null;
-  /** The index of its last change. Only the catalog has it. */
+  /** The Consul index of the last change to the registration. Only entries from the catalog have it. */
   readonly ModifyIndex?: number;
 }
 
 /** An entry of `/v1/health/service`. */
 export interface ConsulEntry {
-  /** The agent. */
+  /** The agent at which the service is registered. Consul calls the agent's machine a node. */
   readonly Node: { readonly Node: string; readonly Address: string };
-  /** The node. */
+  /** The registered instance of the service, which muon calls a node. */
   readonly Service: ConsulService;
-  /** The checks of both. */
+  /** The health checks of the agent and of the service instance. */
   readonly Checks: readonly { readonly Status: string; readonly Type?: string }[] | null;
 }
 
@@ -66,32 +69,38 @@ export function isServing({ Checks }: ConsulEntry): boolean {
 export class ConsulFormat {
   readonly #namespace: string | undefined;
   readonly #options: ReadonlyMap<string, string>;
-  /** The texts of tags. The nodes of a service have mostly the same, and each read returns all of them. */
-  readonly #unpacked = new Map<string, string>();
-  #remembered = 0;
+  /**
+   * A cache from each compressed tag to its text. It pays off because the nodes of a service have mostly the same tags,
+   * and each read returns all of them.
+   */
+  readonly #unpackedTags = new Map<string, string>();
+  #cachedChars = 0;
 
-  /** @param options Those of the registry's address. */
+  /** @param options The query options of the registry's address. */
   constructor(namespace: string | undefined, options: ReadonlyMap<string, string>) {
     this.#namespace = namespace;
     this.#options = options;
   }
 
-  /** Returns the name of a service in Consul; `undefined` if it cannot have one. */
+  /** Returns the name that a service has in Consul, or `undefined` if the service cannot have a valid name there. */
   nameInConsul(service: string): string | undefined {
     const name = this.#namespace === undefined ? service : `muon-${this.#namespace}_${service}`;
-    return NAME.test(name) && this.nameInMuon(name) === service ? name : undefined;
+    return VALID_NAME.test(name) && this.nameInMuon(name) === service ? name : undefined;
   }
 
-  /** Returns the name in muon of one of Consul's services; `undefined` for other namespaces, and for Consul itself. */
+  /**
+   * Returns muon's name for a Consul service. Returns `undefined` for a service of another namespace, and for Consul
+   * itself.
+   */
   nameInMuon(name: string): string | undefined {
-    const [, namespace, service = name] = IN_NAMESPACE.exec(name) ?? [];
+    const [, namespace, service = name] = NAMESPACED_NAME.exec(name) ?? [];
     return namespace === this.#namespace && name !== "consul" ? service : undefined;
   }
 
   /**
-   * Returns a record with one node as a service, without its id.
+   * Converts a record with one node to a Consul service, without the service's id.
    *
-   * @throws {RangeError} If Consul cannot hold its name, or it is too large.
+   * @throws {RangeError} If the name is not valid in Consul, or the record is too large.
    */
   async encode(
     { name, version, metadata, endpoints, nodes }: ServiceRecord,
@@ -105,29 +114,29 @@ export class ConsulFormat {
       );
     }
     const Tags = await Promise.all([
-      pack("v", version),
-      pack("m", JSON.stringify({ id: node.id, metadata })),
-      ...Object.entries(node.metadata).map(([key, value]) => pack("t", JSON.stringify({ [key]: value }))),
-      ...endpoints.map((endpoint) => pack("e", JSON.stringify(endpoint))),
+      packTag("v", version),
+      packTag("m", JSON.stringify({ id: node.id, metadata })),
+      ...Object.entries(node.metadata).map(([key, value]) => packTag("t", JSON.stringify({ [key]: value }))),
+      ...endpoints.map((endpoint) => packTag("e", JSON.stringify(endpoint))),
     ]);
     const size = Tags.join().length;
-    if (size > MAX_TAGS) {
+    if (size > MAX_TAGS_BYTES) {
       throw new RangeError(
-        `Record of service "${name}" must fit into ${MAX_TAGS} bytes of tags: it has ${size}; split the service`,
+        `Record of service "${name}" must fit into ${MAX_TAGS_BYTES} bytes of tags: it has ${size}; split the service`,
       );
     }
     // The address of a node on another transport, such as a subject of NATS, has no port.
     const [, bracketed, host, port = 0] = /^(?:\[(.+)\]|([^:/]+)):([1-9]\d{0,4})$/.exec(node.address) ?? [];
     const Meta = Object.fromEntries(
-      Object.entries({ version, ...node.metadata }).filter(fitsMeta).slice(0, 64),
+      Object.entries({ version, ...node.metadata }).filter(isValidMetaEntry).slice(0, 64),
     );
     return { Service, Address: bracketed ?? host ?? node.address, Port: Number(port), Tags, Meta };
   }
 
   /**
-   * Returns the record of an entry, whatever its checks say.
+   * Converts an entry to a record, regardless of whether its checks pass.
    *
-   * @throws {TypeError | SyntaxError | RangeError} If it has Go Micro's tags, but they are invalid.
+   * @throws {TypeError | SyntaxError | RangeError} If the entry has Go Micro's tags, but they are invalid.
    */
   async decode({ Node, Service, Checks }: ConsulEntry): Promise<ServiceRecord> {
     const name = this.nameInMuon(Service.Service) ?? "";
@@ -135,20 +144,21 @@ export class ConsulFormat {
     const address = Service.Port > 0
       ? hostAndPort({ host: host.replace(/^\[|\]$/g, ""), port: Service.Port })
       : host;
-    const tags = (Service.Tags ?? []).filter((tag) => PACKED.test(tag) || PLAIN.test(tag));
-    const warns = Checks?.some(({ Status }) => Status === "warning");
-    const share = Service.Weights?.[warns ? "Warning" : "Passing"] ?? 1;
-    const weight: Record<string, string> = share === 1 ? {} : { weight: String(share) };
-    // Others write tags such as "v=2", too.
+    const tags = (Service.Tags ?? []).filter((tag) => PACKED_TAG.test(tag) || PLAIN_TAG.test(tag));
+    const hasWarning = Checks?.some(({ Status }) => Status === "warning");
+    const consulWeight = Service.Weights?.[hasWarning ? "Warning" : "Passing"] ?? 1;
+    const weight: Record<string, string> = consulWeight === 1 ? {} : { weight: String(consulWeight) };
+    // Treat an entry that has only `v=` tags, or none of Go Micro's, as foreign: other programs also write tags such as
+    // "v=2".
     if (tags.every((tag) => tag.startsWith("v="))) {
       const { version = tags[0]?.slice(2), ...metadata } = { ...weight, ...Service.Meta };
       const hints = [metadata.protocol, ...Service.Tags ?? [], ...(Checks ?? []).map(({ Type }) => Type)];
-      // Ids are unique only at one agent, and are often the service's name.
+      // Add the agent's name, because a service id is unique only at one agent, and is often just the service's name.
       const id = `${Service.ID}@${Node.Node}`;
       return foreignRecord({ service: name, version, id, address, metadata, hints }, this.#options);
     }
     const texts: Record<string, string[]> = { v: [], m: [], t: [], e: [] };
-    for (const tag of tags) texts[tag[0]!]!.push(this.#unpacked.get(tag) ?? await this.#unpack(tag));
+    for (const tag of tags) texts[tag[0]!]!.push(this.#unpackedTags.get(tag) ?? await this.#unpackTag(tag));
     const { id = Service.ID, metadata } = JSON.parse(texts.m![0] ?? "{}");
     const labels = texts.t!.map((json) => JSON.parse(json)).filter(isObject).flatMap(Object.entries);
     return checkRegistration({
@@ -160,26 +170,32 @@ export class ConsulFormat {
     }, 1);
   }
 
-  async #unpack(tag: string): Promise<string> {
+  async #unpackTag(tag: string): Promise<string> {
     if (tag[1] === "=") return tag.slice(2);
-    const bytes = await decompress(fromHex(tag.slice(2)), { format: "deflate", limit: MAX_JSON });
-    if (bytes === undefined) throw new RangeError(`a tag holds more than ${MAX_JSON} bytes`);
-    if (this.#remembered > REMEMBERED) {
-      this.#unpacked.clear();
-      this.#remembered = 0;
+    const bytes = await decompress(fromHex(tag.slice(2)), {
+      format: "deflate",
+      limit: MAX_UNPACKED_TAG_BYTES,
+    });
+    if (bytes === undefined) throw new RangeError(`a tag holds more than ${MAX_UNPACKED_TAG_BYTES} bytes`);
+    if (this.#cachedChars > MAX_CACHED_CHARS) {
+      this.#unpackedTags.clear();
+      this.#cachedChars = 0;
     }
     const unpacked = text(bytes);
-    this.#unpacked.set(tag, unpacked);
-    this.#remembered += tag.length + unpacked.length;
+    this.#unpackedTags.set(tag, unpacked);
+    this.#cachedChars += tag.length + unpacked.length;
     return unpacked;
   }
 }
 
-async function pack(letter: string, content: string): Promise<string> {
+async function packTag(letter: string, content: string): Promise<string> {
   return `${letter}-${toHex(await compress(utf8(content), "deflate"))}`;
 }
 
-/** Consul refuses a registration with any other label. The tags have all of them. */
-function fitsMeta([key, value]: readonly [string, string]): boolean {
+/**
+ * Whether Consul accepts a label in `Meta`. Consul refuses a whole registration for one invalid label. Leaving a label
+ * out loses nothing, because the tags hold all labels.
+ */
+function isValidMetaEntry([key, value]: readonly [string, string]): boolean {
   return /^(?!consul-)[\w-]{1,128}$/.test(key) && utf8(value).length <= 512;
 }

@@ -1,6 +1,6 @@
 /**
- * The store `consul`: the keys below `muon/` in Consul, by its HTTP API.
- * Source: {@link https://developer.hashicorp.com/consul/api-docs/txn | Consul's transactions}.
+ * The `consul` store, which uses the keys below `muon/` through Consul's HTTP API. Source:
+ * {@link https://developer.hashicorp.com/consul/api-docs/txn | Consul's transactions}.
  *
  * @module
  */
@@ -22,23 +22,24 @@ import {
 import { nameIn } from "../../../runtime/system/namespace.ts";
 import { Feeds } from "../../../os/store/drivers/feeds.ts";
 
-/** A query whose index moves with each change below a path, and whose body is small. */
-const CHANGES = "?keys&separator=/";
+/** The query string that detects changes below a path: the index changes with each of them, and the body stays small. */
+const CHANGES_QUERY = "?keys&separator=/";
 
-interface Pair {
+interface ConsulKvPair {
   readonly Key: string;
   readonly Value: string | null;
   readonly ModifyIndex: number;
 }
 
-interface Transaction {
-  readonly Results?: readonly { readonly KV: Pair }[] | null;
+interface TransactionResponse {
+  readonly Results?: readonly { readonly KV: ConsulKvPair }[] | null;
   readonly Errors?: readonly { readonly What: string }[] | null;
 }
 
 class ConsulBackend implements Backend {
   readonly name = "consul";
-  // Consul's own limits: 64 operations, of which a step may need two, and 512 KiB for all of them in base64.
+  // These follow from Consul's limits for a transaction: 64 operations, of which a step may need two, and 512 KiB in
+  // total, in base64.
   readonly can = { steps: 32, durable: true, minTtl: 1, maxValue: 256 * 1_024 };
   readonly keepsAlive = true;
   readonly #client: ConsulClient;
@@ -54,26 +55,31 @@ class ConsulBackend implements Backend {
     this.#client = client;
     this.#prefix = prefix;
     this.#system = system;
-    this.#watches = new ConsulWatches(client, { anyChange: [`kv/${prefix}${CHANGES}`], clock: system.clock });
+    this.#watches = new ConsulWatches(client, {
+      anyChange: [`kv/${prefix}${CHANGES_QUERY}`],
+      clock: system.clock,
+    });
   }
 
   async read(key: string, options?: KvOptions): Promise<Versioned> {
-    const { body } = await this.#client.get<Pair[]>(`kv/${this.#pathOf(key)}?consistent`, options);
+    const { body } = await this.#client.get<ConsulKvPair[]>(`kv/${this.#pathOf(key)}?consistent`, options);
     return body === undefined ? { key, data: undefined, version: 0 } : this.#versionedOf(body[0]!);
   }
 
   async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
-    const { body = [] } = await this.#client.get<Pair[]>(
+    const { body = [] } = await this.#client.get<ConsulKvPair[]>(
       `kv/${this.#pathOf(prefix)}?consistent&recurse`,
       options,
     );
-    // Consul leaves out what a token may not read. Only the read of one key is refused.
+    // If the result is empty, check the permission by reading a single key. A recursive read silently omits what the
+    // token may not read, while the read of one key is refused.
     if (body.length === 0) await this.read(prefix);
     return body.map((pair) => this.#versionedOf(pair));
   }
 
   async swap(steps: readonly Swap[], options?: KvOptions): Promise<number | undefined> {
-    // Consul keeps the index of an entry if neither its value nor its flags change.
+    // Write random flags, so that each write gets a new index. Consul keeps an entry's index if neither its value nor
+    // its flags change.
     const Flags = Math.floor(this.#system.random.next() * Number.MAX_SAFE_INTEGER);
     const operations = steps.flatMap((step) =>
       verbsOf(step).map((Verb) => ({
@@ -86,16 +92,19 @@ class ConsulBackend implements Backend {
         },
       }))
     );
-    // Without "consistent", a former leader may respond to a transaction that only checks.
-    const { body } = await this.#client.put<Transaction>("txn?consistent", operations, options);
+    // Request "consistent", because otherwise a former leader may respond to a transaction that contains only checks.
+    const { body } = await this.#client.put<TransactionResponse>("txn?consistent", operations, options);
     if (body === undefined) throw this.#client.error("refused", "it has no /v1/txn. Is it a Consul agent?");
     const { Results, Errors } = body;
     if (!Errors?.length) return Math.max(0, ...Results?.map(({ KV }) => KV.ModifyIndex) ?? []);
-    const other = Errors.find(({ What }) =>
+    const unexpectedError = Errors.find(({ What }) =>
       !/index is stale|failed index check|doesn't exist|" exists/.test(What)
     );
-    if (other === undefined) return undefined;
-    throw this.#client.error(/Permission denied/.test(other.What) ? "denied" : "refused", other.What);
+    if (unexpectedError === undefined) return undefined;
+    throw this.#client.error(
+      /Permission denied/.test(unexpectedError.What) ? "denied" : "refused",
+      unexpectedError.What,
+    );
   }
 
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined> {
@@ -106,23 +115,31 @@ class ConsulBackend implements Backend {
     return Promise.resolve();
   }
 
-  /** Yields the keys that have changed. Consul only tells that some have, so all are read and compared. */
+  /**
+   * Yields the keys that have changed. Consul reports only that something has changed, so all keys under the prefix are
+   * read and compared.
+   */
   async *#poll(prefix: string, signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
     const path = `kv/${this.#pathOf(prefix)}`;
-    await this.read(prefix); // Fails without the right to read, where the others would find nothing.
-    let known: Map<string, number> | undefined;
-    for await (const _ of this.#watches.results(path + CHANGES, signal)) {
-      const { body = [] } = await this.#client.get<Pair[]>(`${path}?consistent&recurse`, { signal });
-      const before = known;
-      const now = known = new Map(body.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
-      const paths = before === undefined ? [] : [...new Set([...before.keys(), ...now.keys()])];
-      yield paths.filter((path) => before!.get(path) !== now.get(path)).map((path) => ({
+    await this.read(prefix); // Throws if the token may not read. The queries below would just find nothing.
+    let knownIndexes: Map<string, number> | undefined;
+    for await (const _ of this.#watches.results(path + CHANGES_QUERY, signal)) {
+      const { body = [] } = await this.#client.get<ConsulKvPair[]>(`${path}?consistent&recurse`, { signal });
+      const previousIndexes = knownIndexes;
+      const currentIndexes = knownIndexes = new Map(body.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
+      const paths = previousIndexes === undefined
+        ? []
+        : [...new Set([...previousIndexes.keys(), ...currentIndexes.keys()])];
+      yield paths.filter((path) => previousIndexes!.get(path) !== currentIndexes.get(path)).map((path) => ({
         key: this.#keyOf(path),
       }));
     }
   }
 
-  /** A bucket is a folder. Other slashes are escaped, because Consul normalizes paths. */
+  /**
+   * Returns the Consul path of a key. The key's bucket becomes a folder. Further slashes are escaped, because Consul
+   * normalizes paths.
+   */
   #pathOf(key: string): string {
     return this.#prefix + escapeKey(key).replace(/(?<=.)=2F/, "/");
   }
@@ -131,7 +148,7 @@ class ConsulBackend implements Backend {
     return unescapeKey(path.slice(this.#prefix.length));
   }
 
-  #versionedOf({ Key, Value, ModifyIndex }: Pair): Versioned {
+  #versionedOf({ Key, Value, ModifyIndex }: ConsulKvPair): Versioned {
     return { key: this.#keyOf(Key), data: fromBase64(Value ?? ""), version: ModifyIndex };
   }
 }
@@ -140,7 +157,8 @@ function verbsOf({ data, version }: Swap): string[] {
   if (version === undefined) return [data === null ? "delete" : "set"];
   if (data) return ["cas"];
   if (version === 0) return ["check-not-exists"];
-  // "delete-cas" also succeeds if another process has deleted the entry.
+  // Check the index and then delete, instead of using "delete-cas", which also succeeds if another process has deleted
+  // the entry.
   return data === null ? ["check-index", "delete"] : ["check-index"];
 }
 
