@@ -1,5 +1,6 @@
 /**
- * Requests to Elasticsearch and OpenSearch, and what their errors mean. Elastic's own client refuses OpenSearch.
+ * Sends requests to Elasticsearch and OpenSearch, and translates their errors. Elastic's own client is not used,
+ * because it refuses OpenSearch.
  *
  * @module
  */
@@ -19,41 +20,44 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 
-/** How often a read is tried while a shard starts, as that of a new index does, and the pause in ms. */
-const STARTING = { tries: 20, pause: 100 } as const;
-const NO_SHARD =
+/**
+ * How many times a read is tried while a shard is starting, for example in a new index, and the pause between two
+ * tries, in ms.
+ */
+const SHARD_START_RETRY = { tries: 20, pause: 100 } as const;
+const SHARD_UNAVAILABLE_PATTERN =
   /no_shard_available|illegal_index_shard_state|shard_not_found|missing shards|all shards failed/;
 
 /** An error in a response. */
-interface Problem {
+interface ElasticError {
   readonly type?: string;
   readonly reason?: string;
-  readonly root_cause?: readonly Problem[];
+  readonly root_cause?: readonly ElasticError[];
 }
 
-/** The parts of all responses that report failures. */
-interface Outcome {
-  readonly error?: Problem;
-  readonly docs?: readonly Outcome[];
+/** The fields with which a response reports a failure. */
+interface FailureFields {
+  readonly error?: ElasticError;
+  readonly docs?: readonly FailureFields[];
   readonly timed_out?: boolean;
   readonly _shards?: { readonly failed: number };
 }
 
-/** The place of a write in the history of its shard. */
+/** The version of a document: the position of its last write in the history of its shard. */
 export interface Version {
-  /** Grows with each write. */
+  /** The sequence number, which increases with each write to the shard. */
   readonly _seq_no: number;
-  /** Grows when the shard gets another primary. */
+  /** The primary term, which increases when the shard gets a new primary. */
   readonly _primary_term: number;
 }
 
-/** The result of an action. */
+/** The result of one bulk action: the document's new version, or the reason why nothing was written. */
 export type Written = Version | "conflict" | "no index";
 
 /**
- * Reads an address.
+ * Parses the address of a cluster.
  *
- * @throws {TypeError} If it is invalid.
+ * @throws {TypeError} If the address is invalid.
  */
 export function parseElasticAddress(address: string): Address {
   const parsed = parseAddress(address, {
@@ -71,7 +75,7 @@ export function parseElasticAddress(address: string): Address {
   return { ...parsed, secure, servers: parsed.servers.map((server) => ({ ...server, secure })) };
 }
 
-/** Asks the nodes of a cluster. Methods reject with an `EngineError`. */
+/** Sends requests to the nodes of a cluster. Methods reject with an `EngineError`. */
 export class ElasticClient {
   readonly #cluster: HttpCluster;
   readonly #headers: Readonly<Record<string, string>>;
@@ -98,40 +102,52 @@ export class ElasticClient {
       { platform, fallback: tls },
     );
     const fetch = reloadingFetch(fetchOf(platform, files.current), { files, clock });
-    const key = platform.env("ELASTICSEARCH_API_KEY");
+    const apiKey = platform.env("ELASTICSEARCH_API_KEY");
     const authorization = user + password === ""
-      ? key && `ApiKey ${key.trim()}`
+      ? apiKey && `ApiKey ${apiKey.trim()}`
       : `Basic ${toBase64(utf8(`${user}:${password}`))}`;
-    const cluster = new HttpCluster({ engine: "Elasticsearch", servers, ping: "/", judge, fetch, clock });
+    const cluster = new HttpCluster({
+      engine: "Elasticsearch",
+      servers,
+      ping: "/",
+      judge: classifyFailure,
+      fetch,
+      clock,
+    });
     return new ElasticClient(cluster, authorization ? { authorization } : {}, clock);
   }
 
-  /** Sends a request that may run twice. Returns `undefined` if its index does not exist. A partial result is an error. */
+  /**
+   * Sends a request that is safe to repeat. Returns `undefined` if the index does not exist. A partial result counts as
+   * an error.
+   */
   async ask<T>(request: HttpRequest): Promise<T | undefined> {
     for (let tries = 1;; tries++) {
-      const body = this.#cluster.json<Outcome>(
+      const body = this.#cluster.json<FailureFields>(
         await this.#cluster.read({ ...request, headers: this.#headers }),
       );
       const { error, timed_out, _shards } = body.docs?.[0] ?? body;
       if (error?.type === "index_not_found_exception") return undefined;
       if (error === undefined && !timed_out && !_shards?.failed) return body as T;
       if (error?.type === "resource_already_exists_exception") return body as T;
-      const reason = error === undefined ? "some shards have not responded" : describe(error);
+      const reason = error === undefined ? "some shards have not responded" : describeError(error);
       if (error?.type === "security_exception") throw this.error("denied", reason);
       if (error?.type === "index_closed_exception") throw this.error("refused", reason);
-      if (error !== undefined && !NO_SHARD.test(reason) || tries === STARTING.tries) {
+      if (
+        error !== undefined && !SHARD_UNAVAILABLE_PATTERN.test(reason) || tries === SHARD_START_RETRY.tries
+      ) {
         throw this.error("unreachable", reason);
       }
-      await sleep(this.#clock, STARTING.pause, request);
+      await sleep(this.#clock, SHARD_START_RETRY.pause, request);
     }
   }
 
   /**
-   * Sends actions of the bulk API, at most once, and returns the result of each. The API for single documents will not do:
-   * its deletes have no body, so that `fetch` may repeat them, and its URLs cannot name the id `..`.
+   * Sends actions of the bulk API, at most once, and returns the result of each action. The API for single documents is
+   * unsuitable: its deletes have no body, so `fetch` may repeat them, and its URLs cannot contain the id `..`.
    */
   async write(lines: readonly object[], { signal, progressed }: HttpWait = {}): Promise<Written[]> {
-    // Without require_alias, the server would create a missing index, with a mapping of its own.
+    // Without `require_alias`, the server would create a missing index itself, with a mapping that is not muon's.
     const path = "/_bulk?require_alias=true&timeout=4s";
     const response = await this.#cluster.write({
       method: "POST",
@@ -141,18 +157,18 @@ export class ElasticClient {
       progressed,
       headers: this.#headers,
     });
-    type Item = Version & Outcome & { readonly status: number };
+    type Item = Version & FailureFields & { readonly status: number };
     const { items = [] } = this.#cluster.json<{ readonly items?: readonly Record<string, Item>[] }>(response);
     if (items.length === 0) throw this.error("unknown", `${response.status} ${reasonIn(response.text)}`);
-    return items.flatMap((one) => Object.values(one)).map((item) => {
+    return items.flatMap((itemByAction) => Object.values(itemByAction)).map((item) => {
       if (item.error === undefined) return item;
       if (item.error.type === "version_conflict_engine_exception") return "conflict";
       if (item.error.type === "index_not_found_exception") return "no index";
-      throw this.error(failureOf(item.status, describe(item.error)), describe(item.error));
+      throw this.error(failureOf(item.status, describeError(item.error)), describeError(item.error));
     });
   }
 
-  /** Returns the error for a response that has not the form of its request. */
+  /** Returns the error for a response with an unexpected format, which suggests that the server is not Elasticsearch. */
   stranger(): EngineError {
     return this.error("refused", "the response is not the expected one. Is it Elasticsearch?");
   }
@@ -163,11 +179,11 @@ export class ElasticClient {
   }
 }
 
-function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+function classifyFailure({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
   if (status === 200) return undefined;
   const reason = reasonIn(text);
   if (/^(index_not_found|resource_already_exists)_exception/.test(reason)) return undefined;
-  if (status === 503 && NO_SHARD.test(reason)) return undefined;
+  if (status === 503 && SHARD_UNAVAILABLE_PATTERN.test(reason)) return undefined;
   return [failureOf(status, reason), `${status} ${reason}`];
 }
 
@@ -175,22 +191,23 @@ function failureOf(status: number, reason: string): Failure {
   if (status === 401) return "login";
   if (/disk usage exceeded|read-only-allow-delete|maximum.* shards open/.test(reason)) return "full";
   if (status === 403) return "denied";
-  // A replica may be what is overloaded, after the primary has written.
+  // Even with 429, the outcome is unknown: the overloaded node may be a replica, after the primary has applied the
+  // write.
   return status >= 500 || status === 429 || status === 408 ? "unknown" : "refused";
 }
 
 function reasonIn(text: string): string {
   try {
     const { error } = JSON.parse(text);
-    if (typeof error.type === "string") return describe(error);
+    if (typeof error.type === "string") return describeError(error);
   } catch {
-    // A proxy has responded.
+    // The body is not an Elasticsearch error in JSON, so a proxy has responded.
   }
   return text.slice(0, 200).trim();
 }
 
-function describe({ type, reason, root_cause: [cause] = [] }: Problem): string {
-  const more = cause === undefined || cause.type === type ? "" : ` (${describe(cause)})`;
-  // The preview quotes a value, which may be a secret.
-  return `${type}: ${reason?.replace(/ Preview of field's value.*/s, "").slice(0, 300)}${more}`;
+function describeError({ type, reason, root_cause: [cause] = [] }: ElasticError): string {
+  const causeText = cause === undefined || cause.type === type ? "" : ` (${describeError(cause)})`;
+  // Remove the preview from the message, because it quotes a field's value, which may be a secret.
+  return `${type}: ${reason?.replace(/ Preview of field's value.*/s, "").slice(0, 300)}${causeText}`;
 }

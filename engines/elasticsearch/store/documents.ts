@@ -9,37 +9,40 @@ import type { ElasticClient, Version } from "./client.ts";
 import { aliasOf, type Document, revisionOf, valueOf } from "./format.ts";
 import { type Place, prefixOf } from "../../../os/store/drivers/rows.ts";
 
-/** The action that searches, and fails if a shard does not respond. */
+/** The path of the search API, with the option that makes a search fail if a shard does not respond. */
 export const SEARCH = "_search?allow_partial_search_results=false";
 
 /** A document that was read. */
 export interface Hit extends Version {
-  /** Its key within the table. */
+  /** The document's key within its table. */
   readonly _id: string;
-  /** Its content. */
+  /** The document's content. */
   readonly _source: Document;
 }
 
 /** A write of one document. */
 export interface Write extends Place {
-  /** `null` deletes it. */
+  /** The new content, or `null` to delete the document. */
   readonly document: Document | null;
-  /** The version that it must have; `null`: it must not exist. */
+  /**
+   * The version that the stored document must have. `null` requires that it does not exist, and `undefined` sets no
+   * condition.
+   */
   readonly version: Version | null | undefined;
 }
 
-/** The documents of all tables of a store. */
+/** Reads and searches the documents of all tables of a store. */
 export class Documents {
   readonly #client: ElasticClient;
   readonly #prefix: string;
 
-  /** @param prefix What the names of all aliases begin with. */
+  /** @param prefix The prefix of the names of all aliases. */
   constructor(client: ElasticClient, prefix: string) {
     this.#client = client;
     this.#prefix = prefix;
   }
 
-  /** Returns the path of an action on a table. */
+  /** Returns the URL path of an API, such as `_mget`, for the index of a table. */
   path(table: string, action: string): string {
     return `/${aliasOf(this.#prefix, table)}/${action}`;
   }

@@ -1,5 +1,5 @@
 /**
- * The store `elasticsearch`, also for OpenSearch: one index for each table, behind an alias.
+ * The `elasticsearch` store, which also works with OpenSearch. Each table is one index, accessed through an alias.
  *
  * @module
  */
@@ -28,7 +28,7 @@ import { Documents, type Hit, SEARCH, type Write } from "./documents.ts";
 import { Indexes, type IndexesOptions } from "./indexes.ts";
 import { Sweeper } from "./sweeper.ts";
 
-interface Options extends Pick<IndexesOptions, "prefix" | "refreshes"> {
+interface ElasticDbOptions extends Pick<IndexesOptions, "prefix" | "refreshes"> {
   readonly system: System;
   readonly log: Logger;
 }
@@ -40,14 +40,14 @@ class ElasticDb implements Db {
     ...{ watch: false, revisions: "key", unindexed: false },
   };
   readonly #client: ElasticClient;
-  readonly #options: Options;
+  readonly #options: ElasticDbOptions;
   readonly #documents: Documents;
   readonly #indexes: Indexes;
   readonly #sweeper: Sweeper;
   readonly #pageSizes = new PageSizes();
   readonly #closing = new AbortController();
 
-  constructor(client: ElasticClient, options: Options) {
+  constructor(client: ElasticClient, options: ElasticDbOptions) {
     this.#client = client;
     this.#options = options;
     const closing = this.#closing.signal;
@@ -57,9 +57,9 @@ class ElasticDb implements Db {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const place = placeOf(key);
-    const hit = this.#alive(await this.#documents.read(place, options));
-    return hit && this.#documents.entryOf(place.table, hit);
+    const location = placeOf(key);
+    const hit = this.#unlessExpired(await this.#documents.read(location, options));
+    return hit && this.#documents.entryOf(location.table, hit);
   }
 
   async commit(
@@ -69,35 +69,38 @@ class ElasticDb implements Db {
     const step = onlyStep(this.name, steps);
     if (step === undefined) return 0;
     const { value, revision, ttl, keepTtl } = step;
-    const place = placeOf(step.key);
+    const location = placeOf(step.key);
     const { clock, random } = this.#options.system;
-    const until = ttl === undefined ? undefined : Math.ceil(clock.wall() + ttl);
-    if (ttl !== undefined) this.#sweeper.sweepLater(place.table);
-    const write = Math.floor(random.next() * Number.MAX_SAFE_INTEGER);
-    const change = async (version: Write["version"], expires: number | undefined) => {
-      const document = value ? documentOf(value, { key: place.id, expires, write }) : null;
-      const written = await this.#write({ ...place, document, version }, { signal, progressed });
+    const expiresAt = ttl === undefined ? undefined : Math.ceil(clock.wall() + ttl);
+    if (ttl !== undefined) this.#sweeper.sweepLater(location.table);
+    const writeId = Math.floor(random.next() * Number.MAX_SAFE_INTEGER);
+    const tryWrite = async (version: Write["version"], expires: number | undefined) => {
+      const document = value ? documentOf(value, { key: location.id, expires, write: writeId }) : null;
+      const written = await this.#write({ ...location, document, version }, { signal, progressed });
       return written && (value ? this.#documents.revisionOf(written, expires) : 0);
     };
 
-    // Most writes need no read.
-    const expected = revision === 0 && value ? null : revision ? versionOf(revision) : undefined;
-    if (value !== undefined && !keepTtl && (revision === undefined || expected !== undefined)) {
-      const result = await change(expected, until);
+    // First try to write without reading the document, which is enough for most writes.
+    const expectedVersion = revision === 0 && value ? null : revision ? versionOf(revision) : undefined;
+    if (value !== undefined && !keepTtl && (revision === undefined || expectedVersion !== undefined)) {
+      const result = await tryWrite(expectedVersion, expiresAt);
       if (result !== undefined) return result;
     }
     for (;;) {
-      const found = await this.#documents.read(place, { signal, progressed });
-      const notes = found?._source.muon;
-      // After a failover, the cluster repeats a write, which then conflicts with itself.
-      if (notes?.write === write) return this.#documents.entryOf(place.table, found!).revision;
-      const old = this.#alive(found);
-      const current = old === undefined ? 0 : this.#documents.entryOf(place.table, old).revision;
-      if (revision !== undefined && revision !== current) return undefined;
-      if (!value && old === undefined || value === undefined && ttl === undefined) return current;
+      const found = await this.#documents.read(location, { signal, progressed });
+      const metadata = found?._source.muon;
+      // If the document has this write's id, the write has succeeded. After a failover, the cluster repeats a write,
+      // which then conflicts with itself.
+      if (metadata?.write === writeId) return this.#documents.entryOf(location.table, found!).revision;
+      const liveHit = this.#unlessExpired(found);
+      const currentRevision = liveHit === undefined
+        ? 0
+        : this.#documents.entryOf(location.table, liveHit).revision;
+      if (revision !== undefined && revision !== currentRevision) return undefined;
+      if (!value && liveHit === undefined || value === undefined && ttl === undefined) return currentRevision;
       const result = value === undefined
-        ? await this.#rewrite(place.table, old!, { expires: until, signal })
-        : await change(found ?? null, keepTtl && old ? notes?.expires : until);
+        ? await this.#changeExpiry(location.table, liveHit!, { expires: expiresAt, signal })
+        : await tryWrite(found ?? null, keepTtl && liveHit ? metadata?.expires : expiresAt);
       if (result !== undefined) return result;
     }
   }
@@ -141,11 +144,14 @@ class ElasticDb implements Db {
     return this.#options.system.clock.wall();
   }
 
-  #alive(hit: Hit | undefined): Hit | undefined {
+  #unlessExpired(hit: Hit | undefined): Hit | undefined {
     return (hit?._source.muon?.expires ?? Infinity) > this.#now() ? hit : undefined;
   }
 
-  /** Returns `undefined` if the document has another version. */
+  /**
+   * Writes a document, and creates its index if necessary. Returns the new version, or `undefined` if the document does
+   * not have the expected version.
+   */
   async #write(write: Write, options: KvOptions): Promise<Version | undefined> {
     const { table, document, version } = write;
     const alias = aliasOf(this.#options.prefix, table);
@@ -162,8 +168,11 @@ class ElasticDb implements Db {
     return result === "conflict" ? undefined : result;
   }
 
-  /** Writes a document again, and keeps its revision. Returns that, or `undefined` if the document has changed. */
-  async #rewrite(
+  /**
+   * Writes a document again with a new expiry, and keeps its revision. Returns the revision, or `undefined` if the
+   * document has changed in the meantime.
+   */
+  async #changeExpiry(
     table: string,
     hit: Hit,
     { expires, signal }: KvOptions & { readonly expires: number | undefined },
@@ -193,31 +202,35 @@ class ElasticDb implements Db {
 
   async *#entries(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvDumped, void> {
     const tables = await tablesWith(prefix, async () => {
-      // With closed indexes: reading one fails, and a backup must not leave it out.
+      // Include closed indexes, so that reading one fails. Otherwise, a backup would silently omit its table.
       const mappings = await this.#indexes.mappings(
         `/${this.#options.prefix}.*/_mapping?expand_wildcards=open,closed`,
       );
       return [...new Set(mappings?.flatMap(({ _meta }) => _meta?.muon?.table ?? []))];
     });
-    // The few keys without a table belong between the tables.
-    const loose = tables.includes("") ? await Array.fromAsync(this.#rows("", prefix, options)) : [];
-    for (const start of tables.filter((table) => table !== "").map(prefixOf).sort(byUtf8)) {
-      while (loose.length > 0 && byUtf8(loose[0]!.key, start) < 0) yield loose.shift()!;
-      yield* this.#rows(start.slice(0, -1), prefix, options);
+    // Load the few keys that have no table, and yield each at its sorted position between the tables.
+    const tablelessEntries = tables.includes("")
+      ? await Array.fromAsync(this.#rows("", prefix, options))
+      : [];
+    for (const tablePrefix of tables.filter((table) => table !== "").map(prefixOf).sort(byUtf8)) {
+      while (tablelessEntries.length > 0 && byUtf8(tablelessEntries[0]!.key, tablePrefix) < 0) {
+        yield tablelessEntries.shift()!;
+      }
+      yield* this.#rows(tablePrefix.slice(0, -1), prefix, options);
     }
-    yield* loose;
+    yield* tablelessEntries;
   }
 
   async *#rows(
     table: string,
-    whole: string,
+    fullPrefix: string,
     { after = "", signal, progressed }: KvListOptions,
   ): AsyncGenerator<KvDumped, void> {
-    const start = prefixOf(table);
-    if (!after.startsWith(start) && byUtf8(after, start) > 0) return;
+    const tablePrefix = prefixOf(table);
+    if (!after.startsWith(tablePrefix) && byUtf8(after, tablePrefix) > 0) return;
     if (!await this.#indexes.prepare({ table, where: [] }, signal)) return;
-    const prefix = whole.slice(start.length);
-    for (let key = after.startsWith(start) ? after.slice(start.length) : "";;) {
+    const prefix = fullPrefix.slice(tablePrefix.length);
+    for (let key = after.startsWith(tablePrefix) ? after.slice(tablePrefix.length) : "";;) {
       const now = this.#now();
       const search = searchOf({ where: [], after: { key, value: null }, prefix }, now);
       const size = this.#pageSizes.next(table);

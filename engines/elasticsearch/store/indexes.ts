@@ -15,12 +15,18 @@ import { aliasOf, documentOf, fieldMapping, mappingOf, unindexed } from "./forma
 import { Declared, SharedWork } from "../../../os/store/drivers/rows.ts";
 import type { Documents, Hit } from "./documents.ts";
 
-/** Most documents that are indexed at a time, and about the most bytes of their values in one request. */
-const BULK = { documents: 2_048, bytes: 2 ** 22 } as const;
-/** How long a query waits for that before it says so, in ms: less than a table waits for the store. */
-const INDEXING = 3_500;
-/** How long queries rely on a check of their table, in ms. */
-const CHECKED = 1_000;
+/**
+ * The limits of reindexing: the maximum number of documents in one batch, and the approximate maximum size of their
+ * values in one request, in bytes.
+ */
+const REINDEX_BATCH = { documents: 2_048, bytes: 2 ** 22 } as const;
+/**
+ * How long a query waits for reindexing before it fails with an error that explains the delay, in ms. This is shorter
+ * than the time for which a table waits for the store.
+ */
+const REINDEX_WAIT = 3_500;
+/** How long queries trust the last check that their table is fully indexed, in ms. */
+const CHECK_TTL = 1_000;
 
 interface Mapping {
   readonly _meta?: { readonly muon?: { readonly format: number; readonly table: string } };
@@ -29,13 +35,13 @@ interface Mapping {
 
 /** Options of {@link Indexes}. */
 export interface IndexesOptions {
-  /** The store, for errors about queries. */
+  /** The store, which errors about invalid queries refer to. */
   readonly db: Db;
-  /** What the names of all aliases begin with. */
+  /** The prefix of the names of all aliases. */
   readonly prefix: string;
-  /** Whether a search first makes all writes visible. */
+  /** Whether each search first refreshes the index, so that it sees all writes. */
   readonly refreshes: boolean;
-  /** Times the checks of tables. */
+  /** Provides the clock that times the checks of tables. */
   readonly system: Pick<System, "clock">;
   /** Aborted when the store closes. */
   readonly closing: AbortSignal;
@@ -46,13 +52,13 @@ export class Indexes {
   readonly #client: ElasticClient;
   readonly #documents: Documents;
   readonly #options: IndexesOptions;
-  readonly #creating = new SharedWork<unknown>();
-  readonly #checking = new SharedWork<readonly string[] | undefined>();
-  /** By table: the fields whose index was complete, and when. */
-  readonly #checked = new Map<string, { readonly fields: readonly string[]; readonly at: number }>();
-  readonly #declared = new Declared();
-  /** The tables whose check has found documents to write again. */
-  readonly #behind = new Set<string>();
+  readonly #indexCreations = new SharedWork<unknown>();
+  readonly #runningChecks = new SharedWork<readonly string[] | undefined>();
+  /** The last completed check of each table: the fields that were fully indexed, and the time of the check. */
+  readonly #lastChecks = new Map<string, { readonly fields: readonly string[]; readonly at: number }>();
+  readonly #declaredIndexes = new Declared();
+  /** The tables whose latest check has found documents that must be reindexed. */
+  readonly #tablesToReindex = new Set<string>();
 
   constructor(client: ElasticClient, documents: Documents, options: IndexesOptions) {
     this.#client = client;
@@ -62,34 +68,39 @@ export class Indexes {
 
   /** Makes a field of a table searchable. */
   async add(table: string, field: string): Promise<void> {
-    if (this.#recentFields(table)?.includes(field)) return this.#declared.add(table, field);
+    if (this.#recentFields(table)?.includes(field)) return this.#declaredIndexes.add(table, field);
     const fields = await this.#fieldsOf(table);
     if (fields === undefined) await this.create(table);
-    if (!fields?.includes(field)) await this.#map(table, [field]);
-    this.#declared.add(table, field);
-    // A check that is under way may have read the mapping before the change.
-    if (!(await this.#checkSoon(table))?.includes(field)) await this.#checkSoon(table);
+    if (!fields?.includes(field)) await this.#addToMapping(table, [field]);
+    this.#declaredIndexes.add(table, field);
+    // Check a second time if the field is missing: a check that was already running may have read the mapping before
+    // the change.
+    if (!(await this.#checkWithTimeout(table))?.includes(field)) await this.#checkWithTimeout(table);
   }
 
   /** Creates the index of a table, and its alias. */
   create(table: string): Promise<unknown> {
     const alias = aliasOf(this.#options.prefix, table);
-    const body = { aliases: { [alias]: {} }, mappings: mappingOf(table, this.#declared.of(table)) };
-    return this.#creating.run(table, () => this.#client.ask({ method: "PUT", path: `/${alias}@1`, body }));
+    const body = { aliases: { [alias]: {} }, mappings: mappingOf(table, this.#declaredIndexes.of(table)) };
+    return this.#indexCreations.run(
+      table,
+      () => this.#client.ask({ method: "PUT", path: `/${alias}@1`, body }),
+    );
   }
 
-  /** Runs the search for a query. Returns `undefined` if its table does not exist. */
+  /** Prepares the table, and then runs the search for a query. Returns `undefined` if the table does not exist. */
   async query<T>(query: DbFilter, search: () => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
     const attempt = async () => await this.prepare(query, signal) ? await search() : undefined;
     return await attempt().catch((error) => {
-      // The index was deleted since its check, and created again by a writer that knows fewer fields.
+      // If a mapping is missing, check the table again and retry. The index was deleted since the last check, and
+      // recreated by a writer that knows fewer fields.
       if (!/No mapping found/.test(error?.message)) throw error;
-      this.#checked.delete(query.table);
+      this.#lastChecks.delete(query.table);
       return attempt();
     });
   }
 
-  /** Gets a table ready for a query. Returns whether it exists. */
+  /** Prepares a table for a query. Returns whether the table exists. */
   async prepare(
     query: DbFilter & Pick<DbQuery, "order">,
     signal: AbortSignal | undefined,
@@ -100,9 +111,13 @@ export class Indexes {
       fields === undefined ||
       [...where, ...order ? [order] : []].some(({ field }) => !fields!.includes(field))
     ) {
-      fields = await untilAborted(this.#checkSoon(table), signal);
+      fields = await untilAborted(this.#checkWithTimeout(table), signal);
     }
-    checkQuery(this.#options.db, query, (field) => (fields ?? this.#declared.of(table)).includes(field));
+    checkQuery(
+      this.#options.db,
+      query,
+      (field) => (fields ?? this.#declaredIndexes.of(table)).includes(field),
+    );
     if (fields !== undefined && this.#options.refreshes) await this.#documents.refresh(table, signal);
     return fields !== undefined;
   }
@@ -110,10 +125,10 @@ export class Indexes {
   /** Returns the mappings at a path, or `undefined` if there is no such index. */
   async mappings(path: string): Promise<Mapping[] | undefined> {
     const indexes = await this.#client.ask<Record<string, { mappings: Mapping }>>({ path });
-    return indexes && Object.values(indexes).map((one) => one?.mappings);
+    return indexes && Object.values(indexes).map((index) => index?.mappings);
   }
 
-  #map(table: string, fields: readonly string[]): Promise<unknown> {
+  #addToMapping(table: string, fields: readonly string[]): Promise<unknown> {
     return this.#client.ask({
       method: "PUT",
       path: this.#documents.path(table, "_mapping"),
@@ -122,60 +137,68 @@ export class Indexes {
   }
 
   #recentFields(table: string): readonly string[] | undefined {
-    const { fields, at = -Infinity } = this.#checked.get(table) ?? {};
-    return this.#options.system.clock.now() - at < CHECKED ? fields : undefined;
+    const { fields, at = -Infinity } = this.#lastChecks.get(table) ?? {};
+    return this.#options.system.clock.now() - at < CHECK_TTL ? fields : undefined;
   }
 
-  /** Waits for a check, but says why if that takes long. */
-  #checkSoon(table: string): Promise<readonly string[] | undefined> {
-    const late = new AbortController();
-    const timer = this.#options.system.clock.after(INDEXING, () => {
-      if (!this.#behind.has(table)) return;
+  /** Waits for a check of the table. If reindexing takes long, rejects with an error that explains the delay. */
+  #checkWithTimeout(table: string): Promise<readonly string[] | undefined> {
+    const timeout = new AbortController();
+    const timer = this.#options.system.clock.after(REINDEX_WAIT, () => {
+      if (!this.#tablesToReindex.has(table)) return;
       const rows = `rows of ${table} that another program has written, or that are older than an index`;
-      late.abort(this.#client.error("unreachable", `muon still indexes ${rows}. Try again later`));
+      timeout.abort(this.#client.error("unreachable", `muon still indexes ${rows}. Try again later`));
     });
-    return untilAborted(this.#check(table), late.signal).finally(() => timer.cancel());
+    return untilAborted(this.#checkAndReindex(table), timeout.signal).finally(() => timer.cancel());
   }
 
   /**
-   * Writes the documents again that a search would miss. It goes on if the caller stops waiting.
+   * Reindexes the documents of a table that a search would miss, by writing them again. Continues even if the caller
+   * stops waiting.
    *
    * @returns The fields with an index, or `undefined` if the table does not exist.
    */
-  #check(table: string): Promise<readonly string[] | undefined> {
-    return this.#checking.run(table, async () => {
-      this.#behind.delete(table);
+  #checkAndReindex(table: string): Promise<readonly string[] | undefined> {
+    return this.#runningChecks.run(table, async () => {
+      this.#tablesToReindex.delete(table);
       for (let size = PAGE;;) {
         const signal = AbortSignal.any([this.#options.closing]);
         const fields = await this.#fieldsOf(table);
         if (fields === undefined) return undefined;
-        const lost = this.#declared.of(table).filter((field) => !fields.includes(field));
-        if (lost.length > 0) await this.#map(table, lost);
-        fields.push(...lost);
-        if (this.#behind.has(table) || this.#options.refreshes) await this.#documents.refresh(table, signal);
+        const unmappedFields = this.#declaredIndexes.of(table).filter((field) => !fields.includes(field));
+        if (unmappedFields.length > 0) await this.#addToMapping(table, unmappedFields);
+        fields.push(...unmappedFields);
+        if (this.#tablesToReindex.has(table) || this.#options.refreshes) {
+          await this.#documents.refresh(table, signal);
+        }
         const hits = await this.#documents.search(table, { query: unindexed(fields), size }, { signal });
         if (hits.length === 0) {
-          this.#checked.set(table, { fields, at: this.#options.system.clock.now() });
+          this.#lastChecks.set(table, { fields, at: this.#options.system.clock.now() });
           return fields;
         }
-        this.#behind.add(table);
+        this.#tablesToReindex.add(table);
         const bytes = await this.#rewriteAll(table, hits);
-        size = bytes / hits.length * BULK.documents < BULK.bytes ? BULK.documents : PAGE;
+        size = bytes / hits.length * REINDEX_BATCH.documents < REINDEX_BATCH.bytes
+          ? REINDEX_BATCH.documents
+          : PAGE;
       }
     });
   }
 
-  /** Writes the documents again that have not changed, and keeps their revisions. Returns the bytes of their values. */
+  /**
+   * Writes the documents again with their current revisions, except those that have changed since they were read.
+   * Returns the total size of their values, in bytes.
+   */
   async #rewriteAll(table: string, hits: readonly Hit[]): Promise<number> {
     const lines: object[] = [];
-    let [bytes, sent] = [0, 0];
+    let [bytes, sentBytes] = [0, 0];
     for (const hit of hits) {
       const { value, revision } = this.#documents.entryOf(table, hit);
       const document = documentOf(value, { key: hit._id, expires: hit._source.muon?.expires, revision });
       lines.push(...this.#documents.linesOf({ table, id: hit._id, document, version: hit }));
-      if ((bytes += value.length) - sent < BULK.bytes && hit !== hits.at(-1)) continue;
+      if ((bytes += value.length) - sentBytes < REINDEX_BATCH.bytes && hit !== hits.at(-1)) continue;
       await this.#client.write(lines.splice(0));
-      sent = bytes;
+      sentBytes = bytes;
     }
     return bytes;
   }

@@ -1,5 +1,5 @@
 /**
- * Deletes expired rows, as the server has no expiry for documents.
+ * Deletes expired rows, because the server has no expiry for documents.
  *
  * @module
  */
@@ -13,24 +13,24 @@ import { expired } from "./format.ts";
 import type { Documents } from "./documents.ts";
 
 /** Time between two deletions of a table's expired rows, in ms. */
-const SWEEP = 60_000;
+const SWEEP_INTERVAL = 60_000;
 
 /** Options of {@link Sweeper}. */
 export interface SweeperOptions {
   /** Logs a sweep that has failed. */
   readonly log: Logger;
-  /** Tells which rows have expired. */
+  /** Provides the clock that decides which rows have expired. */
   readonly system: Pick<System, "clock">;
   /** Aborted when the store closes. */
   readonly closing: AbortSignal;
 }
 
-/** Sweeps the tables to which this process has written rows that expire. */
+/** Periodically deletes expired rows from each table to which this process has written a row with an expiry. */
 export class Sweeper {
   readonly #client: ElasticClient;
   readonly #documents: Documents;
   readonly #options: SweeperOptions;
-  readonly #sweeps = new Map<string, Timer>();
+  readonly #sweepTimers = new Map<string, Timer>();
 
   constructor(client: ElasticClient, documents: Documents, options: SweeperOptions) {
     this.#client = client;
@@ -40,17 +40,17 @@ export class Sweeper {
 
   /** Deletes the expired rows of a table from now on, once a minute. */
   sweepLater(table: string): void {
-    if (this.#sweeps.has(table) || this.#options.closing.aborted) return;
+    if (this.#sweepTimers.has(table) || this.#options.closing.aborted) return;
     const { system: { clock }, log } = this.#options;
     const sweep = () =>
       this.#sweep(table).catch((error) => log.debug("expired rows were not deleted", { table, error }))
-        .finally(() => this.#sweeps.delete(table) && this.sweepLater(table));
-    this.#sweeps.set(table, clock.after(SWEEP, sweep));
+        .finally(() => this.#sweepTimers.delete(table) && this.sweepLater(table));
+    this.#sweepTimers.set(table, clock.after(SWEEP_INTERVAL, sweep));
   }
 
   /** Cancels the sweeps that have not begun. */
   stop(): void {
-    for (const timer of this.#sweeps.values()) timer.cancel();
+    for (const timer of this.#sweepTimers.values()) timer.cancel();
   }
 
   async #sweep(table: string): Promise<void> {
