@@ -1,5 +1,6 @@
 /**
- * A small client for etcd 3.4 or later, by its JSON gateway: {@link https://etcd.io/docs/v3.6/dev-guide/api_grpc_gateway/}.
+ * A small client for etcd 3.4 or later, which uses etcd's JSON gateway:
+ * {@link https://etcd.io/docs/v3.6/dev-guide/api_grpc_gateway/}.
  *
  * @module
  */
@@ -17,10 +18,10 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { fromBase64, text, toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 
-/** Where a server is that runs on the same machine with its default settings. */
+/** The address of a local etcd server with default settings. */
 const DEFAULT_SERVER = "127.0.0.1:2379";
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "etcd",
   usage: "host:port, or https://user:password@host:port for TLS, or unix:///path",
   sockets: true,
@@ -29,14 +30,17 @@ const FORM: AddressForm = {
   urls: true,
 };
 
-/** The flags of the registry and the store. */
+/** The command-line flags that the etcd registry and the etcd store share. */
 export const ETCD_FLAGS = {
   etcd_username: { type: "string", help: "User for etcd", env: "ETCD_USERNAME" },
   etcd_password: { type: "string", help: "Password for etcd", env: "ETCD_PASSWORD" },
 } as const;
 
-/** etcd's messages, first match first. Source: `api/v3rpc/rpctypes/error.go` of etcd. */
-const FAILURES: readonly (readonly [RegExp, Failure, string?])[] = [
+/**
+ * Maps etcd's error messages to a kind of failure and optional advice. The first match wins. Source:
+ * `api/v3rpc/rpctypes/error.go` of etcd.
+ */
+const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure, string?])[] = [
   [/authentication failed|invalid auth token|user name is empty|revision (of|in) auth store is old/, "login"],
   [
     /CommonName of client/,
@@ -49,26 +53,26 @@ const FAILURES: readonly (readonly [RegExp, Failure, string?])[] = [
     "full",
     'Delete entries, then run "etcdctl compact", "defrag" and "alarm disarm"',
   ],
-  // Refused before they reach the log.
+  // etcd refuses these requests before they reach its Raft log, so they have had no effect.
   [/etcdserver: (no leader|too many requests|rpc not supported for learner)/, "unreachable"],
 ];
 
 /** Options of {@link EtcdClient}. */
 export interface EtcdOptions {
   /**
-   * The servers of a cluster: `host:port`, or `https://user:password@host:port` for TLS; several with commas between
-   * them.
+   * The servers of a cluster: `host:port`, or `https://user:password@host:port` for TLS. Separate several servers with
+   * commas.
    *
    * @default {"127.0.0.1:2379"}
    */
   readonly address?: string | undefined;
-  /** User, if the address has none. @default {no user} */
+  /** The user name, if the address contains none. @default {no user} */
   readonly username?: string | undefined;
-  /** Password, if the address has none. */
+  /** The password, if the address contains none. */
   readonly password?: string | undefined;
-  /** Sends the requests. */
+  /** The function that sends the HTTP requests. */
   readonly fetch: typeof globalThis.fetch;
-  /** Clock, for timeouts. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
 }
 
@@ -76,58 +80,58 @@ export interface EtcdOptions {
 export interface EtcdPair {
   /** The key. */
   readonly key: string;
-  /** The value. Empty if only keys were asked for. */
+  /** The value. Empty if the read requested only keys. */
   readonly value: Uint8Array;
   /** The store's revision when the key was last written. */
   readonly revision: string;
-  /** Id of the key's lease; `"0"`: none. */
+  /** The id of the key's lease, or `"0"` for none. */
   readonly lease: string;
 }
 
-/** Keys: one, or all that begin with `prefix`. */
+/** A range of keys: a single `key`, or all keys that begin with `prefix`. */
 export type EtcdRange = { readonly key: string } | { readonly prefix: string };
 
-/** A key as etcd sends it. Numbers of 64 bits are text. */
+/** A key and its value in etcd's wire format, in which 64-bit numbers are strings. */
 export interface RawPair {
   /** The key, in base64. */
   readonly key: string;
   /** The value, in base64. */
   readonly value?: string;
-  /** The revision of its last change. */
+  /** The revision of the key's last change. */
   readonly mod_revision: string;
-  /** Id of its lease. */
+  /** The id of the key's lease. */
   readonly lease?: string;
 }
 
 /** The response of `kv/range`. */
 export interface RawRange {
-  /** The store's state. */
+  /** The store's current revision, and the id of the cluster. */
   readonly header: { readonly revision: string; readonly cluster_id: string };
-  /** The keys. */
+  /** The keys that were found, with their values. */
   readonly kvs?: readonly RawPair[];
-  /** Whether the limit has left some out. */
+  /** Whether the range has more keys than the limit allowed. */
   readonly more?: boolean;
-  /** Number of keys in the range, whatever the limit and the filters are. */
+  /** The number of keys in the range, regardless of the limit and the filters. */
   readonly count?: string;
 }
 
 /** A change of a key. */
 export interface RawEvent {
-  /** A write has none. */
+  /** `"DELETE"` for a deletion. Absent for a write. */
   readonly type?: "DELETE";
   /** The key after the change. */
   readonly kv: RawPair;
 }
 
-/** A line of a stream. */
-interface Streamed<T> {
+/** One line of a streamed response. */
+interface StreamLine<T> {
   readonly result?: T;
   readonly error?: { readonly message?: string };
 }
 
-/** Asks a cluster. Methods reject with an `EngineError`. */
+/** Sends requests to an etcd cluster. Methods reject with an `EngineError`. */
 export class EtcdClient {
-  /** Addresses of the servers, without passwords, for messages. */
+  /** The addresses of the servers, without passwords, for error and log messages. */
   readonly servers: string;
   readonly #cluster: HttpCluster;
   readonly #user: { readonly name: string; readonly password: string } | undefined;
@@ -135,29 +139,36 @@ export class EtcdClient {
 
   /** @throws {TypeError} If the address is invalid. */
   constructor({ address = DEFAULT_SERVER, username, password, fetch, clock }: EtcdOptions) {
-    const { servers, ...login } = parseAddress(address, FORM);
+    const { servers, ...login } = parseAddress(address, ADDRESS_FORMAT);
     const name = login.user || username;
     this.#user = name ? { name, password: login.password || password || "" } : undefined;
-    this.#cluster = new HttpCluster({ engine: "etcd", servers, ping: "/version", judge, fetch, clock });
+    this.#cluster = new HttpCluster({
+      engine: "etcd",
+      servers,
+      ping: "/version",
+      judge: classifyFailure,
+      fetch,
+      clock,
+    });
     this.servers = this.#cluster.servers;
   }
 
-  /** Calls a method that may run any number of times, such as `kv/range`. */
+  /** Calls an API method that is safe to repeat, such as `kv/range`. */
   async call<T>(method: string, body: unknown, wait?: HttpWait): Promise<T> {
     const request = requestOf(method, body, wait);
-    return this.#cluster.json(await this.#loggedIn(request, (request) => this.#cluster.read(request)));
+    return this.#cluster.json(await this.#sendWithToken(request, (request) => this.#cluster.read(request)));
   }
 
-  /** Calls a method that must not run twice. Its failure is `unknown` if it may have run. */
+  /** Calls an API method that must not run twice. If the call fails but may have run, the error's failure is `unknown`. */
   async write<T>(method: string, body: unknown, wait?: HttpWait): Promise<T> {
     const request = requestOf(method, body, wait);
-    return this.#cluster.json(await this.#loggedIn(request, (request) => this.#cluster.write(request)));
+    return this.#cluster.json(await this.#sendWithToken(request, (request) => this.#cluster.write(request)));
   }
 
   /**
-   * Reads ranges of keys, at most 128. `keysOnly`: without the values.
+   * Reads at most 128 ranges of keys. With `keysOnly`, the values are left out.
    *
-   * @returns The keys, sorted, and the store's id, which changes if the cluster is created again.
+   * @returns The keys, sorted, and the cluster's id, which changes if the cluster is recreated.
    */
   async read(
     ranges: readonly EtcdRange[],
@@ -169,14 +180,14 @@ export class EtcdClient {
     );
     try {
       const success = requests.map((request_range) => ({ request_range }));
-      const all = await this.call<RawRange & { readonly responses?: { response_range: RawRange }[] }>(
+      const response = await this.call<RawRange & { readonly responses?: { response_range: RawRange }[] }>(
         "kv/txn",
         { success },
         { signal },
       );
-      return resultOf(all, all.responses?.map(({ response_range }) => response_range) ?? []);
+      return resultOf(response, response.responses?.map(({ response_range }) => response_range) ?? []);
     } catch (error) {
-      // A full etcd refuses even transactions that only read.
+      // If etcd is out of space, read each range separately: etcd then refuses even read-only transactions.
       if (failureOf(error) !== "full" || ranges.length === 0) throw error;
       const found = await Promise.all(
         requests.map((range) => this.call<RawRange>("kv/range", range, { signal })),
@@ -185,7 +196,10 @@ export class EtcdClient {
     }
   }
 
-  /** Writes a key, and returns its revision. A silent member may write it again, later. It is deleted with its lease. */
+  /**
+   * Writes a key, and returns its revision. The key is deleted when `lease` ends. A cluster member that did not respond
+   * may apply the same write again later.
+   */
   async put(key: string, value: Uint8Array, lease = "0"): Promise<string> {
     const body = { key: encodeKey(key), value: toBase64(value), lease };
     return (await this.call<Pick<RawRange, "header">>("kv/put", body)).header.revision;
@@ -199,15 +213,18 @@ export class EtcdClient {
     });
   }
 
-  /** Creates a lease for `ttl` ms, which etcd rounds up to seconds, and to its minimum of 2 or more. */
+  /**
+   * Creates a lease for `ttl` ms, and returns its id. The time is rounded up to whole seconds, and to etcd's minimum,
+   * which is 2 seconds or more.
+   */
   async grant(ttl: number, signal?: AbortSignal): Promise<string> {
     const body = { TTL: `${Math.ceil(ttl / 1_000)}` };
     return (await this.call<{ readonly ID: string }>("lease/grant", body, { signal })).ID;
   }
 
-  /** Renews a lease. Returns `false` if it has expired. */
+  /** Renews a lease. Returns `false` if the lease has expired. */
   async keepAlive(lease: string, signal?: AbortSignal): Promise<boolean> {
-    const response = await this.call<Streamed<{ readonly TTL?: string }>>(
+    const response = await this.call<StreamLine<{ readonly TTL?: string }>>(
       "lease/keepalive",
       { ID: lease },
       { signal },
@@ -221,50 +238,57 @@ export class EtcdClient {
   }
 
   /**
-   * Yields no changes as soon as none can be missed, and then the changes of the keys with a prefix. Ends or throws after
-   * an interruption. It does not notice if its member goes silent.
+   * Watches the keys with a prefix. Yields an empty list once the watch is established, and then each batch of changes.
+   * Ends or throws after an interruption, but does not notice if the cluster member just stops sending.
    */
   async *watch(prefix: string, signal: AbortSignal): AsyncGenerator<readonly RawEvent[], void> {
-    type Watched = {
+    type WatchResponse = {
       readonly events?: RawEvent[];
       readonly canceled?: boolean;
       readonly cancel_reason?: string;
     };
-    const end = new AbortController();
+    const controller = new AbortController();
     const body = { create_request: encodeRange({ prefix }) };
-    const own = AbortSignal.any([signal, end.signal]);
+    const watchSignal = AbortSignal.any([signal, controller.signal]);
     try {
-      const lines = await this.#loggedIn(requestOf("watch", body, { signal: own }), async (request) => {
-        const lines = this.#cluster.lines<Streamed<Watched>>({ ...request, signal: own });
-        try {
-          const { canceled, cancel_reason: reason = "" } = this.#resultOf(
-            (await lines.next()).value as Streamed<Watched> | undefined ?? {},
-          );
-          if (canceled) throw this.#cluster.error(...failureIn(reason) ?? ["unreachable", reason]);
-          return lines;
-        } catch (error) {
-          await lines.return();
-          throw error;
-        }
-      });
+      const lines = await this.#sendWithToken(
+        requestOf("watch", body, { signal: watchSignal }),
+        async (request) => {
+          const lines = this.#cluster.lines<StreamLine<WatchResponse>>({ ...request, signal: watchSignal });
+          try {
+            const { canceled, cancel_reason: reason = "" } = this.#resultOf(
+              (await lines.next()).value as StreamLine<WatchResponse> | undefined ?? {},
+            );
+            if (canceled) throw this.#cluster.error(...failureOfMessage(reason) ?? ["unreachable", reason]);
+            return lines;
+          } catch (error) {
+            await lines.return();
+            throw error;
+          }
+        },
+      );
       yield [];
       for await (const { result } of lines) {
         if (result === undefined || result.canceled) return;
         if (result.events !== undefined) yield result.events;
       }
     } finally {
-      end.abort();
+      controller.abort();
     }
   }
 
-  #resultOf<T>({ result, error }: Streamed<T>): T {
+  #resultOf<T>({ result, error }: StreamLine<T>): T {
     if (result !== undefined) return result;
     const reason = error?.message ?? "the response has ended early";
-    throw this.#cluster.error(...failureIn(reason) ?? ["unreachable", reason]);
+    throw this.#cluster.error(...failureOfMessage(reason) ?? ["unreachable", reason]);
   }
 
-  /** A token ends when it expires, and with JWT at any change of users or roles. etcd does nothing for an ended one. */
-  async #loggedIn<T>(request: HttpRequest, send: (request: HttpRequest) => Promise<T>): Promise<T> {
+  /**
+   * Sends a request with an auth token, and logs in again if the token is no longer valid. A token becomes invalid when
+   * it expires, and a JWT also at any change of users or roles. Retrying is safe, because etcd does not execute a
+   * request with an invalid token.
+   */
+  async #sendWithToken<T>(request: HttpRequest, send: (request: HttpRequest) => Promise<T>): Promise<T> {
     if (this.#user === undefined) return await send(request);
     for (let tries = 1;; tries++) {
       const token = this.#token ??= this.#authenticate();
@@ -274,16 +298,19 @@ export class EtcdClient {
           authorization ? { ...request, headers: { ...request.headers, authorization } } : request,
         );
       } catch (error) {
-        // For a watch, etcd 3.4 reports an ended token as a missing right.
-        const isEnded = failureOf(error) === "login" ||
+        // For a watch, etcd 3.4 reports an invalid token as "permission denied".
+        const isTokenInvalid = failureOf(error) === "login" ||
           (failureOf(error) === "denied" && request.path === "/v3/watch" && tries === 1);
-        if (!isEnded || tries === 3) throw error;
+        if (!isTokenInvalid || tries === 3) throw error;
         if (this.#token === token) this.#token = undefined;
       }
     }
   }
 
-  /** Returns `""` if the cluster has no users yet, so that they can be turned on while services run. */
+  /**
+   * Logs in, and returns the auth token. Returns `""` if the cluster has authentication disabled, so that an operator
+   * can enable it while services are running.
+   */
   async #authenticate(): Promise<string> {
     try {
       const response = await this.#cluster.read(requestOf("auth/authenticate", this.#user));
@@ -297,28 +324,29 @@ export class EtcdClient {
 }
 
 function requestOf(method: string, body: unknown, { signal, progressed }: HttpWait = {}): HttpRequest {
-  // A member that is cut off from the others then refuses at once, and ends its watches.
+  // Require a leader. With this header, a cluster member that is cut off from the others refuses requests at once, and
+  // ends its watches.
   const headers = { "grpc-metadata-hasleader": "true" };
   return { path: `/v3/${method}`, method: "POST", headers, body, signal, progressed };
 }
 
-function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+function classifyFailure({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
   if (status === 200) return undefined;
   let message = text.slice(0, 200);
   try {
     const body = JSON.parse(text);
     message = body.message ?? body.error.message;
   } catch {
-    // A proxy may respond with a page.
+    // Keep the plain text: a proxy may respond with a web page instead of JSON.
   }
   const reason = `${message} (${status})`;
   const isTemporary = status >= 500 || status === 408 || status === 499;
-  return failureIn(reason) ??
+  return failureOfMessage(reason) ??
     [status === 401 ? "login" : status === 403 ? "denied" : isTemporary ? "unknown" : "refused", reason];
 }
 
-function failureIn(reason: string): readonly [Failure, string] | undefined {
-  const [, failure, advice] = FAILURES.find(([pattern]) => pattern.test(reason)) ?? [];
+function failureOfMessage(reason: string): readonly [Failure, string] | undefined {
+  const [, failure, advice] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(reason)) ?? [];
   return failure && [failure, advice === undefined ? reason : `${reason}. ${advice}`];
 }
 
@@ -326,15 +354,15 @@ function encodeKey(key: string): string {
   return toBase64(utf8(key));
 }
 
-/** Returns keys as the fields `key` and `range_end` of a request. */
+/** Encodes a range of keys as the fields `key` and `range_end` of a request. */
 export function encodeRange(range: EtcdRange): { readonly key: string; readonly range_end?: string } {
   if ("key" in range) return { key: encodeKey(range.key) };
   const end = utf8(range.prefix).slice();
-  end[end.length - 1]!++; // No byte of UTF-8 is 255.
+  end[end.length - 1]!++; // Cannot overflow, because UTF-8 has no byte 255.
   return { key: encodeKey(range.prefix), range_end: toBase64(end) };
 }
 
-/** Returns a key as etcd has sent it, with its texts decoded. */
+/** Decodes a key and its value from etcd's wire format. */
 export function decodePair({ key, value, mod_revision: revision, lease = "0" }: RawPair): EtcdPair {
   return { key: text(fromBase64(key)), value: fromBase64(value ?? ""), revision, lease };
 }

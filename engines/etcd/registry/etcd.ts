@@ -22,29 +22,36 @@ import { ETCD_FLAGS, EtcdClient, type EtcdOptions, type EtcdPair } from "../clie
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 
-/** Keys that are read at once. etcd allows 128 operations in a transaction by default. */
-const WIDTH = 100;
-/** Largest record, in bytes. etcd takes requests of 1.5 MiB, in which values are base64. */
-const MAX_RECORD = 1_000_000;
-/** Time between two reads while etcd reports changes, in ms: in case that it does not. */
-const POLL = 30_000;
-/** Time between two reads while it cannot report them, and between two attempts to connect, in ms. */
-const RETRY = 1_000;
-/** How long a watch stays without a change, in ms. Then it moves to a new connection, in case its member has gone silent. */
-const QUIET = 8_000;
+/** The number of keys or ranges that one request reads. By default, etcd allows 128 operations in a transaction. */
+const READ_BATCH_SIZE = 100;
+/**
+ * The maximum size of a record, in bytes. etcd accepts requests of up to 1.5 MiB, in which values are encoded in
+ * base64.
+ */
+const MAX_RECORD_BYTES = 1_000_000;
+/** The time between two reads while a watch is active, in ms. These reads catch changes that the watch fails to report. */
+const POLL_INTERVAL = 30_000;
+/** The time between two reads while no watch is active, and between two attempts to start a watch, in ms. */
+const RETRY_DELAY = 1_000;
+/**
+ * How long a watch may go without a change, in ms. After that, it is restarted on a new connection, in case its cluster
+ * member has stopped responding.
+ */
+const WATCH_IDLE_TIMEOUT = 8_000;
 
 /** Options of {@link createEtcdRegistry}. */
 export interface EtcdRegistryOptions extends EtcdOptions {
-  /** Its keys are below `/muon/NAMESPACE/registry/`. @default {none} */
+  /** The namespace. Its keys are below `/muon/NAMESPACE/registry/`. @default {none} */
   readonly namespace?: string | undefined;
   /**
-   * Whether this process runs until it is stopped. If so, etcd reports changes over a connection that stays open, and
-   * would keep any other process from ending. If not, the registry reads once a second.
+   * Returns whether this process runs until it is stopped. If so, the registry watches for changes over a connection
+   * that stays open. If not, the registry polls once a second, because an open connection would keep the process from
+   * exiting.
    *
    * @default {() => true}
    */
   readonly stays?: () => boolean;
-  /** Logs invalid records, and when etcd cannot be reached. @default {SILENT} */
+  /** Receives a message when a record is invalid, or when etcd cannot be reached. @default {SILENT} */
   readonly log?: Logger;
 }
 
@@ -65,11 +72,11 @@ export function createEtcdRegistry(options: EtcdRegistryOptions): Registry {
     takesMore: true,
   });
   const { namespace, clock, log = SILENT } = options;
-  return createPolledRegistry(new EtcdBackend(options), { namespace, clock, log, poll: POLL });
+  return createPolledRegistry(new EtcdBackend(options), { namespace, clock, log, poll: POLL_INTERVAL });
 }
 
 /** A node that this process has registered. */
-interface Own {
+interface RegisteredNode {
   readonly record: ServiceRecord;
   readonly lease: string;
   readonly revision: string;
@@ -85,14 +92,14 @@ class EtcdBackend implements PolledBackend {
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #stays: () => boolean;
-  /** The records that were read, by key. */
-  readonly #known = new Map<
+  /** A cache of the records that were read, by key. */
+  readonly #cachedRecords = new Map<
     string,
     { readonly revision: string; readonly record: ServiceRecord | undefined }
   >();
-  readonly #own = new Map<string, Own>();
-  #cluster: string | undefined;
-  #following: AbortController | undefined;
+  readonly #registeredNodes = new Map<string, RegisteredNode>();
+  #clusterId: string | undefined;
+  #watchController: AbortController | undefined;
 
   constructor(options: EtcdRegistryOptions) {
     this.#client = new EtcdClient(options);
@@ -108,61 +115,64 @@ class EtcdBackend implements PolledBackend {
   async look(services?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
     const ranges = services === undefined ? [this.#root] : [...services].map((name) => this.#prefixOf(name));
     const found: EtcdPair[] = [];
-    let cluster = this.#cluster;
-    for (let at = 0; at < ranges.length; at += WIDTH) {
-      const part = ranges.slice(at, at + WIDTH).map((prefix) => ({ prefix }));
-      const read = await this.#client.read(part, { keysOnly: true });
+    let clusterId = this.#clusterId;
+    for (let offset = 0; offset < ranges.length; offset += READ_BATCH_SIZE) {
+      const batch = ranges.slice(offset, offset + READ_BATCH_SIZE).map((prefix) => ({ prefix }));
+      const read = await this.#client.read(batch, { keysOnly: true });
       found.push(...read.pairs);
-      cluster = read.cluster;
+      clusterId = read.cluster;
     }
-    this.anew = this.#cluster !== undefined && cluster !== this.#cluster;
-    this.#cluster = cluster;
+    this.anew = this.#clusterId !== undefined && clusterId !== this.#clusterId;
+    this.#clusterId = clusterId;
     if (services === undefined) {
       const keys = new Set(found.map(({ key }) => key));
-      for (const key of this.#known.keys()) if (!keys.has(key)) this.#known.delete(key);
+      for (const key of this.#cachedRecords.keys()) if (!keys.has(key)) this.#cachedRecords.delete(key);
     }
-    const changed = found.filter(({ key, revision }) => this.#known.get(key)?.revision !== revision);
-    for (let at = 0; at < changed.length; at += WIDTH) {
-      const { pairs } = await this.#client.read(changed.slice(at, at + WIDTH).map(({ key }) => ({ key })));
+    const changed = found.filter(({ key, revision }) => this.#cachedRecords.get(key)?.revision !== revision);
+    for (let offset = 0; offset < changed.length; offset += READ_BATCH_SIZE) {
+      const { pairs } = await this.#client.read(
+        changed.slice(offset, offset + READ_BATCH_SIZE).map(({ key }) => ({ key })),
+      );
       for (const pair of pairs) {
-        this.#known.set(pair.key, { revision: pair.revision, record: this.#parse(pair) });
+        this.#cachedRecords.set(pair.key, { revision: pair.revision, record: this.#parse(pair) });
       }
     }
     return found.flatMap(({ key }) => {
-      const record = this.#known.get(key)?.record;
-      // Names that differ only in "/" and "-" share a prefix.
+      const record = this.#cachedRecords.get(key)?.record;
+      // Compare the name too, because service names that differ only in "/" and "-" share a key prefix.
       return record !== undefined && (services?.has(record.name) ?? true) ? [record] : [];
     });
   }
 
   async put(record: ServiceRecord, ttl: number): Promise<void> {
     for (const node of record.nodes) {
-      const own = { ...record, nodes: [node] };
-      const value = utf8(JSON.stringify(own));
-      if (value.length > MAX_RECORD) {
+      const nodeRecord = { ...record, nodes: [node] };
+      const value = utf8(JSON.stringify(nodeRecord));
+      if (value.length > MAX_RECORD_BYTES) {
         throw new RangeError(
-          `Record of service "${record.name}" must fit into ${MAX_RECORD} bytes: it has ${value.length}; split the service`,
+          `Record of service "${record.name}" must fit into ${MAX_RECORD_BYTES} bytes: it has ${value.length}; split the service`,
         );
       }
-      const key = await this.#keyFor(record, node);
-      const before = this.#own.get(key);
-      const isAlive = before?.ttl === ttl && await this.#client.keepAlive(before.lease);
-      const lease = isAlive ? before.lease : await this.#client.grant(ttl);
+      const key = await this.#chooseKey(record, node);
+      const previous = this.#registeredNodes.get(key);
+      const canReuseLease = previous?.ttl === ttl && await this.#client.keepAlive(previous.lease);
+      const lease = canReuseLease ? previous.lease : await this.#client.grant(ttl);
       const revision = await this.#client.put(key, value, lease);
-      this.#own.set(key, { record: own, lease, revision, ttl });
+      this.#registeredNodes.set(key, { record: nodeRecord, lease, revision, ttl });
     }
   }
 
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
     for (const node of record.nodes) {
-      const key = [this.#keyOf(record, node), this.#secondKeyOf(record, node)].find((key) => {
-        const own = this.#own.get(key);
-        return own?.ttl === ttl && sameRecord(own.record, { ...record, nodes: [node] });
+      const key = [this.#keyOf(record, node), this.#versionedKeyOf(record, node)].find((key) => {
+        const registered = this.#registeredNodes.get(key);
+        return registered?.ttl === ttl && sameRecord(registered.record, { ...record, nodes: [node] });
       });
       if (key === undefined) return false;
-      const { lease, revision } = this.#own.get(key)!;
+      const { lease, revision } = this.#registeredNodes.get(key)!;
       const { pairs: [pair] } = await this.#client.read([{ key }], { keysOnly: true });
-      // A member that was silent may since have written an earlier record.
+      // Compare the revision too: a cluster member that did not respond to an earlier write may have applied that
+      // outdated record since.
       if (pair?.lease !== lease || pair.revision !== revision || !await this.#client.keepAlive(lease)) {
         return false;
       }
@@ -172,70 +182,75 @@ class EtcdBackend implements PolledBackend {
 
   async remove(record: ServiceRecord): Promise<void> {
     for (const node of record.nodes) {
-      const keys = [this.#keyOf(record, node), this.#secondKeyOf(record, node)];
+      const keys = [this.#keyOf(record, node), this.#versionedKeyOf(record, node)];
       for (const pair of (await this.#client.read(keys.map((key) => ({ key })))).pairs) {
         const { version, nodes: [found] } = this.#parse(pair) ?? { version: undefined, nodes: [] };
         const isSame = version === record.version && found?.id === node.id &&
           (node.address === "" || found.address === node.address);
         if (isSame) await this.#client.remove(pair);
-        const lease = this.#own.get(pair.key)?.lease;
+        const lease = this.#registeredNodes.get(pair.key)?.lease;
         if (!isSame || lease === undefined) continue;
-        this.#own.delete(pair.key);
-        // It would expire by itself.
+        this.#registeredNodes.delete(pair.key);
+        // Ignore a failure, because the lease expires by itself.
         await this.#client.revoke(lease).catch(() => {});
       }
     }
   }
 
-  watched(changed: () => void): void {
-    const { signal } = this.#following = new AbortController();
-    void this.#follow(changed, signal);
+  watched(onChange: () => void): void {
+    const { signal } = this.#watchController = new AbortController();
+    void this.#follow(onChange, signal);
   }
 
   unwatched(): void {
-    this.#following?.abort();
+    this.#watchController?.abort();
   }
 
-  async #follow(changed: () => void, signal: AbortSignal): Promise<void> {
+  async #follow(onChange: () => void, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (this.#stays() && await this.#watchUntilQuiet(changed, signal)) continue;
-      await sleep(this.#clock, RETRY, { signal, background: true }).catch(() => {});
-      if (!signal.aborted) changed();
+      if (this.#stays() && await this.#watchUntilIdle(onChange, signal)) continue;
+      await sleep(this.#clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
+      if (!signal.aborted) onChange();
     }
-  }
-
-  /** Returns `false` if the watch has failed. */
-  async #watchUntilQuiet(changed: () => void, signal: AbortSignal): Promise<boolean> {
-    const quiet = new AbortController();
-    const stop = () => quiet.abort();
-    let timer = this.#clock.after(QUIET, stop);
-    signal.addEventListener("abort", stop);
-    try {
-      // The first response says that the watch has begun: something may have changed before.
-      for await (const _ of this.#client.watch(this.#root, quiet.signal)) {
-        timer.cancel();
-        timer = this.#clock.after(QUIET, stop);
-        changed();
-      }
-    } catch {
-      // Reads fail, too, and log that.
-    }
-    timer.cancel();
-    signal.removeEventListener("abort", stop);
-    return quiet.signal.aborted;
   }
 
   /**
-   * Returns the key for a node. Go Micro's keys have no version. If the same node already serves another version of the
-   * service, the key gets one.
+   * Watches until no change has arrived for {@link WATCH_IDLE_TIMEOUT}, or until `signal` aborts. Returns `false` if
+   * the watch has failed.
    */
-  async #keyFor(record: ServiceRecord, node: Node): Promise<string> {
+  async #watchUntilIdle(onChange: () => void, signal: AbortSignal): Promise<boolean> {
+    const idle = new AbortController();
+    const stop = () => idle.abort();
+    let timer = this.#clock.after(WATCH_IDLE_TIMEOUT, stop);
+    signal.addEventListener("abort", stop);
+    try {
+      // Report a change even for the first response, which only confirms the watch: something may have changed before
+      // the watch began.
+      for await (const _ of this.#client.watch(this.#root, idle.signal)) {
+        timer.cancel();
+        timer = this.#clock.after(WATCH_IDLE_TIMEOUT, stop);
+        onChange();
+      }
+    } catch {
+      // Do not log here: the registry's reads fail too, and they log the error.
+    }
+    timer.cancel();
+    signal.removeEventListener("abort", stop);
+    return idle.signal.aborted;
+  }
+
+  /**
+   * Returns the key under which to register a node. Go Micro's keys contain no version. If the same node already serves
+   * another version of the service, the version is appended to the key.
+   */
+  async #chooseKey(record: ServiceRecord, node: Node): Promise<string> {
     const key = this.#keyOf(record, node);
     const { pairs: [pair] } = await this.#client.read([{ key }]);
-    const there = pair === undefined ? undefined : this.#parse(pair);
-    return there === undefined || (there.name === record.name && there.version === record.version)
+    const storedRecord = pair === undefined ? undefined : this.#parse(pair);
+    return storedRecord === undefined ||
+        (storedRecord.name === record.name && storedRecord.version === record.version)
       ? key
-      : this.#secondKeyOf(record, node);
+      : this.#versionedKeyOf(record, node);
   }
 
   #parse({ key, value }: EtcdPair): ServiceRecord | undefined {
@@ -255,7 +270,7 @@ class EtcdBackend implements PolledBackend {
     return this.#prefixOf(name) + id.replaceAll("/", "-");
   }
 
-  #secondKeyOf(record: ServiceRecord, node: Node): string {
+  #versionedKeyOf(record: ServiceRecord, node: Node): string {
     return `${this.#keyOf(record, node)}@${encodeURIComponent(`${record.name} ${record.version}`)}`;
   }
 }

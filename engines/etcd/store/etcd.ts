@@ -1,6 +1,6 @@
 /**
- * The store `etcd`, by its JSON gateway, so that no package is needed.
- * Source: {@link https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/ | etcd's gRPC gateway}.
+ * The `etcd` store. It uses etcd's JSON gateway, so that it needs no package. Source:
+ * {@link https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/ | etcd's gRPC gateway}.
  *
  * @module
  */
@@ -44,36 +44,36 @@ import {
 } from "../../../os/store/written_since.ts";
 
 /**
- * After so long without a change, a watch checks that it has missed none, in ms. The time grows with its number of keys
- * and with the number of watches, which limits the load.
+ * How long a watch may go without a change before it checks whether it has missed any, in ms. To limit the load, the
+ * time grows with the number of watched keys and with the number of watches.
  */
-const QUIET = { least: 3_000, perKey: 1, perWatch: 20 } as const;
-/** How long a change that the check has found may still be on its way, in ms. */
-const GRACE = 1_000;
+const IDLE_CHECK_DELAY = { least: 3_000, perKey: 1, perWatch: 20 } as const;
+/** How long a watch waits for a change that its check has found, before it treats the change as missed, in ms. */
+const LATE_CHANGE_GRACE = 1_000;
 
 /** Options of {@link EtcdKv}. */
 export interface EtcdKvOptions extends EtcdOptions {
-  /** Before each key, so that muon's entries are apart from others. @default {"muon/"} */
+  /** The prefix of each key, which separates muon's entries from other data. @default {"muon/"} */
   readonly prefix?: string;
-  /** Logs when a watch has missed changes. @default {SILENT} */
+  /** Receives a warning when a watch has missed changes. @default {SILENT} */
   readonly log?: Logger;
 }
 
-interface Transaction {
+interface TransactionResponse {
   readonly succeeded?: boolean;
   readonly header: { readonly revision: string };
   readonly responses?: readonly { readonly response_range?: RawRange }[];
 }
 
-/** The entry after a change. A deleted one has the revision of the delete. */
-interface Changed extends KvEntry {
+/** An entry after a change. A deleted entry has the revision of the deletion. */
+interface ChangedEntry extends KvEntry {
   readonly deleted: boolean;
 }
 
 /** A store in etcd. Each entry with a `ttl` has a lease of its own. */
 export class EtcdKv implements Kv {
   readonly name = "etcd";
-  // etcd's own limits, unless it is configured otherwise: 128 operations, and 1.5 MiB for all of them.
+  // These follow from etcd's default limits for a transaction: 128 operations, and 1.5 MiB in total.
   readonly can = {
     steps: 128,
     durable: true,
@@ -99,7 +99,7 @@ export class EtcdKv implements Kv {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const { kvs: [pair] = [] } = await this.#client.call<RawRange>("kv/range", this.#key(key), options);
+    const { kvs: [pair] = [] } = await this.#client.call<RawRange>("kv/range", this.#encodeKey(key), options);
     return pair && this.#entryOf(pair);
   }
 
@@ -112,23 +112,26 @@ export class EtcdKv implements Kv {
     );
     const { succeeded, header, responses = [] } = await this.#transact(steps, { leases, signal, progressed });
     if (succeeded !== true) {
-      this.#revoke(leases);
+      this.#revokeUnusedLeases(leases);
       return undefined;
     }
-    const before = new Map(
+    const previousLeases = new Map(
       responses.flatMap(({ response_range }) => response_range?.kvs ?? []).map((
         { key, lease },
       ) => [key, lease]),
     );
-    const leaseOf = ({ key }: KvStep) => before.get(this.#key(key).key);
-    this.#revoke(
+    const leaseOf = ({ key }: KvStep) => previousLeases.get(this.#encodeKey(key).key);
+    this.#revokeUnusedLeases(
       steps.flatMap((step, i) => step.keepTtl ? leases[i] : step.value === undefined ? [] : leaseOf(step)),
     );
-    const extended = steps.filter(isExtension).flatMap((step) => leaseOf(step) ?? []);
-    const alive = await Promise.all(extended.map((lease) => this.#client.keepAlive(lease, signal)));
-    // etcd deletes an entry some time after its lease has expired. A holder must not believe that it was renewed.
+    const leasesToRenew = steps.filter(isExtension).flatMap((step) => leaseOf(step) ?? []);
+    const renewalResults = await Promise.all(
+      leasesToRenew.map((lease) => this.#client.keepAlive(lease, signal)),
+    );
+    // Fail a commit that only extends entries if one of their leases has expired. etcd deletes such an entry only some
+    // time later, and its holder must not believe that it was renewed.
     const onlyExtends = steps.every(({ value, revision }) => value === undefined && revision !== undefined);
-    return onlyExtends && alive.includes(false) ? undefined : Number(header.revision);
+    return onlyExtends && renewalResults.includes(false) ? undefined : Number(header.revision);
   }
 
   async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
@@ -143,9 +146,9 @@ export class EtcdKv implements Kv {
         { ID: pair.lease },
         { signal },
       );
-      // etcd rounds down.
+      // Add a second, because etcd rounds the remaining time down.
       if (Number(TTL) >= 0) return [{ ...this.#entryOf(pair), ttl: (Number(TTL) + 1) * 1_000 }];
-      // The lease has expired since, or has ended with a later write.
+      // Read the key again: since the page was read, its lease has expired, or was revoked after a later write.
       const { kvs = [] } = await this.#client.call<RawRange>("kv/range", { key: pair.key }, { signal });
       return kvs[0] === undefined || kvs[0].lease === pair.lease ? [] : await withTtl(kvs[0]);
     };
@@ -158,16 +161,23 @@ export class EtcdKv implements Kv {
     return this.#watches.run((session) => this.#follow(prefix, session), options);
   }
 
-  /** etcd forgets no revision of an entry that exists, but reads all entries of the prefix to compare them. */
+  /**
+   * Returns the entries that were written since a position. This works for any old position, because etcd keeps the
+   * revision of each existing entry. But etcd reads all entries of the prefix to compare their revisions.
+   */
   async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery, options?: KvOptions): Promise<Writes> {
-    const { header } = await this.#client.call<RawRange>("kv/range", this.#key(prefix), options);
+    const { header } = await this.#client.call<RawRange>("kv/range", this.#encodeKey(prefix), options);
     const origin = `etcd ${header.cluster_id} ${this.#prefix}`;
     const from = Number(momentOf(since, origin));
-    const now = { position: positionOf(origin, header.revision), askAgainIn: Infinity };
-    if (!(from <= Number(header.revision))) return { ...now, entries: undefined };
-    const newer = { ...this.#range(prefix), min_mod_revision: String(from + 1), limit };
-    const { kvs = [], more } = await this.#client.call<RawRange>("kv/range", newer, options);
-    return { ...now, entries: more ? undefined : kvs.map((pair) => this.#entryOf(pair)) };
+    const currentPosition = { position: positionOf(origin, header.revision), askAgainIn: Infinity };
+    if (!(from <= Number(header.revision))) return { ...currentPosition, entries: undefined };
+    const newerKeysRequest = {
+      ...this.#encodePrefixRange(prefix),
+      min_mod_revision: String(from + 1),
+      limit,
+    };
+    const { kvs = [], more } = await this.#client.call<RawRange>("kv/range", newerKeysRequest, options);
+    return { ...currentPosition, entries: more ? undefined : kvs.map((pair) => this.#entryOf(pair)) };
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -175,23 +185,26 @@ export class EtcdKv implements Kv {
     return Promise.resolve();
   }
 
-  /** `atOnce`: all pages are of the revision of the first. */
+  /**
+   * Yields the keys with a prefix, page by page. With `atOnce`, all pages are read at the revision of the first page,
+   * as one snapshot.
+   */
   async *#pages(
     prefix: string,
     { after, before, limit = Infinity, signal, progressed, atOnce }: KvListOptions & {
       readonly atOnce?: boolean;
     },
   ): AsyncGenerator<readonly RawPair[], void> {
-    // The next key after one is that key with a zero byte.
+    // The smallest key after `after` is `after` followed by a zero byte.
     let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `${after}\0` : prefix;
-    const end = before === undefined ? {} : { range_end: this.#key(endOfRange(prefix, before)).key };
+    const end = before === undefined ? {} : { range_end: this.#encodeKey(endOfRange(prefix, before)).key };
     let revision: string | undefined;
-    for (let left = limit; left > 0;) {
+    for (let remaining = limit; remaining > 0;) {
       const range = {
-        ...this.#range(prefix),
-        ...this.#key(from),
+        ...this.#encodePrefixRange(prefix),
+        ...this.#encodeKey(from),
         ...end,
-        limit: Math.min(this.#pageSizes.next(bucketOf(prefix)), left),
+        limit: Math.min(this.#pageSizes.next(bucketOf(prefix)), remaining),
         revision,
       };
       const { kvs = [], more, header }: RawRange = await this.#client.call("kv/range", range, {
@@ -199,7 +212,7 @@ export class EtcdKv implements Kv {
         progressed,
       });
       this.#pageSizes.note(bucketOf(prefix), kvs);
-      left -= kvs.length;
+      remaining -= kvs.length;
       yield kvs;
       if (more !== true) return;
       if (atOnce) revision ??= header.revision;
@@ -208,148 +221,164 @@ export class EtcdKv implements Kv {
   }
 
   /** Returns the operation of a step that writes. */
-  #operation({ key, value, keepTtl }: KvStep, lease: string | undefined): object {
-    if (!value) return { request_delete_range: this.#key(key) };
-    const pair = { ...this.#key(key), value: toBase64(value) };
+  #writeOperationOf({ key, value, keepTtl }: KvStep, lease: string | undefined): object {
+    if (!value) return { request_delete_range: this.#encodeKey(key) };
+    const pair = { ...this.#encodeKey(key), value: toBase64(value) };
     const put = { request_put: { ...pair, lease } };
     if (!keepTtl) return put;
-    const isNew = { ...this.#key(key), target: "MOD", result: "EQUAL", mod_revision: "0" };
+    const doesNotExist = { ...this.#encodeKey(key), target: "MOD", result: "EQUAL", mod_revision: "0" };
     return {
       request_txn: {
-        compare: [isNew],
+        compare: [doesNotExist],
         success: [put],
         failure: [{ request_put: { ...pair, ignore_lease: true } }],
       },
     };
   }
 
-  /** Sends the steps. The response has the leases that their entries had before. */
+  /** Sends the steps as one transaction. The response includes the leases that the entries had before. */
   async #transact(
     steps: readonly KvStep[],
     { leases, signal, progressed }: KvOptions & { readonly leases: readonly (string | undefined)[] },
-  ): Promise<Transaction> {
+  ): Promise<TransactionResponse> {
     const compare = steps.filter(({ revision }) => revision !== undefined).map(({ key, revision }) => (
-      { ...this.#key(key), target: "MOD", result: "EQUAL", mod_revision: String(revision) }
+      { ...this.#encodeKey(key), target: "MOD", result: "EQUAL", mod_revision: String(revision) }
     ));
     const writes = steps.flatMap((step, i) =>
-      step.value === undefined ? [] : this.#operation(step, leases[i])
+      step.value === undefined ? [] : this.#writeOperationOf(step, leases[i])
     );
-    const send = (read: readonly KvStep[]): Promise<Transaction> => {
-      const reads = read.map(({ key }) => ({ request_range: { ...this.#key(key), keys_only: true } }));
+    const send = (stepsToRead: readonly KvStep[]): Promise<TransactionResponse> => {
+      const reads = stepsToRead.map(({ key }) => ({
+        request_range: { ...this.#encodeKey(key), keys_only: true },
+      }));
       const body = { compare, success: [...reads, ...writes] };
       return this.#client[writes.length === 0 ? "call" : "write"]("kv/txn", body, { signal, progressed });
     };
     const extensions = steps.filter(isExtension);
     const replaced = steps.filter(({ value }) => value !== undefined);
-    // The operations within one with `keepTtl` count, too.
-    const room = Math.max(0, this.can.steps - 1 - extensions.length - writes.length);
+    // Limit the reads to the capacity that is left in the transaction. Reserve one operation, because the operations
+    // nested in a write with `keepTtl` also count toward etcd's limit.
+    const spareOperations = Math.max(0, this.can.steps - 1 - extensions.length - writes.length);
     try {
-      return await send([...extensions, ...replaced.slice(0, room)]);
+      return await send([...extensions, ...replaced.slice(0, spareOperations)]);
     } catch (error) {
-      // An account may have the right to write, but not to read.
+      // Retry without reading the replaced entries, because an account may be allowed to write but not to read.
       if (failureOf(error) === "denied") return await send(extensions);
       if (failureOf(error) !== "full" || steps.length !== 1) throw error;
-      return await this.#whileFull(steps[0]!, signal) ?? Promise.reject(error);
+      return await this.#runWithoutTransaction(steps[0]!, signal) ?? Promise.reject(error);
     }
   }
 
-  /** A full etcd refuses every transaction. Returns `undefined` if a step cannot do without one. */
-  async #whileFull(
+  /**
+   * Runs a single step without a transaction, because an etcd that is out of space refuses all transactions. Returns
+   * `undefined` if the step needs a transaction.
+   */
+  async #runWithoutTransaction(
     { key, value, revision }: KvStep,
     signal: AbortSignal | undefined,
-  ): Promise<Transaction | undefined> {
+  ): Promise<TransactionResponse | undefined> {
     if (value === null && revision === undefined) {
       return {
-        ...await this.#client.write<Transaction>("kv/deleterange", this.#key(key), { signal }),
+        ...await this.#client.write<TransactionResponse>("kv/deleterange", this.#encodeKey(key), { signal }),
         succeeded: true,
       };
     }
     if (value !== undefined) return undefined;
     const found = await this.#client.call<RawRange>(
       "kv/range",
-      { ...this.#key(key), keys_only: true },
+      { ...this.#encodeKey(key), keys_only: true },
       { signal },
     );
     const succeeded = revision === undefined || revision === Number(found.kvs?.[0]?.mod_revision ?? 0);
     return { succeeded, header: found.header, responses: [{ response_range: found }] };
   }
 
-  /** Ends those leases that have no entry: etcd would keep each in memory until it expires. */
-  #revoke(leases: readonly (string | undefined)[]): void {
+  /**
+   * Revokes, in the background, each of the leases that has no keys. Otherwise, etcd would keep it in memory until it
+   * expires.
+   */
+  #revokeUnusedLeases(leases: readonly (string | undefined)[]): void {
     for (const ID of leases) {
       if (ID === undefined) continue;
-      // If another program has written the entry, its lease may have more keys.
+      // Check for keys first: if another program has written the entry, other keys may share its lease.
       this.#client.call<{ readonly keys?: unknown }>("lease/timetolive", { ID, keys: true })
         .then(({ keys }) => keys === undefined ? this.#client.revoke(ID) : undefined)
-        .catch(() => {}); // It expires by itself.
+        .catch(() => {}); // The lease expires by itself.
     }
   }
 
-  async *#changes(prefix: string, signal: AbortSignal): AsyncGenerator<Changed[], void> {
+  async *#changes(prefix: string, signal: AbortSignal): AsyncGenerator<ChangedEntry[], void> {
     for await (const events of this.#client.watch(this.#prefix + prefix, signal)) {
       yield events.map(({ type, kv }) => ({ ...this.#entryOf(kv), deleted: type === "DELETE" }));
     }
   }
 
   async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
-    const share = await this.#feeds.join(prefix, session);
+    const subscription = await this.#feeds.join(prefix, session);
     const { kvs = [], header } = await this.#client.call<RawRange>(
       "kv/range",
-      this.#range(prefix),
+      this.#encodePrefixRange(prefix),
       { signal: session.signal },
     );
     const entries = kvs.map((pair) => this.#entryOf(pair));
     const keys = new Set(entries.map(({ key }) => key));
-    const first = Number(header.revision);
+    const initialRevision = Number(header.revision);
     const nextCheck = () =>
-      this.#clock.now() + QUIET.least + QUIET.perKey * keys.size + QUIET.perWatch * this.#feeds.watches;
+      this.#clock.now() + IDLE_CHECK_DELAY.least + IDLE_CHECK_DELAY.perKey * keys.size +
+      IDLE_CHECK_DELAY.perWatch * this.#feeds.watches;
     yield { type: "sync", entries };
-    for (let seen = first, behind = false, check = nextCheck();;) {
-      await session.wait(check - this.#clock.now());
-      const changes = share.take();
+    for (let lastSeenRevision = initialRevision, isBehind = false, checkAt = nextCheck();;) {
+      await session.wait(checkAt - this.#clock.now());
+      const changes = subscription.take();
       if (changes === undefined) break;
-      if (changes.length === 0 && this.#clock.now() < check) continue;
-      if (changes.length === 0 && behind) {
+      if (changes.length === 0 && this.#clock.now() < checkAt) continue;
+      if (changes.length === 0 && isBehind) {
         this.#log.warn("a watch of etcd has missed changes, and starts again", {
           servers: this.#client.servers,
         });
-        share.interrupt();
+        subscription.interrupt();
         break;
       }
-      for (const { deleted, ...entry } of changes.filter(({ revision }) => revision > first)) {
-        seen = entry.revision;
+      for (const { deleted, ...entry } of changes.filter(({ revision }) => revision > initialRevision)) {
+        lastSeenRevision = entry.revision;
         if (!deleted) keys.add(entry.key);
         else if (!keys.delete(entry.key)) continue;
         yield deleted ? { type: "delete", key: entry.key } : { type: "set", entry };
       }
-      behind = changes.length === 0 && await this.#differs(prefix, { seen, count: keys.size, session });
-      check = behind ? this.#clock.now() + GRACE : nextCheck();
+      isBehind = changes.length === 0 &&
+        await this.#hasUnreportedChanges(prefix, { seen: lastSeenRevision, count: keys.size, session });
+      checkAt = isBehind ? this.#clock.now() + LATE_CHANGE_GRACE : nextCheck();
     }
     throw new MuonError("unavailable", "The watch of etcd was interrupted", { id: "muon.kv" });
   }
 
   /**
-   * Whether the entries differ from what a watch has reported. Nothing else shows that its member has gone silent, as
-   * the gateway cannot ask for progress.
+   * Whether the stored entries differ from what a watch has reported. This is the only way to detect that the watch's
+   * cluster member has stopped sending, because the gateway cannot request progress notifications.
    */
-  async #differs(
+  async #hasUnreportedChanges(
     prefix: string,
-    { seen, count, session }: {
+    { seen: lastSeenRevision, count, session }: {
       readonly seen: number;
       readonly count: number;
       readonly session: WatchSession;
     },
   ): Promise<boolean> {
-    const newer = { ...this.#range(prefix), min_mod_revision: String(seen + 1), keys_only: true, limit: 1 };
-    const found = await this.#client.call<RawRange>("kv/range", newer, { signal: session.signal });
+    const newerKeysRequest = {
+      ...this.#encodePrefixRange(prefix),
+      min_mod_revision: String(lastSeenRevision + 1),
+      keys_only: true,
+      limit: 1,
+    };
+    const found = await this.#client.call<RawRange>("kv/range", newerKeysRequest, { signal: session.signal });
     return found.kvs !== undefined || Number(found.count ?? 0) !== count;
   }
 
-  #key(key: string): { readonly key: string } {
+  #encodeKey(key: string): { readonly key: string } {
     return encodeRange({ key: this.#prefix + key });
   }
 
-  #range(prefix: string): object {
+  #encodePrefixRange(prefix: string): object {
     return encodeRange({ prefix: this.#prefix + prefix });
   }
 
