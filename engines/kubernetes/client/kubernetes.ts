@@ -21,18 +21,18 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 
-/** Where a pod has the files of its service account. */
-const ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
-/** How long the server keeps a watch open, in ms. One that stays open much longer has a silent server. */
-const WATCH = 20_000;
-/** Shortest time between the beginnings of two watches, in ms, in case a proxy ends each at once. */
-const REWATCH = 250;
-/** Time between two lists for an account that may not watch, in ms. */
-const RELIST = 1_000;
-/** The status of a watch whose version is too old. */
-const GONE = 410;
+/** The directory in which a pod has the files of its service account. */
+const SERVICE_ACCOUNT_DIR = "/var/run/secrets/kubernetes.io/serviceaccount";
+/** How long the server keeps a watch open, in ms. If a watch stays open much longer, its server has stopped responding. */
+const WATCH_DURATION = 20_000;
+/** The minimum time between the starts of two watches, in ms, in case a proxy ends each watch at once. */
+const MIN_WATCH_INTERVAL = 250;
+/** The time between two list requests, for an account that may not watch, in ms. */
+const LIST_POLL_INTERVAL = 1_000;
+/** The HTTP status of a watch whose resource version is too old. */
+const STATUS_GONE = 410;
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "Kubernetes",
   usage: "empty in a pod, or https://host:port/NAMESPACE?token_file=FILE&ca_file=FILE",
   port: 443,
@@ -44,23 +44,23 @@ const FORM: AddressForm = {
 /** Options of {@link KubernetesClient.open}. */
 export interface KubernetesOptions {
   /**
-   * `https://host:port/NAMESPACE?token_file=FILE&ca_file=FILE`. Without a server, as in `/NAMESPACE`, it is the pod's own
-   * cluster and service account.
+   * The address of the API server: `https://host:port/NAMESPACE?token_file=FILE&ca_file=FILE`. If it names no server,
+   * as in `/NAMESPACE`, the client uses the pod's own cluster and service account.
    *
    * @default {the pod's own cluster and namespace}
    */
   readonly address?: string | undefined;
-  /** More options that the address may have, with their values. @default {none} */
+  /** Further query options that the address may have, each with a pattern for its valid values. @default {none} */
   readonly options?: Readonly<Record<string, RegExp>>;
   /** Whether a watch keeps the process alive. @default {() => true} */
   readonly stays?: (() => boolean) | undefined;
-  /** Clock, variables and files. */
+  /** Gives access to the clock, the environment variables and the files. */
   readonly system: Pick<System, "clock" | "platform">;
 }
 
-/** What every object has. */
+/** The fields that every Kubernetes object has. */
 export interface KubernetesObject {
-  /** Its name, labels and so on. */
+  /** The object's name, labels and other metadata. */
   readonly metadata: {
     readonly name: string;
     readonly resourceVersion: string;
@@ -70,27 +70,30 @@ export interface KubernetesObject {
   };
 }
 
-/** Some objects of the client's namespace. */
+/** Selects objects of one kind in the client's namespace. */
 export interface Selection {
-  /** Their kind. */
+  /** The kind of the objects. */
   readonly resource: "pods" | "services" | "endpointslices";
   /** A `labelSelector` or a `fieldSelector`. */
   readonly query: Readonly<Record<string, string>>;
 }
 
-/** The objects of a watch. */
+/** The current state of the objects that a watch follows. */
 export interface WatchedObjects<T> {
-  /** All objects. Those that have not changed are the same as before. */
+  /** All selected objects. An unchanged object is the same instance as in the previous result. */
   readonly objects: readonly T[];
-  /** How often the server no longer had the changes since the watch began. */
+  /**
+   * How many times the watch had to start over with a new list, because the server no longer had the changes that it
+   * needed.
+   */
   readonly gaps: number;
 }
 
-type Line<T> =
+type WatchEvent<T> =
   | { readonly type: "ADDED" | "MODIFIED" | "DELETED" | "BOOKMARK"; readonly object: T }
   | { readonly type: "ERROR"; readonly object: { readonly code: number; readonly message: string } };
 
-interface Setup {
+interface ClientConfig {
   readonly cluster: HttpCluster;
   readonly namespace: string;
   readonly options: ReadonlyMap<string, string>;
@@ -100,80 +103,86 @@ interface Setup {
   readonly clock: Clock;
 }
 
-/** Asks the API server about one of its namespaces. Methods reject with an `EngineError`. */
+/** Sends requests about one Kubernetes namespace to the API server. Methods reject with an `EngineError`. */
 export class KubernetesClient {
-  /** The server and the namespace, for messages. */
+  /** The server and the namespace, for error and log messages. */
   readonly address: string;
-  /** The options of the address. */
+  /** The query options of the address. */
   readonly options: ReadonlyMap<string, string>;
-  readonly #setup: Setup;
+  readonly #config: ClientConfig;
 
-  private constructor(setup: Setup) {
-    this.address = `${setup.cluster.servers}/${setup.namespace}`;
-    this.options = setup.options;
-    this.#setup = setup;
+  private constructor(config: ClientConfig) {
+    this.address = `${config.cluster.servers}/${config.namespace}`;
+    this.options = config.options;
+    this.#config = config;
   }
 
   /**
-   * Reads the address, and the files of the account.
+   * Creates a client from the address and the files of the service account.
    *
    * @throws {TypeError} If the address is invalid.
-   * @throws {StartError} If it names no server outside of a pod, or a file cannot be read.
+   * @throws {StartError} If the address names no server and the process is not in a pod, or if a file cannot be read.
    */
   static async open(
     { address = "", options, stays = () => true, system }: KubernetesOptions,
   ): Promise<KubernetesClient> {
     const { platform, clock } = system;
-    const isOwn = /^(?:[/?]|$)/.test(address);
+    const isOwnCluster = /^(?:[/?]|$)/.test(address);
     const scheme = /^\w+:\/\//.test(address) ? "" : "https://";
-    const parsed = parseAddress(scheme + (isOwn ? ownServer(platform) : "") + address, {
-      ...FORM,
+    const parsed = parseAddress(scheme + (isOwnCluster ? ownClusterServer(platform) : "") + address, {
+      ...ADDRESS_FORMAT,
       options: { token_file: TEXT, ca_file: TEXT, ...options },
     });
     if (parsed.user + parsed.password !== "") {
       throw new TypeError("Kubernetes takes no user or password: name a token with ?token_file=FILE");
     }
-    // The pod's token goes to no other server than its own.
-    const read = async (option: string, own: string): Promise<string | undefined> => {
-      const named = parsed.options.get(option);
-      if (named === undefined && !isOwn) return undefined;
-      const setting = named === undefined ? `the pod's service account (${own})` : `?${option}=`;
-      return (await readNamedFile(named ?? `${ACCOUNT}/${own}`, { setting, platform })).trim();
+    // Use the files of the pod's service account only for the pod's own cluster, so that its token is never sent to
+    // another server.
+    const readAccountFile = async (option: string, accountFile: string): Promise<string | undefined> => {
+      const configuredFile = parsed.options.get(option);
+      if (configuredFile === undefined && !isOwnCluster) return undefined;
+      const setting = configuredFile === undefined
+        ? `the pod's service account (${accountFile})`
+        : `?${option}=`;
+      return (await readNamedFile(configuredFile ?? `${SERVICE_ACCOUNT_DIR}/${accountFile}`, {
+        setting,
+        platform,
+      })).trim();
     };
-    // A token is replaced before it expires, so each request reads it.
-    const { reload: token } = await rotating(() => read("token_file", "token"));
+    // Read the token for each request, because Kubernetes replaces it before it expires.
+    const { reload: token } = await rotating(() => readAccountFile("token_file", "token"));
     const files = await rotatingCertificates(
-      async (part) => part === "ca" ? await read("ca_file", "ca.crt") : undefined,
+      async (part) => part === "ca" ? await readAccountFile("ca_file", "ca.crt") : undefined,
       { platform },
     );
-    const fetchBy = (adapter: Parameters<typeof fetchOf>[0]): typeof globalThis.fetch =>
+    const createFetch = (adapter: Parameters<typeof fetchOf>[0]): typeof globalThis.fetch =>
       reloadingFetch(fetchOf(adapter, files.current), { files, clock });
-    const fetch = fetchBy(platform);
+    const fetch = createFetch(platform);
     const fetchWith = platform.backgroundFetchWith?.bind(platform);
     return new KubernetesClient({
       cluster: new HttpCluster({
         engine: "Kubernetes",
         servers: parsed.servers,
         ping: "/livez",
-        judge,
+        judge: classifyFailure,
         fetch,
         clock,
       }),
-      namespace: parsed.path || (await read("namespace", "namespace") ?? "default"),
+      namespace: parsed.path || (await readAccountFile("namespace", "namespace") ?? "default"),
       options: parsed.options,
       token,
       stays,
-      backgroundFetch: fetchWith && fetchBy({ fetchWith }),
+      backgroundFetch: fetchWith && createFetch({ fetchWith }),
       clock,
     });
   }
 
-  /** Lists objects. `version` is where a watch continues. */
+  /** Lists objects. The returned `version` is the resource version from which a watch can continue. */
   async list<T extends KubernetesObject>(
     selection: Selection,
     signal?: AbortSignal,
   ): Promise<{ readonly objects: readonly T[]; readonly version: string }> {
-    const { cluster } = this.#setup;
+    const { cluster } = this.#config;
     const response = await cluster.read({
       path: this.#pathOf(selection),
       headers: await this.#headers(),
@@ -186,12 +195,15 @@ export class KubernetesClient {
     return { objects: list.items, version: list.metadata.resourceVersion };
   }
 
-  /** Yields all objects, and again after each change. For an account that may only list, it lists once a second. */
+  /**
+   * Yields all selected objects, and yields them again after each change. If the account may list but not watch, this
+   * polls once a second.
+   */
   async *watch<T extends KubernetesObject>(
     selection: Selection,
     signal: AbortSignal,
   ): AsyncGenerator<WatchedObjects<T>, never> {
-    const { clock, stays } = this.#setup;
+    const { clock, stays } = this.#config;
     const pause = (ms: number): Promise<void> =>
       sleep(clock, Math.max(0, ms), { signal, background: !stays() });
     let mayWatch = true;
@@ -199,15 +211,15 @@ export class KubernetesClient {
       const list = await this.list<T>(selection, signal);
       yield { objects: list.objects, gaps };
       if (!mayWatch) {
-        await pause(RELIST);
+        await pause(LIST_POLL_INTERVAL);
         continue;
       }
       const objects = new Map(list.objects.map((object) => [object.metadata.name, object]));
       try {
         for (let version: string | undefined = list.version; version !== undefined;) {
-          const began = clock.now();
-          version = yield* this.#changes<T>(selection, { objects, gaps, version, signal });
-          await pause(began + REWATCH - clock.now());
+          const startedAt = clock.now();
+          version = yield* this.#watchOnce<T>(selection, { objects, gaps, version, signal });
+          await pause(startedAt + MIN_WATCH_INTERVAL - clock.now());
         }
         gaps++;
       } catch (error) {
@@ -219,7 +231,7 @@ export class KubernetesClient {
 
   /** Changes a pod by a JSON merge patch, in which `null` removes a key. */
   async patchPod(name: string, patch: unknown): Promise<void> {
-    const { cluster, namespace } = this.#setup;
+    const { cluster, namespace } = this.#config;
     await cluster.write({
       method: "PATCH",
       path: `/api/v1/namespaces/${namespace}/pods/${encodeURIComponent(name)}`,
@@ -230,11 +242,14 @@ export class KubernetesClient {
 
   /** Returns an error that names the server. */
   error(failure: Failure, reason: string): EngineError {
-    return this.#setup.cluster.error(failure, reason);
+    return this.#config.cluster.error(failure, reason);
   }
 
-  /** Applies the changes of one request to `objects`. Returns the version at its end, or `undefined` if that is too old. */
-  async *#changes<T extends KubernetesObject>(
+  /**
+   * Runs one watch request, and applies its changes to `objects`. Returns the resource version at which the request
+   * ended, or `undefined` if the version is too old to continue from.
+   */
+  async *#watchOnce<T extends KubernetesObject>(
     selection: Selection,
     { objects, gaps, version, signal }: {
       readonly objects: Map<string, T>;
@@ -243,24 +258,24 @@ export class KubernetesClient {
       readonly signal: AbortSignal;
     },
   ): AsyncGenerator<WatchedObjects<T>, string | undefined> {
-    const { cluster, clock, stays, backgroundFetch } = this.#setup;
+    const { cluster, clock, stays, backgroundFetch } = this.#config;
     const path = this.#pathOf(selection, {
       watch: "true",
       allowWatchBookmarks: "true",
       resourceVersion: version,
-      timeoutSeconds: String(WATCH / 1_000),
+      timeoutSeconds: String(WATCH_DURATION / 1_000),
     });
-    const silent = new AbortController();
-    const timer = clock.after(WATCH * 1.25, () => silent.abort());
+    const timeout = new AbortController();
+    const timer = clock.after(WATCH_DURATION * 1.25, () => timeout.abort());
     try {
       const request = {
         path,
         fetch: stays() ? undefined : backgroundFetch,
         headers: await this.#headers(),
-        signal: AbortSignal.any([signal, silent.signal]),
+        signal: AbortSignal.any([signal, timeout.signal]),
       };
-      for await (const { type, object } of cluster.lines<Line<T>>(request)) {
-        if (type === "ERROR" && object.code === GONE) return undefined;
+      for await (const { type, object } of cluster.lines<WatchEvent<T>>(request)) {
+        if (type === "ERROR" && object.code === STATUS_GONE) return undefined;
         if (type === "ERROR") throw this.error(...failureOfStatus(object.code, object.message));
         version = object.metadata.resourceVersion;
         if (type === "BOOKMARK") continue;
@@ -270,29 +285,29 @@ export class KubernetesClient {
       }
     } catch (error) {
       if (errorReason(error) === "version_too_old") return undefined;
-      // The next request finds out whether the server is gone.
-      if (!silent.signal.aborted) throw error;
+      // Do not throw if the watch has only timed out: the next request finds out whether the server is gone.
+      if (!timeout.signal.aborted) throw error;
     } finally {
       timer.cancel();
     }
     return version;
   }
 
-  #pathOf({ resource, query }: Selection, more: Readonly<Record<string, string>> = {}): string {
+  #pathOf({ resource, query }: Selection, extraQuery: Readonly<Record<string, string>> = {}): string {
     const group = resource === "endpointslices" ? "apis/discovery.k8s.io/v1" : "api/v1";
-    return `/${group}/namespaces/${this.#setup.namespace}/${resource}?${new URLSearchParams({
+    return `/${group}/namespaces/${this.#config.namespace}/${resource}?${new URLSearchParams({
       ...query,
-      ...more,
+      ...extraQuery,
     })}`;
   }
 
   async #headers(): Promise<Record<string, string>> {
-    const token = await this.#setup.token();
+    const token = await this.#config.token();
     return token ? { authorization: `Bearer ${token}` } : {};
   }
 }
 
-function ownServer(platform: System["platform"]): string {
+function ownClusterServer(platform: System["platform"]): string {
   const host = platform.env("KUBERNETES_SERVICE_HOST");
   if (host) return hostAndPort({ host, port: Number(platform.env("KUBERNETES_SERVICE_PORT") || 443) });
   throw new StartError(
@@ -301,9 +316,12 @@ function ownServer(platform: System["platform"]): string {
   );
 }
 
-function judge({ status, text }: HttpResponse): Judgement | undefined {
+function classifyFailure({ status, text }: HttpResponse): Judgement | undefined {
   if (status === 200) return undefined;
-  return [...failureOfStatus(status, messageIn(text)), status === GONE ? "version_too_old" : undefined];
+  return [
+    ...failureOfStatus(status, messageIn(text)),
+    status === STATUS_GONE ? "version_too_old" : undefined,
+  ];
 }
 
 function messageIn(body: string): string {

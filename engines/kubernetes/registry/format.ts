@@ -1,5 +1,5 @@
 /**
- * Records in the labels and annotations of pods, as Go Micro writes them.
+ * How records are stored in the labels and annotations of pods, in Go Micro's format.
  *
  * @module
  */
@@ -9,15 +9,18 @@ import type { KubernetesObject, Selection } from "../client/kubernetes.ts";
 
 /** A pod. */
 export interface Pod extends KubernetesObject {
-  /** What the kubelet reports. */
+  /** The pod's status, as the kubelet reports it. */
   readonly status?: { readonly conditions?: readonly { readonly type: string; readonly status: string }[] };
 }
 
-/** The labels and annotations of one namespace of muon. Without one, they are Go Micro's. */
+/** The keys of the labels and annotations for one muon namespace. Without a namespace, they are the keys of Go Micro. */
 export class Keys {
-  /** The label of every pod that registers. Its value, as that of {@link selector}, is `service`. */
+  /**
+   * The label that every pod with a registration has. Its value is `service`, as is the value of each {@link selector}
+   * label.
+   */
   readonly type: string;
-  /** The beginning of each annotation that holds a record. */
+  /** The key prefix of the annotations that hold records. */
   readonly records: string;
   readonly #domain: string;
 
@@ -27,18 +30,21 @@ export class Keys {
     this.records = `${this.#domain}/service-`;
   }
 
-  /** The label of the pods that have a service. */
+  /** Returns the key of the label that marks the pods of a service. */
   selector(service: string): string {
     return `${this.#domain}/selector-${keyPart(service)}`;
   }
 
-  /** The annotation of a service. Go Micro has one for each service; further versions get one each. */
+  /**
+   * Returns the key of the annotation that holds a service's record. Go Micro has one annotation for each service. Each
+   * further version in the same pod gets an annotation of its own.
+   */
   annotation(service: string, furtherVersion?: string): string {
     return this.records +
-      (furtherVersion === undefined ? keyPart(service) : hashed(service, furtherVersion));
+      (furtherVersion === undefined ? keyPart(service) : hashedKeyPart(service, furtherVersion));
   }
 
-  /** Selects the pods of a service, or of all. */
+  /** Selects the pods of a service, or the pods of all services for `undefined`. */
   pods(service: string | undefined): Selection {
     const label = service === undefined ? this.type : this.selector(service);
     return { resource: "pods", query: { labelSelector: `${label}=service` } };
@@ -51,11 +57,14 @@ export function isServing({ metadata, status }: Pod): boolean {
     (status?.conditions ?? []).some(({ type, status }) => type === "Ready" && status === "True");
 }
 
-/** A key has 63 characters, of which `selector-` takes 9. */
+/**
+ * Returns a service's name as part of a label key, hashed if it is too long or has invalid characters. A key may have
+ * 63 characters, of which `selector-` takes 9.
+ */
 function keyPart(service: string): string {
-  return /^[\w.-]{0,53}[a-z\d]$/i.test(service) ? service : hashed(service);
+  return /^[\w.-]{0,53}[a-z\d]$/i.test(service) ? service : hashedKeyPart(service);
 }
 
-function hashed(service: string, ...more: readonly string[]): string {
-  return `${service.replace(/[^\w.-]/g, "_").slice(0, 37)}-${hashOf(service, ...more)}`;
+function hashedKeyPart(service: string, ...extraHashInputs: readonly string[]): string {
+  return `${service.replace(/[^\w.-]/g, "_").slice(0, 37)}-${hashOf(service, ...extraHashInputs)}`;
 }

@@ -1,6 +1,6 @@
 /**
- * The `kubernetes` registry. A process registers in its own pod, in Go Micro's format, and ordinary Services are read
- * from their EndpointSlices.
+ * The `kubernetes` registry. A process registers its services in the metadata of its own pod, in Go Micro's format.
+ * Ordinary Kubernetes Services are read from their EndpointSlices.
  *
  * @module
  */
@@ -33,43 +33,45 @@ import { isServing, Keys, type Pod } from "./format.ts";
 import { OwnPod } from "./own_pod.ts";
 import { ALL_SERVICES, ALL_SLICES, type ServiceObjects, ServiceReader, slicesOf } from "./services.ts";
 
-const OPTIONS = {
+const ADDRESS_OPTIONS = {
   ...FOREIGN_OPTIONS,
   mode: /^(pods|services)$/,
   pod: /^[a-z\d][a-z\d.-]*$/,
   port: /^[a-z\d-]+(,[a-z\d-]+)*$/,
 };
-/** For how many services without nodes the reason is remembered. */
-const REMEMBERED = 1_000;
+/** The maximum number of services for which the registry remembers why they have no nodes. */
+const MAX_MISSING_REASONS = 1_000;
 
 /** Options of {@link createKubernetesRegistry}. */
 export interface KubernetesRegistryOptions {
   /**
-   * `https://host:port/NAMESPACE?OPTIONS`; in a pod, each part may be left out. The options are `mode`, `pod`, `protocol`,
-   * `port`, `secure`, `servername`, `token_file` and `ca_file`.
+   * The address: `https://host:port/NAMESPACE?OPTIONS`. In a pod, each part may be left out. The options are `mode`,
+   * `pod`, `protocol`, `port`, `secure`, `servername`, `token_file` and `ca_file`.
    *
    * @default {the cluster, namespace and service account of the pod}
    */
   readonly address?: string | undefined;
-  /** The namespace of muon. It has labels of its own within the namespace of Kubernetes. @default {none} */
+  /** The muon namespace. It uses labels of its own within the Kubernetes namespace. @default {none} */
   readonly namespace?: string | undefined;
-  /** Clock, variables and files. */
+  /** Gives access to the clock, the environment variables and the files. */
   readonly system: Pick<System, "clock" | "platform">;
   /**
-   * Whether this process runs until it is stopped. If not, its watches do not keep it from ending.
+   * Returns whether this process runs until it is stopped. If not, the registry's watches do not keep the process from
+   * exiting.
    *
    * @default {() => true}
    */
   readonly stays?: () => boolean;
-  /** Logs invalid records, and when the server cannot be reached. @default {SILENT} */
+  /** Receives a message when a record is invalid, or when the server cannot be reached. @default {SILENT} */
   readonly log?: Logger;
 }
 
 /**
- * Creates a registry in Kubernetes. A node counts while its pod is ready and is not being deleted.
+ * Creates a registry in Kubernetes. A node is listed while its pod is ready and is not being deleted.
  *
  * @throws {TypeError} If the address is invalid.
- * @throws {StartError} If it names no server outside of a pod, or the files of the account cannot be read.
+ * @throws {StartError} If the address names no server and the process is not in a pod, or if the files of the service
+ *   account cannot be read.
  *
  * @example
  * ```ts
@@ -83,24 +85,25 @@ export async function createKubernetesRegistry(options: KubernetesRegistryOption
     takesMore: true,
   });
   const { address, namespace, system, stays, log } = options;
-  const client = await KubernetesClient.open({ address, system, stays, options: OPTIONS });
+  const client = await KubernetesClient.open({ address, system, stays, options: ADDRESS_OPTIONS });
   return createFollowedRegistry(new KubernetesBackend(client, options), {
     namespace,
     clock: system.clock,
     stays: system.platform.backgroundFetchWith === undefined ? stays : undefined,
-    // Only pods take a connection for each service.
+    // With `mode=services`, any number of services can be followed, because they share their watches. Watching pods
+    // takes a connection for each service.
     ...(client.options.get("mode") === "services" ? { maxFollowed: Infinity } : {}),
     log,
   });
 }
 
-/** The objects of a lookup, by kind. */
-interface Objects extends ServiceObjects {
+/** The Kubernetes objects that a lookup has read, by kind. */
+interface LookupObjects extends ServiceObjects {
   readonly pods?: readonly Pod[] | undefined;
 }
 
 type Resource = Selection["resource"];
-type Watched = WatchedObjects<KubernetesObject>;
+type WatchState = WatchedObjects<KubernetesObject>;
 
 class KubernetesBackend implements FollowedBackend {
   readonly name = "kubernetes";
@@ -109,15 +112,15 @@ class KubernetesBackend implements FollowedBackend {
   readonly #client: KubernetesClient;
   readonly #keys: Keys;
   readonly #log: Logger;
-  readonly #skipped: Skipped;
+  readonly #skippedRecords: Skipped;
   readonly #readsPods: boolean;
   readonly #reader: ServiceReader;
-  readonly #slices: SharedWatch<Watched>;
-  readonly #services: SharedWatch<Watched>;
-  readonly #parsed = new WeakMap<Pod, readonly ServiceRecord[]>();
-  readonly #whyMissing = new Map<string, string | undefined>();
+  readonly #slicesWatch: SharedWatch<WatchState>;
+  readonly #servicesWatch: SharedWatch<WatchState>;
+  readonly #recordsByPod = new WeakMap<Pod, readonly ServiceRecord[]>();
+  readonly #missingReasons = new Map<string, string | undefined>();
   #readsServices = true;
-  #hasWarned = false;
+  #hasWarnedOfDenial = false;
 
   constructor(
     client: KubernetesClient,
@@ -127,11 +130,11 @@ class KubernetesBackend implements FollowedBackend {
     this.#client = client;
     this.#keys = new Keys(namespace);
     this.#log = log;
-    this.#skipped = new Skipped(this.name, log);
+    this.#skippedRecords = new Skipped(this.name, log);
     this.#readsPods = client.options.get("mode") !== "services";
     this.#reader = new ServiceReader({ namespace, options: client.options, log });
-    this.#slices = shareWatch(client, ALL_SLICES);
-    this.#services = shareWatch(client, ALL_SERVICES);
+    this.#slicesWatch = shareWatch(client, ALL_SLICES);
+    this.#servicesWatch = shareWatch(client, ALL_SERVICES);
     const name = client.options.get("pod") ?? (platform.env("POD_NAME") || platform.hostname);
     this.writer = this.#readsPods
       ? new OwnPod({ client, name, keys: this.#keys, read: (service) => this.read(service), log })
@@ -145,7 +148,7 @@ class KubernetesBackend implements FollowedBackend {
     ): Promise<KubernetesObject[] | undefined> =>
       Promise.all(selections.map((selection) => this.#client.list(selection, signal))).then(
         (lists) => lists.flatMap(({ objects }) => objects),
-        (error) => this.#goWithout(resource, error),
+        (error) => this.#ignoreIfOptional(resource, error),
       );
     const [pods, endpointslices, services] = await Promise.all([
       this.#readsPods ? list("pods", [this.#keys.pods(service)]) : undefined,
@@ -156,14 +159,14 @@ class KubernetesBackend implements FollowedBackend {
   }
 
   async follow(service: string | undefined, { signal, report }: Follower): Promise<void> {
-    const watches = new Map<Resource, AsyncIterable<Watched>>([[
+    const watches = new Map<Resource, AsyncIterable<WatchState>>([[
       "endpointslices",
-      this.#slices.values(signal),
+      this.#slicesWatch.values(signal),
     ]]);
-    if (this.#readsServices) watches.set("services", this.#services.values(signal));
+    if (this.#readsServices) watches.set("services", this.#servicesWatch.values(signal));
     if (this.#readsPods) watches.set("pods", this.#client.watch(this.#keys.pods(service), signal));
     const found = new Map<Resource, readonly KubernetesObject[] | undefined>();
-    const changed = (anew: boolean): void => {
+    const reportIfComplete = (anew: boolean): void => {
       if (found.size === watches.size) report(this.#recordsOf(service, Object.fromEntries(found)), { anew });
     };
     await Promise.all([...watches].map(async ([resource, watch]) => {
@@ -171,27 +174,30 @@ class KubernetesBackend implements FollowedBackend {
       try {
         for await (const { objects, gaps } of watch) {
           found.set(resource, objects);
-          changed(gaps > gapsBefore);
+          reportIfComplete(gaps > gapsBefore);
           gapsBefore = gaps;
         }
       } catch (error) {
-        found.set(resource, this.#goWithout(resource, error));
-        changed(false);
+        found.set(resource, this.#ignoreIfOptional(resource, error));
+        reportIfComplete(false);
       }
     }));
   }
 
   whyMissing(service: string): string | undefined {
-    return this.#whyMissing.get(service);
+    return this.#missingReasons.get(service);
   }
 
-  /** No Role needs to allow Services, and a Role that was written for Go Micro allows only pods. Other errors are thrown. */
-  #goWithout(resource: Resource, error: unknown): undefined {
+  /**
+   * Ignores a missing permission for an optional resource, and throws any other error. A Role never has to allow
+   * Services, and a Role that was written for Go Micro allows only pods.
+   */
+  #ignoreIfOptional(resource: Resource, error: unknown): undefined {
     const required = this.#readsPods ? "pods" : "endpointslices";
     if (resource === required || failureOf(error) !== "denied") throw error;
     if (resource === "services") this.#readsServices = false;
-    else if (!this.#hasWarned) {
-      this.#hasWarned = true;
+    else if (!this.#hasWarnedOfDenial) {
+      this.#hasWarnedOfDenial = true;
       this.#log.warn("Services cannot be read: only the pods that register are found", {
         registry: this.name,
         error,
@@ -199,55 +205,59 @@ class KubernetesBackend implements FollowedBackend {
     }
   }
 
-  #recordsOf(service: string | undefined, objects: Objects): ServiceRecord[] {
+  #recordsOf(service: string | undefined, objects: LookupObjects): ServiceRecord[] {
     const { pods = [] } = objects;
     const registered = pods.flatMap((pod) => this.#parsePod(pod).map((record) => ({ pod, record })))
       .filter(({ record }) => service === undefined || record.name === service);
-    const records = merge(registered, this.#reader.recordsOf(service, objects));
+    const records = mergePodsAndServices(registered, this.#reader.recordsOf(service, objects));
     if (service === undefined) return records;
-    if (this.#whyMissing.size === REMEMBERED) this.#whyMissing.clear();
-    if (records.length > 0) this.#whyMissing.delete(service);
+    if (this.#missingReasons.size === MAX_MISSING_REASONS) this.#missingReasons.clear();
+    if (records.length > 0) this.#missingReasons.delete(service);
     else if (registered.length > 0) {
-      this.#whyMissing.set(service, "No pod that registers the service is ready");
-    } else this.#whyMissing.set(service, this.#reader.whyMissing(service, objects));
+      this.#missingReasons.set(service, "No pod that registers the service is ready");
+    } else this.#missingReasons.set(service, this.#reader.whyMissing(service, objects));
     return records;
   }
 
   #parsePod(pod: Pod): readonly ServiceRecord[] {
-    const records = this.#parsed.get(pod) ??
+    const records = this.#recordsByPod.get(pod) ??
       Object.entries(pod.metadata.annotations ?? {}).flatMap(([key, json]) => {
         try {
           return key.startsWith(this.#keys.records) ? [parseStored(json)] : [];
         } catch (error) {
-          return this.#skipped.note(`pod ${pod.metadata.name}, annotation ${key}`, error);
+          return this.#skippedRecords.note(`pod ${pod.metadata.name}, annotation ${key}`, error);
         }
       });
-    this.#parsed.set(pod, records);
+    this.#recordsByPod.set(pod, records);
     return records;
   }
 }
 
-function shareWatch(client: KubernetesClient, selection: Selection): SharedWatch<Watched> {
+function shareWatch(client: KubernetesClient, selection: Selection): SharedWatch<WatchState> {
   return new SharedWatch(async (report, signal) => {
     for await (const watched of client.watch(selection, signal)) report(watched);
   });
 }
 
-/** Returns the records of the pods that serve, and those of the other pods behind a Service, as in a rolling update. */
-function merge(
+/**
+ * Returns the records of the registered pods that are ready, plus the records of the pods behind a Service that have
+ * not registered. Both kinds exist during a rolling update, for example.
+ */
+function mergePodsAndServices(
   registered: readonly { readonly pod: Pod; readonly record: ServiceRecord }[],
   behindServices: readonly ServiceRecord[],
 ): ServiceRecord[] {
   const byService = Map.groupBy(registered, ({ record }) => record.name);
-  const others = behindServices.flatMap((other) => {
-    const peers = byService.get(other.name);
-    if (peers === undefined) return [other];
-    const { id } = other.nodes[0]!;
-    if (!hasProtocol(other) || peers.some(({ pod }) => pod.metadata.name === id)) return [];
-    // Callers prefer the nodes that list a method. Without a list, the first pod that registers would get all calls.
-    return [{ ...other, endpoints: peers.find(({ pod }) => isServing(pod))?.record.endpoints ?? [] }];
+  const unregistered = behindServices.flatMap((serviceRecord) => {
+    const peers = byService.get(serviceRecord.name);
+    if (peers === undefined) return [serviceRecord];
+    const { id } = serviceRecord.nodes[0]!;
+    if (!hasProtocol(serviceRecord) || peers.some(({ pod }) => pod.metadata.name === id)) return [];
+    // Copy the endpoints of a registered pod. Callers prefer the nodes that list a method, so otherwise the first pod
+    // that registers would get all calls.
+    return [{ ...serviceRecord, endpoints: peers.find(({ pod }) => isServing(pod))?.record.endpoints ?? [] }];
   });
-  return [...others, ...registered.filter(({ pod }) => isServing(pod)).map(({ record }) => record)];
+  return [...unregistered, ...registered.filter(({ pod }) => isServing(pod)).map(({ record }) => record)];
 }
 
 /** The plugin for `--registry kubernetes`. */

@@ -15,33 +15,36 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { KubernetesClient } from "../client/kubernetes.ts";
 import type { Keys, Pod } from "./format.ts";
 
-/** The most that Kubernetes allows for all annotations of an object, in bytes. */
-const MAX_ANNOTATIONS = 262_144;
+/** The maximum size that Kubernetes allows for all annotations of an object together, in bytes. */
+const MAX_ANNOTATIONS_BYTES = 262_144;
 
 /** Options of {@link OwnPod}. */
 export interface OwnPodOptions {
-  /** The API server. */
+  /** The client for the API server. */
   readonly client: KubernetesClient;
   /** Name of the pod. */
   readonly name: string;
-  /** Where records are. */
+  /** The keys of the labels and annotations that hold the records. */
   readonly keys: Keys;
   /** Returns the nodes of a service in all pods. */
   readonly read: (service: string) => Promise<readonly ServiceRecord[]>;
-  /** Logs if another process registers the same service, and if a node is on loopback. */
+  /** Receives a warning if another process in the pod registers the same service, or if a node has a loopback address. */
   readonly log: Logger;
 }
 
 /** The nodes of one service, by {@link keyOf}. */
-type Nodes = ReadonlyMap<string, ServiceRecord>;
+type NodesByKey = ReadonlyMap<string, ServiceRecord>;
 
-/** Writes all nodes of a service at once. That replaces what a container left behind when it crashed. */
+/**
+ * Registers nodes in this process's pod. Each write replaces all nodes of a service, which also removes any node that a
+ * crashed container left behind.
+ */
 export class OwnPod implements RecordWriter {
   readonly attached = "a record lives in the pod of its process";
   readonly #options: OwnPodOptions;
-  readonly #services = new Map<string, Nodes>();
+  readonly #nodesByService = new Map<string, NodesByKey>();
   #queue: Promise<unknown> = Promise.resolve();
-  #hasWarned = false;
+  #hasWarnedOfDuplicate = false;
   #hasWarnedOfLoopback = false;
 
   constructor(options: OwnPodOptions) {
@@ -49,24 +52,25 @@ export class OwnPod implements RecordWriter {
   }
 
   put(record: ServiceRecord): Promise<void> {
-    return this.#inTurn(async () => {
-      const nodes = new Map(this.#services.get(record.name));
-      for (const one of byNode(record)) nodes.set(keyOf(one), one);
+    return this.#runExclusively(async () => {
+      const nodes = new Map(this.#nodesByService.get(record.name));
+      for (const nodeRecord of byNode(record)) nodes.set(keyOf(nodeRecord), nodeRecord);
       await this.#write(record.name, nodes);
-      this.#services.set(record.name, nodes);
+      this.#nodesByService.set(record.name, nodes);
       this.#warnOfLoopback(record);
     });
   }
 
   renew(record: ServiceRecord): Promise<boolean> {
-    return this.#inTurn(async () => {
+    return this.#runExclusively(async () => {
       const { name } = record;
-      const nodes = this.#services.get(name);
-      const isOwn = (one: ServiceRecord) => JSON.stringify(nodes?.get(keyOf(one))) === JSON.stringify(one);
-      if (nodes === undefined || !byNode(record).every(isOwn)) return false;
-      const patch = this.#patchOf(await this.#pod(), { service: name, nodes });
-      if (patch?.replaces && !this.#hasWarned) {
-        this.#hasWarned = true;
+      const nodes = this.#nodesByService.get(name);
+      const isRegisteredHere = (nodeRecord: ServiceRecord) =>
+        JSON.stringify(nodes?.get(keyOf(nodeRecord))) === JSON.stringify(nodeRecord);
+      if (nodes === undefined || !byNode(record).every(isRegisteredHere)) return false;
+      const patch = this.#patchOf(await this.#readPod(), { service: name, nodes });
+      if (patch?.replaces && !this.#hasWarnedOfDuplicate) {
+        this.#hasWarnedOfDuplicate = true;
         this.#options.log.warn(
           "another process in this pod registers the same service, so that callers find one of them at a time",
           { service: name, pod: this.#options.name },
@@ -77,31 +81,31 @@ export class OwnPod implements RecordWriter {
   }
 
   remove(record: ServiceRecord): Promise<void> {
-    return this.#inTurn(async () => {
-      const nodes = new Map(this.#services.get(record.name));
-      const gone = byNode(record).filter((one) => nodes.delete(keyOf(one)));
-      if (gone.length === 0) return await this.#refuseOthers(record);
-      // Even if this write fails, no later one brings the nodes back.
-      this.#services.set(record.name, nodes);
+    return this.#runExclusively(async () => {
+      const nodes = new Map(this.#nodesByService.get(record.name));
+      const removed = byNode(record).filter((nodeRecord) => nodes.delete(keyOf(nodeRecord)));
+      if (removed.length === 0) return await this.#refuseIfForeignNode(record);
+      // Update the local state first, so that no later write brings the nodes back, even if this write fails.
+      this.#nodesByService.set(record.name, nodes);
       await this.#write(record.name, nodes);
     });
   }
 
   #warnOfLoopback({ name, nodes }: ServiceRecord): void {
-    const local = nodes.find(({ address }) => isLoopback(address.replace(/^\[|\]?:\d+$/g, "")));
-    if (local === undefined || this.#hasWarnedOfLoopback) return;
+    const loopbackNode = nodes.find(({ address }) => isLoopback(address.replace(/^\[|\]?:\d+$/g, "")));
+    if (loopbackNode === undefined || this.#hasWarnedOfLoopback) return;
     this.#hasWarnedOfLoopback = true;
     this.#options.log.warn(
       "this pod registers a loopback address, which other pods cannot reach: " +
         "set MUON_SERVER_ADDRESS=0.0.0.0:PORT and MUON_SERVER_ADVERTISE=$(POD_IP):PORT",
-      { service: name, address: local.address },
+      { service: name, address: loopbackNode.address },
     );
   }
 
-  async #refuseOthers(record: ServiceRecord): Promise<void> {
+  async #refuseIfForeignNode(record: ServiceRecord): Promise<void> {
     const keys = new Set(byNode(record).map(keyOf));
     const found = (await this.#options.read(record.name)).flatMap(byNode);
-    if (!found.some((one) => keys.has(keyOf(one)))) return;
+    if (!found.some((nodeRecord) => keys.has(keyOf(nodeRecord)))) return;
     throw new MuonError(
       "unimplemented",
       `The kubernetes registry cannot remove a node of another process: stop "${record.name}", or delete its pod`,
@@ -109,56 +113,58 @@ export class OwnPod implements RecordWriter {
     );
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+  #runExclusively<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#queue.then(work);
     this.#queue = done.catch(() => {});
     return done;
   }
 
-  async #write(service: string, nodes: Nodes): Promise<void> {
+  async #write(service: string, nodes: NodesByKey): Promise<void> {
     const { client, name } = this.#options;
-    const pod = await this.#pod();
+    const pod = await this.#readPod();
     const patch = this.#patchOf(pod, { service, nodes });
     if (patch === undefined) return;
     const size = Object.entries({ ...pod.metadata.annotations, ...patch.annotations })
       .reduce((sum, [key, value]) => value === null ? sum : sum + key.length + utf8(value).length, 0);
-    if (size > MAX_ANNOTATIONS) {
+    if (size > MAX_ANNOTATIONS_BYTES) {
       throw new RangeError(
-        `Annotations of the pod ${name} must fit into ${MAX_ANNOTATIONS} bytes: with the record of service ` +
+        `Annotations of the pod ${name} must fit into ${MAX_ANNOTATIONS_BYTES} bytes: with the record of service ` +
           `"${service}" they have ${size}; run fewer services in one pod`,
       );
     }
     await client.patchPod(name, { metadata: { labels: patch.labels, annotations: patch.annotations } });
   }
 
-  /** Returns what makes the pod have these nodes of a service and no others; `undefined` if it has. */
-  #patchOf({ metadata }: Pod, { service, nodes }: { readonly service: string; readonly nodes: Nodes }): {
+  /** Returns the patch after which the pod has exactly these nodes of a service, or `undefined` if it already has. */
+  #patchOf({ metadata }: Pod, { service, nodes }: { readonly service: string; readonly nodes: NodesByKey }): {
     readonly labels: Readonly<Record<string, string | null>>;
     readonly annotations: Readonly<Record<string, string | null>>;
-    /** Whether the pod has other nodes of the service. */
+    /** Whether the patch removes other nodes of the service from the pod. */
     readonly replaces: boolean;
   } | undefined {
     const { keys } = this.#options;
     const annotations: Record<string, string | null> = {};
     let replaces = false;
     for (const [key, json] of Object.entries(metadata.annotations ?? {})) {
-      const there = key.startsWith(keys.records) ? recordIn(json) : undefined;
-      if (there?.name !== service) continue;
+      const storedRecord = key.startsWith(keys.records) ? tryParseRecord(json) : undefined;
+      if (storedRecord?.name !== service) continue;
       annotations[key] = null;
-      replaces ||= byNode(there).some((one) => !nodes.has(keyOf(one)));
+      replaces ||= byNode(storedRecord).some((nodeRecord) => !nodes.has(keyOf(nodeRecord)));
     }
-    for (const [at, record] of mergeRecords(nodes.values()).entries()) {
-      annotations[keys.annotation(service, at === 0 ? undefined : record.version)] = JSON.stringify(record);
+    for (const [index, record] of mergeRecords(nodes.values()).entries()) {
+      annotations[keys.annotation(service, index === 0 ? undefined : record.version)] = JSON.stringify(
+        record,
+      );
     }
     const labels = nodes.size === 0
       ? { [keys.selector(service)]: null }
       : { [keys.selector(service)]: "service", [keys.type]: "service" };
-    const isSame = has(metadata.labels, labels) && has(metadata.annotations, annotations);
+    const isSame = hasEntries(metadata.labels, labels) && hasEntries(metadata.annotations, annotations);
     return isSame ? undefined : { labels, annotations, replaces };
   }
 
-  /** Uses a list, as the Roles that were written for Go Micro do not allow `get`. */
-  async #pod(): Promise<Pod> {
+  /** Reads this process's pod. Uses a list request, because Roles that were written for Go Micro do not allow `get`. */
+  async #readPod(): Promise<Pod> {
     const { client, name } = this.#options;
     const query = { fieldSelector: `metadata.name=${name}` };
     const { objects: [pod] } = await client.list<Pod>({ resource: "pods", query });
@@ -171,15 +177,18 @@ export class OwnPod implements RecordWriter {
   }
 }
 
-function has(
+function hasEntries(
   values: Readonly<Record<string, string>> | undefined,
   wanted: Readonly<Record<string, string | null>>,
 ): boolean {
   return Object.entries(wanted).every(([key, value]) => (values?.[key] ?? null) === value);
 }
 
-/** Readers report an invalid record. */
-function recordIn(json: string): ServiceRecord | undefined {
+/**
+ * Parses a stored record. Returns `undefined` for an invalid record without logging it, because the code that reads the
+ * registry reports it.
+ */
+function tryParseRecord(json: string): ServiceRecord | undefined {
   try {
     return parseStored(json);
   } catch {

@@ -6,40 +6,41 @@
 
 import { FOREIGN_PROTOCOLS, protocolIn } from "../../../runtime/registry/foreign.ts";
 
-/** The usual names of ports that take no calls. */
-const AUXILIARY = /(^|-)(metrics|prometheus|monitoring|admin|management|healthz?|status|debug|pprof)(-|$)/;
+/** Matches the usual names of ports that do not serve calls, such as a port for metrics. */
+const AUXILIARY_PORT_NAME =
+  /(^|-)(metrics|prometheus|monitoring|admin|management|healthz?|status|debug|pprof)(-|$)/;
 
 /** A port of a Service, or of an EndpointSlice. */
 export interface Port {
-  /** Its name, which is the same in both. The only port of a Service needs none. */
+  /** The port's name, which is the same in the Service and in its slices. A Service with only one port may leave it out. */
   readonly name?: string;
-  /** Its number. A slice has the number at the pods. */
+  /** The port number. In an EndpointSlice, this is the number on the pods. */
   readonly port?: number;
   /** `TCP`, `UDP` or `SCTP`. */
   readonly protocol?: string;
-  /** The protocol above TCP. */
+  /** The application protocol on top of TCP. */
   readonly appProtocol?: string;
 }
 
 /** The result of {@link choosePort}. */
 export interface PortChoice {
-  /** The name of the port; `undefined` if there is no TCP port. */
+  /** The name of the chosen port, or `undefined` if there is no TCP port. */
   readonly name: string | undefined;
-  /** Whether another port would fit as well. */
+  /** Whether the choice is a guess, because another port would fit equally well. */
   readonly isGuess: boolean;
 }
 
-/** Returns the words of a port that may name its protocol. */
+/** Returns the values of a port that may reveal its protocol, such as its `appProtocol` and its name. */
 export function hintsOf({ appProtocol, name }: Port): unknown[] {
   return [appProtocol, name, appProtocol === "kubernetes.io/h2c" && "grpc"];
 }
 
 /**
- * Chooses a port.
+ * Chooses the port of a Service that calls go to.
  *
- * @param ports `listed`: those of all slices, which do not keep the Service's order. `declared`: those of the Service, if
- * it can be read.
- * @param options Those of the registry's address.
+ * @param ports `listed` has the ports of all EndpointSlices, which do not keep the Service's order. `declared` has the
+ *   ports of the Service itself, if the account may read it.
+ * @param options The query options of the registry's address.
  */
 export function choosePort(
   { listed, declared }: { readonly listed: readonly Port[]; readonly declared: readonly Port[] | undefined },
@@ -50,13 +51,13 @@ export function choosePort(
     if (found !== undefined) return { name: found.name ?? "", isGuess: false };
   }
   const ports = (declared ?? listed).filter(isTcp);
-  const hinted = ports.filter((port) => protocolIn(hintsOf(port)) !== undefined);
-  const speaking = (protocol: string | undefined): Port[] =>
-    hinted.filter((port) => protocolIn(hintsOf(port)) === protocol);
+  const portsWithKnownProtocol = ports.filter((port) => protocolIn(hintsOf(port)) !== undefined);
+  const portsWithProtocol = (protocol: string | undefined): Port[] =>
+    portsWithKnownProtocol.filter((port) => protocolIn(hintsOf(port)) === protocol);
   const preferences = [
-    speaking(options.get("protocol")),
-    ...declared === undefined ? FOREIGN_PROTOCOLS.map(speaking) : [hinted],
-    ports.filter(({ name = "" }) => !AUXILIARY.test(name)),
+    portsWithProtocol(options.get("protocol")),
+    ...declared === undefined ? FOREIGN_PROTOCOLS.map(portsWithProtocol) : [portsWithKnownProtocol],
+    ports.filter(({ name = "" }) => !AUXILIARY_PORT_NAME.test(name)),
     ports,
   ];
   const [name, ...others] = new Set(

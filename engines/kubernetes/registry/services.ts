@@ -12,9 +12,9 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { KubernetesObject, Selection } from "../client/kubernetes.ts";
 import { choosePort, hintsOf, type Port } from "./ports.ts";
 
-/** Label that gives a Service its name in muon. Its slices inherit its labels. */
+/** The label that sets the name that a Service has in muon. EndpointSlices inherit the labels of their Service. */
 const NAME_LABEL = "muon.service";
-/** Label of a Service that belongs to a namespace of muon. */
+/** The label that assigns a Service to a muon namespace. */
 const NAMESPACE_LABEL = "muon.namespace";
 const SERVICE_LABEL = "kubernetes.io/service-name";
 const LABEL_VALUE = /^[a-z\d]([\w.-]{0,61}[a-z\d])?$/i;
@@ -26,7 +26,7 @@ export const ALL_SERVICES: Selection = { resource: "services", query: {} };
 
 /** A Service. */
 export interface KubernetesService extends KubernetesObject {
-  /** What its manifest says. */
+  /** The `spec` from the Service's manifest. */
   readonly spec?: {
     readonly type?: string;
     readonly externalName?: string;
@@ -51,9 +51,9 @@ interface SliceEndpoint {
   readonly zone?: string;
 }
 
-/** The objects that describe Services. A kind that the account may not read is `undefined`. */
+/** The objects that describe Services. A field is `undefined` if the account may not read that kind of object. */
 export interface ServiceObjects {
-  /** At least the slices of the service that is looked up. */
+  /** The EndpointSlices. They include at least those of the service that is being looked up. */
   readonly endpointslices?: readonly EndpointSlice[] | undefined;
   /** The Services themselves. */
   readonly services?: readonly KubernetesService[] | undefined;
@@ -61,15 +61,18 @@ export interface ServiceObjects {
 
 /** Options of {@link ServiceReader}. */
 export interface ServiceReaderOptions {
-  /** The namespace of muon. */
+  /** The muon namespace. */
   readonly namespace: string | undefined;
-  /** Those of the registry's address. */
+  /** The query options of the registry's address. */
   readonly options: ReadonlyMap<string, string>;
-  /** Logs if a port is guessed. */
+  /** Receives a warning if the port of a Service has to be guessed. */
   readonly log: Logger;
 }
 
-/** Selects the slices that may belong to a service, or to any. A selector has no "or", so each label needs its own. */
+/**
+ * Selects the EndpointSlices that may belong to a service, or all slices for `undefined`. Returns one selection for
+ * each label, because a label selector has no "or".
+ */
 export function slicesOf(service: string | undefined): Selection[] {
   if (service === undefined) return [ALL_SLICES];
   if (!LABEL_VALUE.test(service)) return [];
@@ -77,37 +80,45 @@ export function slicesOf(service: string | undefined): Selection[] {
     .map((labelSelector) => ({ resource: "endpointslices", query: { labelSelector } }));
 }
 
-/** Translates Services into records, for one namespace of muon. */
+/** Translates Kubernetes Services into records, for one muon namespace. */
 export class ServiceReader {
   readonly #options: ServiceReaderOptions;
-  /** The Services whose port was guessed. */
-  readonly #warned = new Set<string>();
+  /** The Services for which a guessed port has already been logged. */
+  readonly #warnedServices = new Set<string>();
 
   constructor(options: ServiceReaderOptions) {
     this.#options = options;
   }
 
-  /** Returns a record for each ready endpoint of a service, or of all. The id of its node is the name of its pod. */
+  /**
+   * Returns a record for each ready endpoint of a service, or of all services. The id of the record's node is the name
+   * of the pod.
+   */
   recordsOf(service: string | undefined, { endpointslices = [], services }: ServiceObjects): ServiceRecord[] {
-    const visible = endpointslices.filter((slice) => this.#isVisible(slice));
+    const slicesInNamespace = endpointslices.filter((slice) => this.#isInNamespace(slice));
     const byService = Map.groupBy(
-      service === undefined ? visible : named(service, visible),
+      service === undefined ? slicesInNamespace : objectsOfService(service, slicesInNamespace),
       nameInKubernetes,
     );
     return [...byService].flatMap(([name, slices]) => {
       const listed = slices.flatMap(({ ports }) => ports ?? []);
       const ports = services?.find(({ metadata }) => metadata.name === name)?.spec?.ports;
-      // After a port of a Service is renamed, its slices have the old name for a moment.
-      const isCurrent = listed.every((port) => ports?.some(({ name = "" }) => name === (port.name ?? "")));
-      const declared = isCurrent ? ports : undefined;
+      // Use the Service's ports only if they agree with its slices. After a port is renamed, the slices keep the old
+      // name for a moment.
+      const arePortsCurrent = listed.every((port) =>
+        ports?.some(({ name = "" }) => name === (port.name ?? ""))
+      );
+      const declared = arePortsCurrent ? ports : undefined;
       const port = choosePort({ listed, declared }, this.#options.options);
-      // Of two nodes with the same id, the later node counts.
+      // Sort the IPv4 slices last, so that IPv4 is preferred: if two nodes have the same id, the later node wins.
       slices.sort((a, b) => Number(a.addressType === "IPv4") - Number(b.addressType === "IPv4"));
       const records = slices.flatMap((slice) =>
         this.#recordsOfSlice(slice, service ?? nameInMuon(slice), port.name)
       );
-      if (port.isGuess && services === undefined && records.some(hasProtocol) && !this.#warned.has(name)) {
-        this.#warned.add(name);
+      if (
+        port.isGuess && services === undefined && records.some(hasProtocol) && !this.#warnedServices.has(name)
+      ) {
+        this.#warnedServices.add(name);
         this.#options.log.warn(
           "the port of a Service is guessed: set ?port= in the registry's address, or let the Role list and watch services",
           { service: name, chosen: port.name, ports: [...new Set(listed.map(({ name }) => name))].join() },
@@ -117,14 +128,17 @@ export class ServiceReader {
     });
   }
 
-  /** Says why no Service gives a service any node; `undefined` if there is no such Service. */
+  /**
+   * Explains why the Kubernetes Service for `service` provides no nodes. Returns `undefined` if there is no such
+   * Service.
+   */
   whyMissing(service: string, { endpointslices, services }: ServiceObjects): string | undefined {
     if (endpointslices === undefined) {
       return "Its Service cannot be read, as the Role does not allow EndpointSlices";
     }
-    const all: readonly KubernetesService[] = [...services ?? [], ...endpointslices];
-    const found = named(service, all.filter((object) => this.#isVisible(object)))[0] ??
-      named(service, all)[0];
+    const allObjects: readonly KubernetesService[] = [...services ?? [], ...endpointslices];
+    const found = objectsOfService(service, allObjects.filter((object) => this.#isInNamespace(object)))[0] ??
+      objectsOfService(service, allObjects)[0];
     if (found === undefined) {
       return services === undefined
         ? "No EndpointSlice has that name; a Service of the type ExternalName, or without a selector, has none"
@@ -135,13 +149,13 @@ export class ServiceReader {
     if (found.spec?.type === "ExternalName") {
       return `${subject} has the type ExternalName, and so no pods: call ${found.spec.externalName} by its address`;
     }
-    if (this.#isVisible(found)) return `${subject} has no ready pod with a TCP port for calls`;
+    if (this.#isInNamespace(found)) return `${subject} has no ready pod with a TCP port for calls`;
     return namespace === undefined
       ? `${subject} has the label ${NAMESPACE_LABEL}, and this process has no --namespace`
       : `${subject} lacks the label ${NAMESPACE_LABEL}=${namespace}`;
   }
 
-  #isVisible({ metadata }: KubernetesObject): boolean {
+  #isInNamespace({ metadata }: KubernetesObject): boolean {
     return metadata.labels?.[NAMESPACE_LABEL] === this.#options.namespace;
   }
 
@@ -150,7 +164,7 @@ export class ServiceReader {
     service: string,
     portName: string | undefined,
   ): ServiceRecord[] {
-    // Pods that lack the port are in a slice of their own.
+    // Skip a slice without the port. Kubernetes puts the pods that lack a port into a separate slice.
     const chosen = ports?.find(({ name = "", port }) => name === portName && port);
     if (chosen === undefined) return [];
     // An endpoint that does not say whether it is ready counts as ready.
@@ -158,7 +172,8 @@ export class ServiceReader {
       const address = hostAndPort({ host: endpoint.addresses[0]!, port: chosen.port! });
       return foreignRecord({
         service,
-        // A pod is in two slices while they are rearranged, and if it has both IPv4 and IPv6.
+        // Use the pod's name as the id, so that duplicates merge. A pod is in two slices while slices are rearranged,
+        // and if it has both IPv4 and IPv6.
         id: endpoint.targetRef?.name ?? address,
         address,
         metadata: endpoint.zone ? { zone: endpoint.zone } : {},
@@ -168,8 +183,11 @@ export class ServiceReader {
   }
 }
 
-/** A Service with a label for its name is also found by its own name, unless another Service has that name in muon. */
-function named<T extends KubernetesObject>(service: string, objects: readonly T[]): T[] {
+/**
+ * Returns the objects that belong to a service. A Service that a label renames is also found by its Kubernetes name,
+ * unless another Service has that name in muon.
+ */
+function objectsOfService<T extends KubernetesObject>(service: string, objects: readonly T[]): T[] {
   const found = objects.filter((object) => nameInMuon(object) === service);
   return found.length > 0 ? found : objects.filter((object) => nameInKubernetes(object) === service);
 }
