@@ -1,5 +1,5 @@
 /**
- * The connection to one memcached server. Commands are pipelined, and none is sent twice.
+ * The connection to one memcached server. Commands are pipelined, and no command is ever sent twice.
  *
  * @module
  */
@@ -16,48 +16,54 @@ import { utf8, utf8Into } from "../../../runtime/util/bytes.ts";
 import type { KvOptions } from "../../../os/store/kv.ts";
 import { type Reply, ReplyParser } from "./replies.ts";
 
-/** A connection that owes a reply, and sends nothing for one to two times this long, is given up. In ms. */
-const SILENCE = 2_000;
-/** What TLS says about certificates. Another attempt would not help. */
-const UNTRUSTED = /certificate|altnames|\bSSL|InvalidContentType/i;
-const TOO_OLD = "muon needs version 1.6.10 or later";
+/**
+ * The interval at which a connection with pending commands is checked, in ms. The connection is closed if it has
+ * received nothing for one to two intervals.
+ */
+const SILENCE_CHECK_INTERVAL = 2_000;
+/** Matches the messages of TLS and certificate errors. Retrying would not help with these. */
+const TLS_ERROR_PATTERN = /certificate|altnames|\bSSL|InvalidContentType/i;
+const TOO_OLD_MESSAGE = "muon needs version 1.6.10 or later";
 
 /** Options of {@link MemcachedLink}. */
 export interface LinkOptions {
   /** The server: `host:port`. */
   readonly server: string;
-  /** `undefined`: plain TCP. */
+  /** The TLS options, or `undefined` for plain TCP. */
   readonly tls: DialTlsOptions | undefined;
-  /** `USER PASSWORD`; `undefined`: none. */
+  /** The credentials as `USER PASSWORD`, or `undefined` for no login. */
   readonly login: string | undefined;
-  /** The key that a new connection writes, to find out whether the server has all that is needed. */
+  /** The key that a new connection writes to test whether the server has all the features that muon needs. */
   readonly probe: string;
   /** Maximum size of a value that is read, in bytes. */
   readonly maxValue: number;
-  /** Clock and sockets. */
+  /** Provides the clock and the sockets. */
   readonly system: System;
 }
 
-/** A command. */
+/** A memcached command. */
 export interface Command {
-  /** Its line, without the line end. */
+  /** The command line, without the line ending. */
   readonly line: string;
-  /** The data after the line. @default {none} */
+  /** The data block that follows the line. @default {none} */
   readonly value?: Uint8Array;
-  /** Whether it changes something. @default {false} */
+  /** Whether the command changes stored data. @default {false} */
   readonly writes?: boolean;
 }
 
-type Fail = (failure: Failure, reason: string) => EngineError;
+type ErrorFactory = (failure: Failure, reason: string) => EngineError;
 
-interface Waiting {
+interface PendingCommand {
   readonly resolve: (reply: Reply) => void;
   readonly reject: (error: EngineError) => void;
   readonly command: Command;
   readonly options: KvOptions | undefined;
 }
 
-/** Connects when a command needs it, and again after the connection was lost. */
+/**
+ * A client for one memcached server. It connects when the first command is sent, and reconnects after the connection
+ * was lost.
+ */
 export class MemcachedLink implements Disposable {
   /** The server: `host:port`. */
   readonly server: string;
@@ -71,8 +77,8 @@ export class MemcachedLink implements Disposable {
     this.#options = options;
   }
 
-  /** Returns an error of this server. */
-  readonly error: Fail = (failure, reason) =>
+  /** Returns an error that names this server. */
+  readonly error: ErrorFactory = (failure, reason) =>
     new EngineError(failure, reason, { engine: "memcached", servers: this.server });
 
   /**
@@ -81,12 +87,14 @@ export class MemcachedLink implements Disposable {
    * @throws {EngineError} If the server cannot be reached, or replies with an error.
    */
   send(command: Command, options?: KvOptions): Promise<Reply> {
-    if (this.#connection?.isOpen) return this.#connection.send(command, options).then(this.#checked);
+    if (this.#connection?.isOpen) {
+      return this.#connection.send(command, options).then(this.#throwIfErrorReply);
+    }
     return untilAborted(this.#connecting ??= this.#connect(), options?.signal)
-      .then((connection) => connection.send(command, options)).then(this.#checked);
+      .then((connection) => connection.send(command, options)).then(this.#throwIfErrorReply);
   }
 
-  readonly #checked = (reply: Reply): Reply => {
+  readonly #throwIfErrorReply = (reply: Reply): Reply => {
     if (reply.code.length === 2) return reply;
     const isFull = /out of memory|too large/i.test(reply.reason);
     throw this.error(isFull ? "full" : "refused", `${reply.code} ${reply.reason}`.trim());
@@ -99,53 +107,54 @@ export class MemcachedLink implements Disposable {
 
   async #connect(): Promise<Connection> {
     const { server, tls, system: { clock, platform } } = this.#options;
-    using deadline = deadlineIn(clock, 2 * SILENCE);
+    using deadline = deadlineIn(clock, 2 * SILENCE_CHECK_INTERVAL);
     const signal = AbortSignal.any([deadline.signal, this.#closing.signal]);
     let connection: Connection | undefined;
     try {
       const socket = await platform.dialSocket!(server, { tls, signal });
       connection = new Connection(socket, this.#options, this.error);
-      await untilAborted(this.#greet(connection), signal);
+      await untilAborted(this.#handshake(connection), signal);
       return this.#connection = connection;
     } catch (error) {
       connection?.end("it was not accepted");
       if (error instanceof EngineError) throw error;
       if (this.#closing.signal.aborted) throw this.error("unreachable", "the store is closed");
       const reason = signal.aborted
-        ? `no response within ${2 * SILENCE} ms`
+        ? `no response within ${2 * SILENCE_CHECK_INTERVAL} ms`
         : error instanceof MuonError
         ? error.detail
         : messageOf(error);
-      throw this.error(UNTRUSTED.test(reason) ? "refused" : "unreachable", reason);
+      throw this.error(TLS_ERROR_PATTERN.test(reason) ? "refused" : "unreachable", reason);
     } finally {
       this.#connecting = undefined;
     }
   }
 
-  async #greet(connection: Connection): Promise<void> {
+  async #handshake(connection: Connection): Promise<void> {
     const { login, probe, tls } = this.#options;
-    const first = await connection.send({ line: `mg ${probe}` }).catch((error: EngineError) => {
+    const firstReply = await connection.send({ line: `mg ${probe}` }).catch((error: EngineError) => {
       if (error.failure !== "unreachable") throw error;
-      const need = tls === undefined ? "TLS (?tls=true)" : "a client certificate (--tls_cert_file)";
+      const requirement = tls === undefined ? "TLS (?tls=true)" : "a client certificate (--tls_cert_file)";
       throw this.error(
         "unreachable",
-        `it takes a connection, but no command. It may be overloaded, or demand ${need}, or SASL, which muon lacks`,
+        `it takes a connection, but no command. It may be overloaded, or demand ${requirement}, or SASL, which muon lacks`,
       );
     });
-    if (first.code === "ERROR") throw this.error("refused", TOO_OLD);
-    // A login looks like a write. A server that has not asked for it would store the password for all to read.
-    if (first.reason === "unauthenticated") {
+    if (firstReply.code === "ERROR") throw this.error("refused", TOO_OLD_MESSAGE);
+    // Log in only if the server demands it. A login has the form of a `set` command, so any other server would store
+    // the password where everyone can read it.
+    if (firstReply.reason === "unauthenticated") {
       if (login === undefined) throw this.error("login", "it needs a login: memcached://USER:PASSWORD@HOST");
       const value = utf8(login);
       const { code } = await connection.send({ line: `set login 0 -1 ${value.length}`, value });
       if (code !== "STORED") throw this.error("login", "it refuses the user or the password");
     }
     const { code, cas } = await connection.send({ line: `ms ${probe} 0 c T-1`, value: new Uint8Array() });
-    // A full server can still be read.
+    // Accept a `SERVER_ERROR`, because a server that is out of memory can still serve reads.
     if (code === "SERVER_ERROR" || cas > 0) return;
     throw this.error(
       "refused",
-      code === "HD" ? "it has no revisions: start it without --disable-cas" : TOO_OLD,
+      code === "HD" ? "it has no revisions: start it without --disable-cas" : TOO_OLD_MESSAGE,
     );
   }
 }
@@ -154,31 +163,34 @@ class Connection {
   isOpen = true;
   readonly #socket: ByteSocket;
   readonly #system: System;
-  readonly #fail: Fail;
-  /** The commands without a reply: those of `#older` from its end, then those of `#newer`. */
-  #older: Waiting[] = [];
-  #newer: Waiting[] = [];
-  /** What is sent at the end of this turn. */
+  readonly #createError: ErrorFactory;
+  /**
+   * The queue of commands that await a reply, as two stacks. The oldest command is at the end of `#older`, and `#newer`
+   * has the later commands in order.
+   */
+  #older: PendingCommand[] = [];
+  #newer: PendingCommand[] = [];
+  /** The commands that are sent together at the end of this tick of the event loop. */
   #unsent: Command[] = [];
-  #hasHeard = false;
-  /** For how long the checks have heard nothing, in ms. */
+  #hasReceivedData = false;
+  /** For how long the periodic checks have found that nothing was received, in ms. */
   #silentFor = 0;
   #timer: Timer | undefined;
 
-  constructor(socket: ByteSocket, { system, maxValue }: LinkOptions, fail: Fail) {
+  constructor(socket: ByteSocket, { system, maxValue }: LinkOptions, createError: ErrorFactory) {
     this.#socket = socket;
     this.#system = system;
-    this.#fail = fail;
-    const parser = new ReplyParser(maxValue, (reply) => this.#received(reply));
+    this.#createError = createError;
+    const parser = new ReplyParser(maxValue, (reply) => this.#handleReply(reply));
     socket.listen({
       data: (chunk) => {
-        this.#hasHeard = true;
+        this.#hasReceivedData = true;
         try {
           parser.push(chunk);
         } catch (error) {
           this.end(messageOf(error), "refused");
         }
-        // An idle connection lets the process end.
+        // Release the socket when it is idle, so that it does not keep the process alive.
         if (this.#isIdle) socket.hold?.(false);
       },
       drain() {},
@@ -187,19 +199,19 @@ class Connection {
   }
 
   send(command: Command, options?: KvOptions): Promise<Reply> {
-    if (!this.isOpen) return Promise.reject(this.#fail("unreachable", "the connection is lost"));
+    if (!this.isOpen) return Promise.reject(this.#createError("unreachable", "the connection is lost"));
     if (this.#unsent.push(command) === 1) this.#system.platform.endOfTurn(this.#flush);
     return new Promise((resolve, reject) => this.#newer.push({ resolve, reject, command, options }));
   }
 
-  /** Closes it, and fails the commands that have no reply. */
+  /** Closes the connection, and rejects the commands that await a reply. */
   end(reason: string, failure: Failure = "unreachable"): void {
     if (!this.isOpen) return;
     this.isOpen = false;
     this.#timer?.cancel();
     this.#socket.terminate();
     for (const { reject, command } of [...this.#older.splice(0), ...this.#newer.splice(0)]) {
-      reject(this.#fail(command.writes ? "unknown" : failure, reason));
+      reject(this.#createError(command.writes ? "unknown" : failure, reason));
     }
   }
 
@@ -214,34 +226,36 @@ class Connection {
     this.#socket.hold?.(true);
     this.#socket.send(encode(commands));
     if (this.#timer !== undefined) return;
-    // The first period counts as heard, as do those in which the connection was idle.
-    this.#hasHeard = true;
-    this.#timer = this.#system.clock.after(SILENCE, this.#check);
+    // Do not count the first interval as silence. The same holds for intervals in which the connection was idle.
+    this.#hasReceivedData = true;
+    this.#timer = this.#system.clock.after(SILENCE_CHECK_INTERVAL, this.#checkForSilence);
   };
 
-  readonly #check = (): void => {
+  readonly #checkForSilence = (): void => {
     this.#timer = undefined;
     if (this.#isIdle) return;
-    this.#silentFor = this.#hasHeard ? 0 : this.#silentFor + SILENCE;
+    this.#silentFor = this.#hasReceivedData ? 0 : this.#silentFor + SILENCE_CHECK_INTERVAL;
     const oldest = this.#older.at(-1) ?? this.#newer[0]!;
     if (this.#silentFor > timeToSend(oldest.command.value?.length ?? 0)) {
       return this.end(`no response within ${this.#silentFor} ms`);
     }
     for (const { options } of [...this.#older, ...this.#newer]) options?.progressed?.();
-    this.#hasHeard = false;
-    // After a stall of this process, timers run before the replies that have arrived are read.
+    this.#hasReceivedData = false;
+    // Delay the check by one more timer, so that replies that have arrived are read first. After this process has
+    // stalled, timers run before I/O.
     this.#timer = this.#system.clock.after(
-      SILENCE,
-      () => this.#timer = this.#system.clock.after(1, this.#check),
+      SILENCE_CHECK_INTERVAL,
+      () => this.#timer = this.#system.clock.after(1, this.#checkForSilence),
     );
   };
 
-  #received(reply: Reply): void {
+  #handleReply(reply: Reply): void {
     if (this.#older.length === 0) [this.#older, this.#newer] = [this.#newer.reverse(), this.#older];
-    const waiting = this.#older.pop();
-    if (waiting === undefined) throw new SyntaxError("it has sent a reply to no command");
-    waiting.resolve(reply);
-    // The server may take the data of a command that it has not understood for further commands.
+    const pending = this.#older.pop();
+    if (pending === undefined) throw new SyntaxError("it has sent a reply to no command");
+    pending.resolve(reply);
+    // Close the connection, because the server may interpret the data of a command that it has not understood as
+    // further commands.
     if (reply.code === "ERROR" || reply.code === "CLIENT_ERROR" && reply.reason !== "unauthenticated") {
       this.end("it has not understood another command");
     }
@@ -249,32 +263,35 @@ class Connection {
 }
 
 function encode(commands: readonly Command[]): Uint8Array {
-  // UTF-8 has at most 3 bytes for each character of JavaScript.
+  // UTF-8 needs at most 3 bytes for each UTF-16 code unit.
   const bytes = new Uint8Array(
     commands.reduce((size, { line, value }) => size + 3 * line.length + (value?.length ?? 0) + 4, 0),
   );
-  let at = 0;
+  let offset = 0;
   for (const { line, value } of commands) {
-    at = endLine(bytes, writeText(line, bytes, at));
+    offset = endLine(bytes, writeText(line, bytes, offset));
     if (value === undefined) continue;
-    bytes.set(value, at);
-    at = endLine(bytes, at + value.length);
+    bytes.set(value, offset);
+    offset = endLine(bytes, offset + value.length);
   }
-  return bytes.subarray(0, at);
+  return bytes.subarray(0, offset);
 }
 
-/** An encoder takes longer to start than a line of ASCII takes to copy. Returns where the text ends. */
-function writeText(text: string, bytes: Uint8Array, at: number): number {
+/**
+ * Writes a text as UTF-8, and returns the offset after it. Copies ASCII directly, because calling an encoder costs more
+ * than copying a line.
+ */
+function writeText(text: string, bytes: Uint8Array, offset: number): number {
   for (let n = 0; n < text.length; n++) {
     const code = text.charCodeAt(n);
-    if (code > 0x7f) return at + utf8Into(text, bytes.subarray(at)).written;
-    bytes[at + n] = code;
+    if (code > 0x7f) return offset + utf8Into(text, bytes.subarray(offset)).written;
+    bytes[offset + n] = code;
   }
-  return at + text.length;
+  return offset + text.length;
 }
 
-function endLine(bytes: Uint8Array, at: number): number {
-  bytes[at] = 0x0d;
-  bytes[at + 1] = 0x0a;
-  return at + 2;
+function endLine(bytes: Uint8Array, offset: number): number {
+  bytes[offset] = 0x0d;
+  bytes[offset + 1] = 0x0a;
+  return offset + 2;
 }

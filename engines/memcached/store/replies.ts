@@ -8,153 +8,167 @@
 import { concat, EMPTY, hasAt, looseText, utf8 } from "../../../runtime/util/bytes.ts";
 
 /** Maximum size of a line, in bytes. */
-const MAX_LINE = 1_024;
+const MAX_LINE_BYTES = 1_024;
 const [LF, CR] = [0x0a, 0x0d];
 const [VA, HD, CAS] = [utf8("VA "), utf8("HD"), utf8(" c")];
-/** A code, then for `VA` a size, then the CAS value if it was asked for. Errors have a text instead. */
-const LINE =
+/**
+ * Matches a reply line: a code, then a size if the code is `VA`, then the CAS value if it was requested. An error has a
+ * message after its code instead.
+ */
+const REPLY_LINE =
   /^(?:(?:(HD|EN|NS|EX|NF|MN|STORED)|VA (\d{1,10}))(?: c(\d{1,16}))? ?|((?:CLIENT_|SERVER_)?ERROR)(?: (.*))?)\r$/s;
 
-/** A reply. */
+/** A reply from memcached. */
 export interface Reply {
-  /** `HD`, `VA`, `SERVER_ERROR` and so on. */
+  /** The reply code, such as `HD`, `VA` or `SERVER_ERROR`. */
   readonly code: string;
-  /** The CAS value; 0: it has none. */
+  /** The CAS value, or 0 if the reply has none. */
   readonly cas: number;
   /** The text of an error; otherwise empty. */
   readonly reason: string;
-  /** The data of `VA`; `undefined` if it is above the limit, and for other codes. */
+  /** The data of a `VA` reply. `undefined` for other codes, and if the value exceeds the size limit. */
   readonly value: Uint8Array | undefined;
 }
 
-/** A value that has not arrived whole. */
-interface Body {
+/** A value that has only partly arrived. */
+interface PartialValue {
   readonly cas: number;
-  /** `undefined`: it is skipped. */
+  /** The buffer for the value, or `undefined` if the value is too large and is being skipped. */
   readonly value: Uint8Array | undefined;
   readonly size: number;
-  /** Bytes that have arrived, of the value and the line end after it. */
+  /** The number of bytes received so far, counting the value and the line ending after it. */
   filled: number;
 }
 
 /** Turns the bytes of one connection into replies. */
 export class ReplyParser {
   readonly #maxValue: number;
-  readonly #reply: (reply: Reply) => void;
-  #line: Uint8Array = EMPTY;
-  #body: Body | undefined;
+  readonly #onReply: (onReply: Reply) => void;
+  #partialLine: Uint8Array = EMPTY;
+  #partialValue: PartialValue | undefined;
 
-  /** @param maxValue Larger values are skipped without being kept, in bytes. */
-  constructor(maxValue: number, reply: (reply: Reply) => void) {
+  /** @param maxValue The maximum size of a value, in bytes. Larger values are skipped without being buffered. */
+  constructor(maxValue: number, onReply: (onReply: Reply) => void) {
     this.#maxValue = maxValue;
-    this.#reply = reply;
+    this.#onReply = onReply;
   }
 
   /**
-   * Reads the next bytes. Values may be views of them.
+   * Parses the next chunk of bytes. The values in replies may be views of the chunk.
    *
-   * @throws {SyntaxError} If they are no replies. The parser is useless then.
+   * @throws {SyntaxError} If the bytes are not valid replies. The parser cannot be used after that.
    */
   push(chunk: Uint8Array): void {
-    for (let at = 0; at < chunk.length;) {
-      at = this.#body === undefined ? this.#readLine(chunk, at) : this.#readBody(this.#body, chunk, at);
+    for (let offset = 0; offset < chunk.length;) {
+      offset = this.#partialValue === undefined
+        ? this.#readLine(chunk, offset)
+        : this.#readBody(this.#partialValue, chunk, offset);
     }
   }
 
-  #readLine(chunk: Uint8Array, at: number): number {
-    const next = this.#line.length === 0 ? this.#readUsual(chunk, at) : at;
-    if (next > at) return next;
-    const end = chunk.indexOf(LF, at);
-    const part = chunk.subarray(at, end < 0 ? chunk.length : end);
-    if (this.#line.length + part.length > MAX_LINE) throw malformed();
-    const line = this.#line.length === 0 ? part : concat([this.#line, part]);
-    this.#line = end < 0 ? line : EMPTY;
+  #readLine(chunk: Uint8Array, offset: number): number {
+    const next = this.#partialLine.length === 0 ? this.#readCommonReply(chunk, offset) : offset;
+    if (next > offset) return next;
+    const end = chunk.indexOf(LF, offset);
+    const part = chunk.subarray(offset, end < 0 ? chunk.length : end);
+    if (this.#partialLine.length + part.length > MAX_LINE_BYTES) throw malformedReplyError();
+    const line = this.#partialLine.length === 0 ? part : concat([this.#partialLine, part]);
+    this.#partialLine = end < 0 ? line : EMPTY;
     if (end < 0) return chunk.length;
-    const match = LINE.exec(textOf(line));
+    const match = REPLY_LINE.exec(textOf(line));
     const cas = Number(match?.[3] ?? 0);
-    if (match === null || !Number.isSafeInteger(cas)) throw malformed();
+    if (match === null || !Number.isSafeInteger(cas)) throw malformedReplyError();
     if (match[2] === undefined) {
-      this.#reply({ code: match[1] ?? match[4]!, cas, reason: match[5] ?? "", value: undefined });
+      this.#onReply({ code: match[1] ?? match[4]!, cas, reason: match[5] ?? "", value: undefined });
       return end + 1;
     }
     const size = Number(match[2]);
-    const isKept = size <= this.#maxValue;
+    const isWithinLimit = size <= this.#maxValue;
     const stop = end + 1 + size;
-    if (isKept && endsLine(chunk, stop)) {
-      this.#reply({ code: "VA", cas, reason: "", value: chunk.subarray(end + 1, stop) });
+    if (isWithinLimit && hasLineEndAt(chunk, stop)) {
+      this.#onReply({ code: "VA", cas, reason: "", value: chunk.subarray(end + 1, stop) });
       return stop + 2;
     }
-    this.#body = { cas, size, filled: 0, value: isKept ? new Uint8Array(size) : undefined };
+    this.#partialValue = { cas, size, filled: 0, value: isWithinLimit ? new Uint8Array(size) : undefined };
     return end + 1;
   }
 
-  /** Reads `HD c1` or `VA 1 c1` with its value, without making a text. Returns `start` if it is neither, or not whole. */
-  #readUsual(chunk: Uint8Array, start: number): number {
+  /**
+   * The fast path for the common replies `HD c1` and `VA 1 c1` with its value, which avoids creating a string. Returns
+   * the offset after the reply, or `start` if the reply is of another kind or incomplete.
+   */
+  #readCommonReply(chunk: Uint8Array, start: number): number {
     const hasValue = hasAt(chunk, start, VA, VA.length);
     if (!hasValue && !hasAt(chunk, start, HD, HD.length)) return start;
     const from = start + (hasValue ? VA : HD).length;
-    const flag = hasValue ? afterDigits(chunk, from, 10) : from;
-    const end = afterDigits(chunk, flag + CAS.length, 15);
-    if (hasValue && flag === from || !hasAt(chunk, flag, CAS, CAS.length) || end === flag + CAS.length) {
+    const casFlagOffset = hasValue ? afterDigits(chunk, from, 10) : from;
+    const end = afterDigits(chunk, casFlagOffset + CAS.length, 15);
+    if (
+      hasValue && casFlagOffset === from || !hasAt(chunk, casFlagOffset, CAS, CAS.length) ||
+      end === casFlagOffset + CAS.length
+    ) {
       return start;
     }
-    const size = numberIn(chunk, from, flag);
+    const size = numberIn(chunk, from, casFlagOffset);
     const stop = hasValue ? end + 2 + size : end;
-    if (size > this.#maxValue || !endsLine(chunk, end) || !endsLine(chunk, stop)) return start;
+    if (size > this.#maxValue || !hasLineEndAt(chunk, end) || !hasLineEndAt(chunk, stop)) return start;
     const value = hasValue ? chunk.subarray(end + 2, stop) : undefined;
-    this.#reply({
+    this.#onReply({
       code: hasValue ? "VA" : "HD",
-      cas: numberIn(chunk, flag + CAS.length, end),
+      cas: numberIn(chunk, casFlagOffset + CAS.length, end),
       reason: "",
       value,
     });
     return stop + 2;
   }
 
-  #readBody(body: Body, chunk: Uint8Array, at: number): number {
+  #readBody(body: PartialValue, chunk: Uint8Array, offset: number): number {
     const { cas, size, filled, value } = body;
     if (filled < size) {
-      const part = chunk.subarray(at, at + size - filled);
+      const part = chunk.subarray(offset, offset + size - filled);
       value?.set(part, filled);
       body.filled += part.length;
-      return at + part.length;
+      return offset + part.length;
     }
-    if (chunk[at] !== (filled === size ? CR : LF)) throw malformed();
+    if (chunk[offset] !== (filled === size ? CR : LF)) throw malformedReplyError();
     if (++body.filled === size + 2) {
-      this.#body = undefined;
-      this.#reply({ code: "VA", cas, reason: "", value });
+      this.#partialValue = undefined;
+      this.#onReply({ code: "VA", cas, reason: "", value });
     }
-    return at + 1;
+    return offset + 1;
   }
 }
 
-function afterDigits(chunk: Uint8Array, from: number, most: number): number {
-  let at = from;
-  while (at < from + most && chunk[at]! >= 0x30 && chunk[at]! <= 0x39) at++;
-  return at;
+function afterDigits(chunk: Uint8Array, from: number, maxDigits: number): number {
+  let offset = from;
+  while (offset < from + maxDigits && chunk[offset]! >= 0x30 && chunk[offset]! <= 0x39) offset++;
+  return offset;
 }
 
 function numberIn(chunk: Uint8Array, from: number, to: number): number {
   let number = 0;
-  for (let at = from; at < to; at++) number = 10 * number + (chunk[at]! - 0x30);
+  for (let offset = from; offset < to; offset++) number = 10 * number + (chunk[offset]! - 0x30);
   return number;
 }
 
-function endsLine(chunk: Uint8Array, at: number): boolean {
-  return chunk[at] === CR && chunk[at + 1] === LF;
+function hasLineEndAt(chunk: Uint8Array, offset: number): boolean {
+  return chunk[offset] === CR && chunk[offset + 1] === LF;
 }
 
-/** A decoder takes longer to start than a short line takes to read. All but those of errors are ASCII. */
+/**
+ * Decodes a reply line. Converts ASCII directly, because calling a decoder costs more than reading a short line. Only
+ * error lines can contain other characters.
+ */
 function textOf(line: Uint8Array): string {
   let text = "";
-  for (let at = 0; at < line.length; at++) {
-    if (line[at]! > 0x7f) return looseText(line);
-    text += String.fromCharCode(line[at]!);
+  for (let offset = 0; offset < line.length; offset++) {
+    if (line[offset]! > 0x7f) return looseText(line);
+    text += String.fromCharCode(line[offset]!);
   }
   return text;
 }
 
-/** It does not quote the bytes: they may be a stored secret. */
-function malformed(): SyntaxError {
+/** Returns the error for an invalid reply. The message does not quote the bytes, because they may be a stored secret. */
+function malformedReplyError(): SyntaxError {
   return new SyntaxError("its reply is not one of memcached");
 }
