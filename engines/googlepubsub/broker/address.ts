@@ -1,5 +1,6 @@
 /**
- * The address of a project in Google Cloud Pub/Sub, and the names of muon's topics and queues there.
+ * Parses the address of a project in Google Cloud Pub/Sub, and builds the ids of muon's topics and subscriptions in
+ * that project.
  *
  * @module
  */
@@ -9,110 +10,116 @@ import { type AddressForm, BOOLEAN, parseAddress } from "../../../runtime/engine
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 
-const PROJECT = /^[a-z][a-z\d.:-]*$/;
-const FORM: AddressForm = {
+const PROJECT_ID_PATTERN = /^[a-z][a-z\d.:-]*$/;
+const ADDRESS_FORMAT: AddressForm = {
   engine: "Pub/Sub",
   usage: "a project's id, or host:port/project",
   port: 443,
   schemes: { googlepubsub: { secure: false } },
-  path: PROJECT,
+  path: PROJECT_ID_PATTERN,
   options: { subscriptions: /^(topic|plain)$/, ordered: BOOLEAN, envelope: ENVELOPE_RULE },
 };
-/** The ids that Pub/Sub allows. */
-const LEGAL = /^(?!goog)[a-z][\w.~+%-]{2,254}$/i;
-const RESERVED = /^muon\.(ns\.|redrive\.|listener\.|format\.|dead-letters$)/;
+/** Matches the topic ids and subscription ids that Pub/Sub allows. */
+const VALID_ID_PATTERN = /^(?!goog)[a-z][\w.~+%-]{2,254}$/i;
+const RESERVED_NAME_PATTERN = /^muon\.(ns\.|redrive\.|listener\.|format\.|dead-letters$)/;
 
-/** What an address says. */
+/** The settings that are parsed from a Pub/Sub address. */
 export interface PubSubAddress {
-  /** The project. `undefined`: that of the environment. */
+  /** The id of the Google Cloud project. If `undefined`, the project comes from the environment. */
   readonly project: string | undefined;
-  /** `host:port`. `undefined`: Google's, or `PUBSUB_EMULATOR_HOST`. */
+  /** The API endpoint, as `host:port`. If `undefined`, Google's default endpoint or `PUBSUB_EMULATOR_HOST` is used. */
   readonly endpoint: string | undefined;
-  /** Whether a subscription is named as its queue alone. */
+  /** Whether a subscription's id is only the queue name, instead of `queue.topic`. */
   readonly plain: boolean;
-  /** Whether keys are kept in order. */
+  /** Whether events with the same key are delivered in order. */
   readonly ordered: boolean;
-  /** Which bodies are read as Go Micro's envelope. */
+  /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
 }
 
 /**
- * Reads an address.
+ * Parses a Pub/Sub address.
  *
- * @throws {TypeError} If it is invalid.
+ * @throws {TypeError} If the address is invalid.
  */
 export function pubSubAddress(address: string | undefined): PubSubAddress {
   if (address === undefined) return { project: undefined, endpoint: undefined, plain: false, ordered: true };
-  const { servers, text, user, password, path, options } = parseAddress(address, FORM);
+  const { servers, text, user, password, path, options } = parseAddress(address, ADDRESS_FORMAT);
   const { host, port } = servers[0]!;
   if (host === "projects") {
-    throw new TypeError(`Address of Pub/Sub must be ${FORM.usage}: leave out "projects/"`);
+    throw new TypeError(`Address of Pub/Sub must be ${ADDRESS_FORMAT.usage}: leave out "projects/"`);
   }
-  const isProject = path === "" && port === FORM.port && /^[a-z][a-z\d-]*$/.test(host);
+  const isProjectId = path === "" && port === ADDRESS_FORMAT.port && /^[a-z][a-z\d-]*$/.test(host);
   if (user !== "" || password !== "" || servers.length > 1 || host.includes(":")) {
     throw new TypeError(
-      `Address of Pub/Sub must be ${FORM.usage}, with one host and no login: set GOOGLE_APPLICATION_CREDENTIALS for that`,
+      `Address of Pub/Sub must be ${ADDRESS_FORMAT.usage}, with one host and no login: set GOOGLE_APPLICATION_CREDENTIALS for that`,
     );
   }
   return {
-    project: isProject ? host : path || undefined,
-    endpoint: isProject ? undefined : text,
+    project: isProjectId ? host : path || undefined,
+    endpoint: isProjectId ? undefined : text,
     plain: options.get("subscriptions") === "plain",
     ordered: options.get("ordered") !== "false",
     envelope: envelopeRuleOf(options),
   };
 }
 
-/** The ids of one namespace. */
+/** Builds the Pub/Sub topic ids and subscription ids for one muon namespace. */
 export class Names {
-  /** The topic with the dead letters, and the subscription that keeps them. */
+  /** The id of the dead-letter topic. The subscription that retains the dead letters has the same id. */
   readonly letters: string;
-  /** The subscription whose existence says that a later release has changed the format. */
+  /**
+   * The id of the format marker. If a subscription with this id exists, a later release of muon has changed the storage
+   * format.
+   */
   readonly marker: string;
   readonly #prefix: string;
-  readonly #plain: boolean;
+  readonly #usesPlainQueueNames: boolean;
 
   constructor(namespace: string | undefined, plain: boolean) {
     this.#prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
-    this.#plain = plain;
+    this.#usesPlainQueueNames = plain;
     this.letters = `${this.#prefix}muon.dead-letters`;
     this.marker = `${this.#prefix}muon.format.2`;
   }
 
   /**
-   * Returns the id of a topic.
+   * Returns the Pub/Sub id of a muon topic.
    *
-   * @throws {TypeError} If Pub/Sub cannot have it, or the name is taken.
+   * @throws {TypeError} If Pub/Sub does not allow the id, or muon reserves the name.
    */
   topic(topic: string): string {
-    return this.#checked("topic", topic);
+    return this.#validatedId("topic", topic);
   }
 
   /**
    * Returns the id of a queue's subscription.
    *
-   * @throws {TypeError} If Pub/Sub cannot have it, or the name is taken.
+   * @throws {TypeError} If Pub/Sub does not allow the id, or muon reserves the name.
    */
   subscription(topic: string, queue: string): string {
     const escaped = queue.replace(/[^\w.~+-]+/g, (text) => toHex(utf8(text)).replace(/../g, "%$&"));
-    return this.#checked("subscription", this.#plain ? escaped : `${escaped}.${topic}`);
+    return this.#validatedId("subscription", this.#usesPlainQueueNames ? escaped : `${escaped}.${topic}`);
   }
 
-  /** Returns the id of a subscription without a queue. */
+  /** Returns the id of the temporary Pub/Sub subscription for a subscriber that has no queue. */
   listener(id: string): string {
     return `${this.#prefix}muon.listener.${id}`;
   }
 
-  /** Returns the id of the topic, and of its subscription, from which one subscription gets events again. */
+  /**
+   * Returns the id of the redrive topic, through which dead letters are sent again to only the given subscription. The
+   * redrive topic's own subscription has the same id.
+   */
   redrive(subscription: string): string {
     return `${this.#prefix}muon.redrive.${fnv1a64(utf8(subscription))}`;
   }
 
-  #checked(kind: string, name: string): string {
-    if (RESERVED.test(name)) {
+  #validatedId(kind: string, name: string): string {
+    if (RESERVED_NAME_PATTERN.test(name)) {
       throw new TypeError(`The ${kind} "${name}" is reserved on the googlepubsub broker`);
     }
-    if (LEGAL.test(this.#prefix + name)) return this.#prefix + name;
+    if (VALID_ID_PATTERN.test(this.#prefix + name)) return this.#prefix + name;
     throw new TypeError(
       `A ${kind} of Pub/Sub has 3 to 255 of the characters a-z A-Z 0-9 . _ ~ + % -, and begins with a letter, but ` +
         `not with "goog": current value is "${this.#prefix}${name}"`,

@@ -1,5 +1,6 @@
 /**
- * The clients of the package `@google-cloud/pubsub`. They keep their first key, so a new key needs new clients.
+ * Manages the clients of the package `@google-cloud/pubsub`. A client keeps the service account key that it started
+ * with, so a rotated key needs new clients.
  *
  * @module
  */
@@ -11,67 +12,77 @@ type ClientOptions = ConstructorParameters<typeof Package.v1.PublisherClient>[0]
 
 /** Options of {@link PubSubClients.open}. */
 export interface PubSubClientsOptions {
-  /** The package's classes. */
+  /** The low-level client classes of `@google-cloud/pubsub`. */
   readonly v1: typeof Package.v1;
-  /** The options of those classes. */
+  /** The options for the constructors of the client classes. */
   readonly config: ClientOptions;
-  /** Has the variables and the files. */
+  /** Gives access to environment variables and files, to read the service account key. */
   readonly platform: Environment;
 }
 
-/** The clients for one key. */
+/** The pair of API clients that use one service account key. */
 export interface Clients {
-  /** For topics. */
+  /** The client for calls on topics. */
   readonly publisher: Package.v1.PublisherClient;
-  /** For subscriptions. */
+  /** The client for calls on subscriptions. */
   readonly subscriber: Package.v1.SubscriberClient;
 }
 
-/** Has clients for the key that is in the file of `GOOGLE_APPLICATION_CREDENTIALS`. */
+/** Holds the API clients for the service account key in the file that `GOOGLE_APPLICATION_CREDENTIALS` names. */
 export class PubSubClients implements AsyncDisposable {
-  /** The clients for the next call. */
+  /** The clients to use for the next call. */
   current: Clients;
   readonly #options: PubSubClientsOptions;
-  #key: string | undefined;
-  #closed = false;
+  #serviceAccountKey: string | undefined;
+  #isClosed = false;
 
   private constructor(options: PubSubClientsOptions, clients: Clients, key: string | undefined) {
     this.#options = options;
     this.current = clients;
-    this.#key = key;
+    this.#serviceAccountKey = key;
   }
 
-  /** @throws If the package finds no credentials. */
+  /**
+   * Creates the clients.
+   *
+   * @throws If the package finds no credentials.
+   */
   static async open(options: PubSubClientsOptions): Promise<PubSubClients> {
-    const key = await readKey(options.platform);
+    const key = await readServiceAccountKey(options.platform);
     return new PubSubClients(options, await createClients(options.v1, options.config), key);
   }
 
-  /** Replaces the clients if the file has another usable key. Calls in progress go on. Never rejects. */
+  /**
+   * Reads the key file again, and replaces the clients if the file has a different, usable key. Calls in progress
+   * continue. Never rejects.
+   */
   async renew(): Promise<void> {
     const { v1, config, platform } = this.#options;
-    const key = await readKey(platform);
-    if (key === undefined || key === this.#key) return;
+    const key = await readServiceAccountKey(platform);
+    if (key === undefined || key === this.#serviceAccountKey) return;
     try {
-      const next = await createClients(v1, { ...config, credentials: JSON.parse(key) });
-      if (this.#closed) return await close(next);
-      const former = this.current;
-      this.current = next;
-      this.#key = key;
-      await close(former);
+      const newClients = await createClients(v1, { ...config, credentials: JSON.parse(key) });
+      if (this.#isClosed) return await closeClients(newClients);
+      const oldClients = this.current;
+      this.current = newClients;
+      this.#serviceAccountKey = key;
+      await closeClients(oldClients);
     } catch {
-      // The file may be half written. The last key stays until the next read.
+      // Ignore the error, because the key file may be half written. The previous key stays in use until the next read.
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    await close(this.current);
+    this.#isClosed = true;
+    await closeClients(this.current);
   }
 }
 
-/** At the start, the package reports a file that cannot be read. An emulator needs no file. */
-function readKey(platform: Environment): Promise<string | undefined> {
+/**
+ * Reads the service account key, or returns `undefined` on failure. The error is ignored because the package itself
+ * reports an unreadable file at startup, and an emulator needs no key file.
+ */
+function readServiceAccountKey(platform: Environment): Promise<string | undefined> {
   return fileOfVariable("GOOGLE_APPLICATION_CREDENTIALS", platform).catch((): undefined => undefined);
 }
 
@@ -82,6 +93,6 @@ async function createClients(v1: typeof Package.v1, config: ClientOptions): Prom
   return { publisher, subscriber };
 }
 
-async function close({ publisher, subscriber }: Clients): Promise<void> {
+async function closeClients({ publisher, subscriber }: Clients): Promise<void> {
   await Promise.all([publisher.close(), subscriber.close()]);
 }

@@ -23,10 +23,13 @@ import { CODES, PubSubLink, type Subscription, unless } from "./link.ts";
 import { PubSubMember } from "./member.ts";
 import { outgoing, Publisher } from "./publisher.ts";
 
-/** The default lease, in ms. It is the shortest deadline that a subscription can have. */
-const LEASE = 10_000;
-/** A subscription without a queue is removed when its process has been gone for this long. Pub/Sub allows no less. */
-const DAY = { seconds: 86_400 };
+/** The default lease, in ms. It is the shortest acknowledgement deadline that a Pub/Sub subscription can have. */
+const DEFAULT_LEASE = 10_000;
+/**
+ * Pub/Sub deletes a subscription without a queue when its process has been gone for this long. One day is the minimum
+ * that Pub/Sub allows.
+ */
+const ONE_DAY = { seconds: 86_400 };
 
 /** Options of {@link createGooglePubSubBroker}. */
 export interface GooglePubSubBrokerOptions {
@@ -36,9 +39,9 @@ export interface GooglePubSubBrokerOptions {
    * @default {the project of the environment}
    */
   readonly address?: string | undefined;
-  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
-  /** Clock, random numbers, ids, and the end of the turn. */
+  /** Provides the clock, random numbers, ids, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random" | "entropy"> & {
     readonly platform: Pick<Platform, "endOfTurn"> & Partial<Pick<Platform, "env" | "files">>;
   };
@@ -48,7 +51,7 @@ export interface GooglePubSubBrokerOptions {
   readonly retry?: Partial<RetryPolicy>;
   /** Maximum size of a message, in bytes. @default {about 10 MB} */
   readonly maxMessage?: number;
-  /** How long the events of a process that does not respond stay reserved for it, in ms. @default {10000} */
+  /** How long events stay reserved for a process that has stopped responding, in ms. @default {10000} */
   readonly lease?: number | undefined;
 }
 
@@ -89,62 +92,75 @@ export async function createGooglePubSubBroker(
   checkLease(options.lease);
   const { clock, platform } = system;
   const environment = { env: (name: string) => platform.env?.(name), files: platform.files };
-  const link = await PubSubLink.open(address, { clock, platform: environment });
+  const client = await PubSubLink.open(address, { clock, platform: environment });
   try {
-    const marker = await link.find(new Names(options.namespace, address.plain).marker).catch(
+    const formatMarker = await client.find(new Names(options.namespace, address.plain).marker).catch(
       unless(CODES.denied),
     );
-    checkFormat(`the events in Pub/Sub at ${link.text}`, marker && 2);
+    checkFormat(`the events in Pub/Sub at ${client.text}`, formatMarker && 2);
   } catch (error) {
-    await link[Symbol.asyncDispose]();
+    await client[Symbol.asyncDispose]();
     throw error;
   }
-  const driver = pubSubDriver(link, address, options);
+  const driver = createPubSubDriver(client, address, options);
   return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as GooglePubSubBroker;
 }
 
-function pubSubDriver(
-  link: PubSubLink,
+function createPubSubDriver(
+  client: PubSubLink,
   { plain, ordered, envelope }: PubSubAddress,
-  { namespace, system, log = SILENT, lease = LEASE }: GooglePubSubBrokerOptions,
+  { namespace, system, log = SILENT, lease = DEFAULT_LEASE }: GooglePubSubBrokerOptions,
 ): QueueDriver {
   const names = new Names(namespace, plain);
-  const publisher = new Publisher(link, system);
-  const letters = new PubSubLetters(link, { names, publisher, log, envelope });
+  const publisher = new Publisher(client, system);
+  const deadLetters = new PubSubLetters(client, { names, publisher, log, envelope });
 
-  /** Creates a subscription. Only with a dead letter policy does Pub/Sub count attempts. */
-  async function create(id: string, topic: string, lasting: boolean): Promise<void> {
-    await letters.prepare();
-    await link.subscribe(id, topic, {
-      ackDeadlineSeconds: Math.min(600, Math.ceil(Math.max(LEASE, lease) / 1_000)),
+  /**
+   * Creates a subscription. A durable subscription gets a dead-letter policy, because Pub/Sub counts delivery attempts
+   * only with such a policy.
+   */
+  async function createSubscription(id: string, topic: string, isDurable: boolean): Promise<void> {
+    await deadLetters.prepare();
+    await client.subscribe(id, topic, {
+      ackDeadlineSeconds: Math.min(600, Math.ceil(Math.max(DEFAULT_LEASE, lease) / 1_000)),
       enableMessageOrdering: ordered,
-      ...lasting
-        ? { deadLetterPolicy: { deadLetterTopic: link.topic(names.letters), maxDeliveryAttempts: 100 } }
-        : { expirationPolicy: { ttl: DAY }, messageRetentionDuration: DAY },
+      ...isDurable
+        ? { deadLetterPolicy: { deadLetterTopic: client.topic(names.letters), maxDeliveryAttempts: 100 } }
+        : { expirationPolicy: { ttl: ONE_DAY }, messageRetentionDuration: ONE_DAY },
     });
   }
 
-  /** Returns a queue's subscription, or `undefined` if the account may use it but not look at it. */
-  async function open(id: string, topic: string): Promise<Subscription | undefined> {
-    const found = await link.find(id).then((found) => found ?? false).catch(unless(CODES.denied));
-    if (found !== false) return found;
-    await create(id, topic, true);
-    return await link.find(id);
+  /**
+   * Returns a queue's subscription, and creates it if it is missing. Returns `undefined` if the account is not allowed
+   * to read the subscription's settings.
+   */
+  async function findOrCreateSubscription(id: string, topic: string): Promise<Subscription | undefined> {
+    const subscription = await client.find(id).then((subscription) => subscription ?? false).catch(
+      unless(CODES.denied),
+    );
+    if (subscription !== false) return subscription;
+    await createSubscription(id, topic, true);
+    return await client.find(id);
   }
 
-  /** @throws {EngineError} If a subscription that exists cannot keep the broker's promises. */
-  function check(id: string, topic: string, found: Subscription): void {
-    const problem = found.topic !== link.topic(topic)
-      ? `belongs to ${found.topic}, not to "${topic}": choose another queue`
-      : found.pushConfig?.pushEndpoint
+  /**
+   * Checks that an existing subscription belongs to the topic, can be pulled, and keeps the order of keys if that is
+   * required.
+   *
+   * @throws {EngineError} If the subscription cannot give the broker's guarantees.
+   */
+  function checkSubscription(id: string, topic: string, subscription: Subscription): void {
+    const problem = subscription.topic !== client.topic(topic)
+      ? `belongs to ${subscription.topic}, not to "${topic}": choose another queue`
+      : subscription.pushConfig?.pushEndpoint
       ? "pushes its messages, and cannot be pulled"
-      : ordered && !found.enableMessageOrdering
+      : ordered && !subscription.enableMessageOrdering
       ? "does not keep keys in order, and that cannot be changed: create it anew, or add ?ordered=false to the address"
       : undefined;
     if (problem === undefined) return;
     throw new EngineError("refused", `the subscription "${id}" ${problem}`, {
       engine: "PubSub",
-      servers: link.text,
+      servers: client.text,
     });
   }
 
@@ -152,8 +168,8 @@ function pubSubDriver(
     name: "googlepubsub",
     can: { ...BROKER_ABILITIES.googlepubsub!, ordered },
     namespace,
-    address: link.text,
-    letters,
+    address: client.text,
+    letters: deadLetters,
     checkTopic: (topic) => void names.topic(topic),
 
     ...pipeline((topic, message) => {
@@ -162,37 +178,38 @@ function pubSubDriver(
     }),
 
     async join(topic, { queue }) {
-      const name = names.topic(topic);
+      const topicId = names.topic(topic);
       const id = queue === undefined
         ? names.listener(uuid(system.entropy))
         : names.subscription(topic, queue);
-      const restore = (): Promise<void> => create(id, name, queue !== undefined);
-      let deadline = Math.max(LEASE, lease);
-      if (queue === undefined) await restore();
+      const ensureSubscription = (): Promise<void> => createSubscription(id, topicId, queue !== undefined);
+      let ackDeadline = Math.max(DEFAULT_LEASE, lease);
+      if (queue === undefined) await ensureSubscription();
       else {
-        const found = await open(id, name);
-        if (found !== undefined) check(id, name, found);
+        const subscription = await findOrCreateSubscription(id, topicId);
+        if (subscription !== undefined) checkSubscription(id, topicId, subscription);
         else log.warn("the account may not get the subscription: its topic and order are unchecked", { id });
-        deadline = Math.max(LEASE, (found?.ackDeadlineSeconds ?? 0) * 1_000);
+        ackDeadline = Math.max(DEFAULT_LEASE, (subscription?.ackDeadlineSeconds ?? 0) * 1_000);
       }
-      const redrive = names.redrive(id);
-      // The first renewal must come before the deadline of the subscription.
-      const own = Math.min(lease, deadline, 600_000);
-      return new PubSubMember(link, {
+      const redriveId = names.redrive(id);
+      // Limit the lease to the subscription's acknowledgement deadline, because the first renewal must come before that
+      // deadline.
+      const effectiveLease = Math.min(lease, ackDeadline, 600_000);
+      return new PubSubMember(client, {
         topic,
         queue,
         id,
-        redrive,
-        lease: own,
-        restore,
+        redrive: redriveId,
+        lease: effectiveLease,
+        restore: ensureSubscription,
         envelope,
-        letters,
+        letters: deadLetters,
         system,
         log,
       });
     },
 
-    [Symbol.asyncDispose]: () => link[Symbol.asyncDispose](),
+    [Symbol.asyncDispose]: () => client[Symbol.asyncDispose](),
   };
 }
 

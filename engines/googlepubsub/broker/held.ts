@@ -1,5 +1,6 @@
 /**
- * The messages that a subscription has pulled and not settled. No I/O.
+ * Tracks the messages that a consumer has pulled but has not yet acknowledged or returned to the server. This module
+ * does no I/O.
  *
  * @module
  */
@@ -7,96 +8,105 @@
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { Pulled } from "./link.ts";
 
-/** Nothing is pulled while so many messages, or so many bytes of them, are held. */
-const MOST = { messages: 10_000, bytes: 256 * 2 ** 20 } as const;
+/** A consumer stops pulling while it holds this many messages, or this many bytes of message bodies. */
+const HELD_LIMITS = { messages: 10_000, bytes: 256 * 2 ** 20 } as const;
 
-/** A message whose deadline is extended. */
+/** A pulled message that this process holds, and whose acknowledgement deadline it keeps extending. */
 export interface Item {
-  /** Id of the subscription that it came from. */
+  /** The id of the subscription that the message was pulled from. */
   readonly source: string;
-  /** Its latest delivery. */
+  /** The latest delivery of the message. */
   pulled: Pulled;
-  /** Number of its next or current attempt. */
+  /** The number of the message's current attempt, or of its next attempt if no handler is running. */
   attempt: number;
-  /** When that may begin, in ms on the steady clock. */
+  /** The earliest time at which the next attempt may begin, in ms on the monotonic clock. */
   due: number;
-  /** Whether a handler has it. */
+  /** Whether the message has been passed to a handler. */
   taken: boolean;
 }
 
-/** Pub/Sub sends several messages of a key at once. Only the oldest may run. */
+/**
+ * The messages that a consumer holds. Pub/Sub sends several messages with the same key at once, so this class passes
+ * only the oldest message of each key to a handler.
+ */
 export class Held {
-  /** In the order of their arrival. */
+  /** The held messages, in the order in which they arrived. */
   readonly #items = new Map<string, Item>();
-  readonly #share = new RetryShare();
+  readonly #retryShare = new RetryShare();
 
-  /** Whether no more messages may be pulled. */
+  /** Whether the limit of held messages or bytes is reached, so that no more messages may be pulled. */
   get isFull(): boolean {
     const bytes = this.#items.values().reduce((sum, { pulled }) => sum + pulled.message.data.length, 0);
-    return this.#items.size >= MOST.messages || bytes >= MOST.bytes;
+    return this.#items.size >= HELD_LIMITS.messages || bytes >= HELD_LIMITS.bytes;
   }
 
-  /** Returns all messages. */
+  /** Returns all held messages. */
   all(): Item[] {
     return [...this.#items.values()];
   }
 
   /**
-   * Adds what one pull has returned. A message that is here already only gets its new delivery.
+   * Adds the messages that one pull has returned. For a message that is already held, only the latest delivery is
+   * updated.
    *
-   * @param attemptOf Returns the attempt of a message. `behind`: it came behind another with its key, whose failures the
-   * server has counted against it.
+   * @param attemptOf Returns the attempt number of a message. `isBehindSameKey` means that an earlier message of this
+   *   pull has the same key. The server counts the failures of that earlier message against this message too.
    */
-  add(source: string, all: readonly Pulled[], attemptOf: (pulled: Pulled, behind: boolean) => number): void {
-    const keys = new Set<string>();
-    for (const pulled of all) {
+  add(
+    source: string,
+    deliveries: readonly Pulled[],
+    attemptOf: (pulled: Pulled, isBehindSameKey: boolean) => number,
+  ): void {
+    const seenKeys = new Set<string>();
+    for (const pulled of deliveries) {
       const { messageId, orderingKey } = pulled.message;
-      const known = this.#items.get(`${source} ${messageId}`);
-      if (known !== undefined) known.pulled = pulled;
+      const existing = this.#items.get(`${source} ${messageId}`);
+      if (existing !== undefined) existing.pulled = pulled;
       else {
-        const attempt = attemptOf(pulled, keys.has(orderingKey));
+        const attempt = attemptOf(pulled, seenKeys.has(orderingKey));
         this.#items.set(`${source} ${messageId}`, { source, pulled, attempt, due: 0, taken: false });
       }
-      if (orderingKey !== "") keys.add(orderingKey);
+      if (orderingKey !== "") seenKeys.add(orderingKey);
     }
   }
 
   /**
-   * Takes up to `count` messages that may begin. `next`: when the first of the others may. `hadNew`: whether a message that
-   * is no retry could begin.
+   * Takes up to `count` messages that are ready for a handler. In the result, `next` is the earliest time at which one
+   * of the remaining messages is due, and `hadNew` is whether any ready message was not a retry.
    */
   take(
     count: number,
     now: number,
   ): { readonly items: Item[]; readonly next: number; readonly hadNew: boolean } {
     const ready: Item[] = [];
-    const keys = new Set<string>();
-    let next = Infinity;
+    const seenKeys = new Set<string>();
+    let nextDueAt = Infinity;
     for (const item of this.#items.values()) {
       const { orderingKey } = item.pulled.message;
-      if (keys.has(orderingKey)) continue;
-      if (orderingKey !== "") keys.add(orderingKey);
+      if (seenKeys.has(orderingKey)) continue;
+      if (orderingKey !== "") seenKeys.add(orderingKey);
       if (item.taken) continue;
-      if (item.due > now) next = Math.min(next, item.due);
+      if (item.due > now) nextDueAt = Math.min(nextDueAt, item.due);
       else ready.push(item);
     }
     const isRetry = ({ due }: Item): boolean => due > 0;
-    const waitingNew = ready.filter((item) => !isRetry(item)).length;
-    const mostRetries = Math.max(this.#share.of(count), count - waitingNew);
+    const readyNewCount = ready.filter((item) => !isRetry(item)).length;
+    const maxRetries = Math.max(this.#retryShare.of(count), count - readyNewCount);
     const items: Item[] = [];
-    let retries = 0;
+    let retryCount = 0;
     for (const item of ready) {
-      if (items.length === count || isRetry(item) && retries === mostRetries) next = Math.min(next, item.due);
-      else {
-        if (isRetry(item)) retries++;
+      if (items.length === count || isRetry(item) && retryCount === maxRetries) {
+        nextDueAt = Math.min(nextDueAt, item.due);
+      } else {
+        if (isRetry(item)) retryCount++;
         items.push(Object.assign(item, { taken: true }));
       }
     }
-    this.#share.record(retries, items.length);
-    return { items, next, hadNew: waitingNew > 0 };
+    this.#retryShare.record(retryCount, items.length);
+    return { items, next: nextDueAt, hadNew: readyNewCount > 0 };
   }
 
-  /** Forgets a message. */
+  /** Stops tracking a message. */
   delete({ source, pulled }: Item): void {
     this.#items.delete(`${source} ${pulled.message.messageId}`);
   }

@@ -1,6 +1,6 @@
 /**
- * Dead letters: a topic, and a subscription that keeps its messages. Pub/Sub cannot list them, so they are pulled and
- * given back.
+ * Stores dead letters in a topic, with a subscription that retains them. Pub/Sub cannot list messages, so listing pulls
+ * the dead letters and then returns them to the subscription.
  *
  * @module
  */
@@ -20,12 +20,15 @@ import type { Names } from "./address.ts";
 import { CODES, type PubSubLink, type Pulled, type Subscription, timeOf, unless } from "./link.ts";
 import { outgoing, type Publisher } from "./publisher.ts";
 
-/** Most letters, and bytes, that are looked at together. */
-const [MOST, MOST_BYTES] = [10_000, 64 * 1_048_576];
-/** Attributes of a letter besides those of its event: muon's, and those that a dead letter policy adds. */
-const ADDED = /^(Muon-Letter-|CloudPubSubDeadLetter)/;
+/** The maximum number of dead letters, and of their bytes, that one scan pulls. */
+const [MAX_SCAN_COUNT, MAX_SCAN_BYTES] = [10_000, 64 * 1_048_576];
+/**
+ * Matches the attributes that a dead letter has in addition to its event's headers. muon adds some, and Pub/Sub's
+ * dead-letter policy adds others.
+ */
+const DEAD_LETTER_ATTRIBUTE_PATTERN = /^(Muon-Letter-|CloudPubSubDeadLetter)/;
 
-/** Returns the message that a delivery has. */
+/** Converts a pulled Pub/Sub delivery to a muon message. */
 export function messageOf(
   topic: string,
   pulled: Pulled,
@@ -33,7 +36,8 @@ export function messageOf(
   header = pulled.message.attributes,
 ): Message {
   const { data, orderingKey, messageId: id } = pulled.message;
-  // An id is unique only within a topic, which may be created again.
+  // Add the publish time to identify the message: a message id is unique only within a topic, and the topic may be
+  // deleted and created again.
   const occurrence = occurrenceOf(timeOf(pulled));
   return readNative(topic, {
     header,
@@ -45,22 +49,25 @@ export function messageOf(
   });
 }
 
-/** The dead letters of all processes. */
+/** The dead-letter store on Pub/Sub, which all processes share. */
 export class PubSubLetters implements LetterStore {
-  /** The settings with which Pub/Sub deletes letters, as {@link inspect} has last found them. */
+  /**
+   * Warnings about subscription settings that can make Pub/Sub delete dead letters, from the last call of
+   * {@link inspect}.
+   */
   warnings: readonly string[] = [];
   readonly #log: Logger;
-  readonly #link: PubSubLink;
+  readonly #client: PubSubLink;
   readonly #names: Names;
   readonly #publisher: Publisher;
   readonly #envelope: EnvelopeRule | undefined;
-  /** The subscription that has given up each letter that was listed last. */
-  #sources = new Map<string, string>();
-  #added = 0;
-  #looking: Promise<unknown> = Promise.resolve();
+  /** For each dead letter of the last listing, by its id: the subscription that dead-lettered the message. */
+  #sourceSubscriptions = new Map<string, string>();
+  #addedSinceListing = 0;
+  #lastScan: Promise<unknown> = Promise.resolve();
 
   constructor(
-    link: PubSubLink,
+    client: PubSubLink,
     { names, publisher, log, envelope }: {
       readonly names: Names;
       readonly publisher: Publisher;
@@ -70,21 +77,27 @@ export class PubSubLetters implements LetterStore {
   ) {
     this.#log = log;
     this.#envelope = envelope;
-    this.#link = link;
+    this.#client = client;
     this.#names = names;
     this.#publisher = publisher;
   }
 
-  /** Pub/Sub cannot count letters, so this changes only when this process stores, lists or removes some. */
+  /**
+   * The number of dead letters that this process knows of. Pub/Sub cannot count them, so the number changes only when
+   * this process stores, lists or removes dead letters.
+   */
   get size(): number {
-    return this.#sources.size + this.#added;
+    return this.#sourceSubscriptions.size + this.#addedSinceListing;
   }
 
-  /** Returns the subscription that keeps the letters, and checks it. `unknown`: the account may not look at it. */
+  /**
+   * Returns the subscription that retains the dead letters, and updates {@link warnings} from its settings. Returns
+   * `"unknown"` if the account is not allowed to read the settings.
+   */
   async inspect(): Promise<Subscription | "missing" | "unknown"> {
     const id = this.#names.letters;
     const found =
-      await this.#link.find(id).then((found) => found ?? "missing" as const, unless(CODES.denied)) ??
+      await this.#client.find(id).then((found) => found ?? "missing" as const, unless(CODES.denied)) ??
         "unknown";
     const settings = typeof found === "string" ? [] : harmfulSettings(found);
     this.warnings = settings.map((setting) =>
@@ -93,20 +106,23 @@ export class PubSubLetters implements LetterStore {
     return found;
   }
 
-  /** Creates the topic and the subscription if they are missing. A topic alone would drop the letters. */
+  /**
+   * Creates the dead-letter topic and its subscription if they are missing. A topic without a subscription would drop
+   * the dead letters.
+   */
   async prepare(): Promise<void> {
     const id = this.#names.letters;
     const found = await this.inspect();
     if (typeof found !== "string") return;
-    // An account that may neither look nor create has to rely on its operator.
-    await this.#link.subscribe(id, id, { ackDeadlineSeconds: 60 }).catch(
+    // If the account may neither read nor create the subscription, assume that an operator has created it.
+    await this.#client.subscribe(id, id, { ackDeadlineSeconds: 60 }).catch(
       found === "unknown" ? unless(CODES.denied) : undefined,
     );
   }
 
-  /** Stores a letter that a subscription has given up. */
-  async add(subscription: string, letter: Omit<DeadLetter, "time">): Promise<void> {
-    const { topic, queue, attempts, reason, message } = letter;
+  /** Stores a dead letter, and records which subscription has failed to handle the message. */
+  async add(subscription: string, deadLetter: Omit<DeadLetter, "time">): Promise<void> {
+    const { topic, queue, attempts, reason, message } = deadLetter;
     const { header, body } = writeNative(topic, message);
     const attributes = {
       ...header,
@@ -117,29 +133,29 @@ export class PubSubLetters implements LetterStore {
     };
     await this.prepare();
     await this.#publisher.publish(this.#names.letters, { data: body, attributes, orderingKey: "" });
-    this.#added++;
+    this.#addedSinceListing++;
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    const all = (await this.#look()).toSorted((a, b) => timeOf(a) - timeOf(b));
-    for (const pulled of all) {
-      yield { id: pulled.message.messageId, letter: letterOf(pulled, this.#envelope) };
+    const oldestFirst = (await this.#scan()).toSorted((a, b) => timeOf(a) - timeOf(b));
+    for (const pulled of oldestFirst) {
+      yield { id: pulled.message.messageId, letter: deadLetterOf(pulled, this.#envelope) };
     }
   }
 
   async remove(id: string): Promise<boolean> {
-    return (await this.#look({ id, use: () => Promise.resolve() })).some(({ message }) =>
+    return (await this.#scan({ id, use: () => Promise.resolve() })).some(({ message }) =>
       message.messageId === id
     );
   }
 
   async redrive(id: string, { topic, message }: DeadLetter): Promise<"delivered" | "missing" | "closed"> {
-    const link = this.#link;
-    const source = this.#sources.get(id);
+    const client = this.#client;
+    const source = this.#sourceSubscriptions.get(id);
     if (source === undefined) return "missing";
-    const subscription = await link.find(source);
+    const subscription = await client.find(source);
     if (subscription === undefined) return "closed";
-    const own = this.#names.redrive(source);
+    const redriveId = this.#names.redrive(source);
     const {
       ackDeadlineSeconds = 10,
       enableMessageOrdering = false,
@@ -148,72 +164,80 @@ export class PubSubLetters implements LetterStore {
     } = subscription;
     let isSent = false;
     const use = async (): Promise<void> => {
-      if (await link.find(own) === undefined) {
-        await link.subscribe(own, own, {
+      if (await client.find(redriveId) === undefined) {
+        await client.subscribe(redriveId, redriveId, {
           ackDeadlineSeconds,
           enableMessageOrdering,
           expirationPolicy,
           deadLetterPolicy,
         });
       }
-      await this.#publisher.publish(own, outgoing(topic, message));
+      await this.#publisher.publish(redriveId, outgoing(topic, message));
       isSent = true;
     };
-    await this.#look({ id, use }).catch((error) => {
+    await this.#scan({ id, use }).catch((error) => {
       throw isSent ? new LetterNotRemoved(message.id, error) : error;
     });
     return isSent ? "delivered" : "missing";
   }
 
-  /** Pulls the letters, and gives them back. One that is wanted is deleted instead, after it was used. */
-  #look(wanted?: { readonly id: string; readonly use: () => Promise<void> }): Promise<Pulled[]> {
-    const link = this.#link;
+  /**
+   * Pulls the dead letters, and then returns them to the subscription. If the dead letter with the id `wanted.id` is
+   * found, the scan calls `wanted.use` and then deletes that dead letter instead of returning it.
+   */
+  #scan(wanted?: { readonly id: string; readonly use: () => Promise<void> }): Promise<Pulled[]> {
+    const client = this.#client;
     const { letters } = this.#names;
-    const looking = this.#looking.then(async () => {
+    const scan = this.#lastScan.then(async () => {
       const subscription = await this.inspect();
       if (typeof subscription !== "string" && subscription.deadLetterPolicy) {
         const reason =
           `listing dead letters would use up their deliveries: remove the dead letter policy of the subscription "${letters}"`;
-        throw new EngineError("refused", reason, { engine: "PubSub", servers: link.text });
+        throw new EngineError("refused", reason, { engine: "PubSub", servers: client.text });
       }
-      const held = new Map<string, Pulled>();
+      const pulledById = new Map<string, Pulled>();
       let bytes = 0;
-      let used: Pulled | undefined;
+      let removed: Pulled | undefined;
       try {
-        for (let size = -1; held.size > size && held.size < MOST && bytes < MOST_BYTES;) {
-          size = held.size;
-          for (const pulled of await link.pullPresent(letters, 1_000).catch(unless(CODES.missing)) ?? []) {
-            held.set(pulled.message.messageId, pulled);
+        for (
+          let previousSize = -1;
+          pulledById.size > previousSize && pulledById.size < MAX_SCAN_COUNT && bytes < MAX_SCAN_BYTES;
+        ) {
+          previousSize = pulledById.size;
+          for (const pulled of await client.pullPresent(letters, 1_000).catch(unless(CODES.missing)) ?? []) {
+            pulledById.set(pulled.message.messageId, pulled);
             bytes += pulled.message.data.length;
           }
-          const found = wanted && held.get(wanted.id);
+          const found = wanted && pulledById.get(wanted.id);
           if (found === undefined) continue;
           await wanted!.use();
-          await link.settle(letters, [found.ackId]);
-          used = found;
-          this.#sources.delete(wanted!.id);
+          await client.settle(letters, [found.ackId]);
+          removed = found;
+          this.#sourceSubscriptions.delete(wanted!.id);
           break;
         }
       } finally {
-        await link.settle(
+        await client.settle(
           letters,
-          [...held.values()].filter((one) => one !== used).map(({ ackId }) => ackId),
+          [...pulledById.values()].filter((pulled) => pulled !== removed).map(({ ackId }) => ackId),
           0,
         );
       }
       if (wanted === undefined) {
-        this.#sources = new Map(Array.from(held, ([id, pulled]) => [id, sourceOf(pulled)]));
-        this.#added = 0;
-        if (held.size >= MOST || bytes >= MOST_BYTES) {
+        this.#sourceSubscriptions = new Map(
+          Array.from(pulledById, ([id, pulled]) => [id, sourceSubscriptionOf(pulled)]),
+        );
+        this.#addedSinceListing = 0;
+        if (pulledById.size >= MAX_SCAN_COUNT || bytes >= MAX_SCAN_BYTES) {
           this.#log.warn("there may be more dead letters than Pub/Sub can list at a time", {
-            listed: held.size,
+            listed: pulledById.size,
           });
         }
       }
-      return [...held.values()];
+      return [...pulledById.values()];
     });
-    this.#looking = looking.catch(() => {});
-    return looking;
+    this.#lastScan = scan.catch(() => {});
+    return scan;
   }
 }
 
@@ -226,15 +250,17 @@ function harmfulSettings({ expirationPolicy, deadLetterPolicy, filter }: Subscri
   ];
 }
 
-function sourceOf({ message: { attributes } }: Pulled): string {
+function sourceSubscriptionOf({ message: { attributes } }: Pulled): string {
   return attributes["Muon-Letter-Subscription"] ?? attributes.CloudPubSubDeadLetterSourceSubscription ??
     "unknown";
 }
 
-function letterOf(pulled: Pulled, envelope: EnvelopeRule | undefined): DeadLetter {
+function deadLetterOf(pulled: Pulled, envelope: EnvelopeRule | undefined): DeadLetter {
   const { attributes } = pulled.message;
   const topic = attributes["Micro-Topic"] ?? "unknown";
-  const header = Object.fromEntries(Object.entries(attributes).filter(([name]) => !ADDED.test(name)));
+  const header = Object.fromEntries(
+    Object.entries(attributes).filter(([name]) => !DEAD_LETTER_ATTRIBUTE_PATTERN.test(name)),
+  );
   return {
     topic,
     queue: attributes["Muon-Letter-Queue"] ?? attributes.CloudPubSubDeadLetterSourceSubscription,

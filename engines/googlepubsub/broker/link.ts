@@ -19,7 +19,7 @@ import { PubSubClients } from "./clients.ts";
 export const TIMEOUT = 10_000;
 /** Status codes of gRPC. */
 export const CODES = { canceled: 1, invalid: 3, deadline: 4, missing: 5, exists: 6, denied: 7 } as const;
-const FAILURES: Readonly<Record<number, Failure>> = {
+const FAILURE_BY_GRPC_CODE: Readonly<Record<number, Failure>> = {
   3: "refused",
   5: "refused",
   6: "refused",
@@ -30,34 +30,37 @@ const FAILURES: Readonly<Record<number, Failure>> = {
   16: "login",
 };
 
-/** A message as it is sent. */
+/** A message in the format in which it is sent to Pub/Sub. */
 export interface Outgoing {
   /** The body. */
   readonly data: Uint8Array;
   /** The headers. */
   readonly attributes: Readonly<Record<string, string>>;
-  /** The key. `""`: none. */
+  /** The event's key, or `""` if the event has no key. */
   readonly orderingKey: string;
 }
 
-/** A message as it is pulled. */
+/** One delivery of a message, as a pull returns it. */
 export interface Pulled {
   /** Identifies this delivery. */
   readonly ackId: string;
-  /** Number of this delivery. 0: the subscription has no working dead letter policy, and does not count. */
+  /**
+   * The number of this delivery, from 1. It is 0 if the subscription has no working dead-letter policy, because Pub/Sub
+   * then does not count deliveries.
+   */
   readonly deliveryAttempt: number;
-  /** The message, with its id and its time. */
+  /** The message, with its id and its publish time. */
   readonly message: Outgoing & {
     readonly messageId: string;
     readonly publishTime: { readonly seconds: string | number; readonly nanos: number };
   };
 }
 
-/** A subscription, as far as muon looks at it. */
+/** The settings of a Pub/Sub subscription. */
 export type Subscription = Package.protos.google.pubsub.v1.ISubscription;
 
 /** The calls that muon makes, and the permissions that each needs. */
-const PERMISSIONS = {
+const PERMISSIONS_BY_METHOD = {
   createTopic: "pubsub.topics.create",
   publish: "pubsub.topics.publish",
   createSubscription: "pubsub.subscriptions.create and pubsub.topics.attachSubscription",
@@ -68,20 +71,27 @@ const PERMISSIONS = {
   modifyAckDeadline: "pubsub.subscriptions.consume",
 } as const;
 
-type Method = keyof typeof PERMISSIONS;
+type ApiMethod = keyof typeof PERMISSIONS_BY_METHOD;
 
-/** A failed call. */
+/** The error of a failed call to the Pub/Sub API. */
 export class PubSubError extends EngineError {
-  /** Its status code in gRPC. */
+  /** The gRPC status code of the failed call. */
   readonly grpc: number;
 
-  constructor(failure: Failure, reason: string, about: { readonly servers: string; readonly grpc: number }) {
-    super(failure, reason, { engine: "PubSub", servers: about.servers });
-    this.grpc = about.grpc;
+  constructor(
+    failure: Failure,
+    reason: string,
+    details: { readonly servers: string; readonly grpc: number },
+  ) {
+    super(failure, reason, { engine: "PubSub", servers: details.servers });
+    this.grpc = details.grpc;
   }
 }
 
-/** Returns a handler of rejections that turns errors with these codes into `undefined`. */
+/**
+ * Returns a `catch` handler that turns errors with the given gRPC status codes into `undefined`, and rethrows all other
+ * errors.
+ */
 export function unless(...codes: readonly number[]): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof PubSubError && codes.includes(error.grpc))) throw error;
@@ -94,20 +104,20 @@ export function timeOf({ message: { publishTime } }: Pulled): number {
   return Number(publishTime.seconds) * 1_000 + Math.floor(publishTime.nanos / 1e6);
 }
 
-/** The API of one project. */
+/** A client for the Pub/Sub API of one project. */
 export class PubSubLink implements AsyncDisposable {
   /** Whether the server is an emulator. */
   readonly emulated: boolean;
-  /** The endpoint and the project, for errors. */
+  /** The endpoint and the project, as text for error messages. */
   readonly text: string;
-  readonly #project: string;
+  readonly #projectPath: string;
   readonly #clients: PubSubClients;
-  readonly #renew: () => Promise<unknown> | undefined;
+  readonly #renewClients: () => Promise<unknown> | undefined;
 
   /**
    * Loads the package, and finds the project and the credentials.
    *
-   * @throws {StartError} If one of them is missing.
+   * @throws {StartError} If the package, the project or the credentials are missing.
    */
   static async open(
     { project, endpoint }: PubSubAddress,
@@ -128,7 +138,8 @@ export class PubSubLink implements AsyncDisposable {
         ...project && { projectId: project },
         ...endpoint && { apiEndpoint: endpoint },
       });
-      // It knows the emulator's variable. Deno has a global that would make the clients choose HTTP/1.
+      // Use the configuration of the high-level client, which respects `PUBSUB_EMULATOR_HOST`. Turn `fallback` off,
+      // because a global variable of Deno would make the clients choose HTTP/1.
       const config = { ...await client.getClientConfig(), fallback: false } as never;
       if (client.projectId === "") throw new Error("no project is set");
       return new PubSubLink(client, await PubSubClients.open({ v1, config, platform }), clock);
@@ -146,38 +157,39 @@ export class PubSubLink implements AsyncDisposable {
     const { servicePath = "pubsub.googleapis.com", port = 443 } = client.options;
     this.emulated = client.isEmulator;
     this.text = `${servicePath}:${port}/${client.projectId}`;
-    this.#project = `projects/${client.projectId}`;
+    this.#projectPath = `projects/${client.projectId}`;
     this.#clients = clients;
-    this.#renew = throttled(() => clients.renew(), clock);
+    this.#renewClients = throttled(() => clients.renew(), clock);
   }
 
   /** Returns the full name of a topic. */
   topic(id: string): string {
-    return `${this.#project}/topics/${id}`;
+    return `${this.#projectPath}/topics/${id}`;
   }
 
   /** Returns the full name of a subscription. */
   subscription(id: string): string {
-    return `${this.#project}/subscriptions/${id}`;
+    return `${this.#projectPath}/subscriptions/${id}`;
   }
 
   /**
-   * Makes one call, without the package's retries. The signal cancels it.
+   * Makes one API call, without the package's automatic retries. Aborting the signal cancels the call.
    *
-   * @throws {PubSubError} If it fails.
+   * @throws {PubSubError} If the call fails.
    */
   async call<T>(
-    method: Method,
+    method: ApiMethod,
     request: Readonly<Record<string, unknown>>,
     { timeout = TIMEOUT, signal }: { readonly timeout?: number; readonly signal?: AbortSignal | undefined } =
       {},
   ): Promise<T> {
-    await this.#renew();
+    await this.#renewClients();
     const { publisher, subscriber } = this.#clients.current;
     const client = method === "createTopic" || method === "publish" ? publisher : subscriber;
     const field = ["name", "subscription", "topic"].find((field) => field in request)!;
     const resource = request[field] as string;
-    // Only the inner calls can be canceled. The outer ones add this header, by which Google routes a call.
+    // Use `innerApiCalls`, because only these calls can be canceled. Unlike the public methods, they do not add the
+    // header by which Google routes a call, so add it here.
     const otherArgs = { headers: { "x-goog-request-params": `${field}=${encodeURIComponent(resource)}` } };
     let call: Promise<[T]> & { cancel(): void };
     const cancel = (): void => call.cancel();
@@ -188,18 +200,18 @@ export class PubSubLink implements AsyncDisposable {
       return (await call)[0];
     } catch (error) {
       const { code: grpc = 2, details } = error as { readonly code?: number; readonly details?: string };
-      const failure = FAILURES[grpc] ?? (method === "publish" ? "unknown" : "unreachable");
-      const reason = `${method} failed for ${resource.slice(this.#project.length + 1)}: ${
+      const failure = FAILURE_BY_GRPC_CODE[grpc] ?? (method === "publish" ? "unknown" : "unreachable");
+      const reason = `${method} failed for ${resource.slice(this.#projectPath.length + 1)}: ${
         details || messageOf(error)
       }`;
-      const advice = failure === "denied" ? ` (grant the account ${PERMISSIONS[method]})` : "";
+      const advice = failure === "denied" ? ` (grant the account ${PERMISSIONS_BY_METHOD[method]})` : "";
       throw new PubSubError(failure, reason + advice, { servers: this.text, grpc });
     } finally {
       signal?.removeEventListener("abort", cancel);
     }
   }
 
-  /** Pulls up to `count` messages. `wait`: how long to wait for one, in ms. */
+  /** Pulls up to `count` messages. `wait` is how long to wait for the first message, in ms. */
   async pull(
     id: string,
     count: number,
@@ -210,7 +222,8 @@ export class PubSubLink implements AsyncDisposable {
       maxMessages: count,
       returnImmediately: wait === 0,
     };
-    // A server that sees the deadline first ends the call as canceled.
+    // Treat a canceled call like a timeout: if the server notices the deadline before the client does, it reports the
+    // call as canceled.
     const response = await this.call<{ receivedMessages: Pulled[] }>("pull", request, {
       timeout: wait || TIMEOUT,
       signal,
@@ -218,17 +231,23 @@ export class PubSubLink implements AsyncDisposable {
     return response?.receivedMessages ?? [];
   }
 
-  /** Pulls what is there now. Google's service may answer "nothing" unless it is given a moment. */
+  /**
+   * Pulls the messages that are available at this moment. The pull waits briefly, because Google's service may respond
+   * to an immediate pull with no messages although it has some.
+   */
   pullPresent(id: string, count: number): Promise<readonly Pulled[]> {
     return this.pull(id, count, { wait: this.emulated ? 0 : 2_000 });
   }
 
-  /** Acknowledges deliveries or, with `seconds`, lets their messages come again after that time. */
-  async settle(id: string, all: readonly string[], seconds?: number): Promise<void> {
+  /**
+   * Acknowledges deliveries. With `seconds`, it sets their acknowledgement deadline instead, so that the messages are
+   * redelivered after that time.
+   */
+  async settle(id: string, allAckIds: readonly string[], seconds?: number): Promise<void> {
     const subscription = this.subscription(id);
-    // A request may have 512 kB.
-    for (let at = 0; at < all.length; at += 1_000) {
-      const ackIds = all.slice(at, at + 1_000);
+    // Send the ids in batches, because a request may have at most 512 kB.
+    for (let start = 0; start < allAckIds.length; start += 1_000) {
+      const ackIds = allAckIds.slice(start, start + 1_000);
       if (seconds === undefined) await this.call("acknowledge", { subscription, ackIds });
       else await this.call("modifyAckDeadline", { subscription, ackIds, ackDeadlineSeconds: seconds });
     }
@@ -245,7 +264,10 @@ export class PubSubLink implements AsyncDisposable {
       .catch(unless(CODES.missing));
   }
 
-  /** Creates a subscription unless it exists, and its topic if that is missing. By default it never expires. */
+  /**
+   * Creates a subscription unless it exists, and creates its topic too if the topic is missing. By default, the
+   * subscription never expires.
+   */
   async subscribe(id: string, topic: string, settings: Subscription): Promise<void> {
     const request = {
       name: this.subscription(id),

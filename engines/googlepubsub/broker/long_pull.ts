@@ -1,52 +1,55 @@
 /**
- * A pull that stays open until the server responds. If the client ended the pull, a response could be on its way. The
- * events of that response would lose an attempt, and would come again only after their lease.
+ * Keeps a pull open until the server responds. If the client ended the pull early, a response could already be in
+ * transit. The events in that response would lose an attempt, and would be redelivered only after their lease expires.
  *
  * @module
  */
 
 import type { Clock } from "../../../runtime/system/clock.ts";
 
-/** The deadline of the pull, in ms, as in Google's clients. Google's service responds earlier, also without events. */
-const DEADLINE = 60_000;
+/**
+ * The deadline of the pull, in ms. Google's own clients use the same value. Google's service responds before this
+ * deadline, even if it has no events.
+ */
+const PULL_DEADLINE = 60_000;
 
-/** Sends a pull with this deadline and signal, and handles the response. */
+/** Sends a pull with the given deadline and abort signal, and handles the response. */
 export type SendPull = (options: { readonly wait: number; readonly signal: AbortSignal }) => Promise<unknown>;
 
-/** Keeps at most one pull open, while its caller waits only for a short time. */
+/** Keeps at most one pull open. The caller waits for the pull only briefly, and the pull stays open between these waits. */
 export class LongPull {
   readonly #clock: Clock;
-  #open: { readonly done: Promise<unknown>; readonly ending: AbortController } | undefined;
+  #openPull: { readonly done: Promise<unknown>; readonly ending: AbortController } | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /**
-   * Waits for the open pull, for at most `within` ms. Calls `send` first if no pull is open.
+   * Waits at most `timeout` ms for the open pull to finish. Calls `send` first if no pull is open.
    *
-   * @throws The error of the pull, also if the pull failed while nobody waited.
+   * @throws The error of the pull, even if the pull failed while no caller was waiting.
    */
-  async wait(within: number, send: SendPull): Promise<void> {
-    if (this.#open === undefined) {
-      const ending = new AbortController();
-      this.#open = { ending, done: send({ wait: DEADLINE, signal: ending.signal }) };
+  async wait(timeout: number, send: SendPull): Promise<void> {
+    if (this.#openPull === undefined) {
+      const controller = new AbortController();
+      this.#openPull = { ending: controller, done: send({ wait: PULL_DEADLINE, signal: controller.signal }) };
     }
-    const late = Promise.withResolvers<"late">();
-    const timer = this.#clock.after(within, () => late.resolve("late"));
-    let isLate = false;
+    const timedOut = Promise.withResolvers<"late">();
+    const timer = this.#clock.after(timeout, () => timedOut.resolve("late"));
+    let hasTimedOut = false;
     try {
-      isLate = await Promise.race([this.#open.done, late.promise]) === "late";
+      hasTimedOut = await Promise.race([this.#openPull.done, timedOut.promise]) === "late";
     } finally {
       timer.cancel();
-      if (!isLate) this.#open = undefined;
+      if (!hasTimedOut) this.#openPull = undefined;
     }
   }
 
   /** Cancels the open pull, and resolves when the pull has ended. */
   async cancel(): Promise<void> {
-    this.#open?.ending.abort();
-    await this.#open?.done.catch(() => {});
-    this.#open = undefined;
+    this.#openPull?.ending.abort();
+    await this.#openPull?.done.catch(() => {});
+    this.#openPull = undefined;
   }
 }

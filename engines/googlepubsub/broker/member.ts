@@ -1,6 +1,8 @@
 /**
- * A subscription on Pub/Sub. A retry waits on the server, as the deadline of its message. One with a key waits here, as
- * the server would deliver all later messages of the key again; so does one for longer than a deadline can be.
+ * The consumer of a Pub/Sub subscription. A retry normally waits on the server: its delay becomes the acknowledgement
+ * deadline of the message. A message with a key waits in this process instead, because the server would also redeliver
+ * all later messages with that key. A retry also waits in this process if its delay exceeds the longest possible
+ * deadline.
  *
  * @module
  */
@@ -16,64 +18,70 @@ import { messageOf, type PubSubLetters } from "./letters.ts";
 import { CODES, type PubSubLink, type Pulled, timeOf, TIMEOUT, unless } from "./link.ts";
 import { LongPull } from "./long_pull.ts";
 
-/** Pub/Sub's longest deadline, in seconds. */
-const LONGEST = 600;
-/** How often the subscription of the dead letters is checked, in ms. Such calls have a small quota. */
-const INSPECTION = 300_000;
-/** How many attempts are remembered for a server that does not count them. */
-const REMEMBERED = 10_000;
+/** The longest acknowledgement deadline that Pub/Sub allows, in seconds. */
+const MAX_ACK_DEADLINE_SECONDS = 600;
+/** How often the settings of the dead-letter subscription are checked, in ms. Pub/Sub has a small quota for such calls. */
+const DEAD_LETTER_CHECK_INTERVAL = 300_000;
+/** For how many messages the consumer remembers the attempt number, in case the server does not count attempts. */
+const MAX_REMEMBERED_ATTEMPTS = 10_000;
 
 /** Options of {@link PubSubMember}. */
 export interface MemberOptions {
   /** The topic, as the program names it. */
   readonly topic: string;
-  /** The queue. */
+  /** The name of the queue, or `undefined` for a subscriber without a queue. */
   readonly queue: string | undefined;
-  /** Id of the subscription. */
+  /** The id of the Pub/Sub subscription. */
   readonly id: string;
-  /** Id of the subscription with the dead letters that are sent again. It may not exist. */
+  /**
+   * The id of the redrive subscription, which delivers dead letters that are sent again. That subscription may not
+   * exist.
+   */
   readonly redrive: string;
   /** How long a message stays reserved, in ms. */
   readonly lease: number;
-  /** Creates the subscription again. */
+  /** Creates the subscription again after it was deleted. */
   readonly restore: () => Promise<unknown>;
-  /** Which bodies are read as Go Micro's envelope. */
+  /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
-  /** The dead letters. */
+  /** The dead-letter store. */
   readonly letters: PubSubLetters;
-  /** Clock, and the end of the turn. */
+  /** Provides the clock, and a callback at the end of the current tick of the event loop. */
   readonly system: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> };
-  /** Log. */
+  /** The logger for warnings and errors. */
   readonly log: Logger;
 }
 
-/** A {@link Member} that pulls. */
+/** A consumer ({@link Member}) that pulls messages from a Pub/Sub subscription. */
 export class PubSubMember implements Member {
   readonly lease: number;
-  readonly #link: PubSubLink;
+  readonly #client: PubSubLink;
   readonly #options: MemberOptions;
-  readonly #held = new Held();
+  readonly #heldMessages = new Held();
   readonly #changes: Changes;
-  /** The next attempt of messages that wait on the server, by their id. */
-  readonly #attempts = new Map<string, number>();
-  /** The acknowledgements of this turn, by subscription. */
-  readonly #acks = new Map<string, { readonly ids: string[]; readonly sent: Promise<void> }>();
-  /** Cancels the pull that is under way. */
-  readonly #cancel = new AbortController();
+  /** The next attempt number of each message whose retry waits on the server, by message id. */
+  readonly #nextAttempts = new Map<string, number>();
+  /** The acknowledgements that are collected during the current tick of the event loop, by subscription id. */
+  readonly #ackBatches = new Map<string, { readonly ids: string[]; readonly sent: Promise<void> }>();
+  /** Cancels the pull that is in progress. */
+  readonly #pullController = new AbortController();
   readonly #longPull: LongPull;
-  #pulling: Promise<void> | undefined;
-  #failure: unknown;
-  #nextLook = 0;
-  #nextInspection = 0;
-  /** When it retired, in ms since the epoch, and whether all that was published before has been pulled. */
-  #retired: { readonly time: number; empty: boolean } | undefined;
-  #watched: AbortSignal | undefined;
-  #warned = false;
-  #dropped = 0;
+  #currentPull: Promise<void> | undefined;
+  #pullError: unknown;
+  #nextRedrivePollAt = 0;
+  #nextDeadLetterCheckAt = 0;
+  /**
+   * Set by {@link retire}. `time` is when the consumer began to drain, in ms since the epoch. `empty` is whether all
+   * messages published before that time have been pulled.
+   */
+  #drainState: { readonly time: number; empty: boolean } | undefined;
+  #watchedSignal: AbortSignal | undefined;
+  #hasWarnedOfUncountedAttempts = false;
+  #droppedCount = 0;
 
-  constructor(link: PubSubLink, options: MemberOptions) {
+  constructor(client: PubSubLink, options: MemberOptions) {
     this.lease = options.lease;
-    this.#link = link;
+    this.#client = client;
     this.#options = options;
     this.#changes = new Changes(options.system.clock, TIMEOUT);
     this.#longPull = new LongPull(options.system.clock);
@@ -85,108 +93,121 @@ export class PubSubMember implements Member {
 
   async take(count: number, signal: AbortSignal): Promise<readonly Reserved[]> {
     const { clock } = this.#options.system;
-    if (this.#watched !== signal) {
-      (this.#watched = signal).addEventListener("abort", () => {
-        this.#cancel.abort();
+    if (this.#watchedSignal !== signal) {
+      (this.#watchedSignal = signal).addEventListener("abort", () => {
+        this.#pullController.abort();
         void this.#longPull.cancel();
       });
     }
-    for (let pulled = false; !signal.aborted;) {
-      const seen = this.#changes.count;
-      const { items, next, hadNew } = this.#held.take(count, clock.now());
+    for (let hasPulled = false; !signal.aborted;) {
+      const seenChangeCount = this.#changes.count;
+      const { items, next: nextDueAt, hadNew } = this.#heldMessages.take(count, clock.now());
       if (items.length > 0) {
-        // Pull although retries are due, because some retry may always be due.
-        if (!hadNew && this.#retired === undefined && !this.#held.isFull) {
-          this.#pulling ??= this.#pull(Math.min(count, 1_000));
+        // If only retries were ready, pull new messages too. Otherwise new messages could starve, because some retry
+        // may always be due.
+        if (!hadNew && this.#drainState === undefined && !this.#heldMessages.isFull) {
+          this.#currentPull ??= this.#pull(Math.min(count, 1_000));
         }
-        return items.map((item) => this.#reservation(item));
+        return items.map((item) => this.#createReservation(item));
       }
-      const failure = this.#failure;
-      this.#failure = undefined;
+      const failure = this.#pullError;
+      this.#pullError = undefined;
       if (failure !== undefined) throw failure;
-      if (this.#pulling === undefined) {
-        if (this.#retired === undefined ? pulled : this.#retired.empty) break;
-        if (!this.#held.isFull) this.#pulling = this.#pull(Math.min(count, 1_000));
-        pulled = true;
+      if (this.#currentPull === undefined) {
+        if (this.#drainState === undefined ? hasPulled : this.#drainState.empty) break;
+        if (!this.#heldMessages.isFull) this.#currentPull = this.#pull(Math.min(count, 1_000));
+        hasPulled = true;
       }
-      await this.#changes.after(seen, { within: next - clock.now(), signal });
+      await this.#changes.after(seenChangeCount, { within: nextDueAt - clock.now(), signal });
     }
     return [];
   }
 
   async renew(): Promise<void> {
-    const all = this.#held.all();
-    await Promise.all(Array.from(Map.groupBy(all, ({ source }) => source), ([source, items]) => {
+    const heldMessages = this.#heldMessages.all();
+    await Promise.all(Array.from(Map.groupBy(heldMessages, ({ source }) => source), ([source, items]) => {
       const ids = items.map(({ pulled }) => pulled.ackId);
-      return this.#link.settle(source, ids, Math.min(LONGEST, Math.ceil(this.lease / 1_000)));
+      return this.#client.settle(
+        source,
+        ids,
+        Math.min(MAX_ACK_DEADLINE_SECONDS, Math.ceil(this.lease / 1_000)),
+      );
     }));
   }
 
   async retire(): Promise<void> {
-    this.#retired ??= { time: this.#options.system.clock.wall(), empty: false };
-    await this.#pulling;
+    this.#drainState ??= { time: this.#options.system.clock.wall(), empty: false };
+    await this.#currentPull;
     await this.#longPull.cancel();
   }
 
   async leave(): Promise<number> {
     const { id, redrive, queue, system: { clock } } = this.#options;
-    const link = this.#link;
-    this.#cancel.abort();
-    await Promise.all([this.#pulling, this.#longPull.cancel()]);
+    const client = this.#client;
+    this.#pullController.abort();
+    await Promise.all([this.#currentPull, this.#longPull.cancel()]);
     if (queue !== undefined) {
-      await Promise.all(this.#held.all().map((item) => this.#giveBack(item, item.due - clock.now())));
+      await Promise.all(
+        this.#heldMessages.all().map((item) => this.#returnToServer(item, item.due - clock.now())),
+      );
       return 0;
     }
     try {
       await this.retire();
-      if (!this.#retired!.empty) this.#accept(id, await link.pullPresent(id, 1_000));
+      if (!this.#drainState!.empty) this.#accept(id, await client.pullPresent(id, 1_000));
       await Promise.all(
-        this.#held.all().map((item) => this.#bury(item, "its subscription was closed", item.attempt - 1)),
+        this.#heldMessages.all().map((item) =>
+          this.#deadLetter(item, "its subscription was closed", item.attempt - 1)
+        ),
       );
     } finally {
       for (const source of [id, redrive]) {
-        await link.call("deleteSubscription", { subscription: link.subscription(source) })
+        await client.call("deleteSubscription", { subscription: client.subscription(source) })
           .catch(unless(CODES.missing, ...source === id ? [] : [CODES.denied]));
       }
     }
-    return this.#dropped;
+    return this.#droppedCount;
   }
 
   async #pull(count: number): Promise<void> {
     const { id, redrive, system: { clock } } = this.#options;
-    const link = this.#link;
-    const { signal } = this.#cancel;
-    const retired = this.#retired;
-    if (clock.now() >= this.#nextInspection) {
-      this.#nextInspection = clock.now() + INSPECTION;
-      // The pull reports a server that is away.
+    const client = this.#client;
+    const { signal } = this.#pullController;
+    const drainState = this.#drainState;
+    if (clock.now() >= this.#nextDeadLetterCheckAt) {
+      this.#nextDeadLetterCheckAt = clock.now() + DEAD_LETTER_CHECK_INTERVAL;
+      // Ignore a failure of this check: if the server is unreachable, the pull below reports that.
       this.#options.letters.inspect().catch(() => {});
     }
     try {
       const wait = Math.max(1_000, Math.min(this.lease, TIMEOUT) / 2);
-      // Unlike a pull that waits, this one also tells a silent server from an empty subscription.
-      if (clock.now() >= this.#nextLook) {
-        const again = await link.pull(redrive, count, { wait: 0, signal }).catch(
+      // Poll the redrive subscription without waiting. Unlike a long pull, this pull also distinguishes an unresponsive
+      // server from an empty subscription.
+      if (clock.now() >= this.#nextRedrivePollAt) {
+        const redriven = await client.pull(redrive, count, { wait: 0, signal }).catch(
           unless(CODES.missing, CODES.denied),
         );
-        if (again?.length) return void this.#accept(redrive, again);
-        this.#nextLook = clock.now() + wait / 2;
+        if (redriven?.length) return void this.#accept(redrive, redriven);
+        this.#nextRedrivePollAt = clock.now() + wait / 2;
       }
       signal.throwIfAborted();
-      if (retired === undefined) {
-        await this.#longPull.wait(wait, (options) => this.#receive(link.pull(id, count, options)));
-      } else if (await this.#receive(link.pullPresent(id, count)) === 0) retired.empty = true;
+      if (drainState === undefined) {
+        await this.#longPull.wait(wait, (options) => this.#receive(client.pull(id, count, options)));
+      } else if (await this.#receive(client.pullPresent(id, count)) === 0) drainState.empty = true;
     } catch (error) {
-      // The open pull may wait on a connection that is dead.
+      // Cancel the open long pull, because it may be waiting on a dead connection.
       await this.#longPull.cancel();
-      if (!signal.aborted) this.#failure = error;
+      if (!signal.aborted) this.#pullError = error;
     } finally {
-      this.#pulling = undefined;
+      this.#currentPull = undefined;
       this.#changes.wake();
     }
   }
 
-  /** Holds the messages of a pull, and returns their number, or `undefined` if the subscription was missing. */
+  /**
+   * Waits for a pull and holds its messages. Returns their number, or `undefined` if the subscription was missing and
+   * had to be created again.
+   */
   async #receive(pull: Promise<readonly Pulled[]>): Promise<number | undefined> {
     const { id, topic, queue, restore, log } = this.#options;
     const pulled = await pull.catch(unless(CODES.missing));
@@ -196,21 +217,28 @@ export class PubSubMember implements Member {
     return undefined;
   }
 
-  /** Holds messages, except those that were published after it retired. Returns their number. */
-  #accept(source: string, all: readonly Pulled[]): number {
-    const wanted = all.filter((pulled) => timeOf(pulled) <= (this.#retired?.time ?? Infinity));
-    this.#held.add(source, wanted, ({ deliveryAttempt, message: { messageId } }, behind) => {
-      const known = this.#attempts.get(messageId) ?? 1;
-      this.#attempts.delete(messageId);
-      return Math.max(known, behind ? 1 : deliveryAttempt);
-    });
-    return wanted.length;
+  /**
+   * Holds pulled messages, except those that were published after the consumer began to drain. Returns how many
+   * messages were accepted.
+   */
+  #accept(source: string, deliveries: readonly Pulled[]): number {
+    const accepted = deliveries.filter((pulled) => timeOf(pulled) <= (this.#drainState?.time ?? Infinity));
+    this.#heldMessages.add(
+      source,
+      accepted,
+      ({ deliveryAttempt, message: { messageId } }, isBehindSameKey) => {
+        const rememberedAttempt = this.#nextAttempts.get(messageId) ?? 1;
+        this.#nextAttempts.delete(messageId);
+        return Math.max(rememberedAttempt, isBehindSameKey ? 1 : deliveryAttempt);
+      },
+    );
+    return accepted.length;
   }
 
-  #reservation(item: Item): Reserved {
+  #createReservation(item: Item): Reserved {
     const { topic, queue, system: { clock } } = this.#options;
     const { attempt, pulled } = item;
-    const keep = (delay: number): void => {
+    const holdForRetry = (delay: number): void => {
       Object.assign(item, { taken: false, due: clock.now() + delay });
       this.#changes.wake();
     };
@@ -219,40 +247,44 @@ export class PubSubMember implements Member {
       message: messageOf(topic, pulled, this.#options.envelope),
       attempt,
       done: () => this.#acknowledge(item),
-      giveUp: (reason, attempts = attempt) => this.#bury(item, reason, attempts),
+      giveUp: (reason, attempts = attempt) => this.#deadLetter(item, reason, attempts),
       retry: (delay) => {
         item.attempt = attempt + 1;
-        const here = queue === undefined || pulled.message.orderingKey !== "" || delay > LONGEST * 1_000;
-        return here ? keep(delay) : this.#giveBack(item, delay);
+        const waitsLocally = queue === undefined || pulled.message.orderingKey !== "" ||
+          delay > MAX_ACK_DEADLINE_SECONDS * 1_000;
+        return waitsLocally ? holdForRetry(delay) : this.#returnToServer(item, delay);
       },
       release: ({ begun }) => {
-        // Giving it back would count as an attempt, so it stays until it is taken again or the member leaves.
-        if (!begun || queue !== undefined) return keep(0);
-        this.#held.delete(item);
-        this.#dropped++;
+        // Keep holding the message until it is taken again or the consumer disconnects, because returning it to the
+        // server would count as an attempt.
+        if (!begun || queue !== undefined) return holdForRetry(0);
+        this.#heldMessages.delete(item);
+        this.#droppedCount++;
       },
     };
   }
 
-  async #giveBack(item: Item, delay: number): Promise<void> {
+  async #returnToServer(item: Item, delay: number): Promise<void> {
     const { topic, queue, log } = this.#options;
     const { ackId, deliveryAttempt, message: { messageId } } = item.pulled;
-    if (deliveryAttempt === 0 && !this.#warned) {
-      this.#warned = true;
+    if (deliveryAttempt === 0 && !this.#hasWarnedOfUncountedAttempts) {
+      this.#hasWarnedOfUncountedAttempts = true;
       log.warn(
         "Pub/Sub does not count attempts, so each process counts its own: give the subscription a dead letter policy, " +
           "and Pub/Sub's service account the rights for it",
         { topic, queue },
       );
     }
-    this.#attempts.set(messageId, item.attempt);
-    if (this.#attempts.size > REMEMBERED) this.#attempts.delete(this.#attempts.keys().next().value!);
-    this.#held.delete(item);
-    const seconds = Math.min(LONGEST, Math.max(0, Math.ceil(delay / 1_000)));
-    await this.#link.settle(item.source, [ackId], seconds).catch(unless(CODES.missing));
+    this.#nextAttempts.set(messageId, item.attempt);
+    if (this.#nextAttempts.size > MAX_REMEMBERED_ATTEMPTS) {
+      this.#nextAttempts.delete(this.#nextAttempts.keys().next().value!);
+    }
+    this.#heldMessages.delete(item);
+    const seconds = Math.min(MAX_ACK_DEADLINE_SECONDS, Math.max(0, Math.ceil(delay / 1_000)));
+    await this.#client.settle(item.source, [ackId], seconds).catch(unless(CODES.missing));
   }
 
-  async #bury(item: Item, reason: string, attempts: number): Promise<void> {
+  async #deadLetter(item: Item, reason: string, attempts: number): Promise<void> {
     const { id, topic, queue, letters } = this.#options;
     const message = messageOf(topic, item.pulled, this.#options.envelope);
     await letters.add(id, { topic, queue, message, attempts, reason });
@@ -261,25 +293,26 @@ export class PubSubMember implements Member {
 
   async #acknowledge(item: Item): Promise<void> {
     const { source } = item;
-    let batch = this.#acks.get(source);
+    let batch = this.#ackBatches.get(source);
     if (batch === undefined) {
       const ids: string[] = [];
       const sent = new Promise<void>((resolve) => this.#options.system.platform.endOfTurn(resolve)).then(
         () => {
-          this.#acks.delete(source);
-          return this.#link.settle(source, ids).catch(unless(CODES.missing));
+          this.#ackBatches.delete(source);
+          return this.#client.settle(source, ids).catch(unless(CODES.missing));
         },
       );
-      this.#acks.set(source, batch = { ids, sent });
+      this.#ackBatches.set(source, batch = { ids, sent });
     }
     batch.ids.push(item.pulled.ackId);
     await batch.sent;
-    this.#held.delete(item);
-    // A member that was full can pull again.
-    if (this.#pulling === undefined) this.#changes.wake();
+    this.#heldMessages.delete(item);
+    // Wake {@link take}, because a consumer that was at its limit of held messages can pull again.
+    if (this.#currentPull === undefined) this.#changes.wake();
     if (item.pulled.message.orderingKey === "") return;
-    // The server now has the next message of the key.
-    if (this.#retired !== undefined) this.#retired.empty = false;
+    // After this acknowledgement, the server can deliver the next message with the same key, so a draining consumer
+    // must pull again.
+    if (this.#drainState !== undefined) this.#drainState.empty = false;
     this.#changes.wake();
   }
 }
