@@ -5,8 +5,8 @@
  * deno task test:released [--servers] [--quick] [--isolate] [--jobs=4] [--timeout=600] [part of a path]…
  * ```
  *
- * selection.ts says which files run, moved.ts where the release's source is now, and accepted.ts what may have changed. Tests
- * that need a server or another program run only with `--servers`. `--quick` runs a fixed part of the files, for CI.
+ * selection.ts says which files run, moved.ts and renamed.ts where the release's source is now, and accepted.ts what may have
+ * changed. Tests that need a server or another program run only with `--servers`. `--quick` runs a fixed part of the files, for CI.
  * Without `--servers` and `--isolate`, light files share their processes.
  *
  * @module
@@ -29,6 +29,7 @@ import { ACCEPTED, ACCEPTED_LINES } from "./accepted.ts";
 import { addCurrentGolden, expectGolden } from "./golden.ts";
 import { REWORDED_HELP } from "./reworded_help.ts";
 import { MOVED } from "./moved.ts";
+import { RENAMED } from "./renamed.ts";
 import { type ReleasedRunner, runnerIn } from "./runner.ts";
 import { type PublicTest, publicTestsIn } from "./selection.ts";
 import { entriesIn, replaceSource } from "./tree.ts";
@@ -144,7 +145,7 @@ async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] 
     `The tests of ${LAST_RELEASE}. tests/releases/released_tests/accepted.ts lists ${ACCEPTED.length} failures and ` +
       `${ACCEPTED_LINES.length} lines of golden files.`,
   );
-  for (const name of await replaceSource(root, ROOT, MOVED)) {
+  for (const name of await replaceSource(root, ROOT, MOVED, RENAMED)) {
     console.log(`Gone, so taken from the release: ${name}`);
   }
   await symlink(join(ROOT, "node_modules"), join(root, "node_modules"), "junction");

@@ -128,6 +128,44 @@ test("a module that has moved gets back its private exports, and an entry gets b
   assert.deepEqual(await load(release, "mod.ts"), { kept: "new" });
 });
 
+test("a renamed export is the current code, also in a file that is renamed or split", async () => {
+  const release = treeOf({
+    "mod.ts": "export {};",
+    "os/a.ts": 'export const hungry = "old", split = "old", taken = "old";',
+    "os/surprises.ts": 'export const surprises = "old";',
+  });
+  const checkout = treeOf({
+    "mod.ts": "export {};",
+    "os/a.ts": 'export const needsFetch = "new";',
+    "os/b.ts": 'export const apart = "new";',
+    "os/warnings.ts": 'export const taken = "new";',
+  });
+  const renames = {
+    "os/a.ts": { hungry: "needsFetch", split: "apart" },
+    "os/surprises.ts": { surprises: "taken" },
+  };
+  const ofRelease = await replaceSource(release, checkout, { "os/surprises.ts": "os/warnings.ts" }, renames);
+  assert.deepEqual(ofRelease, ["os/a.ts: taken"]);
+  assert.deepEqual(await load(release, "os/a.ts"), {
+    needsFetch: "new",
+    hungry: "new",
+    split: "new",
+    taken: "old",
+  });
+  assert.equal((await load(release, "os/surprises.ts")).surprises, "new");
+});
+
+test("a table of renames that does not describe the checkout is refused", async () => {
+  const withExport = (name) =>
+    treeOf({ "mod.ts": `export const ${name} = 1;`, "os/a.ts": `export const ${name} = 1;` });
+  for (const [path, from, to] of [["os/a.ts", "a", "typo"], ["os/a.ts", "typo", "b"], ["mod.ts", "a", "b"]]) {
+    await assert.rejects(
+      replaceSource(withExport("a"), withExport("b"), {}, { [path]: { [from]: to } }),
+      new RegExp(`renamed.ts:\\s+${path}: ${from} is no private export`),
+    );
+  }
+});
+
 test("a table that does not describe the checkout is refused", async () => {
   const [a, b] = ["export const a = 1; export default 1;", "export const b = 1; export default 1;"];
   const checkout = treeOf({ "engines/a.ts": a, "os/b.ts": b, "tests/a.ts": a });

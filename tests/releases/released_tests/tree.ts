@@ -9,7 +9,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join, posix } from "node:path";
 import { pathsIn } from "../../../tools/files.ts";
 import { type Moves, placesOf, wrongMoves } from "./places.ts";
-import { type Change, exportsOf, restorePrivateNames } from "./private_names.ts";
+import { type Change, exportsOf, type Renames, restorePrivateNames } from "./private_names.ts";
 
 /**
  * The tests, and what they run and expect, in the release and in the checkout. A new place for the helpers of tests needs a
@@ -43,9 +43,14 @@ export async function entriesIn(root: string): Promise<ReadonlySet<string>> {
  * leaves a module that exports the new one. Any other file that has moved is also copied to its old path.
  *
  * @returns The private exports that the checkout no longer has. The tests get the release's own code for these.
- * @throws {Error} If `moves` does not describe the checkout.
+ * @throws {Error} If `moves` or `renames` does not describe the checkout.
  */
-export async function replaceSource(release: string, checkout: string, moves: Moves): Promise<string[]> {
+export async function replaceSource(
+  release: string,
+  checkout: string,
+  moves: Moves,
+  renames: Renames = {},
+): Promise<string[]> {
   const entries = await entriesIn(release);
   const [released, current] = await Promise.all([filesOf(release), filesOf(checkout)]);
   const places = placesOf(moves, { release: released, checkout: current, isOfTests });
@@ -74,10 +79,10 @@ export async function replaceSource(release: string, checkout: string, moves: Mo
     const after = place === null ? Buffer.alloc(0) : await readFile(join(checkout, place));
     const isForwarded = place !== null && MODULE.test(path);
     const change = { path, before: before.toString(), after: after.toString() };
-    await writeFile(target, isForwarded ? await forwarderOf(change, place) : after);
+    await writeFile(target, isForwarded ? await forwarderOf(change, place, renames) : after);
     noteChange(path, before, after);
   }
-  return await restorePrivateNames(release, changes);
+  return await restorePrivateNames(release, changes, renames);
 }
 
 async function filesOf(root: string): Promise<string[]> {
@@ -89,10 +94,14 @@ async function filesOf(root: string): Promise<string[]> {
  * Returns a module that stands for one that has moved. A copy would be a second instance, and Deno does not resolve links.
  * Started as a program, it runs the new module, although `import.meta.main` is `false` there.
  */
-async function forwarderOf({ path, before, after }: Change, place: string): Promise<string> {
+async function forwarderOf(
+  { path, before, after }: Change,
+  place: string,
+  renames: Renames,
+): Promise<string> {
   const [had, has] = await Promise.all([exportsOf(before), exportsOf(after)]);
   had.delete("default");
-  if (had.size > 0 && had.isDisjointFrom(has)) {
+  if (had.size > 0 && !had.values().some((name) => has.has(renames[path]?.[name] ?? name))) {
     throw wrongMoves([`${place} has none of the exports of ${path}, such as ${[...had][0]}.`]);
   }
   const from = JSON.stringify(`./${posix.relative(posix.dirname(path), place)}`);
