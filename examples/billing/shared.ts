@@ -6,7 +6,14 @@ import * as z from "zod";
 
 export const Change = z.object({
   account: z.uuid(),
-  type: z.enum(["trial_started", "trial_will_end", "paid", "payment_failed", "canceled", "ended"]),
+  type: z.enum([
+    "trial_started",
+    "trial_will_end",
+    "paid",
+    "payment_failed",
+    "canceled",
+    "ended",
+  ]),
   at: z.date(),
 });
 export type Change = z.infer<typeof Change>;
@@ -22,14 +29,15 @@ export const settings = config(
   }),
 );
 
-const sql: Resource<postgres.Sql> = {
-  name: "sql",
-  // By default, the driver waits up to 20 seconds before it reconnects, and for minutes if a connection falls silent.
-  open: ({ setting }) => postgres(setting("sql"), { backoff: () => 0.5, query_timeout: 10 }),
-  close: (sql) => sql.end(),
-};
 export const db: Resource<PostgresJsDatabase> = {
   name: "db",
-  open: ({ use }) => drizzle({ client: use(sql) }),
+  // By default, the driver waits up to 20 seconds before it reconnects, and for minutes if a connection falls silent.
+  open: ({ setting }) =>
+    drizzle(
+      postgres(setting("sql"), { backoff: () => 0.5, query_timeout: 10 }),
+    ),
+  ready: (db) => db.execute("SELECT 1"),
+  close: (db: PostgresJsDatabase & { $client: postgres.Sql }) =>
+    db.$client.end(),
 };
 export const events = outbox(db);

@@ -78,6 +78,8 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
       ...Object.fromEntries(blocks.map(({ path, code }) => [path, code])),
       "db/contract.ts": PRISMA_CONTRACT,
       "db/schema.ts": "export {};",
+      "db/orders.ts": `import { pgTable, text } from "drizzle-orm/pg-core";
+        export const orders = pgTable("orders", { id: text().primaryKey() });`,
       "db/types.ts": await readFile(new URL("types.ts.txt", import.meta.url), "utf8"),
       "main.js": MAIN,
       "tsconfig.json": JSON.stringify({ compilerOptions: COMPILER_OPTIONS }),
@@ -129,8 +131,8 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
         await psql(postgres, "SELECT current_database()"),
       );
       await psql(postgres, move, "CREATE TABLE obsolete (id text)");
-      await push("--dialect=postgresql", "--schema=db/drizzle.ts", `--url=${postgres.url}`);
-      await run([binaryOf("bun"), "main.js", "moved", "db/drizzle.ts", "db/prisma_7.ts", "db/prisma_8.ts"]);
+      await push("--dialect=postgresql", "--schema=db/orders.ts", `--url=${postgres.url}`);
+      await run([binaryOf("bun"), "main.js", "moved", "db/postgres.ts", "db/prisma_7.ts", "db/prisma_8.ts"]);
       const tables = await psql(
         postgres,
         "SELECT schemaname || '.' || tablename FROM pg_tables WHERE tablename ~ '^(muon|o)' ORDER BY 1",

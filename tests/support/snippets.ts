@@ -29,6 +29,8 @@ export function snippetsOf(markdown: string): Snippet[] {
     if (language !== "ts" || /^\/\/ \w+\.(test|config)\.ts\n/.test(code)) continue;
     // The files of database layers need more packages, and run in layers/recipes_test.ts.
     if (code.startsWith("// db/")) continue;
+    // The files of the guide to Drizzle run in package/drizzle_test.ts.
+    if (code.startsWith("// shop/")) continue;
     // So do the files for Next.js and Sentry, which run in platforms/.
     if (/^\/\/ (app|src)\//.test(code)) continue;
     const next = blocks[index + 1];

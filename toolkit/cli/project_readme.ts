@@ -13,11 +13,13 @@ export interface NewProject {
   readonly runtime: string;
   /** `undefined` if the user still has to clone muon. */
   readonly muon: OwnPackage | undefined;
+  /** Sections about the database, for a project of `--drizzle`. @default {the project has no database} */
+  readonly sections?: string;
 }
 
 /** Returns the text of a project's README. */
 export function readmeOf(name: string, project: NewProject): string {
-  const { template: { install, muon, test, dev }, runtime } = project;
+  const { template: { install, muon, test, dev }, runtime, sections } = project;
   const entry = dev === undefined ? "" : runtime === "deno" ? " deploy.ts" : " worker.ts";
   const needsEnvFlag = dev === undefined && runtime !== "bun";
   return `# ${name}
@@ -33,7 +35,7 @@ further code and tests into \`src/\`. Git ignores \`.env\`.${
     !needsEnvFlag ? "" : ` To load that file, write\n\`${muon} dev -- --env-file=.env\`.`
   }
 
-## Check a change
+${sections ?? ""}## Check a change
 
 Run the first command for each release, and commit its file. Run the second
 command in CI. It fails if the code would break a caller or stored data.

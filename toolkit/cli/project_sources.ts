@@ -26,6 +26,12 @@ export function withBraces(before: string, members: readonly string[], after: st
   return `${before}{\n${members.map((member) => `${indent}  ${member},\n`).join("")}${indent}}${after}`;
 }
 
+/** Returns a statement that ends with a call of one argument: on one line if that fits, and otherwise on three lines. */
+export function withParentheses(before: string, argument: string): string {
+  const line = `${before}(${argument});`;
+  return line.length <= WIDTH ? line : `${before}(\n    ${argument},\n  );`;
+}
+
 /** Returns the namespace of a project. The services `shop.orders` and `shop.users` share `shop`. */
 export function namespaceOf(name: string): string {
   const word = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
@@ -52,7 +58,6 @@ export function sourcesOf(name: string, { route = false }: { readonly route?: bo
   const http = route ? '\n    http: "GET /hello/:name",' : "";
   const constructor = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
   const greeting = route ? "${this.greeting}" : "Hello";
-  const client = `  const client = mesh.client<${type}>("${name}");`;
   return {
     "main.ts": `import { Method, run, Service } from "@muon/muon";
 import * as z from "zod";
@@ -92,17 +97,21 @@ test("hello greets by name", async () => {
   await using service = createService(memory);
   await service.handle(${type}).start();
   await using mesh = await connect(memory);
-${client.length <= WIDTH ? client : client.replace(/\((.*)\)/, "(\n    $1,\n  )")}
+${withParentheses(`  const client = mesh.client<${type}>`, `"${name}"`)}
   const reply = await client.hello({ name: "John" });
   assert.deepEqual(reply, { greeting: "Hello John" });
 });
 `,
-    "web.ts": siteOf(name, route),
+    "web.ts": siteOf(name, { isForEdge: route, method: "hello" }),
     [PROJECT_FILE]: json({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
   };
 }
 
-function siteOf(name: string, isForEdge: boolean): string {
+/** Returns the text of `web.ts`, which makes one method of the service public. */
+export function siteOf(
+  name: string,
+  { isForEdge, method }: { readonly isForEdge: boolean; readonly method: string },
+): string {
   const lines = [
     withBraces(
       "import ",
@@ -112,7 +121,7 @@ function siteOf(name: string, isForEdge: boolean): string {
     "",
     "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
     "// A page calls a method with createClient of @muon/muon/browser. Give that client a contract, which tells it the routes:",
-    `// createClient(contract("${name}", { hello: {${
+    `// createClient(contract("${name}", { ${method}: {${
       isForEdge ? ' http: "GET /hello/:name" ' : ""
     }} }), { url: "/" })`,
     "export default defineWeb({",
@@ -124,7 +133,7 @@ function siteOf(name: string, isForEdge: boolean): string {
       '  // Your domains, such as "shop.example". localhost needs no entry.',
       "  hosts: [],",
       "  // Methods with an `http` route are public. Name further methods here.",
-      `  expose: "${name}.hello",`,
+      `  expose: "${name}.${method}",`,
     ],
     `  handlers: [typedCalls, openApiDocument${isForEdge ? "" : ", docsPage"}],`,
     "});",

@@ -3,9 +3,13 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { binaryOf } from "../../tools/runtimes.ts";
+import { DRIZZLE_GUIDE } from "../../tests/support/drizzle_project.ts";
+import { blockWith } from "../../tests/support/project.ts";
+import { withDrizzle } from "./drizzle_project/project.ts";
+import { drizzleSourcesOf } from "./drizzle_project/sources.ts";
 import { readmeOf } from "./project_readme.ts";
 import { sourcesOf } from "./project_sources.ts";
 import { EDGE_TEMPLATES, TEMPLATES } from "./project_template.ts";
@@ -22,20 +26,26 @@ test("a project for Deno passes deno fmt --check and deno lint, whatever its nam
   t.after(() => rm(folder, { recursive: true }));
   const names = ["a", "hello", "shop.orders", "3d", "order-management-service", `acme.${"long".repeat(10)}`];
   for (const [at, name] of names.entries()) {
-    for (const template of [TEMPLATES.deno, EDGE_TEMPLATES.deno]) {
-      const route = template === EDGE_TEMPLATES.deno;
+    for (const kind of ["plain", "edge", "drizzle"]) {
+      const route = kind === "edge";
+      const template = route ? EDGE_TEMPLATES.deno : TEMPLATES.deno;
       const muon = at % 2 === 0
         ? { path: `../${name}/muon`, isClone: true }
         : { path: "./vendor/muon", isClone: false };
-      const { "deno.json": config, ...files } = {
+      const plain = {
         ...sourcesOf(name, { route }),
         ...template.manifests(name, muon),
         "README.md": readmeOf(name, { template, runtime: "deno", muon }),
       };
-      const project = join(folder, `${name}-${route}`);
-      await mkdir(project);
+      const { "deno.json": config, ...files } = kind === "drizzle"
+        ? withDrizzle(name, plain, { template, runtime: "deno", muon })
+        : plain;
+      const project = join(folder, `${name}-${kind}`);
       // Under another name, the configuration is formatted, and its links are not followed.
       for (const [file, text] of Object.entries({ ...files, "config.json": config })) {
+        // The configuration excludes these files from the formatter.
+        if (file.startsWith("migrations/")) continue;
+        await mkdir(dirname(join(project, file)), { recursive: true });
         await writeFile(join(project, file), text);
       }
     }
@@ -43,5 +53,19 @@ test("a project for Deno passes deno fmt --check and deno lint, whatever its nam
   for (const args of [["fmt", "--check"], ["lint"]]) {
     const { status, stderr } = spawnSync(binaryOf("deno"), args, { cwd: folder, encoding: "utf8" });
     assert.equal(status, 0, stderr);
+  }
+});
+
+test("the guide to Drizzle shows the code that muon new writes", async () => {
+  const files = drizzleSourcesOf("shop");
+  for (const file of ["schema.ts", "db.ts"]) {
+    assert.equal(await blockWith(DRIZZLE_GUIDE, `// shop/${file}`), `// shop/${file}\n${files[file]}`);
+  }
+  const withoutSpaces = (code) => code.replaceAll(/\s/g, "");
+  for (const method of ["register(", "welcome("]) {
+    assert.ok(
+      withoutSpaces(files["main.ts"]).includes(withoutSpaces(await blockWith(DRIZZLE_GUIDE, method))),
+      method,
+    );
   }
 });

@@ -1,9 +1,10 @@
 /** `muon new` */
 import { mkdir, writeFile } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { checkServiceName } from "../../../runtime/model/definition.ts";
 import { fileReason } from "../../../runtime/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
+import { withDrizzle } from "../drizzle_project/project.ts";
 import { writeNote } from "../errors.ts";
 import { nameDeclarationsInFull, shareOwnPackage, VENDOR } from "../own_package.ts";
 import { imageFilesOf } from "../project_image.ts";
@@ -21,6 +22,7 @@ export default defineCommand({
   flags: {
     runtime: { type: "string", help: "deno, bun or node (default: the one that runs muon)" },
     edge: { type: "boolean", help: "For Cloudflare Workers; with --runtime deno, for Deno Deploy" },
+    drizzle: { type: "boolean", help: "With Drizzle on PostgreSQL, migrations and an outbox" },
   },
   needs: "nothing",
   changes: true,
@@ -29,7 +31,13 @@ export default defineCommand({
     if (name === undefined) throw wrongUse("Which name? Write it after new", "muon new hello");
     if (extra !== undefined) throw wrongUse(`new takes one name, but also got ${extra}`, "muon help new");
     await checked(() => checkServiceName(name), "muon new hello");
-    const { edge = false } = line.flags;
+    const { edge = false, drizzle = false } = line.flags;
+    if (edge && drizzle) {
+      throw wrongUse(
+        "--drizzle cannot be combined with --edge. The guide drizzle.md shows how to add a Worker to such a project",
+        "muon new hello --drizzle",
+      );
+    }
     const chosen = line.flags.runtime ?? (edge ? "node" : line.system.platform.runtime);
     if (edge && !Object.hasOwn(EDGE_TEMPLATES, chosen)) {
       throw wrongUse(
@@ -60,13 +68,18 @@ export default defineCommand({
     const muon = await shareOwnPackage(folder);
     if (edge && muon?.isClone === false) await nameDeclarationsInFull(folder);
     const place = muon ?? { path: VENDOR, isClone: true };
-    const files = {
+    const project = { template: runtime, runtime: chosen, muon };
+    const plain = {
       ...sourcesOf(name, { route: edge }),
       ...runtime.manifests(name, place),
-      "README.md": readmeOf(name, { template: runtime, runtime: chosen, muon }),
+      "README.md": readmeOf(name, project),
       ...!edge && imageFilesOf(chosen, place),
     };
-    for (const [file, text] of Object.entries(files)) await writeFile(join(folder, file), text);
+    const files = drizzle ? withDrizzle(name, plain, project) : plain;
+    for (const [file, text] of Object.entries(files)) {
+      await mkdir(dirname(join(folder, file)), { recursive: true });
+      await writeFile(join(folder, file), text);
+    }
     const paths = Object.keys(files).map((file) => `${name}/${file}`);
     if (muon?.isClone === false) paths.push(`${name}/${VENDOR.slice(2)}`);
     if (muon === undefined) {
@@ -81,9 +94,10 @@ export default defineCommand({
       return 0;
     }
     const { bold } = styleOf(io);
+    const call = drizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
     const then = onEdge
       ? `Then:  ${bold(`curl http://localhost:${onEdge.port}/hello/John`)}`
-      : `Then open the page that it prints, or:  ${bold(`${runtime.muon} call ${name} hello name=John`)}`;
+      : `Then open the page that it prints, or:  ${bold(`${runtime.muon} call ${name} ${call}`)}`;
     const dev = onEdge?.dev ?? `${runtime.muon} dev`;
     io.out(`${paths.join("  ")}\n`);
     // A service on the edge is called by its URL, not through a registry.

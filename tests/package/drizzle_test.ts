@@ -1,0 +1,108 @@
+/** The project of `muon new --drizzle`, installed as a user installs it, and the steps of its guide. */
+// test: once
+// test: installs
+// test: posix
+// test: very heavy
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { without } from "../../tools/programs.ts";
+import { RUNTIMES } from "../../tools/runtimes.ts";
+import { psql } from "../../tools/servers/postgres.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { ShopProject } from "../support/drizzle_project.ts";
+import { ownedDatabase } from "../support/sql_databases.ts";
+
+const LONG = { timeout: 600_000, skip: without("postgres") };
+const ADA = "register email=ada@example.com name=Ada";
+
+/** Passes only if the policy hides the other tenant's invoice, and the tenant's role may write to the outbox. */
+const PORTAL_TEST = `import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createService } from "@muon/muon";
+import { auth } from "@muon/muon/os";
+import { inMemory, replace } from "@muon/muon/testing";
+import { db, events } from "../db.ts";
+import { openPglite } from "../pglite.ts";
+import { customers, invoices } from "../schema.ts";
+import { Portal } from "./portal.ts";
+
+test("a tenant sees only its invoices", { timeout: 60_000 }, async () => {
+  await using database = await openPglite();
+  await using service = createService({ ...inMemory({ isolated: true }), uses: [events, replace(db, database)] });
+  await service.handle(Portal).start();
+  const people = await database.insert(customers).values(["a", "b"].map((name) => ({ name, email: name }))).returning();
+  await database.insert(invoices).values(people.map(({ id }, cents) => ({ customerId: id, cents })));
+  for (const [cents, { id }] of people.entries()) {
+    const metadata = { authorization: \`Bearer \${await service.use(auth).issue({ id })}\` };
+    const own = await service.client<Portal>("portal").invoices(undefined, { metadata });
+    assert.deepEqual(own.map((invoice) => invoice.cents), [cents]);
+  }
+  assert.equal(await database.$count(invoices), 2);
+  await database.transaction(async (tx) => {
+    await tx.execute("SET LOCAL ROLE shop_tenant");
+    await service.use(events).publish(tx, "paid", "1");
+  });
+});
+`;
+
+async function assertWelcomes(shop) {
+  const { id } = JSON.parse(await shop.muon(`call shop ${ADA} --json`));
+  await until(async () => JSON.parse(await shop.muon(`call shop get id=${id} --json`)).credit === 500);
+  return id;
+}
+
+for (const runtime of RUNTIMES) {
+  test(`on ${runtime}, the project runs without a server, and on PostgreSQL`, LONG, async (t) => {
+    await using shop = await ShopProject.create(runtime);
+
+    await t.test("its test passes, and Drizzle finds its first migration complete", async () => {
+      await shop.script("test");
+      assert.match(await shop.script("generate"), /No schema changes/);
+    });
+
+    await t.test("muon dev keeps its data when the guide adds a table", async () => {
+      await using dev = shop.startMuon("dev --api_address 127.0.0.1:0 --web_address 127.0.0.1:0");
+      await dev.ready(/ready +dev\.ts/);
+      const id = await assertWelcomes(shop);
+      await shop.addInvoices();
+      await until(() =>
+        shop.muon(`call billing add customerId=${id} cents=70`).then(() => true, () => false)
+      );
+      assert.deepEqual(JSON.parse(await shop.muon("call billing totals --json")), [{
+        name: "Ada",
+        cents: 70,
+      }]);
+      await dev.stop("SIGINT");
+      assert.doesNotMatch(dev.stderr, / (warn|error) /);
+    });
+
+    await t.test("the guide's tests and types hold, also with row-level security", async () => {
+      await shop.addTenants();
+      await shop.write("src/portal_test.ts", PORTAL_TEST);
+      await shop.script("test");
+      await shop.checkTypes();
+      assert.match(await shop.sh("grep ' check ' README.md | sh -e"), /breaks no caller/);
+    });
+
+    await t.test("replicas migrate together, and the service then runs on the server", async () => {
+      await using database = await ownedDatabase("postgres");
+      const env = { MUON_SQL: database.url };
+      // A slow statement makes the replicas overlap.
+      await shop.sh(`echo '--> statement-breakpoint\nSELECT pg_sleep(3);' >> migrations/0000_first.sql`);
+      if (runtime === "bun") await shop.sh("bun run build && mv migrations elsewhere");
+      const start =
+        { node: "node --import tsx main.ts", deno: "deno run -A main.ts", bun: "dist/shop" }[runtime];
+      const migrate = () =>
+        runtime === "bun" ? shop.sh(`${start} migrate`, { env }) : shop.script("migrate", { env });
+      await Promise.all([migrate(), migrate(), migrate()]);
+      assert.equal(await psql(database, "SELECT count(*) FROM drizzle.__drizzle_migrations"), "3");
+
+      await using service = shop.start(start, { env });
+      await service.ready(/muon: shop 0\.1\.0/);
+      await assertWelcomes(shop);
+      await assert.rejects(shop.muon(`call shop ${ADA}`), /EmailTaken/);
+      assert.equal(await service.stop("SIGTERM"), 0, service.stderr);
+      assert.doesNotMatch(service.stderr, /warn|error/i);
+    });
+  });
+}

@@ -1,0 +1,111 @@
+/**
+ * Turns a project of `muon new` into a project on Drizzle and PostgreSQL, for the flag `--drizzle`.
+ *
+ * @module
+ */
+
+import { type NewProject, readmeOf } from "../project_readme.ts";
+import { type Files, json } from "../project_sources.ts";
+import { firstMigration } from "./migration.ts";
+import { drizzleSourcesOf } from "./sources.ts";
+
+const DEPENDENCIES = { "drizzle-orm": "^0.45.4", "drizzle-zod": "^0.8.3", postgres: "^4.3.0" };
+const DEV_DEPENDENCIES = { "@electric-sql/pglite": "^0.6.4", "drizzle-kit": "^0.31.11" };
+
+/** How each runtime runs a script of the project. */
+const RUN_SCRIPT: Readonly<Record<string, string>> = { node: "npm run", bun: "bun run", deno: "deno task" };
+
+/** The members of `package.json` and `deno.json` that this template extends. */
+type Manifest = Readonly<
+  Record<
+    "dependencies" | "devDependencies" | "scripts" | "imports" | "tasks",
+    Readonly<Record<string, string>>
+  >
+>;
+
+/** Returns the files of a plain project with the service replaced, and with all that the database needs. */
+export function withDrizzle(name: string, plain: Files, project: NewProject): Files {
+  const manifest: Files = project.runtime === "deno"
+    ? { "deno.json": json(denoConfigOf(JSON.parse(plain["deno.json"]!))) }
+    : { "package.json": json(packageOf(JSON.parse(plain["package.json"]!))) };
+  return {
+    ...plain,
+    ...drizzleSourcesOf(name),
+    ...firstMigration(),
+    ...manifest,
+    "README.md": readmeOf(name, { ...project, sections: sectionsOf(project) }),
+    ".gitignore": `${plain[".gitignore"]}.pglite\n`,
+    ".dockerignore": `${plain[".dockerignore"]}.pglite\n`,
+  };
+}
+
+function packageOf(manifest: Manifest): object {
+  const { start, build } = manifest.scripts;
+  return {
+    ...manifest,
+    dependencies: { ...manifest.dependencies, ...DEPENDENCIES },
+    devDependencies: { ...manifest.devDependencies, ...DEV_DEPENDENCIES },
+    scripts: {
+      ...manifest.scripts,
+      // The binary contains the migrations.
+      build: build?.replace(" main.ts", " --asset=migrations main.ts"),
+      generate: "drizzle-kit generate",
+      migrate: `${start} migrate`,
+    },
+  };
+}
+
+function denoConfigOf(config: Manifest): object {
+  const packages = Object.entries({ ...DEPENDENCIES, ...DEV_DEPENDENCIES });
+  return {
+    ...config,
+    imports: {
+      ...config.imports,
+      ...Object.fromEntries(packages.map(([name, range]) => [name, `npm:${name}@${range}`])),
+    },
+    // drizzle-kit formats these files in its own way.
+    fmt: { exclude: ["migrations"] },
+    tasks: {
+      ...config.tasks,
+      generate: "deno run -A drizzle-kit generate",
+      migrate: `${config.tasks.start} migrate`,
+    },
+  };
+}
+
+function sectionsOf({ runtime, template: { muon } }: NewProject): string {
+  const run = RUN_SCRIPT[runtime]!;
+  const binary = runtime === "bun"
+    ? "\nThe binary of `bun run build` takes the argument `migrate`, too."
+    : "";
+  return `## The database
+
+The test and \`muon dev\` need no server. Both use PGlite, which is PostgreSQL
+inside the process. \`dev.ts\` keeps its data in the folder \`.pglite\`.
+
+\`schema.ts\` has the tables, and \`db.ts\` the database with its outbox. After a
+change of the tables, write the next migration, and commit it:
+
+\`\`\`sh
+${run} generate
+\`\`\`
+
+The test and \`muon dev\` apply new migrations when they start. Never run
+\`drizzle-kit push\`, because it drops the tables of the outbox. muon's guide
+\`docs/guides/drizzle.md\` adds a second table, a join, tenants and a Worker.
+
+## Run on PostgreSQL
+
+\`\`\`sh
+export MUON_SQL=postgres://localhost/app
+${run} migrate
+${run} start
+\`\`\`
+
+Run \`migrate\` before each deployment. Several replicas may run it together.${binary}
+
+On several hosts, also set \`MUON_BROKER\` and \`MUON_KV\` to a server, such as this
+database. To develop on the server, run \`${muon} dev main.ts\`.
+
+`;
+}

@@ -1,0 +1,272 @@
+/**
+ * The source files that `muon new --drizzle` writes. They are written as `deno fmt` formats them, and the guide
+ * `docs/guides/drizzle.md` shows most of them.
+ *
+ * @module
+ */
+
+import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { utf8 } from "../../../runtime/util/bytes.ts";
+import { PROJECT_FILE } from "../project.ts";
+import { type Files, json, namespaceOf, siteOf, withBraces, withParentheses } from "../project_sources.ts";
+
+/** The ports from which `dev.ts` takes its lock. They are below the ports that operating systems hand out. */
+const LOCK_PORTS = { first: 20_000, count: 10_000 };
+
+const SCHEMA = `import { integer, pgTable, text, uuid } from "drizzle-orm/pg-core";
+import { createInsertSchema, createSelectSchema } from "drizzle-zod";
+import * as z from "zod";
+
+export const customers = pgTable("customers", {
+  id: uuid().primaryKey().defaultRandom(),
+  email: text().notNull().unique(),
+  name: text().notNull(),
+  credit: integer().notNull().default(0),
+});
+
+export const Customer = createSelectSchema(customers);
+export const NewCustomer = createInsertSchema(customers, {
+  email: z.email().max(254),
+}).pick({ email: true, name: true });
+`;
+
+const DB = `import type { Resource } from "@muon/muon";
+import { outbox } from "@muon/muon/os";
+import { sql } from "drizzle-orm";
+import type { PgDatabase, PgQueryResultHKT } from "drizzle-orm/pg-core";
+import { drizzle } from "drizzle-orm/postgres-js";
+import postgres from "postgres";
+
+/** Drizzle on any driver for PostgreSQL, so that PGlite can replace it. */
+export type Database = PgDatabase<PgQueryResultHKT>;
+
+export const db: Resource<Database> = {
+  name: "db",
+  open: ({ setting }) =>
+    // Both numbers are seconds. By default, a query has no timeout, and the
+    // driver waits up to 20 seconds before it reconnects.
+    drizzle(postgres(setting("sql"), { query_timeout: 10, backoff: 0.5 })),
+  ready: (db) => db.execute(sql\`SELECT 1\`),
+  close: (db: Database & { $client: postgres.Sql }) => db.$client.end(),
+};
+
+/** Saves events in the transactions of \`db\`, and publishes them afterwards. */
+export const events = outbox(db);
+`;
+
+const MIGRATE = `import process from "node:process";
+import { fileURLToPath } from "node:url";
+import { drizzle } from "drizzle-orm/postgres-js";
+import { migrate } from "drizzle-orm/postgres-js/migrator";
+import postgres from "postgres";
+
+export function migrationOptions() {
+  const folder = new URL("migrations", import.meta.url);
+  return { migrationsFolder: fileURLToPath(folder) };
+}
+
+/** Applies the migrations that the database lacks. */
+export async function migrateDatabase(url = process.env.MUON_SQL) {
+  if (!url) throw new Error("Set MUON_SQL to the URL of your database");
+  // This pool has no timeout, because a migration may take long.
+  const client = postgres(url, { max: 2, onnotice() {} });
+  try {
+    // Drizzle takes no lock, so two replicas would both apply a migration.
+    // One connection holds a lock while the other connection migrates.
+    await client.begin(async (lock) => {
+      await lock\`SET LOCAL idle_in_transaction_session_timeout = 0\`;
+      await lock\`SELECT pg_advisory_xact_lock(hashtext('migrations'))\`;
+      await migrate(drizzle(client), migrationOptions());
+    });
+  } finally {
+    await client.end();
+  }
+}
+`;
+
+const PGLITE = `import { PGlite } from "@electric-sql/pglite";
+import { drizzle } from "drizzle-orm/pglite";
+import { migrate } from "drizzle-orm/pglite/migrator";
+import { migrationOptions } from "./migrate.ts";
+
+/** Opens PostgreSQL in this process. Without a folder, it is in memory. */
+export async function openPglite(folder?: string) {
+  const client = await PGlite.create(folder);
+  const database = drizzle(client);
+  await migrate(database, migrationOptions());
+  const close = () => client.close();
+  return Object.assign(database, { [Symbol.asyncDispose]: close });
+}
+`;
+
+const DRIZZLE_CONFIG = `import { defineConfig } from "drizzle-kit";
+
+export default defineConfig({
+  dialect: "postgresql",
+  schema: "./schema.ts",
+  out: "./migrations",
+});
+`;
+
+/** Returns the service, its database, its test, its site, and the file with its namespace. */
+export function drizzleSourcesOf(name: string): Files {
+  return {
+    "main.ts": mainOf(name),
+    "main_test.ts": testOf(name),
+    "web.ts": siteOf(name, { isForEdge: false, method: "register" }),
+    "schema.ts": SCHEMA,
+    "db.ts": DB,
+    "migrate.ts": MIGRATE,
+    "pglite.ts": PGLITE,
+    "dev.ts": devOf(name),
+    "drizzle.config.ts": DRIZZLE_CONFIG,
+    [PROJECT_FILE]: json({ namespace: namespaceOf(name), dev: { files: ["dev.ts"], api_web: "web.ts" } })
+      .replace(/\[\s+"dev\.ts"\s+\]/, '["dev.ts"]'),
+  };
+}
+
+function mainOf(name: string): string {
+  return `import process from "node:process";
+import { Method, run, Service, Subscribe, topic } from "@muon/muon";
+import type { Context, Input, Throws } from "@muon/muon";
+import { eq, sql } from "drizzle-orm";
+import { db, events } from "./db.ts";
+import { migrateDatabase } from "./migrate.ts";
+import project from "./${PROJECT_FILE}" with { type: "json" };
+import { Customer, customers, NewCustomer } from "./schema.ts";
+import web from "./web.ts";
+
+const CustomerId = Customer.pick({ id: true });
+export const registered = topic("customer.registered", CustomerId);
+
+const registerErrors = { EmailTaken: { status: "already_exists" } } as const;
+const getErrors = { NoCustomer: { status: "not_found" } } as const;
+
+// The edition turns on safe defaults. Give it to each service that you add.
+${withBraces(`@Service("${name}", `, ["edition: 2027", 'version: "0.1.0"', "uses: [db, events]"], ")")}
+export class Customers {
+  @Method({ input: NewCustomer, output: Customer, errors: registerErrors })
+  register(
+    input: Input<typeof NewCustomer>,
+    ctx: Context & Throws<typeof registerErrors>,
+  ) {
+    // The row and its event are committed together, or not at all.
+    return ctx.use(db).transaction(async (tx) => {
+      const [customer] = await tx.insert(customers).values(input)
+        .onConflictDoNothing({ target: customers.email }).returning();
+      if (!customer) throw ctx.error("EmailTaken");
+      await ctx.use(events).publish(tx, registered, { id: customer.id });
+      return customer;
+    });
+  }
+
+  @Method({
+    input: CustomerId,
+    output: Customer,
+    errors: getErrors,
+    readOnly: true,
+  })
+  async get(
+    { id }: Input<typeof CustomerId>,
+    ctx: Context & Throws<typeof getErrors>,
+  ) {
+    const [customer] = await ctx.use(db).select().from(customers)
+      .where(eq(customers.id, id));
+    if (!customer) throw ctx.error("NoCustomer");
+    return customer;
+  }
+
+  @Subscribe(registered, { queue: "welcome" })
+  async welcome({ id }: Input<typeof CustomerId>, ctx: Context) {
+    await ctx.use(db).transaction(async (tx) => {
+      // An event may be delivered twice. The second time, \`first\` is false.
+      if (!await ctx.use(events).first(tx)) return;
+      await tx.update(customers).set({ credit: sql\`\${customers.credit} + 500\` })
+        .where(eq(customers.id, id));
+    });
+  }
+}
+
+export const services = [Customers];
+
+// With --public_address 127.0.0.1:8080, this process serves the site itself.
+if (import.meta.main) {
+  if (process.argv.slice(2).join(" ") === "migrate") await migrateDatabase();
+  else await run(services, { namespace: project.namespace, web });
+}
+`;
+}
+
+function testOf(name: string): string {
+  return `import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createService } from "@muon/muon";
+import {
+  createVirtualSystem,
+  inMemory,
+  replace,
+  VirtualClock,
+} from "@muon/muon/testing";
+import { db } from "./db.ts";
+import { Customers, registered } from "./main.ts";
+import { openPglite } from "./pglite.ts";
+
+// PGlite may need several seconds to start.
+test("a customer gets one welcome credit", { timeout: 60_000 }, async () => {
+  await using database = await openPglite();
+  const clock = new VirtualClock({ waitForHandlers: true });
+  await using service = createService({
+    ...inMemory({ isolated: true }),
+    system: createVirtualSystem({ clock }),
+    uses: [replace(db, database)],
+  });
+  await service.handle(Customers).start();
+${withParentheses("  const client = service.client<Customers>", `"${name}"`)}
+
+  const ada = { email: "ada@example.com", name: "Ada" };
+  const { id } = await client.register(ada);
+  await assert.rejects(client.register(ada), { status: "already_exists" });
+  await clock.advance(1_000);
+  assert.equal((await client.get({ id })).credit, 500);
+
+  // A further event that is delivered twice adds the credit only once.
+  await service.publish(registered, { id }, { id: "repeated" });
+  await service.publish(registered, { id }, { id: "repeated" });
+  await clock.advance(1_000);
+  assert.equal((await client.get({ id })).credit, 1_000);
+});
+`;
+}
+
+function devOf(name: string): string {
+  const port = LOCK_PORTS.first + Number.parseInt(fnv1a64(utf8(name)).slice(-8), 16) % LOCK_PORTS.count;
+  return `// Runs the services without a server, with the data in the folder .pglite.
+import { createServer } from "node:net";
+import process from "node:process";
+import { run } from "@muon/muon";
+import { replace } from "@muon/muon/testing";
+import { db } from "./db.ts";
+import { services } from "./main.ts";
+import project from "./${PROJECT_FILE}" with { type: "json" };
+import { openPglite } from "./pglite.ts";
+import web from "./web.ts";
+
+// Two processes would damage the folder, so any fixed port serves as a lock.
+// If the port is in use at a restart, muon dev stops the old process first.
+await new Promise<void>((resolve) => {
+  const lock = createServer().listen(${port}, "127.0.0.1", resolve).unref();
+  lock.on("error", ({ message }) => {
+    console.error(\`Cannot lock the folder .pglite: \${message}\`);
+    process.exit(1);
+  });
+});
+
+const database = await openPglite(".pglite");
+await run(services, {
+  namespace: project.namespace,
+  web,
+  uses: [replace(db, database)],
+  afterStop: () => database.$client.close(),
+});
+`;
+}
