@@ -327,9 +327,9 @@ function isJson(value: unknown, depth: number): boolean {
  * await ctx.use(configStore).update("shop", { discount: 0.2 }, { author: "ada", comment: "summer sale" });
  * ```
  */
-export const configStore: Resource<ConfigStore> & BuiltIn = {
+export const configStore: Resource<ConfigStore> = {
   name: "config store",
   isBuiltIn: true,
   open: (context) => new KvConfigStore(context),
   ready: (store) => (store as KvConfigStore).ready(),
-};
+} as Resource<ConfigStore> & BuiltIn;
