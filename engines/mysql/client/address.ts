@@ -1,5 +1,5 @@
 /**
- * Addresses of MySQL and MariaDB. The options for TLS are those of the `mysql` client.
+ * Parses the addresses of MySQL and MariaDB. The TLS options are the same as those of the `mysql` command-line client.
  *
  * @module
  */
@@ -9,38 +9,38 @@ import { type Environment, readNamedFile } from "../../../runtime/engine_support
 import { rotatingCertificates, withCertificates } from "../../../runtime/engine_support/rotation.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 
-const USAGE = "mysql://user:password@host:port/database";
-/** The path of a Unix socket in the place of the host, as MySQL Shell takes it. */
+const ADDRESS_USAGE = "mysql://user:password@host:port/database";
+/** Matches an address that has the path of a Unix socket instead of a host, which MySQL Shell also accepts. */
 const SOCKET_AS_HOST = /^((?:\w+:\/\/)?[^/?#]*@)(%2f[^/?#@]*)(\/[^?#]*)(?:\?(.*))?$/is;
 
-/** A server, and how to log in there. */
+/** A parsed address: the server, and the settings for connecting to it. */
 export interface MysqlAddress {
-  /** `host:port` or the path of a socket, for errors. */
+  /** `host:port` or the path of a socket, for error messages. */
   readonly text: string;
-  /** Options of the package, with those for TLS unless it is turned off. */
+  /** The connection options for the driver package, including the TLS options unless TLS is turned off. */
   readonly client: Readonly<Record<string, unknown>>;
-  /** Reads the files again. That renews the certificates in `client.ssl`, in place. Never rejects. */
+  /** Reads the certificate files again, and updates the certificates in `client.ssl` in place. Never rejects. */
   readonly reload: () => Promise<unknown>;
-  /** Whether a server without TLS will do. */
+  /** Whether it is acceptable to connect without TLS to a server that does not offer it. */
   readonly allowsPlain: boolean;
-  /** Maximum number of connections for reads, and for writes. */
+  /** The maximum number of connections. The limit applies separately to reads and to writes. */
   readonly max: number;
 }
 
 /**
- * Reads an address, and the files that it names.
+ * Parses an address, and reads the certificate files that it names.
  *
- * @param from `tls`: the certificates of the process, for the modes that verify.
- * @throws {TypeError} If it is invalid.
+ * @param from `tls` has the certificates of the process, which are the default in the SSL modes that verify the server.
+ * @throws {TypeError} If the address is invalid.
  */
 export async function readMysqlAddress(
   address: string,
   { platform, tls }: { readonly platform: Environment; readonly tls?: DialTlsOptions | undefined },
 ): Promise<MysqlAddress> {
   const url = address.replace(SOCKET_AS_HOST, "$1localhost$3?socket=$2&$4");
-  const { servers: [server, other], user, password, path, options, text: host } = parseAddress(url, {
+  const { servers: [server, secondServer], user, password, path, options, text: host } = parseAddress(url, {
     engine: "MySQL",
-    usage: USAGE,
+    usage: ADDRESS_USAGE,
     port: 3306,
     schemes: { mysql: { secure: false }, mariadb: { secure: false } },
     path: /^[^/]+$/,
@@ -55,11 +55,11 @@ export async function readMysqlAddress(
       max: /^[1-9]\d{0,2}$/,
     },
   });
-  const invalid = (why: string) => new TypeError(`Address of MySQL must be ${USAGE}: ${why}`);
+  const invalid = (reason: string) => new TypeError(`Address of MySQL must be ${ADDRESS_USAGE}: ${reason}`);
   if (options.has("socket") && options.has("socketPath")) throw invalid("name one socket");
   const socketPath = options.get("socket") ?? options.get("socketPath");
   const text = socketPath ?? host;
-  if (other !== undefined) throw invalid("name one server, or a proxy that leads to the primary");
+  if (secondServer !== undefined) throw invalid("name one server, or a proxy that leads to the primary");
   if (user === "" || path === "") {
     throw invalid(`that of ${text} has no ${user === "" ? "user" : "database"}`);
   }
@@ -68,18 +68,18 @@ export async function readMysqlAddress(
   if (options.has("ssl-ca") && !verifies) {
     throw invalid("ssl-ca needs the ssl-mode VERIFY_CA or VERIFY_IDENTITY");
   }
-  // For an IP address, the package would accept any certificate for "localhost".
+  // Refuse an IP address, because the driver would then accept any certificate that is valid for "localhost".
   if (mode === "verify_identity" && /^[\d.]+$|:/.test(server!.host)) {
     throw invalid("VERIFY_IDENTITY needs the name of the host, not an IP address");
   }
-  // The mysql client encrypts a socket only on demand, too.
+  // Over a Unix socket, use TLS only if the address demands it, as the `mysql` client does.
   const isPlain = mode === "disabled" || mode === "preferred" && socketPath !== undefined;
   const { current: certificates, reload } = await rotatingCertificates(async (part) => {
-    const named = isPlain ? undefined : options.get(`ssl-${part}`);
-    return named && await readNamedFile(named, { setting: `ssl-${part}`, platform });
+    const file = isPlain ? undefined : options.get(`ssl-${part}`);
+    return file && await readNamedFile(file, { setting: `ssl-${part}`, platform });
   }, { platform, fallback: verifies ? tls : undefined });
-  const checks = { rejectUnauthorized: verifies, verifyIdentity: mode === "verify_identity" };
-  const ssl = isPlain ? undefined : withCertificates(checks, (part) => certificates[part]);
+  const verification = { rejectUnauthorized: verifies, verifyIdentity: mode === "verify_identity" };
+  const ssl = isPlain ? undefined : withCertificates(verification, (part) => certificates[part]);
   return {
     text,
     client: {

@@ -10,17 +10,20 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { MysqlAddress } from "./address.ts";
 
 /** How long it may take to connect and log in, in ms. */
-const CONNECTING = 4_000;
-/** Time without traffic after which TCP probes a connection, in ms. NAT gateways forget a connection after some minutes. */
-const KEEP_ALIVE = 60_000;
+const CONNECT_TIMEOUT = 4_000;
+/**
+ * The idle time after which TCP sends keep-alive probes, in ms. NAT gateways forget an idle connection after a few
+ * minutes.
+ */
+const KEEP_ALIVE_DELAY = 60_000;
 
-/** What muon uses of the package. */
+/** The part of the package `mysql2` that muon uses. */
 export interface Mysql {
-  /** Begins to connect. */
-  createConnection(options: object): Client;
+  /** Creates a connection, which starts to connect at once. */
+  createConnection(options: object): DriverConnection;
 }
 
-interface Client {
+interface DriverConnection {
   readonly stream: { readonly bytesRead: number; destroy(): void };
   query(sql: string, done: (error: unknown, result: never) => void): void;
   execute(sql: string, values: readonly unknown[], done: (error: unknown, result: never) => void): void;
@@ -30,13 +33,14 @@ interface Client {
 }
 
 /**
- * Runs statements on one connection. For several, the result is an array with that of each.
+ * Runs SQL on one connection. If the SQL has several statements, the result is an array with the result of each.
  *
- * @param values With them, the statement is prepared and kept. A text becomes its UTF-8.
+ * @param values The values of the placeholders. If they are given, the statement is prepared and cached. A string is
+ *   sent as its UTF-8 bytes.
  */
 export type Query = <Result>(sql: string, values?: readonly Value[]) => Promise<Result>;
 
-/** The value of a `?`. */
+/** The value of a `?` placeholder. */
 export type Value = string | number | Uint8Array | null;
 
 /** A connection that runs one request at a time. */
@@ -45,38 +49,41 @@ export class Connection {
   readonly opened: Promise<unknown>;
   /** Called when the connection is closed, for any reason. */
   onClose: (() => void) | undefined;
-  /** After how long the server closes the connection if it is idle, in ms; `undefined` until its session is set up. */
+  /**
+   * The idle time after which the server closes the connection (`wait_timeout`), in ms. `undefined` until the session
+   * is set up.
+   */
   waitTimeout: number | undefined;
-  readonly #client: Client;
-  #fail: ((error: unknown) => void) | undefined;
+  readonly #client: DriverConnection;
+  #rejectRequest: ((error: unknown) => void) | undefined;
   #failure: unknown;
-  #received = 0;
+  #lastBytesRead = 0;
 
-  constructor(client: Client) {
+  constructor(client: DriverConnection) {
     this.#client = client;
     this.opened = new Promise((resolve, reject) => {
-      this.#fail = reject;
+      this.#rejectRequest = reject;
       client.on("connect", resolve);
     });
     client.on("error", (error) => this.close(error));
     client.on("end", () => this.close(new Error("the server has closed the connection")));
   }
 
-  /** Runs statements. */
+  /** Runs SQL on this connection. */
   readonly query: Query = (sql, values) =>
     new Promise((resolve, reject) => {
       if (this.#failure !== undefined) return reject(this.#failure);
-      this.#fail = reject;
+      this.#rejectRequest = reject;
       const done = (error: unknown, result: never): void => error ? reject(error) : resolve(result);
       if (values === undefined) this.#client.query(sql, done);
       else this.#client.execute(sql, values.map(parameterOf), done);
     });
 
-  /** Returns whether bytes have arrived since the last call. */
+  /** Returns whether any bytes have arrived from the server since this function was last called. */
   readonly hasReceived = (): boolean => {
-    const before = this.#received;
-    this.#received = this.#client.stream.bytesRead;
-    return this.#received > before;
+    const before = this.#lastBytesRead;
+    this.#lastBytesRead = this.#client.stream.bytesRead;
+    return this.#lastBytesRead > before;
   };
 
   /** Logs out and closes the connection. Without the logout, the server would log an aborted connection. */
@@ -85,14 +92,14 @@ export class Connection {
     this.close(new Error("the connection was closed"));
   }
 
-  /** Closes the connection, which ends its transaction, and fails its request. */
+  /** Closes the connection at once. This ends its open transaction, and rejects the running request with `failure`. */
   close(failure: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = failure;
-    // The package only half-closes its socket, and leaves a running query without a response.
+    // Destroy the socket too. `mysql2` only half-closes it, and leaves a running query without a response.
     this.#client.destroy();
     this.#client.stream.destroy();
-    this.#fail?.(failure);
+    this.#rejectRequest?.(failure);
     this.onClose?.();
   }
 }
@@ -102,26 +109,29 @@ export class Connector implements Disposable {
   readonly #mysql: Mysql;
   readonly #address: MysqlAddress;
   readonly #opening = new Set<Connection>();
-  /** `undefined`: it is not known whether the server has TLS. */
+  /** Whether connections to the server use TLS, or `undefined` if it is not known yet whether the server supports TLS. */
   #usesTls: boolean | undefined;
-  #probing: Promise<Connection> | undefined;
-  #closed = false;
+  #tlsProbe: Promise<Connection> | undefined;
+  #isClosed = false;
 
   constructor(mysql: Mysql, address: MysqlAddress) {
     this.#mysql = mysql;
     this.#address = address;
   }
 
-  /** Only one connection finds out that a server lacks TLS: the server blocks a host after many failed handshakes. */
+  /**
+   * Opens a connection. While it is unknown whether the server supports TLS, only one connection tries, and the others
+   * wait for the result. The server blocks a host after many failed handshakes.
+   */
   connect(): Promise<Connection> {
     if (this.#usesTls !== undefined || !this.#address.allowsPlain) return this.#open(this.#usesTls ?? true);
-    if (this.#probing !== undefined) return this.#probing.then(() => this.connect());
-    return this.#probing = this.#open(true).finally(() => this.#probing = undefined);
+    if (this.#tlsProbe !== undefined) return this.#tlsProbe.then(() => this.connect());
+    return this.#tlsProbe = this.#open(true).finally(() => this.#tlsProbe = undefined);
   }
 
-  /** Gives up the connections that are not open yet. */
+  /** Cancels the connections that are still being opened. */
   [Symbol.dispose](): void {
-    this.#closed = true;
+    this.#isClosed = true;
     for (const connection of this.#opening) connection.close(new Error("the connection was closed"));
   }
 
@@ -129,13 +139,13 @@ export class Connector implements Disposable {
     const { client, allowsPlain, reload } = this.#address;
     const isEncrypted = usesTls && client.ssl !== undefined;
     if (isEncrypted) await reload();
-    if (this.#closed) throw new Error("the connection was closed");
+    if (this.#isClosed) throw new Error("the connection was closed");
     const connection = new Connection(this.#mysql.createConnection({
       ...client,
-      // A copy, because the package keeps TLS sessions for each such object.
+      // Pass a new copy each time, because `mysql2` caches TLS sessions for each `ssl` object.
       ssl: isEncrypted ? { ...client.ssl as object } : undefined,
-      connectTimeout: CONNECTING,
-      keepAliveInitialDelay: KEEP_ALIVE,
+      connectTimeout: CONNECT_TIMEOUT,
+      keepAliveInitialDelay: KEEP_ALIVE_DELAY,
       multipleStatements: true,
       flags: ["-LOCAL_FILES"],
       trace: false,
@@ -147,7 +157,8 @@ export class Connector implements Disposable {
       return connection;
     } catch (error) {
       if (allowsPlain && codeOf(error) === "HANDSHAKE_NO_SSL_SUPPORT") return await this.#open(false);
-      // A server at its limit stays the same. After any other error, the next server at this address may have TLS.
+      // Remember whether the server uses TLS if it has only reached its connection limit. Forget it after any other
+      // error, because the next server at this address may support TLS.
       if (!isConnectionLimit(error)) this.#usesTls = undefined;
       else if (!usesTls) this.#usesTls = false;
       throw error;

@@ -1,5 +1,5 @@
 /**
- * Runs work on MySQL and MariaDB, and repeats it where that is safe.
+ * Runs work on MySQL and MariaDB, and retries it when that is safe.
  *
  * @module
  */
@@ -21,26 +21,32 @@ import type { MysqlAddress } from "./address.ts";
 import type { Connection, Mysql, Query } from "./connection.ts";
 import type { MysqlPool, Workload } from "./pool.ts";
 
-/** How long work waits for a server that is away, in ms. Less than an operation does, so that its error has the cause. */
-const PATIENCE = 4_000;
+/**
+ * How long work is retried while the server is unreachable, in ms. This is shorter than the timeout of a whole
+ * operation, so that the operation's error names the real cause.
+ */
+const RETRY_TIMEOUT = 4_000;
 /** Pause before the next attempt, in ms. */
-const RETRY = 200;
-/** How long the server may be silent before the connections count as lost, in ms. */
-const SILENCE = 10_000;
+const RETRY_DELAY = 200;
+/** How long the server may send nothing before the connections are treated as lost, in ms. */
+const SILENCE_TIMEOUT = 10_000;
 
-/** Each statement sees what is committed, and locks no gaps between keys. */
-const SESSION = `SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
+/**
+ * The SQL that sets up each session. With `READ COMMITTED`, each statement sees all committed data and takes no gap
+ * locks.
+ */
+const SESSION_SETUP_SQL = `SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
 SET autocommit = 1, completion_type = 0, sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0,
   innodb_lock_wait_timeout = 3, max_sort_length = 2048;
 SELECT @@wait_timeout AS seconds`;
 
 /** Options of {@link MysqlLink}. */
 export interface MysqlOptions<State> extends Workload {
-  /** Has the connections. */
+  /** The pool that provides the connections. */
   readonly pool: MysqlPool;
-  /** The server. */
+  /** The address of the server. */
   readonly address: MysqlAddress;
-  /** Clock. */
+  /** The clock for timeouts and retries. */
   readonly clock: Clock;
   /** Runs once on each connection. Its result is passed to the work. */
   readonly prepare: (query: Query) => Promise<State>;
@@ -48,18 +54,21 @@ export interface MysqlOptions<State> extends Workload {
 
 /** Options of {@link MysqlLink.run}. */
 export interface RunOptions extends TransferOptions {
-  /** Ends the wait. */
+  /** Cancels waiting for the result. */
   readonly signal?: AbortSignal | undefined;
-  /** Whether the work must not be repeated if the server may have performed it. @default {false} */
+  /**
+   * Whether the work changes data. If so, it is not retried when the server may already have performed it.
+   * @default {false}
+   */
   readonly writes?: boolean;
-  /** How long the server may be silent, in ms. @default {10_000} */
+  /** How long the server may send nothing before the work fails, in ms. @default {10_000} */
   readonly timeout?: number;
 }
 
 /**
- * Loads the package.
+ * Loads the package `mysql2`.
  *
- * @throws {StartError} If it is not installed.
+ * @throws {StartError} If the package is not installed.
  */
 export async function loadMysql(): Promise<Mysql> {
   const load = async () => {
@@ -73,12 +82,15 @@ export async function loadMysql(): Promise<Mysql> {
   return loaded.default ?? loaded;
 }
 
-/** The connections for one kind of work. A connection that has failed is closed, which ends its transaction. */
+/**
+ * Runs one kind of work on connections from a pool. If the work fails, its connection is closed, which ends any open
+ * transaction.
+ */
 export class MysqlLink<State> implements AsyncDisposable {
   readonly #options: MysqlOptions<State>;
   #workload: Workload;
   readonly #states = new WeakMap<Connection, State>();
-  #closed = false;
+  #isClosed = false;
 
   /** Does not connect yet. */
   constructor(options: MysqlOptions<State>) {
@@ -86,48 +98,52 @@ export class MysqlLink<State> implements AsyncDisposable {
     this.#workload = options;
   }
 
-  /** Returns a link that uses the same connections, but does not run `prepare`. It needs no disposal. */
+  /**
+   * Returns a client that uses the same connections, but does not run `prepare`. The returned client does not need to
+   * be disposed.
+   */
   unprepared(): MysqlLink<void> {
-    const link = new MysqlLink({ ...this.#options, prepare: () => Promise.resolve() });
-    link.#workload = this.#workload;
-    return link;
+    const client = new MysqlLink({ ...this.#options, prepare: () => Promise.resolve() });
+    client.#workload = this.#workload;
+    return client;
   }
 
   /**
    * Runs queries on one connection.
    *
-   * @throws {MuonError} `unavailable`, if there is none. Errors of the server with a status that fits.
+   * @throws {MuonError} `unavailable` if no connection can be made. An error from the server gets a matching status.
    */
   async run<T>(work: (query: Query, state: State) => Promise<T>, options: RunOptions = {}): Promise<T> {
     const { clock, address } = this.#options;
     const { signal, writes = false } = options;
-    for (const until = clock.now() + PATIENCE;; await sleep(clock, RETRY, { signal })) {
+    for (const retryUntil = clock.now() + RETRY_TIMEOUT;; await sleep(clock, RETRY_DELAY, { signal })) {
       signal?.throwIfAborted();
-      if (this.#closed || this.#options.pool.closed) {
+      if (this.#isClosed || this.#options.pool.closed) {
         throw new MuonError("canceled", `The connection to MySQL at ${address.text} is closed`, {
           id: "muon.mysql",
         });
       }
-      let sent = false;
+      let wasSent = false;
       try {
-        const send = (query: Query, state: State) => (sent = true, work(query, state));
+        const send = (query: Query, state: State) => (wasSent = true, work(query, state));
         return await untilAborted(this.#attempt(send, options), signal);
       } catch (cause) {
         signal?.throwIfAborted();
         if (cause instanceof MuonError) throw cause;
         const failure = failureOf(cause);
-        const unknown = writes && sent && failure === "unreachable" && !NOT_PERFORMED.test(codeOf(cause));
-        if (failure === "unreachable" && !unknown && clock.now() < until) continue;
+        const isOutcomeUnknown = writes && wasSent && failure === "unreachable" &&
+          !NOT_PERFORMED.test(codeOf(cause));
+        if (failure === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
         const reason = needsRowLogging(cause) ? BINLOG_ADVICE : messageOf(cause) || codeOf(cause);
-        throw this.error(unknown ? "unknown" : failure, reason, cause);
+        throw this.error(isOutcomeUnknown ? "unknown" : failure, reason, cause);
       }
     }
   }
 
-  /** Returns an error that names the server. Without a failure, its status is `internal`. */
+  /** Returns an error that names the server. If `failure` is `undefined`, the error's status is `internal`. */
   error(failure: Failure | undefined, reason: string, cause?: unknown): MuonError {
     const { text: servers } = this.#options.address;
-    // The package attaches the statement, which has users' values.
+    // Remove the statement that `mysql2` attaches to its errors, because it contains users' values.
     Reflect.deleteProperty(Object(cause), "sql");
     return failure === undefined
       ? new MuonError("internal", `MySQL at ${servers}: ${reason}`, { id: "muon.mysql", cause })
@@ -135,24 +151,24 @@ export class MysqlLink<State> implements AsyncDisposable {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#options.pool.leave(this.#workload);
     return Promise.resolve();
   }
 
   async #attempt<T>(work: (query: Query, state: State) => Promise<T>, options: RunOptions): Promise<T> {
     const { clock, pool } = this.#options;
-    const { signal, sends, progressed, timeout = SILENCE } = options;
+    const { signal, sends, progressed, timeout = SILENCE_TIMEOUT } = options;
     const connection = await pool.acquire(this.#workload);
     const { query, hasReceived } = connection;
     const timer = afterSilence(clock, { timeout, sends, progressed, hasReceived }, () => {
-      const silence = new Error(`no response within ${timeout} ms`);
-      pool.drop(this.#workload, silence);
-      connection.close(silence);
+      const timeoutError = new Error(`no response within ${timeout} ms`);
+      pool.drop(this.#workload, timeoutError);
+      connection.close(timeoutError);
     });
     try {
       if (!this.#states.has(connection)) await this.#prepare(connection);
-      // The caller may have left while it waited for a connection.
+      // Skip the work if the caller has canceled while it waited for a connection.
       const result = signal?.aborted ? undefined : await work(query, this.#states.get(connection)!);
       pool.release(connection);
       return result as T;
@@ -166,7 +182,7 @@ export class MysqlLink<State> implements AsyncDisposable {
 
   async #prepare(connection: Connection): Promise<void> {
     if (connection.waitTimeout === undefined) {
-      const [{ seconds }] = (await connection.query<[{ seconds: number }][]>(SESSION)).at(-1)!;
+      const [{ seconds }] = (await connection.query<[{ seconds: number }][]>(SESSION_SETUP_SQL)).at(-1)!;
       connection.waitTimeout = seconds * 1_000;
     }
     this.#states.set(connection, await this.#options.prepare(connection.query));

@@ -1,8 +1,9 @@
 /**
  * The connections of one store to MySQL or MariaDB.
  *
- * Each kind of work has connections of its own, so that no renewal of a lock waits behind a search. While the server
- * allows no further connection, all kinds take turns on those that are open. The package's pool would fail instead.
+ * Each kind of work has its own connections, so that the renewal of a lock never waits behind a search. While the
+ * server refuses further connections, all kinds of work share the open ones. The pool of `mysql2` would fail in that
+ * case.
  *
  * @module
  */
@@ -12,30 +13,33 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { Connection, Connector } from "./connection.ts";
 
-/** How long an unused connection stays open at most, in ms. Other processes may need its place on the server. */
-const IDLE = 30_000;
-/** Time between two looks for unused connections, in ms. */
-const SWEEP = 500;
-/** How long the pool does not try to grow after the server has refused that, in ms. */
-const AT_LIMIT = 5_000;
+/**
+ * The maximum time for which an unused connection stays open, in ms. The server limits its connections, and other
+ * processes may need one.
+ */
+const MAX_IDLE_TIME = 30_000;
+/** The time between two scans for unused connections, in ms. */
+const SWEEP_INTERVAL = 500;
+/** How long the pool opens no further connection after the server has refused one, in ms. */
+const GROWTH_PAUSE = 5_000;
 
-/** A kind of work. */
+/** A kind of work that has its own connections in the pool, such as reads or writes. */
 export interface Workload {
-  /** Maximum number of connections that are opened for it. */
+  /** The maximum number of connections that the pool opens for this workload. */
   readonly connections: number;
   /**
-   * For a single connection. `same`: the work gets the same connection for as long as that lasts. `exclusive`: also, no
-   * other work gets that connection, and it stays open while it is unused.
+   * Ties the workload to a single connection. With `same`, the work always gets the same connection while that stays
+   * open. With `exclusive`, in addition, no other work gets that connection, and it stays open while it is unused.
    *
    * @default {any connection will do}
    */
   readonly session?: "same" | "exclusive" | undefined;
 }
 
-interface Slot {
+interface PooledConnection {
   readonly connection: Connection;
   owner: Workload;
-  /** Until when the connection may stay unused; `undefined`: it is in use. */
+  /** The time at which the idle connection is closed, or `undefined` while it is in use. */
   idleUntil: number | undefined;
 }
 
@@ -43,14 +47,17 @@ interface Slot {
 export class MysqlPool implements Disposable {
   readonly #connector: Connector;
   readonly #clock: Clock;
-  readonly #slots = new Map<Connection, Slot>();
-  /** The workload that was served last comes last. No set is empty. */
+  readonly #slots = new Map<Connection, PooledConnection>();
+  /**
+   * The callers that wait for a connection, by workload. The most recently served workload comes last. A workload
+   * without waiting callers has no entry.
+   */
   readonly #waiting = new Map<Workload, Set<PromiseWithResolvers<Connection>>>();
   /** The workload of each connection that is being opened. */
   readonly #opening: Workload[] = [];
-  #growsAt = -Infinity;
-  #sweeper: Timer | undefined;
-  #closed = false;
+  #mayGrowAt = -Infinity;
+  #sweepTimer: Timer | undefined;
+  #isClosed = false;
 
   constructor(connector: Connector, clock: Clock) {
     this.#connector = connector;
@@ -59,70 +66,74 @@ export class MysqlPool implements Disposable {
 
   /** Whether the pool was disposed. */
   get closed(): boolean {
-    return this.#closed;
+    return this.#isClosed;
   }
 
   /** Waits for a connection. The caller must release or close it. */
   acquire(workload: Workload): Promise<Connection> {
-    // The timer does not run while a process is frozen, as between two requests on a serverless platform.
+    // Close expired connections here too, because the sweep timer does not run while a process is frozen, for example
+    // between two requests on a serverless platform.
     this.#closeUnused();
     const waiter = Promise.withResolvers<Connection>();
     this.#waiting.set(workload, (this.#waiting.get(workload) ?? new Set()).add(waiter));
-    this.#serve();
+    this.#serveWaiters();
     return waiter.promise;
   }
 
-  /** Takes a connection back. */
+  /** Returns a connection to the pool. */
   release(connection: Connection): void {
     const slot = this.#slots.get(connection);
     if (slot === undefined) return;
     slot.idleUntil = this.#clock.now() + idleTimeOf(slot);
-    this.#serve();
+    this.#serveWaiters();
     this.#sweepSoon();
   }
 
-  /** Closes the connections of a workload, and fails their work. */
+  /** Closes the connections of a workload, and rejects the work that is running on them. */
   drop(workload: Workload, failure: Error): void {
-    const own = [...this.#slots.values()].filter(({ owner }) => owner === workload);
-    for (const { connection } of own) this.#slots.delete(connection);
-    for (const { connection, idleUntil } of own) {
+    const ownSlots = [...this.#slots.values()].filter(({ owner }) => owner === workload);
+    for (const { connection } of ownSlots) this.#slots.delete(connection);
+    for (const { connection, idleUntil } of ownSlots) {
       if (idleUntil === undefined) connection.close(failure);
       else connection.quit();
     }
   }
 
-  /** Ends a workload. Other work may be using its connections, so they close when they are unused, unless they are exclusive. */
+  /**
+   * Ends a workload, and rejects its waiting callers. Exclusive connections are closed at once. Others are closed only
+   * when they become unused, because other work may be using them.
+   */
   leave(workload: Workload): void {
     const failure = new Error("the connection was closed");
-    this.#reject(workload, failure);
+    this.#rejectWaiters(workload, failure);
     if (workload.session === "exclusive") this.drop(workload, failure);
   }
 
   [Symbol.dispose](): void {
     const failure = new Error("the connection was closed");
-    this.#closed = true;
-    this.#sweeper?.cancel();
+    this.#isClosed = true;
+    this.#sweepTimer?.cancel();
     this.#connector[Symbol.dispose]();
-    for (const workload of this.#waiting.keys()) this.#reject(workload, failure);
+    for (const workload of this.#waiting.keys()) this.#rejectWaiters(workload, failure);
     for (const { owner } of this.#slots.values()) this.drop(owner, failure);
   }
 
-  #serve(): void {
-    const isAtLimit = this.#clock.now() < this.#growsAt && this.#canShare();
+  #serveWaiters(): void {
+    const isAtLimit = this.#clock.now() < this.#mayGrowAt && this.#canShare();
     for (const [workload, waiters] of this.#waiting) {
       const slots = [...this.#slots.values()];
-      const own = slots.filter(({ owner }) => owner === workload);
-      const mayBorrow = isAtLimit && (workload.session === undefined || own.length === 0);
-      const slot = own.find(isIdle) ?? (mayBorrow ? slots.filter(isShared).find(isIdle) : undefined);
+      const ownSlots = slots.filter(({ owner }) => owner === workload);
+      const mayBorrow = isAtLimit && (workload.session === undefined || ownSlots.length === 0);
+      const slot = ownSlots.find(isIdle) ?? (mayBorrow ? slots.filter(isShared).find(isIdle) : undefined);
       if (slot === undefined) {
         const opening = this.#opening.filter((other) => other === workload).length;
-        const wanted = isAtLimit ? 0 : Math.min(waiters.size, workload.connections - own.length);
+        const wanted = isAtLimit ? 0 : Math.min(waiters.size, workload.connections - ownSlots.length);
         for (let count = opening; count < wanted; count++) void this.#grow(workload);
         continue;
       }
       const [waiter] = waiters;
       waiters.delete(waiter!);
-      // The loop comes to this workload again, after the others.
+      // Move the workload to the end of the map, so that the loop serves it again after the other workloads.
       this.#waiting.delete(workload);
       if (waiters.size > 0) this.#waiting.set(workload, waiters);
       if (workload.session !== undefined) slot.owner = workload;
@@ -136,47 +147,51 @@ export class MysqlPool implements Disposable {
     try {
       const connection = await this.#connector.connect();
       this.#opening.splice(this.#opening.indexOf(owner), 1);
-      if (this.#closed) return connection.quit();
+      if (this.#isClosed) return connection.quit();
       this.#slots.set(connection, { connection, owner, idleUntil: undefined });
       connection.onClose = (): void => {
         this.#slots.delete(connection);
-        this.#serve();
+        this.#serveWaiters();
       };
       this.release(connection);
     } catch (error) {
       this.#opening.splice(this.#opening.indexOf(owner), 1);
-      this.#refused(owner, error);
+      this.#handleConnectFailure(owner, error);
     }
   }
 
-  #refused(workload: Workload, cause: unknown): void {
-    const isLimit = isConnectionLimit(cause);
-    // For example, open connections outlast a change of the password.
-    const hasOwn = [...this.#slots.values()].some((slot) => slot.owner === workload && isShared(slot));
-    if (isLimit ? this.#canShare() : hasOwn) this.#growsAt = this.#clock.now() + AT_LIMIT;
-    else if (!isLimit) this.#reject(workload, cause);
+  #handleConnectFailure(workload: Workload, cause: unknown): void {
+    const isLimitError = isConnectionLimit(cause);
+    // A workload that already has a connection can continue with it. For example, open connections still work after the
+    // password has changed.
+    const hasOwnConnection = [...this.#slots.values()].some((slot) =>
+      slot.owner === workload && isShared(slot)
+    );
+    if (isLimitError ? this.#canShare() : hasOwnConnection) {
+      this.#mayGrowAt = this.#clock.now() + GROWTH_PAUSE;
+    } else if (!isLimitError) this.#rejectWaiters(workload, cause);
     else {
       const advice = "Raise that limit, or lower max in the addresses of other processes";
-      this.#reject(workload, new Error(`${messageOf(cause)}. ${advice}`, { cause }));
+      this.#rejectWaiters(workload, new Error(`${messageOf(cause)}. ${advice}`, { cause }));
     }
-    this.#serve();
+    this.#serveWaiters();
   }
 
-  #reject(workload: Workload, failure: unknown): void {
+  #rejectWaiters(workload: Workload, failure: unknown): void {
     for (const { reject } of this.#waiting.get(workload) ?? []) reject(failure);
     this.#waiting.delete(workload);
   }
 
-  /** Whether there is a connection to wait for. */
+  /** Whether any connection that workloads can share is open or being opened. */
   #canShare(): boolean {
     return this.#opening.length > 0 || [...this.#slots.values()].some(isShared);
   }
 
   #sweepSoon(): void {
-    this.#sweeper ??= this.#clock.after(SWEEP, () => {
-      this.#sweeper = undefined;
+    this.#sweepTimer ??= this.#clock.after(SWEEP_INTERVAL, () => {
+      this.#sweepTimer = undefined;
       this.#closeUnused();
-      this.#serve();
+      this.#serveWaiters();
       if (this.#slots.size > 0) this.#sweepSoon();
     }, { background: true });
   }
@@ -189,18 +204,21 @@ export class MysqlPool implements Disposable {
   }
 }
 
-/** Returns how long a connection may stay unused. If the server closed it, that could happen during a write. */
-function idleTimeOf(slot: Slot): number {
+/**
+ * Returns how long a connection may stay unused, in ms. The pool closes it well before the server's idle timeout,
+ * because a close by the server could coincide with a write.
+ */
+function idleTimeOf(slot: PooledConnection): number {
   const { waitTimeout } = slot.connection;
-  // The work for which this connection was opened has got another.
-  if (waitTimeout === undefined) return SWEEP;
-  return isShared(slot) ? Math.min(IDLE, waitTimeout / 2) : Infinity;
+  // Close a connection that was never used soon: the work for which it was opened has got another connection.
+  if (waitTimeout === undefined) return SWEEP_INTERVAL;
+  return isShared(slot) ? Math.min(MAX_IDLE_TIME, waitTimeout / 2) : Infinity;
 }
 
-function isIdle({ idleUntil }: Slot): boolean {
+function isIdle({ idleUntil }: PooledConnection): boolean {
   return idleUntil !== undefined;
 }
 
-function isShared({ owner }: Slot): boolean {
+function isShared({ owner }: PooledConnection): boolean {
   return owner.session !== "exclusive";
 }

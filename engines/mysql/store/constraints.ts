@@ -1,9 +1,10 @@
 /**
- * The unique fields of the store `mysql`: each has a unique index on a generated column with the hash of its value.
+ * The unique fields of the `mysql` store. Each has a unique index on a generated column that holds the hash of the
+ * field's value.
  *
- * Such an index alone would destroy data. Earlier releases write with `INSERT … ON DUPLICATE KEY UPDATE`, which updates
- * the row of any unique index that is in the way, so a duplicate would replace the other row. Two triggers make that an
- * error, and they are created before the first index.
+ * A unique index alone would destroy data. Earlier releases of muon write with `INSERT … ON DUPLICATE KEY UPDATE`,
+ * which updates the row that conflicts in any unique index, so a duplicate value would overwrite the other row. Two
+ * triggers turn that into an error. They are created before the first index.
  *
  * @module
  */
@@ -21,12 +22,12 @@ import { type Alterations, ALTERING } from "./alterations.ts";
 import { expressionOf, type MysqlSearch } from "./search.ts";
 import { ALIVE, KEY, type Row } from "./table.ts";
 
-/** The error for a duplicate in a unique index. */
+/** The error code for a duplicate in a unique index. */
 export const DUPLICATE = "1062";
-/** The error if the server has a binary log, and lets only administrators create triggers. */
-const NEEDS_SUPER = "1419";
+/** The error code if only administrators may create triggers, because the server has a binary log. */
+const NEEDS_SUPER_CODE = "1419";
 
-/** The parts of the store that {@link MysqlConstraints} uses. */
+/** The dependencies of {@link MysqlConstraints}. */
 export interface StoreParts {
   /** Runs queries. */
   readonly reader: MysqlLink<unknown>;
@@ -36,15 +37,15 @@ export interface StoreParts {
   readonly alterations: Alterations;
 }
 
-/** The constraints of one store. */
+/** Creates, lists and drops the unique constraints of one store. */
 export class MysqlConstraints implements Constraints {
   readonly #table: string;
-  readonly #parts: StoreParts;
+  readonly #dependencies: StoreParts;
   #mayCreateTriggers = true;
 
-  constructor(table: string, parts: StoreParts) {
+  constructor(table: string, dependencies: StoreParts) {
     this.#table = table;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   async list(): Promise<Constraint[]> {
@@ -60,13 +61,13 @@ export class MysqlConstraints implements Constraints {
 
   async create(unique: DbField): Promise<boolean> {
     const id = `${unique.table}/${unique.field}`;
-    const [named] = await this.#select<{ name: string; hasColumn: number }>(
+    const [columnInfo] = await this.#select<{ name: string; hasColumn: number }>(
       `SELECT name, EXISTS (SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE()
         AND table_name = '${this.#table}' AND BINARY column_name = name) AS hasColumn
       FROM (SELECT CONCAT('u_', LEFT(SHA2(${literal(id)}, 256), 24)) AS name) named`,
     );
-    const { name, hasColumn } = named!;
-    const value = `IF(${inTable(unique.table, KEY)}, ${hashOf(unique.field)}, NULL)`;
+    const { name, hasColumn } = columnInfo!;
+    const value = `IF(${inTable(unique.table, KEY)}, ${hashSqlOf(unique.field)}, NULL)`;
     try {
       await this.#alter([
         ...await this.#missingTriggers(),
@@ -82,7 +83,10 @@ export class MysqlConstraints implements Constraints {
     }
   }
 
-  /** Creates the triggers again if a copy of the database has lost them. An account that may not do so may not see them. */
+  /**
+   * Recreates the triggers if they are missing, as they may be in a copy of the database. Ignores a missing permission,
+   * because an account that may not create triggers cannot see existing ones either.
+   */
   async restoreTriggers(): Promise<void> {
     if (!this.#mayCreateTriggers) return;
     await this.#alter(await this.#missingTriggers()).catch((error) => {
@@ -91,7 +95,10 @@ export class MysqlConstraints implements Constraints {
     });
   }
 
-  /** The triggers stay, because another process may be adding an index. The column takes no space. */
+  /**
+   * Drops the unique index only. The triggers stay, because another process may be adding an index. The generated
+   * column stays, because it takes no space.
+   */
   drop({ name }: Constraint): Promise<void> {
     return this.#alter([`ALTER TABLE ${this.#table} DROP INDEX ${name}`]);
   }
@@ -102,14 +109,14 @@ export class MysqlConstraints implements Constraints {
 
   async repeated({ table, field }: DbField, limit: number): Promise<string[]> {
     const sql = `SELECT MIN(${KEY}) AS ${KEY} FROM ${this.#table}
-      WHERE ${inTable(table, KEY)} AND ${ALIVE} AND ${hashOf(field)} IS NOT NULL
-      GROUP BY ${hashOf(field)} HAVING COUNT(*) > 1 LIMIT ${limit}`;
+      WHERE ${inTable(table, KEY)} AND ${ALIVE} AND ${hashSqlOf(field)} IS NOT NULL
+      GROUP BY ${hashSqlOf(field)} HAVING COUNT(*) > 1 LIMIT ${limit}`;
     return (await this.#select<Pick<Row, "key">>(sql, ALTERING)).map(({ key }) => text(key));
   }
 
   async expired(filter: DbFilter, limit: number): Promise<string[]> {
     const state = `value IS NOT NULL AND expires <= ${NOW}`;
-    const rows = await this.#parts.search.select<Pick<Row, "key">>(KEY, { ...filter, limit, state });
+    const rows = await this.#dependencies.search.select<Pick<Row, "key">>(KEY, { ...filter, limit, state });
     return rows.map(({ key }) => text(key));
   }
 
@@ -124,39 +131,43 @@ export class MysqlConstraints implements Constraints {
   }
 
   async #alter(statements: readonly string[]): Promise<void> {
-    for (const [at, statement] of statements.entries()) {
-      await this.#parts.alterations.run(statement).catch((error) => {
-        if (failureOf(error) !== "denied" && codeOf(error.cause) !== NEEDS_SUPER) throw error;
-        const script = ["DELIMITER", ...statements.slice(at)].map((line) => `${line} //`).join("\n");
+    for (const [index, statement] of statements.entries()) {
+      await this.#dependencies.alterations.run(statement).catch((error) => {
+        if (failureOf(error) !== "denied" && codeOf(error.cause) !== NEEDS_SUPER_CODE) throw error;
+        const script = ["DELIMITER", ...statements.slice(index)].map((line) => `${line} //`).join("\n");
         const reason =
           `this account may not change which fields are unique. Run as an administrator:\n${script}`;
-        throw this.#parts.reader.error("denied", reason);
+        throw this.#dependencies.reader.error("denied", reason);
       });
     }
   }
 
   #select<Result>(sql: string, timeout?: number): Promise<Result[]> {
-    return this.#parts.reader.run((query) => query<Result[]>(sql), { timeout });
+    return this.#dependencies.reader.run((query) => query<Result[]>(sql), { timeout });
   }
 }
 
-/** The hash is NULL for a missing value. An index of a prefix would take long values with the same beginning for equal. */
-function hashOf(field: string): string {
+/**
+ * Returns the SQL expression for the hash of a field's value, which is NULL for a missing value. A prefix index is
+ * unsuitable, because it would treat long values with the same beginning as equal.
+ */
+function hashSqlOf(field: string): string {
   return `UNHEX(SHA2(NULLIF(${expressionOf(checkedField(field))}, X''), 256))`;
 }
 
 /**
- * Returns the triggers by name. The first adds the key of an insert to `fields`, under a name that no field can have. If
- * the insert becomes an update, the second sees there which row was meant.
+ * Returns the definitions of the two triggers, by name. The first appends the inserted key to the column `fields`,
+ * under a name that no field can have. If the insert turns into an update, the second trigger reads that key, and
+ * raises an error if a different row would be updated.
  */
 function triggersOf(table: string): Record<string, string> {
-  const label = literal("\0/=");
+  const keyMarker = literal("\0/=");
   return {
     [`${table}_mark`]: `BEFORE INSERT ON ${table} FOR EACH ROW ` +
-      `SET NEW.fields = CONCAT(NEW.fields, ${label}, NEW.${KEY})`,
+      `SET NEW.fields = CONCAT(NEW.fields, ${keyMarker}, NEW.${KEY})`,
     [`${table}_guard`]: `BEFORE UPDATE ON ${table} FOR EACH ROW ` +
-      `IF NEW.fields <> OLD.fields AND LOCATE(${label}, NEW.fields) ` +
-      `AND SUBSTRING_INDEX(NEW.fields, ${label}, -1) <> OLD.${KEY} THEN SIGNAL SQLSTATE '23000' ` +
+      `IF NEW.fields <> OLD.fields AND LOCATE(${keyMarker}, NEW.fields) ` +
+      `AND SUBSTRING_INDEX(NEW.fields, ${keyMarker}, -1) <> OLD.${KEY} THEN SIGNAL SQLSTATE '23000' ` +
       `SET MYSQL_ERRNO = ${DUPLICATE}, MESSAGE_TEXT = 'another row has the same value in a unique field'; END IF`,
   };
 }

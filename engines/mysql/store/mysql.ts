@@ -1,5 +1,5 @@
 /**
- * The store `mysql`: the table `muon_kv` in MySQL or MariaDB. It can search, too.
+ * The `mysql` store, which uses the table `muon_kv` in MySQL or MariaDB. It also supports searches.
  *
  * @module
  */
@@ -51,22 +51,25 @@ import { endOfRange } from "../../../os/store/ranges.ts";
 import { type Writes, type WritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
-/** Begins a dump. Its session is idle for as long as the reader of the dump is busy. */
-const SNAPSHOT =
+/**
+ * The SQL that begins the snapshot for a dump. It lifts the idle timeouts, because the session is idle while the reader
+ * of the dump is busy.
+ */
+const BEGIN_SNAPSHOT_SQL =
   `SET wait_timeout = 86400 /*M! , idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0 */;
 SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT`;
 
 /** Options of {@link MysqlKv}. */
 export interface MysqlKvOptions {
-  /** The package. */
+  /** The loaded package `mysql2`. */
   readonly mysql: Mysql;
-  /** The server. */
+  /** The address of the server. */
   readonly address: MysqlAddress;
   /** Name of the table. It is created if it is missing. */
   readonly table: string;
-  /** Clock. */
+  /** The clock for timeouts and polling. */
   readonly clock: Clock;
-  /** Told once of each weakness of the set-up. */
+  /** Receives one warning for each weakness in the server's configuration. */
   readonly log: Logger;
 }
 
@@ -85,19 +88,22 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #unique: SqlUnique;
   readonly #watches: Watches;
   readonly #changes: MysqlWatches;
-  readonly #indexing = new SharedWork<void>();
-  readonly #warned = new Set<string>();
-  #packet = 0;
+  readonly #indexCreations = new SharedWork<void>();
+  readonly #loggedWarnings = new Set<string>();
+  #maxPacketBytes = 0;
 
-  /** Connects, because the server limits the size of values. The first operation creates the table. */
+  /**
+   * Creates the store, and connects at once to read the server's limit for the size of values. The table is created
+   * only by the first operation.
+   */
   static async open(options: MysqlKvOptions): Promise<MysqlKv> {
     const kv = new MysqlKv(options);
     try {
       const [row] = await kv.#reader.unprepared().run((query) =>
         query<{ packet: number }[]>("SELECT @@max_allowed_packet AS packet")
       );
-      kv.#packet = row!.packet;
-      // A table of a later format is refused at once.
+      kv.#maxPacketBytes = row!.packet;
+      // If the table exists, check it here, so that a table in a newer format is refused at once.
       if (await kv.isCreated()) await kv.#reader.run(() => Promise.resolve());
       return kv;
     } catch (error) {
@@ -111,12 +117,12 @@ export class MysqlKv implements Db, WithOrigin {
     const connections = address.max;
     this.#options = options;
     this.#pool = new MysqlPool(new Connector(mysql, address), clock);
-    const reader = this.#reader = this.#link({ connections });
-    const writer = this.#link({ connections }, (query) => becomeWriter(query, table));
-    const poller = this.#link({ connections: 1, session: "same" });
+    const reader = this.#reader = this.#createClient({ connections });
+    const writer = this.#createClient({ connections }, (query) => becomeWriter(query, table));
+    const poller = this.#createClient({ connections: 1, session: "same" });
     const warn = (warning: string): void => this.#warn(warning);
     const alterations = new Alterations({
-      link: (workload) => this.#link(workload),
+      link: (workload) => this.#createClient(workload),
       clock,
       signal: this.#closing.signal,
       warn,
@@ -133,9 +139,12 @@ export class MysqlKv implements Db, WithOrigin {
     this.#changes = new MysqlWatches(table, { reader, poller, clock });
   }
 
-  /** A request has a value as Base64, and its fields once more. */
+  /**
+   * The store's abilities. A value may take only a quarter of the server's packet size, because a request contains the
+   * value in Base64, and its fields a second time.
+   */
   get can(): KvAbilities {
-    const maxValue = Math.min(64 * 2 ** 20, Math.floor(this.#packet / 4));
+    const maxValue = Math.min(64 * 2 ** 20, Math.floor(this.#maxPacketBytes / 4));
     return { steps: 1_000, durable: true, minTtl: 1, maxValue, keepTtl: true, ranges: true };
   }
 
@@ -168,20 +177,20 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    let snapshots = 0;
-    await using link: MysqlLink<unknown> = this.#link(
+    let snapshotCount = 0;
+    await using client: MysqlLink<unknown> = this.#createClient(
       { connections: 1, session: "exclusive" },
       async (query) => {
-        if (snapshots++ > 0) throw link.error("unreachable", "the connection of a dump was lost");
-        await query(SNAPSHOT);
+        if (snapshotCount++ > 0) throw client.error("unreachable", "the connection of a dump was lost");
+        await query(BEGIN_SNAPSHOT_SQL);
         return {};
       },
     );
-    yield* this.#entries(link, "", options);
+    yield* this.#entries(client, "", options);
   }
 
-  [WRITTEN_SINCE](asked: WritesQuery, options?: KvOptions): Promise<Writes> {
-    return this.#reader.run((query) => writtenSince(query, this.#options.table, asked), options);
+  [WRITTEN_SINCE](request: WritesQuery, options?: KvOptions): Promise<Writes> {
+    return this.#reader.run((query) => writtenSince(query, this.#options.table, request), options);
   }
 
   [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
@@ -225,9 +234,10 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   index(table: string, field: string): Promise<void> {
-    // MariaDB has no index for lists, and that of MySQL refuses rows with long items or items of another type.
+    // Create no index for a list field. MariaDB has no such index, and MySQL's index refuses rows with long items or
+    // with items of another type.
     if (listOf(field) !== undefined) return Promise.resolve();
-    return this.#indexing.run(`${table}/${field}`, () => this.#search.index(table, field));
+    return this.#indexCreations.run(`${table}/${field}`, () => this.#search.index(table, field));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -238,32 +248,32 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   #entries(
-    link: MysqlLink<unknown>,
+    client: MysqlLink<unknown>,
     prefix: string,
     options: KvListOptions = {},
   ): AsyncGenerator<ExpiringEntry, void> {
     const { after, before, limit } = options;
     const { table } = this.#options;
     const where = `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(endOfRange(prefix, before))}`;
-    return readEntries((sql) => link.run((query) => query(sql), options), { table, where, after, limit });
+    return readEntries((sql) => client.run((query) => query(sql), options), { table, where, after, limit });
   }
 
-  #link<More extends object>(
+  #createClient<ExtraState extends object>(
     workload: Workload,
-    more?: (query: Query) => Promise<More>,
-  ): MysqlLink<Limits & More> {
+    prepareExtra?: (query: Query) => Promise<ExtraState>,
+  ): MysqlLink<Limits & ExtraState> {
     const { address, table, clock } = this.#options;
     const prepare = async (query: Query) => {
       const limits = await prepareTable(query, table, address.text);
       for (const warning of limits.warnings) this.#warn(warning);
-      return { ...limits, ...await more?.(query) } as Limits & More;
+      return { ...limits, ...await prepareExtra?.(query) } as Limits & ExtraState;
     };
     return new MysqlLink({ ...workload, pool: this.#pool, address, clock, prepare });
   }
 
   #warn(warning: string): void {
-    if (this.#warned.has(warning)) return;
-    this.#warned.add(warning);
+    if (this.#loggedWarnings.has(warning)) return;
+    this.#loggedWarnings.add(warning);
     this.#options.log.warn(warning, { store: "mysql", server: this.#options.address.text });
   }
 }
@@ -273,7 +283,7 @@ export default definePlugin({
   name: "mysql",
   namespaces: true,
   async create({ address = "", namespace, tls, system: { platform, clock }, log }) {
-    const [mysql, read] = [await loadMysql(), await readMysqlAddress(address, { platform, tls })];
-    return await MysqlKv.open({ mysql, address: read, table: tableOf(namespace), clock, log });
+    const [mysql, parsedAddress] = [await loadMysql(), await readMysqlAddress(address, { platform, tls })];
+    return await MysqlKv.open({ mysql, address: parsedAddress, table: tableOf(namespace), clock, log });
   },
 });

@@ -1,5 +1,5 @@
 /**
- * Reads the entries of the store `mysql` in pages that are bounded in bytes.
+ * Reads the entries of the `mysql` store in pages whose size in bytes is limited.
  *
  * @module
  */
@@ -9,32 +9,34 @@ import { bytesIn, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { ALIVE, COLUMNS, entryOf, KEY, REMAINING, type Row } from "./table.ts";
 
-/** Returns some columns of the first rows of a query. */
+/** Runs a fixed query, and returns the given columns of its first `limit` rows. */
 export type Select = <Result>(columns: string, limit: number) => Promise<Result[]>;
 
-/** An entry with the time that it has left, in ms. */
+/** An entry with its remaining time to live. */
 export interface ExpiringEntry extends KvEntry {
-  /** `undefined`: it does not expire. */
+  /** The remaining time to live, in ms, or `undefined` if the entry does not expire. */
   readonly ttl: number | undefined;
 }
 
 /**
- * Returns the first `limit` rows of a query, or fewer whose values have at least `bytes` bytes.
+ * Returns the first `limit` rows of a query. Returns fewer rows if their values already add up to at least `bytes`
+ * bytes.
  *
- * A running sum would make the server copy all values into a temporary table. So the first request gets only the sizes of
- * large values, and a second request reads as many rows as fit.
+ * The first request returns small values, but only the sizes of large values. If there are large values, a second
+ * request reads as many rows as fit. A running sum in SQL would make the server copy all values into a temporary table.
  */
 export async function readPage(select: Select, limit: number, bytes: number): Promise<Row[]> {
-  const small = `IF(LENGTH(value) <= ${Math.floor(bytes / Math.max(1, limit))}, value, NULL)`;
-  const first = await select<Row & { readonly size: number }>(
-    `${KEY}, ${small} AS value, LENGTH(value) AS size, revision, ${REMAINING}`,
+  const smallValueSql = `IF(LENGTH(value) <= ${Math.floor(bytes / Math.max(1, limit))}, value, NULL)`;
+  const probedRows = await select<Row & { readonly size: number }>(
+    `${KEY}, ${smallValueSql} AS value, LENGTH(value) AS size, revision, ${REMAINING}`,
     limit,
   );
-  if (first.every(({ value }) => value !== null)) return first;
+  if (probedRows.every(({ value }) => value !== null)) return probedRows;
   let total = 0;
-  const last = first.findIndex(({ size }) => (total += size) >= bytes);
-  // If values have shrunk meanwhile, a short page would look like the last.
-  for (let count = last === -1 ? limit : last + 1;; count = Math.min(limit, 2 * count)) {
+  const lastIndex = probedRows.findIndex(({ size }) => (total += size) >= bytes);
+  // Read more rows if the values have shrunk since the first request. Otherwise, the caller would mistake the short
+  // page for the last page.
+  for (let count = lastIndex === -1 ? limit : lastIndex + 1;; count = Math.min(limit, 2 * count)) {
     const rows = await select<Row>(COLUMNS, count);
     if (rows.length < count || count === limit || bytesIn(rows) >= bytes) return rows;
   }

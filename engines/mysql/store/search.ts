@@ -1,8 +1,9 @@
 /**
- * Searches and indexes of the store `mysql`.
+ * Searches and indexes of the `mysql` store.
  *
- * The JSON functions of MySQL and MariaDB differ, and give up on values that are nested deeply. So each row has the column
- * `fields`: for each field that can be searched, a NUL, its name, `=`, and a text that sorts as its value does.
+ * Searches do not use JSON functions, because those of MySQL and MariaDB differ, and fail on deeply nested values.
+ * Instead, each row has the column `fields`. For each searchable field, it contains a NUL, the field's name, `=`, and a
+ * text that sorts in the same order as the field's value.
  *
  * @module
  */
@@ -23,54 +24,63 @@ import { sortableText } from "../../../os/store/sortable.ts";
 import type { Alterations } from "./alterations.ts";
 import { ALIVE, KEY } from "./table.ts";
 
-/** How many bytes of a field an index has, and sorting looks at. That is more than any indexed text of a table has. */
-const PREFIX = 1_026;
-/** How many entries of each index that fits are counted: at first, the factor for each round, and at most for an ordered page. */
-const COUNTED = { first: 256, growth: 4, ordered: 4_096 } as const;
+/**
+ * How many leading bytes of a field are indexed and used for sorting. This is more than the longest text that a table
+ * allows in an indexed field.
+ */
+const INDEXED_PREFIX_BYTES = 1_026;
+/**
+ * The limits for counting the entries of each candidate index: the limit in the first round, the factor by which it
+ * grows in each round, and the limit at which an ordered page stops counting.
+ */
+const PLAN_COUNT_LIMITS = { first: 256, growth: 4, ordered: 4_096 } as const;
 
-/** Returns a text without NUL whose UTF-8 sorts as a value does. */
-function sortable(value: DbValue): string {
+/** Encodes a value as a text without NUL, whose UTF-8 bytes sort in the same order as the values. */
+function toSortableText(value: DbValue): string {
   return sortableText(
     typeof value === "string" ? value.replaceAll("\x01", "\x01\x02").replaceAll("\0", "\x01\x01") : value,
   );
 }
 
-/** Whether an index has all of a value. */
-function isWhole(value: DbValue): boolean {
-  return utf8(sortable(value)).length < PREFIX;
+/** Whether a value is short enough to be indexed without truncation. */
+function isFullyIndexed(value: DbValue): boolean {
+  return utf8(toSortableText(value)).length < INDEXED_PREFIX_BYTES;
 }
 
-/** Whether an index has enough of each text to decide a condition. */
+/** Whether all values of a condition are short enough that an index alone can decide the condition. */
 function fitsIndex(condition: DbCondition): boolean {
   const values = "in" in condition ? condition.in : [condition.from, condition.to ?? null];
-  return values.every(isWhole);
+  return values.every(isFullyIndexed);
 }
 
 /**
- * Returns the condition for a range of an index of several fields. Its column has the SHA-256 of each field but the last, and
- * then the beginning of the last: an index may have only 3,072 bytes, of which the key takes half.
+ * Returns the SQL condition for a range of a compound index. The index's column holds the SHA-256 of each field but the
+ * last, followed by the beginning of the last field. Hashes are needed because an index may have only 3,072 bytes, of
+ * which the key takes half.
  */
 function rangeSql(column: string, { equal, first, afterKey, last }: IndexRange, descending: boolean): string {
-  const hashes = equal.map((value) => toHex(sha256(utf8(sortable(value))))).join("");
-  const [beyond, upTo] = descending ? ["<", ">="] : [">", "<="];
-  // `t` follows all values.
-  const bound = (value: DbValue | undefined, open: string): string =>
-    `X'${hashes}${toHex(utf8(value === undefined ? open : sortable(value)))}'`;
+  const hashes = equal.map((value) => toHex(sha256(utf8(toSortableText(value))))).join("");
+  const [beyondOperator, upToOperator] = descending ? ["<", ">="] : [">", "<="];
+  // The text `t` sorts after every encoded value, so it serves as an open upper bound.
+  const bound = (value: DbValue | undefined, openBound: string): string =>
+    `X'${hashes}${toHex(utf8(value === undefined ? openBound : toSortableText(value)))}'`;
   const [start, end] = [bound(first, descending ? "t" : ""), bound(last, descending ? "" : "t")];
   const cursor = afterKey === undefined
     ? ""
-    : ` AND (${column} ${beyond} ${start} OR ${column} = ${start} AND ${KEY} ${beyond} ${literal(afterKey)})`;
-  return `${column} ${beyond}= ${start} AND ${column} ${upTo} ${end}${cursor}`;
+    : ` AND (${column} ${beyondOperator} ${start} OR ${column} = ${start} AND ${KEY} ${beyondOperator} ${
+      literal(afterKey)
+    })`;
+  return `${column} ${beyondOperator}= ${start} AND ${column} ${upToOperator} ${end}${cursor}`;
 }
 
-/** Returns the column `fields` of a value; `null` if it is no JSON object. */
+/** Returns the content of the column `fields` for a value, or `null` if the value is not a JSON object. */
 export function fieldsOf(value: Uint8Array): string | null {
   if (value.find((byte) => byte > 0x20) !== 0x7b) return null;
   let fields = "";
   try {
     for (const [name, part] of Object.entries<DbValue | boolean>(JSON.parse(looseText(value)))) {
       if (typeof part === "object" || !isField(name)) continue;
-      fields += `\0${name}=${sortable(typeof part === "boolean" ? Number(part) : part)}`;
+      fields += `\0${name}=${toSortableText(typeof part === "boolean" ? Number(part) : part)}`;
     }
   } catch {
     return null;
@@ -79,17 +89,17 @@ export function fieldsOf(value: Uint8Array): string | null {
 }
 
 /**
- * Returns the expression of a field. If the field is missing, the inner function returns all fields, and the outer one what
- * is before their first NUL.
+ * Returns the SQL expression that extracts a field from the column `fields`. The result is empty for a missing field:
+ * the inner function then returns the whole column, and the outer function returns what precedes its first NUL.
  */
 export function expressionOf(field: string): string {
   const from = `SUBSTRING_INDEX(COALESCE(fields, X''), ${literal(`\0${field}=`)}, -1)`;
   return `SUBSTRING_INDEX(${from}, X'00', 1)`;
 }
 
-/** A filter or a query. */
+/** The input of a search: a filter, optionally with the order and paging of a query. */
 export interface Search extends DbFilter, Partial<Omit<DbQuery, keyof DbFilter>> {
-  /** The condition for the state of the entries. @default {those that are alive} */
+  /** The SQL condition that selects entries by their state, such as live or expired. @default {those that are alive} */
   readonly state?: string;
 }
 
@@ -99,7 +109,7 @@ export class MysqlSearch {
   readonly #reader: MysqlLink<unknown>;
   readonly #alterations: Alterations;
   /** The generated columns that are known to have an index, by `table/field`. */
-  readonly #columns = new Map<string, string>();
+  readonly #indexedColumns = new Map<string, string>();
 
   constructor(table: string, reader: MysqlLink<unknown>, alterations: Alterations) {
     this.#table = table;
@@ -107,32 +117,38 @@ export class MysqlSearch {
     this.#alterations = alterations;
   }
 
-  /** Returns some columns of the entries that match. For `has`, these are only candidates. */
+  /**
+   * Returns the given columns of the matching entries. With a `has` condition, the results are only candidates, which
+   * the caller must check.
+   */
   async select<Row>(
     columns: string,
     search: Search,
     options?: KvOptions,
   ): Promise<Row[]> {
-    const from = (source: string) =>
+    const selectFrom = (source: string) =>
       this.#reader.run(
-        (query) => query<Row[]>(`SELECT ${columns} FROM ${source} WHERE ${this.#where(search)}`),
+        (query) => query<Row[]>(`SELECT ${columns} FROM ${source} WHERE ${this.#whereSql(search)}`),
         options,
       );
     const run = async () => {
       const plan = await this.#shortestPlan(search, options);
-      if (plan !== undefined) return await this.#selectAlong<Row>(plan, { columns, search }, options);
+      if (plan !== undefined) return await this.#selectWithPlan<Row>(plan, { columns, search }, options);
       const index = await this.#indexOfRareList(search, options);
-      if (index !== undefined) return await from(`${this.#table} FORCE INDEX (${index})`);
-      const next = this.#nextInOrder(search);
-      const page = next === undefined ? undefined : await from(next);
-      return page !== undefined && page.length === search.limit ? page : await from(this.#from(search));
+      if (index !== undefined) return await selectFrom(`${this.#table} FORCE INDEX (${index})`);
+      const next = this.#leadingRowsSource(search);
+      const page = next === undefined ? undefined : await selectFrom(next);
+      return page !== undefined && page.length === search.limit
+        ? page
+        : await selectFrom(this.#defaultSource(search));
     };
     try {
       return await run();
     } catch (error) {
-      // The table was restored without an index.
+      // If a column or an index is unknown, forget the cached indexes and retry: the table was restored without that
+      // index.
       if (!/^(1054|1176)$/.test(codeOf(Object(error).cause))) throw error;
-      this.#columns.clear();
+      this.#indexedColumns.clear();
       return await run();
     }
   }
@@ -144,7 +160,7 @@ export class MysqlSearch {
    */
   async index(table: string, field: string): Promise<void> {
     const id = `${table}/${field}`;
-    // A name has at most 64 characters, and ignores case.
+    // Name the index by a hash, because a name may have at most 64 characters and is case-insensitive.
     const [found] = await this.#reader.run((query) =>
       query<{ name: string; built: number }[]>(
         `SELECT name, EXISTS (SELECT 1 FROM information_schema.statistics WHERE table_schema = DATABASE()
@@ -152,51 +168,52 @@ export class MysqlSearch {
         FROM (SELECT CONCAT('f_', LEFT(SHA2(${literal(id)}, 256), 24)) AS name) named`,
       )
     );
-    const { name, built } = found!;
-    if (!built) {
-      this.#columns.delete(id);
+    const { name, built: isBuilt } = found!;
+    if (!isBuilt) {
+      this.#indexedColumns.delete(id);
       const fields = compoundOf(field) ?? [field];
       const hashes = fields.slice(0, -1).map((part) => `UNHEX(SHA2(${expressionOf(part)}, 256))`);
-      const last = `LEFT(${expressionOf(fields.at(-1)!)}, ${PREFIX})`;
-      const whole = hashes.length === 0 ? last : `CONCAT(${hashes.join()}, ${last})`;
-      const value = `IF(${inTable(table, KEY)}, ${whole}, NULL)`;
+      const last = `LEFT(${expressionOf(fields.at(-1)!)}, ${INDEXED_PREFIX_BYTES})`;
+      const indexedValueSql = hashes.length === 0 ? last : `CONCAT(${hashes.join()}, ${last})`;
+      const value = `IF(${inTable(table, KEY)}, ${indexedValueSql}, NULL)`;
       await this.#alter([
         `ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(${
-          32 * hashes.length + PREFIX
+          32 * hashes.length + INDEXED_PREFIX_BYTES
         }) AS (${value}) VIRTUAL`,
         `ALTER TABLE ${this.#table} ADD INDEX ${name} (${name}, ${KEY}) COMMENT '${id}', LOCK = NONE`,
       ]);
     }
-    this.#columns.set(id, name);
+    this.#indexedColumns.set(id, name);
   }
 
   #compoundIndexes(table: string): (readonly string[])[] {
-    return [...this.#columns.keys()].filter((id) => id.startsWith(`${table}/`))
+    return [...this.#indexedColumns.keys()].filter((id) => id.startsWith(`${table}/`))
       .map((id) => compoundOf(id.slice(table.length + 1))).filter((fields) => fields !== undefined);
   }
 
   /**
-   * Returns the plan whose ranges have the fewest entries. If all have thousands, a page takes the plan that decides the most
-   * conditions, provided that this plan is ordered and so ends with the page.
+   * Returns the index plan whose ranges have the fewest entries. If all plans have thousands of entries, returns the
+   * plan that decides the most conditions, provided that it is ordered and can therefore stop at the end of the page.
    */
   async #shortestPlan(search: Search, options?: KvOptions): Promise<IndexPlan | undefined> {
-    const plans = plansFor(this.#compoundIndexes(search.table), search, { isWhole })
+    const plans = plansFor(this.#compoundIndexes(search.table), search, { isWhole: isFullyIndexed })
       .sort((a, b) => a.rest.length - b.rest.length);
-    // A plan that decides all conditions of the others has the fewest entries.
+    // Skip the counting if the first plan decides every condition that any other plan decides, because it then has the
+    // fewest entries.
     const [first] = plans;
     if (plans.every(({ rest }) => first!.rest.every((condition) => rest.includes(condition)))) return first;
-    for (let most: number = COUNTED.first;; most *= COUNTED.growth) {
+    for (let maxEntries: number = PLAN_COUNT_LIMITS.first;; maxEntries *= PLAN_COUNT_LIMITS.growth) {
       const counts = plans.map((plan) => {
         const { index, conditions } = this.#rangesOf(plan, search.table);
         return `SELECT COUNT(*) AS n FROM (SELECT 1 FROM ${this.#table} FORCE INDEX (${index})
-          WHERE ${conditions.join(" OR ")} LIMIT ${most}) entries`;
+          WHERE ${conditions.join(" OR ")} LIMIT ${maxEntries}) entries`;
       });
       const select = `SELECT ${counts.map((count, at) => `(${count}) AS n${at}`).join()}`;
       const [row] = await this.#reader.run((query) => query<Record<string, unknown>[]>(select), options);
       const sizes = plans.map((_, at) => Number(row![`n${at}`]));
       const fewest = Math.min(...sizes);
-      if (fewest < most) return plans[sizes.indexOf(fewest)];
-      if (first!.isOrdered && most >= COUNTED.ordered) return first;
+      if (fewest < maxEntries) return plans[sizes.indexOf(fewest)];
+      if (first!.isOrdered && maxEntries >= PLAN_COUNT_LIMITS.ordered) return first;
     }
   }
 
@@ -205,13 +222,16 @@ export class MysqlSearch {
     { fields, ranges, descending }: IndexPlan,
     table: string,
   ): { readonly index: string; readonly conditions: readonly string[] } {
-    const index = this.#columns.get(`${table}/${fields.join()}`)!;
+    const index = this.#indexedColumns.get(`${table}/${fields.join()}`)!;
     const conditions = ranges.map((range) => rangeSql(index, range, descending));
     return { index, conditions: conditions.length === 0 ? ["FALSE"] : conditions };
   }
 
-  /** Reads the ranges of an index of several fields. Of each ordered range, it reads only as many rows as the page may need. */
-  #selectAlong<Row>(
+  /**
+   * Selects rows through the ranges of a compound index. From each ordered range, it reads only as many rows as the
+   * page may need.
+   */
+  #selectWithPlan<Row>(
     plan: IndexPlan,
     { columns, search }: { readonly columns: string; readonly search: Search },
     options?: KvOptions,
@@ -220,82 +240,114 @@ export class MysqlSearch {
     const { isOrdered, descending, rest } = plan;
     const { index, conditions } = this.#rangesOf(plan, table);
     const direction = descending ? " DESC" : "";
-    const filter = this.#where({ table, where: rest, has, ...state && { state } });
+    const filter = this.#whereSql({ table, where: rest, has, ...state && { state } });
     const pageOf = (condition: string): string =>
       `(SELECT ${KEY} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${condition} AND ${filter}
         ORDER BY ${index}${direction}, ${KEY}${direction} LIMIT ${offset + limit})`;
-    // Without an order, the server chooses between this index and those of the other conditions.
+    // For an unordered plan, force no index, so that the server chooses between this index and the indexes of the other
+    // conditions.
     const sql = isOrdered
       ? `(${conditions.map(pageOf).join(" UNION ALL ")}) next_keys
         STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY} = next_key WHERE ${
-        this.#where({ ...search, where: [] })
+        this.#whereSql({ ...search, where: [] })
       }`
-      : `${this.#table} WHERE (${conditions.join(" OR ")}) AND ${this.#where({ ...search, where: rest })}`;
+      : `${this.#table} WHERE (${conditions.join(" OR ")}) AND ${this.#whereSql({ ...search, where: rest })}`;
     return this.#reader.run((query) => query<Row[]>(`SELECT ${columns} FROM ${sql}`), options);
   }
 
   /**
-   * For a page of a list, the server may read along the index of the order, as it expects to meet enough matches early. If they
-   * are the newest rows, it reads the whole table. So this returns the index of the list, if that has few entries for its values.
+   * Returns the index to force for a page that is filtered by a list of values, if that index has few entries for these
+   * values. Otherwise, the server may scan the index of the sort order, expecting to find enough matches early. If the
+   * matches are the newest rows, that scan reads the whole table.
    */
   async #indexOfRareList(search: Search, options?: KvOptions): Promise<string | undefined> {
     const { table, where, order, limit } = search;
-    if (limit === undefined || order !== undefined && !this.#columns.has(`${table}/${order.field}`)) {
+    if (limit === undefined || order !== undefined && !this.#indexedColumns.has(`${table}/${order.field}`)) {
       return undefined;
     }
-    const [only, other] = where.filter(({ field }) => this.#columns.has(`${table}/${field}`));
-    if (only === undefined || other !== undefined || !isList(only) || !fitsIndex(only)) return undefined;
-    const [index, most] = [this.#columns.get(`${table}/${only.field}`), headStartOf(only, search)];
+    const [indexedCondition, secondIndexedCondition] = where.filter(({ field }) =>
+      this.#indexedColumns.has(`${table}/${field}`)
+    );
+    if (
+      indexedCondition === undefined || secondIndexedCondition !== undefined || !isList(indexedCondition) ||
+      !fitsIndex(indexedCondition)
+    ) return undefined;
+    const [index, maxEntries] = [
+      this.#indexedColumns.get(`${table}/${indexedCondition.field}`),
+      headStartOf(indexedCondition, search),
+    ];
     const entries = `SELECT 1 FROM ${this.#table} FORCE INDEX (${index})
-      WHERE ${this.#where({ table, where: [only], state: "TRUE" })} LIMIT 1 OFFSET ${most}`;
-    const beyond = await this.#reader.run((query) => query<unknown[]>(entries), options);
-    return beyond.length === 0 ? index : undefined;
+      WHERE ${
+      this.#whereSql({ table, where: [indexedCondition], state: "TRUE" })
+    } LIMIT 1 OFFSET ${maxEntries}`;
+    const excessRows = await this.#reader.run((query) => query<unknown[]>(entries), options);
+    return excessRows.length === 0 ? index : undefined;
   }
 
   /**
-   * For a far page, MariaDB would sort all rows that meet a condition, even if nearly all do. So this returns the next rows in
-   * the order of the query: enough to fill the page if half of them match.
+   * Returns a `FROM` source with just the first rows in the query's order: enough to fill the page if half of them
+   * match. For a page with a large offset, MariaDB would otherwise sort all rows that meet a condition, even if nearly
+   * all do.
    */
-  #nextInOrder({ table, where, order, after, offset, limit }: Search): string | undefined {
-    const index = order && this.#columns.get(`${table}/${order.field}`);
-    const own = where.filter(({ field }) => field === order?.field);
-    if (index === undefined || !offset || limit === undefined || own.length === where.length) {
+  #leadingRowsSource({ table, where, order, after, offset, limit }: Search): string | undefined {
+    const index = order && this.#indexedColumns.get(`${table}/${order.field}`);
+    const orderFieldConditions = where.filter(({ field }) => field === order?.field);
+    if (
+      index === undefined || !offset || limit === undefined || orderFieldConditions.length === where.length
+    ) {
       return undefined;
     }
-    const next = this.#where({ table, where: own, order, after, limit: 2 * (offset + limit), state: "TRUE" });
+    const next = this.#whereSql({
+      table,
+      where: orderFieldConditions,
+      order,
+      after,
+      limit: 2 * (offset + limit),
+      state: "TRUE",
+    });
     return `(SELECT ${KEY} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${next}) next_keys
       STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY} = next_key`;
   }
 
-  /** For one value of a field, MariaDB would read each page from the first row with that value. */
-  #from({ table, where, order, after }: DbFilter & Partial<DbQuery>): string {
-    const [only, other] = where.filter(({ field }) => this.#columns.has(`${table}/${field}`));
-    const isObvious = after && !order && only && !other && "in" in only && only.in.length === 1;
-    return isObvious
-      ? `${this.#table} FORCE INDEX (${this.#columns.get(`${table}/${only.field}`)})`
+  /**
+   * Returns the `FROM` source, and forces the field's index for a later page of a search for a single value. Otherwise,
+   * MariaDB would read each page starting from the first row with that value.
+   */
+  #defaultSource({ table, where, order, after }: DbFilter & Partial<DbQuery>): string {
+    const [indexedCondition, secondIndexedCondition] = where.filter(({ field }) =>
+      this.#indexedColumns.has(`${table}/${field}`)
+    );
+    const shouldForceIndex = after && !order && indexedCondition && !secondIndexedCondition &&
+      "in" in indexedCondition && indexedCondition.in.length === 1;
+    return shouldForceIndex
+      ? `${this.#table} FORCE INDEX (${this.#indexedColumns.get(`${table}/${indexedCondition.field}`)})`
       : this.#table;
   }
 
-  #where({ table, where, has, order, after, offset, limit, state = ALIVE }: Search): string {
-    const column = (field: string) => this.#columns.get(`${table}/${field}`);
-    const dialect = (field: (name: string) => string, most = Infinity): Dialect => ({
+  #whereSql({ table, where, has, order, after, offset, limit, state = ALIVE }: Search): string {
+    const column = (field: string) => this.#indexedColumns.get(`${table}/${field}`);
+    const dialect = (field: (name: string) => string, maxBytes = Infinity): Dialect => ({
       field: (name) => [field(name)],
-      value: (value) => [sortable(value)],
+      value: (value) => [toSortableText(value)],
       has: ({ item }) => tracesOf(item).map((trace) => `LOCATE(${literal(trace)}, value)`).join(" OR "),
-      // No key is so long that it is cut.
-      placeholder: (_, value) => literal(utf8(String(value)).subarray(0, most)),
+      // This truncates only the values of fields: no key is long enough to be cut.
+      placeholder: (_, value) => literal(utf8(String(value)).subarray(0, maxBytes)),
       key: KEY,
       comparesRows: false,
     });
     const filters = where.map((condition) => {
       const field = (name: string) => fitsIndex(condition) && column(name) || expressionOf(name);
       const { sql } = searchSql(dialect(field), { table, where: [condition] });
-      // Outside of `OR`, MariaDB turns a list of 1,000 values into a join, for which it may read the whole table.
+      // Wrap a list in `OR FALSE`. Outside of an `OR`, MariaDB turns a list of 1,000 values into a join, for which it
+      // may read the whole table.
       return isList(condition) ? `(${sql} OR FALSE)` : sql;
     });
-    // The column is NULL in the rows of other tables, so this skips their part of the index.
+    // This condition skips the index entries of muon's other tables, in whose rows the column is NULL.
     if (order !== undefined && column(order.field)) filters.push(`${column(order.field)} >= X''`);
-    const sorted = dialect((name) => column(name) ?? `LEFT(${expressionOf(name)}, ${PREFIX})`, PREFIX);
+    const sorted = dialect(
+      (name) => column(name) ?? `LEFT(${expressionOf(name)}, ${INDEXED_PREFIX_BYTES})`,
+      INDEXED_PREFIX_BYTES,
+    );
     return [state, ...filters, searchSql(sorted, { table, where: [], has, order, after, offset, limit }).sql]
       .join(
         " AND ",

@@ -1,8 +1,9 @@
 /**
- * The table of the store `mysql`, and the view for other programs.
+ * The table of the `mysql` store, and the view through which other programs can read it.
  *
- * A deleted entry has no value. It is kept for a while, as an expired one is, so that watches find it. `writer` is the
- * number of the connection that wrote a row. Each connection commits its revisions in order.
+ * A deleted entry is a row without a value. Deleted and expired entries are retained for a while, so that watches find
+ * them. The column `writer` holds the number of the connection that wrote the row. Each connection commits its
+ * revisions in increasing order.
  *
  * @module
  */
@@ -15,39 +16,42 @@ import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
 import { plainBytes, text } from "../../../runtime/util/bytes.ts";
 import type { Query } from "../client/connection.ts";
 
-/** The newest format. */
+/** The newest version of the table's format. */
 export const VERSION = 1;
-/** How long a deleted or expired entry is kept, in ms. */
+/** How long a deleted or expired entry is retained, in ms. */
 export const REMEMBERED = 600_000;
-/** The column of the keys. Its name is a reserved word. */
+/** The name of the key column, in quotes because it is a reserved word. */
 export const KEY = "`key`";
-/** The condition for entries that are neither deleted nor expired. */
+/** The SQL condition for entries that are neither deleted nor expired. */
 export const ALIVE: string = `value IS NOT NULL AND (expires IS NULL OR expires > ${NOW})`;
-/** The column `remaining` of a {@link Row}. */
+/** The SQL for the column `remaining` of a {@link Row}. */
 export const REMAINING: string = `expires - ${NOW} AS remaining`;
 /** The columns of a {@link Row}. */
 export const COLUMNS: string = `${KEY}, value, revision, ${REMAINING}`;
 
-/** The errors of an insert if another process was faster, or if the account or the server only reads. */
-const NOT_ADDED: readonly string[] = ["1062", "1142", "1290", "1792", "1836"];
+/**
+ * The error codes of an insert that lost a race with another process, or that failed because the account or the server
+ * is read-only.
+ */
+const IGNORED_INSERT_CODES: readonly string[] = ["1062", "1142", "1290", "1792", "1836"];
 
-/** An entry that is alive. */
+/** The row of an entry that is neither deleted nor expired. */
 export interface Row {
-  /** Its key. */
+  /** The entry's key, in UTF-8. */
   readonly key: Uint8Array;
-  /** Its value. */
+  /** The entry's value. */
   readonly value: Uint8Array;
-  /** Its revision. */
+  /** The entry's revision. */
   readonly revision: number;
-  /** The time that it has left, in µs; `null`: it does not expire. */
+  /** The remaining time to live, in µs, or `null` if the entry does not expire. */
   readonly remaining: number | null;
 }
 
-/** What a connection knows of its server. */
+/** What a connection has found out about the server's settings. */
 export interface Limits {
   /** Maximum size of a request, in bytes. */
   readonly packet: number;
-  /** What the operator should know of the set-up. */
+  /** Warnings for the operator about the server's configuration. */
   readonly warnings: readonly string[];
 }
 
@@ -61,7 +65,7 @@ export function entryOf({ key, value, revision }: Row): KvEntry {
   return { key: text(key), value: plainBytes(value), revision };
 }
 
-/** Returns the highest revision of each writer. It reads one entry of an index for each. */
+/** Returns the highest revision of each writer. The query reads only one index entry for each writer. */
 export async function positionsIn(query: Query, table: string): Promise<Map<number, number>> {
   const rows = await query<Record<"writer" | "revision", number>[]>(
     `SELECT writer, MAX(revision) AS revision FROM ${table} GROUP BY writer`,
@@ -69,7 +73,10 @@ export async function positionsIn(query: Query, table: string): Promise<Map<numb
   return new Map(rows.map(({ writer, revision }) => [writer, revision]));
 }
 
-/** Checks the table, and creates it if it is missing. It checks first, so that an account needs no right to create. */
+/**
+ * Checks the table, and creates it if it is missing. Checking first means that an account needs no `CREATE` permission
+ * for an existing table.
+ */
 export async function prepareTable(query: Query, table: string, server: string): Promise<Limits> {
   const [found] = await query<
     { comment: string | null; packet: number; flush: number; statements: number }[]
@@ -78,11 +85,11 @@ export async function prepareTable(query: Query, table: string, server: string):
       @@log_bin AND @@binlog_format = 'STATEMENT' AS statements, (SELECT table_comment
       FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${table}') AS comment`,
   );
-  const { comment, packet, flush, statements } = found!;
+  const { comment, packet, flush, statements: logsStatements } = found!;
   const warnings = flush === 1
     ? []
     : ["innodb_flush_log_at_trx_commit is not 1: a crash can lose confirmed writes and locks"];
-  if (statements) warnings.push(BINLOG_ADVICE);
+  if (logsStatements) warnings.push(BINLOG_ADVICE);
   if (comment !== null) {
     checkFormat(`the table ${table}`, markerIn(comment), VERSION);
     return { packet, warnings };
@@ -102,13 +109,16 @@ export async function prepareTable(query: Query, table: string, server: string):
   return { packet, warnings };
 }
 
-/** Returns the store's origin. Its row is a deleted entry that is never removed, since it does not expire. */
+/**
+ * Returns the store's origin: a random number that identifies this store. It is the revision of a deleted entry with an
+ * empty key, which is never removed because it does not expire.
+ */
 export async function readOrigin(query: Query, table: string, create: boolean): Promise<number | undefined> {
   const [found] = await query<Pick<Row, "revision">[]>(`SELECT revision FROM ${table} WHERE ${KEY} = ''`);
   if (found !== undefined || !create) return found?.revision;
   await query(`INSERT INTO ${table} (${KEY}, revision) VALUES ('', -1 - FLOOR(RAND() * 1e15))`).catch(
     (error) => {
-      if (!NOT_ADDED.includes(codeOf(error))) throw error;
+      if (!IGNORED_INSERT_CODES.includes(codeOf(error))) throw error;
     },
   );
   return await readOrigin(query, table, false);
@@ -119,7 +129,10 @@ export function storeSql(table: string): string {
   return `${tableSql(table)};\n${viewSql(table, "CREATE OR REPLACE")};`;
 }
 
-/** Every collation of texts takes some different keys for the same, and the type JSON rewrites values. */
+/**
+ * Returns the statement that creates the table. Keys and values are binary, because every text collation treats some
+ * different keys as equal, and the type JSON rewrites values.
+ */
 function tableSql(table: string): string {
   return `CREATE TABLE IF NOT EXISTS ${table} (
   ${KEY} VARBINARY(1536) NOT NULL PRIMARY KEY, writer INT NOT NULL DEFAULT 0, revision BIGINT NOT NULL DEFAULT 0,
@@ -127,7 +140,7 @@ function tableSql(table: string): string {
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC COMMENT = 'muon_format_${VERSION}'`;
 }
 
-/** muon's own entries are left out: some are secrets. */
+/** Returns the statement that creates the view. The view omits muon's own entries, because some of them are secrets. */
 function viewSql(table: string, verb = "CREATE"): string {
   return `${verb} VIEW ${table}_entries AS SELECT ${KEY}, ` +
     `CONVERT(SUBSTRING_INDEX(${KEY}, '/', 1) USING utf8mb4) AS bucket, ` +

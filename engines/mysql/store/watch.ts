@@ -1,8 +1,9 @@
 /**
- * The watches of the store `mysql`. One poll serves all of them.
+ * The watches of the `mysql` store. A single polling loop serves all of them.
  *
- * Revisions become visible in any order, but those of one writer in their own. So a position has the last revision of each
- * writer, and no commit can land behind it, however late it is.
+ * Revisions of different writers become visible in any order, but the revisions of one writer become visible in
+ * increasing order. So the position of the poll consists of the last revision of each writer. No commit can appear
+ * before that position, however late it is.
  *
  * @module
  */
@@ -20,42 +21,45 @@ import type { MysqlLink } from "../client/mysql.ts";
 import { readEntries } from "./pages.ts";
 import { KEY, positionsIn, REMEMBERED, type Row } from "./table.ts";
 
-/** Time between two polls, in ms: usually, and after a write of this process or a change of a lock. */
-const POLL = { usual: 100, quick: 10 } as const;
-/** For how many polls a change of a lock makes them quick. */
-const QUICK = 20;
-/** With more changes in one poll, the watches read their entries again instead. */
-const MOST = 100_000;
+/** The time between two polls, in ms. `quick` applies after a write by this process, or after a lock has changed. */
+const POLL_INTERVAL = { usual: 100, quick: 10 } as const;
+/** The number of polls that use the quick interval after a lock has changed. */
+const QUICK_POLL_COUNT = 20;
+/** The maximum number of changes in one poll. With more changes, the watches read all their entries again instead. */
+const MAX_CHANGES_PER_POLL = 100_000;
 
-type Link = MysqlLink<unknown>;
+type Client = MysqlLink<unknown>;
 
 /** Follows the changes of a store. */
 export class MysqlWatches {
   readonly #table: string;
-  readonly #reader: Link;
-  readonly #poller: Link;
+  readonly #reader: Client;
+  readonly #poller: Client;
   readonly #clock: Clock;
   readonly #feeds = new Feeds((_, signal) => this.#poll(signal), { single: true });
-  #pause: WatchSession | undefined;
+  #pollPause: WatchSession | undefined;
 
-  /** @param parts `poller` keeps the same connection. */
-  constructor(table: string, parts: { readonly reader: Link; readonly poller: Link; readonly clock: Clock }) {
+  /** @param dependencies `poller` must always use the same connection. */
+  constructor(
+    table: string,
+    dependencies: { readonly reader: Client; readonly poller: Client; readonly clock: Clock },
+  ) {
     this.#table = table;
-    this.#reader = parts.reader;
-    this.#poller = parts.poller;
-    this.#clock = parts.clock;
+    this.#reader = dependencies.reader;
+    this.#poller = dependencies.poller;
+    this.#clock = dependencies.clock;
   }
 
-  /** Polls soon. */
+  /** Ends the pause before the next poll early. */
   wake(): void {
-    this.#pause?.wake();
+    this.#pollPause?.wake();
   }
 
-  /** Reports the entries with a prefix, and then their changes. Returns if it may have missed one. */
+  /** Yields the entries with a prefix, and then their changes. Returns if it may have missed a change. */
   async *follow(prefix: string, watch: WatchSession): AsyncGenerator<KvChange, void> {
-    const share = await this.#feeds.join(prefix, watch);
+    const subscription = await this.#feeds.join(prefix, watch);
     const revisions = new Map<string, number>();
-    /** When to look whether an entry has expired. */
+    /** For each key with a TTL, the time at which to check whether the entry has expired. */
     const deadlines = new Map<string, number>();
     const run = <Result>(sql: string) => this.#reader.run((query) => query<Result>(sql), watch);
     const read = async (where: string, limit?: number) => {
@@ -74,16 +78,18 @@ export class MysqlWatches {
       const before = this.#clock.now();
       for (const deadline of deadlines.values()) wait = Math.min(wait, deadline - before);
       await watch.wait(wait);
-      const changes = share.take();
+      const changes = subscription.take();
       if (changes === undefined) return;
       const now = this.#clock.now();
-      const due = new Set(changes.map(({ key }) => key));
-      for (const [key, deadline] of deadlines) if (deadline <= now) due.add(key);
-      for (const key of due) deadlines.delete(key);
-      for (const left = [...due]; left.length > 0;) {
-        const keys = left.splice(0, PAGE);
+      const keysToRead = new Set(changes.map(({ key }) => key));
+      for (const [key, deadline] of deadlines) if (deadline <= now) keysToRead.add(key);
+      for (const key of keysToRead) deadlines.delete(key);
+      for (const remainingKeys = [...keysToRead]; remainingKeys.length > 0;) {
+        const keys = remainingKeys.splice(0, PAGE);
         const found = new Map(
-          (await read(`${KEY} IN (${keys.map(literal).join()})`, keys.length)).map((one) => [one.key, one]),
+          (await read(`${KEY} IN (${keys.map(literal).join()})`, keys.length)).map((
+            entry,
+          ) => [entry.key, entry]),
         );
         for (const key of keys) {
           const entry = found.get(key);
@@ -96,48 +102,55 @@ export class MysqlWatches {
     }
   }
 
-  /** Yields the keys that change. Ends with its connection: the next one may lead to a server that has lost writes. */
+  /**
+   * Yields the keys that have changed, after each poll. Ends if the connection is replaced, because the new connection
+   * may lead to a server that has lost writes.
+   */
   async *#poll(signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
     const clock = this.#clock;
-    const pause = this.#pause = new WatchSession(clock, signal);
+    const pause = this.#pollPause = new WatchSession(clock, signal);
     const [connection, seen] = await this.#poller.run(
       async (query) => [query, await positionsIn(query, this.#table)] as const,
       { signal },
     );
     yield [];
-    for (let quick = 0, polled = clock.now();; quick--) {
-      await sleep(clock, POLL.quick, { signal });
-      if (quick <= 0) await pause.wait(POLL.usual - POLL.quick);
-      const began = clock.now();
+    for (let quickPollsLeft = 0, lastPolledAt = clock.now();; quickPollsLeft--) {
+      await sleep(clock, POLL_INTERVAL.quick, { signal });
+      if (quickPollsLeft <= 0) await pause.wait(POLL_INTERVAL.usual - POLL_INTERVAL.quick);
+      const startedAt = clock.now();
       const keys = await this.#poller.run(
-        async (query) => query === connection ? await this.#changed(query, seen) : undefined,
+        async (query) => query === connection ? await this.#readChangedKeys(query, seen) : undefined,
         { signal },
       );
-      if (keys === undefined || clock.now() - polled > REMEMBERED / 2) return;
-      polled = began;
-      if (keys.some((key) => key.startsWith(LOCKS))) quick = QUICK;
+      if (keys === undefined || clock.now() - lastPolledAt > REMEMBERED / 2) return;
+      lastPolledAt = startedAt;
+      if (keys.some((key) => key.startsWith(LOCKS))) quickPollsLeft = QUICK_POLL_COUNT;
       yield keys.map((key) => ({ key }));
     }
   }
 
-  /** Returns the keys that were written after a position, and moves it; `undefined` if they cannot be told. */
-  async #changed(query: Query, seen: Map<number, number>): Promise<string[] | undefined> {
+  /**
+   * Returns the keys that were written after the revisions in `seen`, and advances `seen`. Returns `undefined` if the
+   * keys cannot be determined.
+   */
+  async #readChangedKeys(query: Query, seen: Map<number, number>): Promise<string[] | undefined> {
     const positions = await positionsIn(query, this.#table);
-    // Only a restore lowers the highest revision.
+    // A lower highest revision means that the database was restored from a backup.
     if (Math.max(0, ...positions.values()) < Math.max(0, ...seen.values())) return undefined;
-    const moved = [...positions].filter(([writer, revision]) => revision > (seen.get(writer) ?? 0));
-    if (moved.length === 0) return [];
-    // A row that is written again meanwhile leaves its range, and the next poll finds it.
-    const ranges = moved.map(([writer, revision]) =>
+    const advancedWriters = [...positions].filter(([writer, revision]) => revision > (seen.get(writer) ?? 0));
+    if (advancedWriters.length === 0) return [];
+    // No change is lost if a row is written again in the meantime: it moves out of its range, and the next poll finds
+    // it.
+    const ranges = advancedWriters.map(([writer, revision]) =>
       `writer = ${writer} AND revision > ${seen.get(writer) ?? 0} AND revision <= ${revision}`
     );
     const rows = await query<Pick<Row, "key" | "revision">[]>(
       `SELECT ${KEY}, revision FROM ${this.#table} FORCE INDEX (changes) WHERE ${
         ranges.join(" OR ")
-      } LIMIT ${MOST}`,
+      } LIMIT ${MAX_CHANGES_PER_POLL}`,
     );
-    if (rows.length === MOST) return undefined;
-    for (const [writer, revision] of moved) seen.set(writer, revision);
+    if (rows.length === MAX_CHANGES_PER_POLL) return undefined;
+    for (const [writer, revision] of advancedWriters) seen.set(writer, revision);
     return rows.sort((a, b) => a.revision - b.revision).map(({ key }) => text(key));
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the entries of the store `mysql` that were written since a position. As for a watch, a position has the last
- * revision of each writer.
+ * Finds the entries of the `mysql` store that were written since a position. As in a watch, a position consists of the
+ * last revision of each writer.
  *
  * @module
  */
@@ -11,10 +11,13 @@ import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import type { Query } from "../client/connection.ts";
 import { ALIVE, entryOf, KEY, positionsIn, readOrigin, type Row } from "./table.ts";
 
-/** The server forgets no write, but walks over those of all keys. */
-const ASK_AGAIN = 60_000;
+/**
+ * How soon the caller should query again, in ms. A position never expires, but a query scans the writes to all keys
+ * since that position.
+ */
+const REQUERY_INTERVAL = 60_000;
 
-/** As `WithWrittenSince`. */
+/** Implements `WithWrittenSince` for the `mysql` store. */
 export async function writtenSince(
   query: Query,
   table: string,
@@ -22,9 +25,11 @@ export async function writtenSince(
 ): Promise<Writes> {
   const origin = `mysql ${await readOrigin(query, table, true)}`;
   const position = positionOf(origin, JSON.stringify([...await positionsIn(query, table)]));
-  const moment = momentOf(since, origin);
-  if (moment === undefined) return { entries: undefined, position, askAgainIn: ASK_AGAIN };
-  const seen = (JSON.parse(moment) as [writer: number, revision: number][]).map((pair) => pair.map(Number));
+  const savedRevisions = momentOf(since, origin);
+  if (savedRevisions === undefined) return { entries: undefined, position, askAgainIn: REQUERY_INTERVAL };
+  const seen = (JSON.parse(savedRevisions) as [writer: number, revision: number][]).map((pair) =>
+    pair.map(Number)
+  );
   const ranges = [
     `writer NOT IN (${[-1, ...seen.map(([writer]) => writer)].join()})`,
     ...seen.map(([writer, revision]) => `writer = ${writer} AND revision > ${revision}`),
@@ -33,5 +38,9 @@ export async function writtenSince(
     `SELECT ${KEY}, value, revision FROM ${table} FORCE INDEX (changes) WHERE (${ranges.join(" OR ")})
     AND ${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + LAST)} AND ${ALIVE} LIMIT ${limit + 1}`,
   );
-  return { entries: rows.length > limit ? undefined : rows.map(entryOf), position, askAgainIn: ASK_AGAIN };
+  return {
+    entries: rows.length > limit ? undefined : rows.map(entryOf),
+    position,
+    askAgainIn: REQUERY_INTERVAL,
+  };
 }
