@@ -1,5 +1,5 @@
 /**
- * The address of a Kafka cluster.
+ * Parses the address of a Kafka cluster.
  *
  * @module
  */
@@ -20,12 +20,12 @@ import {
   TEXT,
 } from "../../../runtime/engine_support/address.ts";
 
-/** The address without `--broker_address`. */
+/** The address that is used if `--broker_address` is not set. */
 export const DEFAULT_ADDRESS = "127.0.0.1:9092";
 
-const POSITIVE = /^[1-9]\d{0,3}$/;
+const POSITIVE_INTEGER_PATTERN = /^[1-9]\d{0,3}$/;
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "Kafka",
   usage: "host:port,host:port or kafka://user:password@host:port",
   port: 9092,
@@ -39,8 +39,8 @@ const FORM: AddressForm = {
     client_id: /^[!-~]{1,255}$/,
     compression: /^(none|gzip|snappy|lz4|zstd)$/,
     create_topics: BOOLEAN,
-    partitions: POSITIVE,
-    replicas: POSITIVE,
+    partitions: POSITIVE_INTEGER_PATTERN,
+    replicas: POSITIVE_INTEGER_PATTERN,
     groups: /^(topic|plain)$/,
     partitioner: /^(murmur2|consistent)_random$/,
     format: MESSAGE_FORMAT,
@@ -50,7 +50,7 @@ const FORM: AddressForm = {
 
 /** A login with SASL and a password. */
 export interface PasswordLogin {
-  /** How the password is proved. */
+  /** The SASL mechanism that verifies the password. */
   readonly mechanism: "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512";
   /** The user. */
   readonly username: string;
@@ -58,7 +58,7 @@ export interface PasswordLogin {
   readonly password: string;
 }
 
-/** An account at a provider of OAuth 2. */
+/** The credentials of a client at an OAuth 2 provider. */
 export interface OAuthClient {
   /** The provider's token endpoint. */
   readonly url: string;
@@ -66,69 +66,75 @@ export interface OAuthClient {
   readonly id: string;
   /** The client's secret. */
   readonly secret: string;
-  /** The scope to ask for. */
+  /** The OAuth scope to request. */
   readonly scope: string | undefined;
 }
 
 /** A login with SASL and an access token. */
 export interface TokenLogin {
-  /** Kafka's name of this login. */
+  /** Kafka's name of this SASL mechanism. */
   readonly mechanism: "OAUTHBEARER";
-  /** Where tokens come from. `undefined`: the program provides them. */
+  /** The OAuth client that requests the tokens. If `undefined`, the program provides the tokens itself. */
   readonly client: OAuthClient | undefined;
-  /** What is sent with the token. */
+  /** The SASL extensions that are sent with the token. */
   readonly extensions: Readonly<Record<string, string>>;
 }
 
-/** What an address says. */
+/** The settings that are parsed from a Kafka address. */
 export interface KafkaAddress {
-  /** The nodes that are asked for the others. */
+  /** The bootstrap servers, from which the client learns the other nodes of the cluster. */
   readonly servers: readonly Server[];
-  /** The same as text, without secrets. */
+  /** The bootstrap servers as text, without secrets. */
   readonly text: string;
   /** Whether connections use TLS. */
   readonly secure: boolean;
-  /** The login. `undefined`: none. */
+  /** The SASL login, or `undefined` if the client does not log in. */
   readonly login: PasswordLogin | TokenLogin | undefined;
-  /** Kafka's `client.id`. `undefined`: the name of the service. */
+  /** Kafka's `client.id`. If `undefined`, the name of the service is used. */
   readonly clientId: string | undefined;
   /** How the records that muon writes are compressed. */
   readonly compression: "none" | "gzip" | "snappy" | "lz4" | "zstd";
   /** Whether muon creates missing topics. */
   readonly createsTopics: boolean;
-  /** Number of partitions of a topic that muon creates. `undefined`: 12, or what the cluster allows. */
+  /**
+   * The number of partitions of a topic that muon creates. If `undefined`, muon requests 12, or fewer if the cluster
+   * refuses that.
+   */
   readonly partitions: number | undefined;
-  /** Number of its replicas. `undefined`: the server's default. */
+  /** The number of replicas of a topic that muon creates. If `undefined`, the server's default applies. */
   readonly replicas: number | undefined;
-  /** Whether a consumer group is named as its queue alone. */
+  /** Whether a consumer group's name is only the queue name, instead of `queue.topic`. */
   readonly plainGroups: boolean;
-  /** Whether a key goes where librdkafka puts it by default, and not where Java's producer does. */
+  /**
+   * Whether the partition of a key is chosen with CRC32, as librdkafka does by default, instead of as Java's producer
+   * does.
+   */
   readonly hashesWithCrc: boolean;
-  /** How events are written. */
+  /** The message format in which events are written. */
   readonly format: MessageFormat;
-  /** Which bodies are read as Go Micro's envelope. */
+  /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
 }
 
 /**
- * Reads an address.
+ * Parses a Kafka address.
  *
- * @param how `isExternal`: whether the address is that of external topics.
- * @throws {TypeError} If it is invalid. The message has no password.
+ * @param options `isExternal` is whether the address is for external topics, which belong to other programs.
+ * @throws {TypeError} If the address is invalid. The error message never contains the password.
  */
 export function kafkaAddress(
   address: string,
   { isExternal = false }: { readonly isExternal?: boolean } = {},
 ): KafkaAddress {
-  const parsed = parseAddress(address, FORM);
+  const parsed = parseAddress(address, ADDRESS_FORMAT);
   const { servers, text, secure, options } = parsed;
   return {
     servers,
     text,
     secure: secure || options.get("tls") === "true",
     login: options.get("mechanism")?.toLowerCase() === "oauthbearer"
-      ? tokenLogin(parsed)
-      : passwordLogin(parsed),
+      ? parseTokenLogin(parsed)
+      : parsePasswordLogin(parsed),
     clientId: options.get("client_id"),
     compression: (options.get("compression") ?? "none") as KafkaAddress["compression"],
     createsTopics: options.get("create_topics") !== "false",
@@ -141,10 +147,10 @@ export function kafkaAddress(
   };
 }
 
-function passwordLogin({ user, password, options }: Address): PasswordLogin | undefined {
-  const unused = options.keys().find((name) => name.startsWith("oauth_"));
-  if (unused !== undefined) {
-    throw new TypeError(`?${unused}= in the address of Kafka needs ?mechanism=oauthbearer`);
+function parsePasswordLogin({ user, password, options }: Address): PasswordLogin | undefined {
+  const unusedOAuthOption = options.keys().find((name) => name.startsWith("oauth_"));
+  if (unusedOAuthOption !== undefined) {
+    throw new TypeError(`?${unusedOAuthOption}= in the address of Kafka needs ?mechanism=oauthbearer`);
   }
   if ((user === "") !== (password === "") || (user === "" && options.has("mechanism"))) {
     throw new TypeError("A login at Kafka needs a user and a password: kafka://user:password@host:port");
@@ -153,10 +159,10 @@ function passwordLogin({ user, password, options }: Address): PasswordLogin | un
   return user === "" ? undefined : { mechanism, username: user, password };
 }
 
-function tokenLogin({ user: id, password: secret, options }: Address): TokenLogin {
+function parseTokenLogin({ user: id, password: secret, options }: Address): TokenLogin {
   const url = options.get("oauth_url") ?? "";
   const scope = options.get("oauth_scope");
-  const pairs = options.get("oauth_extensions")?.split(",") ?? [];
+  const extensionPairs = options.get("oauth_extensions")?.split(",") ?? [];
   const hasClient = [url, id, secret, scope].some(Boolean);
   if (hasClient && (id === "" || secret === "" || !URL.canParse(url))) {
     throw new TypeError(
@@ -166,6 +172,6 @@ function tokenLogin({ user: id, password: secret, options }: Address): TokenLogi
   return {
     mechanism: "OAUTHBEARER",
     client: hasClient ? { url, id, secret, scope } : undefined,
-    extensions: Object.fromEntries(pairs.map((pair) => pair.split("="))),
+    extensions: Object.fromEntries(extensionPairs.map((pair) => pair.split("="))),
   };
 }

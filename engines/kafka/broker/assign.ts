@@ -4,68 +4,85 @@
  * @module
  */
 
-/** What a member says of one topic when it joins. */
+/** What a group member reports about one topic when it joins the group. */
 export interface Claim {
   /** Kafka's name of the topic. */
   readonly topic: string;
-  /** Number of its partitions. */
+  /** The number of partitions of the topic. */
   readonly count: number;
-  /** The partitions that it has had. */
+  /** The partitions that the member owned before this rebalance. */
   readonly owned: readonly number[];
-  /** Those of them with running handlers or results that are not committed. Nobody else may get them yet. */
+  /**
+   * The owned partitions that have running handlers or uncommitted results. No other member may get these partitions
+   * yet.
+   */
   readonly busy: readonly number[];
 }
 
-/** A member that joins. */
+/** A group member that takes part in a rebalance. */
 export interface Candidate {
-  /** Its id in the group. */
+  /** The member's id in the group. */
   readonly id: string;
-  /** Whether it only finishes what it has. */
+  /** Whether the member is shutting down, so that it only finishes its running work and gets no new partitions. */
   readonly draining: boolean;
-  /** Its topics. */
+  /** What the member reports about each topic that it reads. */
   readonly claims: readonly Claim[];
 }
 
-/** A partition of a member. */
+/** A partition that is assigned to a group member. */
 export interface Share {
   /** Kafka's name of the topic. */
   readonly topic: string;
-  /** Number of the partition. */
+  /** The index of the partition. */
   readonly index: number;
-  /** Whether the member is to finish its handlers there, and then to join again without it. */
+  /**
+   * Whether the member must hand the partition over: it finishes its handlers for the partition, and then rejoins the
+   * group without it.
+   */
   readonly yielding: boolean;
 }
 
-/** Returns the partitions of each member: as many as the others, and as far as possible those that it has had. */
+/**
+ * Returns the assigned partitions of each member. The members get equal numbers of partitions, and keep their previous
+ * partitions where possible.
+ */
 export function assign(candidates: readonly Candidate[]): Map<string, Share[]> {
-  const shares = new Map(candidates.map(({ id }): [string, Share[]] => [id, []]));
-  const all = candidates.flatMap(({ id, draining, claims }) =>
+  const partitionsByMember = new Map(candidates.map(({ id }): [string, Share[]] => [id, []]));
+  const allClaims = candidates.flatMap(({ id, draining, claims }) =>
     claims.map((claim) => ({ id, draining, ...claim }))
   );
-  for (const [topic, claims] of Map.groupBy(all, ({ topic }) => topic)) {
+  for (const [topic, claims] of Map.groupBy(allClaims, ({ topic }) => topic)) {
     const count = Math.max(...claims.map(({ count }) => count));
-    const free = new Set(Array(count).keys());
-    // Those that have most get the remainder, so that nothing moves without need.
+    const unassigned = new Set(Array(count).keys());
+    // Sort the members that own the most partitions first, so that they get the remainder and no partition moves
+    // needlessly.
     const members = claims
       .toSorted((a, b) =>
         +a.draining - +b.draining || b.owned.length - a.owned.length || (a.id < b.id ? -1 : 1)
       )
       .map((claim) => ({ ...claim, room: 0 }));
-    const active = members.filter(({ draining }) => !draining);
-    for (let i = 0; i < count && active.length > 0; i++) active[i % active.length]!.room++;
-    const give = (member: typeof members[number], index: number): void => {
-      if (free.delete(index)) shares.get(member.id)!.push({ topic, index, yielding: member.room-- <= 0 });
-    };
-    for (const member of members) for (const index of member.busy) give(member, index);
-    for (const member of active) {
-      // It keeps every n-th first: neighbours get consecutive events, and should belong to different members.
-      const spread = member.owned.toSorted((a, b) => a % active.length - b % active.length);
-      for (const index of spread) if (member.room > 0) give(member, index);
+    const activeMembers = members.filter(({ draining }) => !draining);
+    for (let i = 0; i < count && activeMembers.length > 0; i++) {
+      activeMembers[i % activeMembers.length]!.room++;
     }
-    for (const index of free) {
-      const [roomiest] = active.toSorted((a, b) => b.room - a.room);
-      if (roomiest !== undefined) give(roomiest, index);
+    const assignTo = (member: typeof members[number], index: number): void => {
+      if (unassigned.delete(index)) {
+        partitionsByMember.get(member.id)!.push({ topic, index, yielding: member.room-- <= 0 });
+      }
+    };
+    for (const member of members) for (const index of member.busy) assignTo(member, index);
+    for (const member of activeMembers) {
+      // With n active members, a member prefers to keep every n-th partition. Adjacent partitions get consecutive
+      // events, so they should belong to different members.
+      const ownedByPreference = member.owned.toSorted((a, b) =>
+        a % activeMembers.length - b % activeMembers.length
+      );
+      for (const index of ownedByPreference) if (member.room > 0) assignTo(member, index);
+    }
+    for (const index of unassigned) {
+      const [leastLoaded] = activeMembers.toSorted((a, b) => b.room - a.room);
+      if (leastLoaded !== undefined) assignTo(leastLoaded, index);
     }
   }
-  return shares;
+  return partitionsByMember;
 }

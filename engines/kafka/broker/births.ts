@@ -1,5 +1,6 @@
 /**
- * Remembers where each queue began. A queue whose offsets are gone would otherwise look like a new queue.
+ * Stores the origin of each queue: the offsets at which the queue began. Without its origin, a queue whose committed
+ * offsets are gone would look like a new queue.
  *
  * @module
  */
@@ -11,21 +12,30 @@ import { readPosition, writePosition } from "./position.ts";
 import { headerOf } from "./records.ts";
 import type { Table } from "./table.ts";
 
-/** The header with the id of the cluster. It shows whether a mirror has copied the record from another cluster. */
-const CLUSTER = "Muon-Cluster";
-/** The header of a queue that has not been able to commit yet. */
-const PENDING = "Muon-Pending";
-const KEY = /^(\S+) (\S+) (.*)$/s;
+/**
+ * The record header that holds the id of the cluster. It shows whether a mirror has copied the record from another
+ * cluster.
+ */
+const CLUSTER_ID_HEADER = "Muon-Cluster";
+/** The record header that marks a queue that has not been able to commit offsets yet. */
+const PENDING_HEADER = "Muon-Pending";
+const RECORD_KEY_PATTERN = /^(\S+) (\S+) (.*)$/s;
 
-/** The beginning of a queue. */
+/** The origin of a queue: the offsets at which the queue began. */
 export interface Birth {
-  /** The first offset of each partition. */
+  /** The offset at which the queue began, for each partition. */
   readonly offsets: readonly number[];
-  /** Whether the queue has never had commits, because its group had other members. */
+  /**
+   * Whether the queue has never committed offsets, because its consumer group had other members when the queue was
+   * created.
+   */
   readonly pending: boolean;
 }
 
-/** The births of a namespace's queues. If the server refuses their topic, there are none, and the log says so. */
+/**
+ * Stores the origins of a namespace's queues in a compacted topic. If the server refuses access to that topic, no
+ * origins are stored, and a warning is logged.
+ */
 export class Births {
   readonly #cluster: Cluster;
   readonly #table: Table;
@@ -35,49 +45,56 @@ export class Births {
     this.#table = table;
   }
 
-  /** Returns the birth of a queue, and whether it names this cluster. Those that 7c65f33 has written name none. */
+  /**
+   * Returns the origin of a queue. `namesCluster` is whether the record has the id of this cluster. Records written by
+   * muon at commit 7c65f33 have no cluster id.
+   */
   async get(queue: string, topic: Topic): Promise<Birth & { readonly namesCluster: boolean } | undefined> {
     const record = await this.#table.get(keyOf(queue, topic)).catch(this.#warnIfRefused);
     if (record === undefined) return undefined;
     const header = headerOf(record);
     return {
       offsets: readPosition(text(record.value!), topic.leaders.length),
-      pending: PENDING in header,
-      namesCluster: header[CLUSTER] === this.#cluster.id,
+      pending: PENDING_HEADER in header,
+      namesCluster: header[CLUSTER_ID_HEADER] === this.#cluster.id,
     };
   }
 
-  /** Stores the birth of a queue. */
+  /** Stores the origin of a queue. */
   put(queue: string, topic: Topic, { offsets, pending }: Birth): Promise<void> {
-    const header = { [CLUSTER]: this.#cluster.id, ...pending && { [PENDING]: "true" } };
+    const header = { [CLUSTER_ID_HEADER]: this.#cluster.id, ...pending && { [PENDING_HEADER]: "true" } };
     return this.#table.put({ key: keyOf(queue, topic), header, body: utf8(writePosition(offsets)) }).catch(
       this.#warnIfRefused,
     );
   }
 
-  /** Forgets a queue. */
+  /** Deletes the stored origin of a queue. */
   async delete(queue: string, topic: Topic): Promise<void> {
     const key = keyOf(queue, topic);
     if (await this.#table.get(key).catch(unlessDenied) === undefined) return;
     await this.#table.put({ key, header: {}, body: undefined });
   }
 
-  /** Returns each queue that has a birth, with the name and id of its topic. */
+  /** Returns each queue that has a stored origin, with the name and id of its topic. */
   async list(): Promise<{ readonly queue: string; readonly name: string; readonly id: string }[]> {
     const keys = await this.#table.keys().catch(unlessDenied) ?? [];
-    return keys.map((key) => KEY.exec(key)).filter((parts) => parts !== null)
+    return keys.map((key) => RECORD_KEY_PATTERN.exec(key)).filter((parts) => parts !== null)
       .map(([, name, id, queue]) => ({ name: name!, id: id!, queue: queue! }));
   }
 
-  /** Returns the ids of the deleted topics of this cluster that a queue has read under the name of `topic`. */
+  /**
+   * Returns the ids of earlier topics that had the same name as `topic`, were read by the queue, and have been deleted
+   * from this cluster.
+   */
   async deletedIds(queue: string, topic: Topic): Promise<string[]> {
     const ids: string[] = [];
-    for (const other of await this.list()) {
-      if (other.queue !== queue || other.name !== topic.name || other.id === topic.id) continue;
-      const record = await this.#table.get(keyOf(queue, other));
-      const cluster = record && headerOf(record)[CLUSTER];
-      // In doubt the topic counts as deleted: to repeat events is better than to skip them.
-      if (cluster === undefined || cluster === this.#cluster.id) ids.push(other.id);
+    for (const origin of await this.list()) {
+      if (origin.queue !== queue || origin.name !== topic.name || origin.id === topic.id) continue;
+      const record = await this.#table.get(keyOf(queue, origin));
+      const clusterId = record && headerOf(record)[CLUSTER_ID_HEADER];
+      // If the record has no cluster id, treat the topic as deleted, because repeating events is better than skipping
+      // them.
+      if (clusterId === undefined || clusterId === this.#cluster.id) ids.push(origin.id);
     }
     return ids;
   }

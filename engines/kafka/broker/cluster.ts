@@ -1,5 +1,5 @@
 /**
- * What a process knows of a Kafka cluster: its nodes, its topics, and who leads their partitions.
+ * The client's view of a Kafka cluster: its nodes, its topics, and the leader of each partition.
  *
  * @module
  */
@@ -19,56 +19,62 @@ import {
 } from "./connections.ts";
 import { type Plan, planTopic, type Shape } from "./topic_plan.ts";
 
-/** How long an operation is repeated, in ms. A cluster takes about 10 s to replace a leader. */
+/** How long a failing operation is retried, in ms. A cluster takes about 10 s to replace a leader. */
 export const PATIENCE = 20_000;
-/** How long what is known of a topic is used, in ms. */
-const FRESH = 30_000;
-/** Kafka's isolation level that leaves out open transactions. */
+/** How long the metadata of a topic is cached, in ms. */
+const METADATA_CACHE_TTL = 30_000;
+/** Kafka's isolation level that hides the records of uncommitted transactions. */
 export const READ_COMMITTED = 1;
-/** The "times" of the ends of a partition. */
-const ENDS = { first: -2, end: -1 };
-/** Errors that say that the cluster's rules do not allow such a topic. */
-const AGAINST_RULES = /^(POLICY_VIOLATION|INVALID_(CONFIG|REQUEST|PARTITIONS|REPLICATION_FACTOR))$/;
-/** Shortest time between two warnings of a quota, in ms. */
-const QUOTA_WARNING = 60_000;
+/** The special timestamps with which a ListOffsets request asks for the first offset or the end offset of a partition. */
+const BOUNDARY_TIMESTAMPS = { first: -2, end: -1 };
+/** Matches the errors which mean that the cluster's policy does not allow a topic with the requested settings. */
+const POLICY_ERROR_PATTERN = /^(POLICY_VIOLATION|INVALID_(CONFIG|REQUEST|PARTITIONS|REPLICATION_FACTOR))$/;
+/** The minimum time between two warnings about an exceeded quota, in ms. */
+const QUOTA_WARNING_INTERVAL = 60_000;
 
-/** A topic of Kafka. */
+/** The metadata of a Kafka topic. */
 export interface Topic {
-  /** Its name there. */
+  /** The topic's name in Kafka. */
   readonly name: string;
-  /** A topic that is deleted and created again has another id. */
+  /** The topic's id. A topic that is deleted and created again gets a different id. */
   readonly id: string;
-  /** The leader of each partition. `undefined`: it has none at the moment. */
+  /** The leader of each partition, or `undefined` for a partition that has no leader at the moment. */
   readonly leaders: readonly (Node | undefined)[];
-  /** The smallest number of replicas of its partitions. */
+  /** The lowest number of replicas among the topic's partitions. */
   readonly replicas: number;
 }
 
-/** A Kafka cluster. */
+/** A client for one Kafka cluster. It holds the connections, and caches topic metadata. */
 export class Cluster {
-  /** The package. */
+  /** The loaded package `@platformatic/kafka`. */
   readonly kafka: Kafka;
-  /** Its address. */
+  /** The parsed address of the cluster. */
   readonly address: KafkaAddress;
-  /** Clock. */
+  /** The clock for timeouts and retries. */
   readonly clock: Clock;
-  /** Log. */
+  /** The logger for warnings and errors. */
   readonly log: Logger;
-  /** The connections for small requests that do not wait. */
+  /** The connections for small requests to which the server responds immediately. */
   readonly shared: Connections;
-  /** The connections that write records. A quota stops a whole connection, so they carry nothing else. */
+  /**
+   * The connections that write records. They carry no other requests, because an exceeded quota pauses a whole
+   * connection.
+   */
   readonly writing: Connections;
-  /** The connections that read stored records and list groups, which must not delay a publisher. */
+  /**
+   * The connections that read stored records and list groups. They are separate so that these requests do not delay
+   * publishing.
+   */
   readonly reading: Connections;
-  /** The id of the cluster. It is known once a topic has been looked up. */
+  /** The id of the cluster. It is empty until the first topic has been looked up. */
   id = "";
   readonly #options: ConnectionsOptions;
-  readonly #topics = new Map<string, { readonly topic: Topic; readonly at: number }>();
-  readonly #closed = new AbortController();
-  readonly #warned = new Set<string>();
+  readonly #topicCache = new Map<string, { readonly topic: Topic; readonly at: number }>();
+  readonly #closeController = new AbortController();
+  readonly #loggedWarnings = new Set<string>();
   #quotaWarnedAt = -Infinity;
   #nodes: readonly Node[] = [];
-  #turn = 0;
+  #nodeCursor = 0;
 
   constructor(options: Omit<ConnectionsOptions, "throttled">, log: Logger) {
     this.kafka = options.kafka;
@@ -81,57 +87,66 @@ export class Cluster {
     this.reading = this.connect();
   }
 
-  /** Aborted when the broker closes. It ends subscriptions that could not leave because the server is silent. */
+  /**
+   * A signal that is aborted when the broker closes. It ends subscriptions that could not leave their group because the
+   * server does not respond.
+   */
   get closed(): AbortSignal {
-    return this.#closed.signal;
+    return this.#closeController.signal;
   }
 
-  /** Returns further connections. The caller closes them. */
+  /** Creates an additional set of connections. The caller must close them. */
   connect(): Connections {
     return new Connections(this.#options);
   }
 
-  /** Repeats work while its errors may pass. */
-  async patiently<T>(work: () => Promise<T>, until: number = this.clock.now() + PATIENCE): Promise<T> {
-    const { signal } = this.#closed;
-    for (let failed = 0;; failed++) {
+  /** Runs `work`, and retries it after transient errors until the deadline passes or the broker closes. */
+  async patiently<T>(work: () => Promise<T>, deadline: number = this.clock.now() + PATIENCE): Promise<T> {
+    const { signal } = this.#closeController;
+    for (let failureCount = 0;; failureCount++) {
       try {
         return await work();
       } catch (error) {
-        if (!isPassing(error) || signal.aborted || this.clock.now() > until) {
+        if (!isPassing(error) || signal.aborted || this.clock.now() > deadline) {
           throw error;
         }
-        await sleep(this.clock, pauseAfter(failed), { signal }).catch(() => {});
+        await sleep(this.clock, pauseAfter(failureCount), { signal }).catch(() => {});
       }
     }
   }
 
-  /** Sends a request to the first node that responds. */
+  /** Sends a request to any node. If a node is unreachable, the next node is tried. */
   async any<T>(request: (connection: Connection) => Promise<T>): Promise<T> {
     const nodes = [...this.address.servers, ...this.#nodes];
-    const until = this.clock.now() + TIMEOUT;
-    for (let left = nodes.length;; left--) {
-      const turn = this.#turn;
+    const deadline = this.clock.now() + TIMEOUT;
+    for (let nodesLeft = nodes.length;; nodesLeft--) {
+      const nodeCursor = this.#nodeCursor;
       try {
-        return await this.shared.send(nodes[turn % nodes.length]!, request);
+        return await this.shared.send(nodes[nodeCursor % nodes.length]!, request);
       } catch (error) {
-        this.#turn = turn + 1;
-        if (left === 1 || !isPassing(error) || this.clock.now() > until) throw error;
+        this.#nodeCursor = nodeCursor + 1;
+        if (nodesLeft === 1 || !isPassing(error) || this.clock.now() > deadline) throw error;
       }
     }
   }
 
   /** Returns the nodes that are alive. */
   async nodes(): Promise<readonly Node[]> {
-    return (await this.any((to) => this.kafka.metadataV12.api.async(to, [], false, false))).brokers;
+    return (await this.any((connection) => this.kafka.metadataV12.api.async(connection, [], false, false)))
+      .brokers;
   }
 
-  /** Returns a topic, or `undefined` if it does not exist. `fresh`: asks the server in any case. */
+  /**
+   * Returns a topic's metadata, or `undefined` if the topic does not exist. With `fresh`, it bypasses the cache and
+   * queries the server.
+   */
   async find(name: string, { fresh = false } = {}): Promise<Topic | undefined> {
-    const known = this.#topics.get(name);
-    if (!fresh && known !== undefined && this.clock.now() - known.at < FRESH) return known.topic;
-    const { brokers, topics, clusterId } = await this.any((to) =>
-      this.kafka.metadataV12.api.async(to, [name], false, false)
+    const cached = this.#topicCache.get(name);
+    if (!fresh && cached !== undefined && this.clock.now() - cached.at < METADATA_CACHE_TTL) {
+      return cached.topic;
+    }
+    const { brokers, topics, clusterId } = await this.any((connection) =>
+      this.kafka.metadataV12.api.async(connection, [name], false, false)
     );
     const { errorCode, topicId, partitions } = topics[0]!;
     if (brokers.length > 0) this.#nodes = brokers;
@@ -149,11 +164,14 @@ export class Cluster {
       .map(({ leaderId }) => brokers.find(({ nodeId }) => nodeId === leaderId));
     const replicas = Math.min(...partitions.map(({ replicaNodes }) => replicaNodes.length));
     const topic = { name, id: topicId, leaders, replicas };
-    if (!leaders.includes(undefined)) this.#topics.set(name, { topic, at: this.clock.now() });
+    if (!leaders.includes(undefined)) this.#topicCache.set(name, { topic, at: this.clock.now() });
     return topic;
   }
 
-  /** Returns a topic, and creates it if it is missing. One that exists is never changed. An external topic has no shape. */
+  /**
+   * Returns a topic, and creates it if it is missing. An existing topic is never changed. For an external topic,
+   * `shape` is `undefined`, and a missing topic is an error.
+   */
   async ensure(name: string, shape: Shape | undefined): Promise<Topic> {
     let topic = await this.find(name);
     if (topic === undefined && shape === undefined) {
@@ -162,15 +180,15 @@ export class Cluster {
         `the external topic "${name}" does not exist: ask its owner to create it`,
       );
     }
-    if (topic === undefined) await this.#create(name, shape!);
+    if (topic === undefined) await this.#createTopic(name, shape!);
     topic ??= await this.find(name);
     if (topic === undefined) throw this.shared.error("unreachable", `the topic "${name}" is not ready yet`);
     return topic;
   }
 
-  /** Drops what is known of a topic, after a request has failed. */
+  /** Removes a topic's metadata from the cache. Call it after a request for the topic has failed. */
   forget(name: string): void {
-    this.#topics.delete(name);
+    this.#topicCache.delete(name);
   }
 
   /** @throws {KafkaError} If the partition has no leader. */
@@ -181,15 +199,16 @@ export class Cluster {
   }
 
   /**
-   * Returns for each partition the offset of its first event, of the next one, or of the first one since a time in ms.
-   * That is -1 if there is none since then.
+   * Returns one offset for each partition: that of the oldest event (`"first"`), that of the next event to be written
+   * (`"end"`), or that of the first event since a time in ms. The offset is -1 if the partition has no event since that
+   * time.
    */
-  async offsets(given: Topic, at: "first" | "end" | number): Promise<number[]> {
-    const { name } = given;
-    const timestamp = BigInt(typeof at === "number" ? at : ENDS[at]);
-    const offsets = given.leaders.map(() => 0);
+  async offsets(requestedTopic: Topic, at: "first" | "end" | number): Promise<number[]> {
+    const { name } = requestedTopic;
+    const timestamp = BigInt(typeof at === "number" ? at : BOUNDARY_TIMESTAMPS[at]);
+    const offsets = requestedTopic.leaders.map(() => 0);
     try {
-      const topic = await this.find(name) ?? given;
+      const topic = await this.find(name) ?? requestedTopic;
       const byLeader = Map.groupBy(offsets.keys(), (index) => this.leaderOf(topic, index));
       await Promise.all(Array.from(byLeader, async ([leader, indexes]) => {
         const partitions = indexes.map((partitionIndex) => ({
@@ -199,7 +218,8 @@ export class Cluster {
         }));
         const { topics } = await this.shared.send(
           leader,
-          (to) => this.kafka.listOffsetsV7.api.async(to, -1, READ_COMMITTED, [{ name, partitions }]),
+          (connection) =>
+            this.kafka.listOffsetsV7.api.async(connection, -1, READ_COMMITTED, [{ name, partitions }]),
         );
         for (const { partitionIndex, errorCode, offset } of topics[0]!.partitions) {
           this.shared.check(errorCode, `read the offsets of "${name}"`);
@@ -215,25 +235,27 @@ export class Cluster {
 
   /** Returns the node that coordinates a consumer group. */
   async coordinator(group: string): Promise<Node> {
-    const { coordinators } = await this.any((to) => this.kafka.findCoordinatorV4.api.async(to, 0, [group]));
+    const { coordinators } = await this.any((connection) =>
+      this.kafka.findCoordinatorV4.api.async(connection, 0, [group])
+    );
     this.shared.check(coordinators[0]!.errorCode, `use the group "${group}"`);
     return coordinators[0]!;
   }
 
   /** Logs a warning unless this broker has logged it before. */
   warnOnce(warning: string): void {
-    if (!this.#warned.has(warning)) this.log.warn(warning);
-    this.#warned.add(warning);
+    if (!this.#loggedWarnings.has(warning)) this.log.warn(warning);
+    this.#loggedWarnings.add(warning);
   }
 
-  /** Closes the shared connections, and repeats nothing any more. */
+  /** Closes the cluster's own connections, and stops all retries. */
   close(): void {
-    this.#closed.abort();
+    this.#closeController.abort();
     for (const connections of [this.shared, this.writing, this.reading]) connections.close();
   }
 
   #warnOfQuota(ms: number): void {
-    if (this.clock.now() - this.#quotaWarnedAt < QUOTA_WARNING) return;
+    if (this.clock.now() - this.#quotaWarnedAt < QUOTA_WARNING_INTERVAL) return;
     this.#quotaWarnedAt = this.clock.now();
     this.log.warn("Kafka slows this client down, because it is over a quota", {
       client: this.#options.clientId,
@@ -241,9 +263,9 @@ export class Cluster {
     });
   }
 
-  async #create(name: string, shape: Shape): Promise<void> {
+  async #createTopic(name: string, shape: Shape): Promise<void> {
     const { createsTopics, replicas } = this.address;
-    const nodes = this.#nodes.length;
+    const nodeCount = this.#nodes.length;
     if (!createsTopics) {
       const settings = Object.entries({ ...shape.wanted, ...shape.required }).map((pair) => pair.join("="));
       throw this.shared.error(
@@ -254,19 +276,19 @@ export class Cluster {
       );
     }
     const validate = (plan: Plan): Promise<Omit<Plan, "partitions"> | undefined> =>
-      this.#submit(name, plan, { validateOnly: true }).catch((error): undefined => {
-        if (!AGAINST_RULES.test(kindOf(error) ?? "")) throw error;
+      this.#sendCreateRequest(name, plan, { validateOnly: true }).catch((error): undefined => {
+        if (!POLICY_ERROR_PATTERN.test(kindOf(error) ?? "")) throw error;
       });
     try {
-      const plan = await planTopic(shape, { replicas, nodes, validate });
-      const created = await this.#submit(name, plan, { validateOnly: false });
+      const plan = await planTopic(shape, { replicas, nodes: nodeCount, validate });
+      const created = await this.#sendCreateRequest(name, plan, { validateOnly: false });
       if (plan.partitions !== shape.partitions[0]) {
         this.log.warn("the cluster allows a new topic fewer partitions than usual", {
           topic: name,
           partitions: plan.partitions,
         });
       }
-      if (created.replicas === 1 && nodes > 1 && replicas === undefined) {
+      if (created.replicas === 1 && nodeCount > 1 && replicas === undefined) {
         this.log.warn(
           "a new topic is stored on one node only: set default.replication.factor, or ?replicas=3",
           { topic: name },
@@ -277,8 +299,11 @@ export class Cluster {
     }
   }
 
-  /** Asks the cluster to create a topic. Returns the topic's replicas and settings, if this account may see them. */
-  async #submit(
+  /**
+   * Sends a request to create a topic, or only to validate the plan. Returns the topic's number of replicas and its
+   * settings, if this account may see them.
+   */
+  async #sendCreateRequest(
     name: string,
     plan: Plan,
     { validateOnly }: { readonly validateOnly: boolean },
@@ -290,8 +315,8 @@ export class Cluster {
       assignments: [] as never[],
       configs: Object.entries(plan.configs).map(([name, value]) => ({ name, value })),
     };
-    const { topics } = await this.any((to) =>
-      this.kafka.createTopicsV7.api.async(to, [topic], TIMEOUT / 2, validateOnly)
+    const { topics } = await this.any((connection) =>
+      this.kafka.createTopicsV7.api.async(connection, [topic], TIMEOUT / 2, validateOnly)
     );
     const { errorCode, errorMessage, replicationFactor, configs } = topics[0]!;
     this.shared.check(errorCode, `create the missing topic "${name}"`, {
@@ -303,7 +328,7 @@ export class Cluster {
   }
 }
 
-/** Returns the pause after so many failures in a row, in ms. */
+/** Returns the delay before the next retry after the given number of consecutive failures, in ms. */
 export function pauseAfter(failures: number): number {
   return Math.min(500, 10 * 2 ** failures);
 }

@@ -1,5 +1,5 @@
 /**
- * The offsets that a consumer group has committed.
+ * Reads and writes the committed offsets of consumer groups.
  *
  * @module
  */
@@ -9,32 +9,35 @@ import type { Cluster } from "./cluster.ts";
 import { type Connections, type Node, unlessDenied } from "./connections.ts";
 import { isProgress } from "./progress.ts";
 
-/** For how many groups one request asks. */
-const GROUPS = 200;
+/** The maximum number of groups whose offsets are fetched in one request. */
+const MAX_GROUPS_PER_REQUEST = 200;
 
-/** The commit of one partition. */
+/** The committed offset of one partition. */
 export interface Commit {
   /** Kafka's name of the topic. */
   readonly topic: string;
-  /** Number of the partition. */
+  /** The index of the partition. */
   readonly index: number;
-  /** The oldest offset that is not done. */
+  /** The offset of the oldest event that has not been handled completely. */
   readonly offset: number;
-  /** See `progress.ts`. */
+  /** The commit's metadata, in which muon records its progress after `offset`. `progress.ts` describes the format. */
   readonly metadata: string;
 }
 
-/** Who commits. */
+/** The identity and the connections with which offsets are committed. */
 export interface Committer {
-  /** The group. */
+  /** The name of the consumer group. */
   readonly group: string;
-  /** Its coordinator. */
+  /** The node that coordinates the group. */
   readonly node: Node;
   /** The connections to use. */
   readonly connections: Connections;
-  /** The member's id. `""`: the group must have no members. */
+  /**
+   * The id of the committing group member. `""` commits from outside the group, which works only if the group has no
+   * members.
+   */
   readonly member: string;
-  /** The generation in which the member has got its partitions. -1: it is no member. */
+  /** The group generation in which the member got its partitions, or -1 for a commit from outside the group. */
   readonly generation: number;
 }
 
@@ -43,30 +46,33 @@ export async function readCommits(cluster: Cluster, group: string): Promise<Comm
   const { kafka, shared } = cluster;
   const response = await shared.send(
     await cluster.coordinator(group),
-    (to) => kafka.offsetFetchV7.api.async(to, [{ groupId: group, topics: null }], true),
+    (connection) => kafka.offsetFetchV7.api.async(connection, [{ groupId: group, topics: null }], true),
   );
-  return commitsIn(cluster, { ...response, groupId: group });
+  return commitsOfResponse(cluster, { ...response, groupId: group });
 }
 
-/** Yields the commits of many groups that one node coordinates, without the groups that this account may not see. */
+/**
+ * Yields the commits of many groups that have the same coordinator node. Skips the groups that this account may not
+ * see.
+ */
 export async function* readCommitsAt(
   cluster: Cluster,
   node: Node,
   groups: readonly string[],
 ): AsyncGenerator<readonly [group: string, commits: Commit[]], void> {
-  for (let from = 0; from < groups.length; from += GROUPS) {
-    const asked = groups.slice(from, from + GROUPS).map((groupId) => ({
+  for (let from = 0; from < groups.length; from += MAX_GROUPS_PER_REQUEST) {
+    const requestedGroups = groups.slice(from, from + MAX_GROUPS_PER_REQUEST).map((groupId) => ({
       groupId,
       memberEpoch: -1,
       topics: null as null,
     }));
     const response = await cluster.reading.send(
       node,
-      (to) => cluster.kafka.offsetFetchV8.api.async(to, asked, false),
+      (connection) => cluster.kafka.offsetFetchV8.api.async(connection, requestedGroups, false),
     );
     for (const group of response.groups) {
       try {
-        yield [group.groupId, commitsIn(cluster, group)];
+        yield [group.groupId, commitsOfResponse(cluster, group)];
       } catch (error) {
         unlessDenied(error);
       }
@@ -75,34 +81,35 @@ export async function* readCommitsAt(
 }
 
 /**
- * Leaves out the commits for deleted topics. Kafka deletes commits with their topic, but a member that has not noticed
- * the deletion may commit to the next topic of that name. All other commits count, also those of other clients.
+ * Filters out the commits that were made for deleted topics. Kafka deletes commits with their topic, but a member that
+ * has not noticed the deletion may commit to a new topic of the same name. All other commits are kept, including those
+ * of other clients.
  */
 export function withoutStale(commits: readonly Commit[], deletedIds: readonly string[]): Commit[] {
   return commits.filter(({ metadata }) => !deletedIds.some((id) => isProgress(metadata, id)));
 }
 
-function commitsIn(
+function commitsOfResponse(
   { shared }: Cluster,
   { groupId, errorCode, topics }: offsetFetchV8.OffsetFetchResponseGroup,
 ): Commit[] {
-  const doing = `read the offsets of the group "${groupId}"`;
-  shared.check(errorCode, doing);
+  const action = `read the offsets of the group "${groupId}"`;
+  shared.check(errorCode, action);
   return topics.flatMap(({ name: topic, partitions }) =>
     partitions.map(({ partitionIndex: index, committedOffset, metadata, errorCode }) => {
-      shared.check(errorCode, doing);
+      shared.check(errorCode, action);
       return { topic, index, offset: Number(committedOffset), metadata: metadata ?? "" };
     })
   ).filter(({ offset }) => offset >= 0);
 }
 
-/** Commits offsets. The server refuses a member that has lost its partitions. */
+/** Commits offsets. The server rejects the commit of a member that has lost its partitions. */
 export async function writeCommits(
   cluster: Cluster,
   commits: readonly Commit[],
-  by: Committer,
+  committer: Committer,
 ): Promise<void> {
-  const { group, node, connections, member, generation } = by;
+  const { group, node, connections, member, generation } = committer;
   const request = Array.from(Map.groupBy(commits, ({ topic }) => topic), ([name, commits]) => ({
     name,
     partitions: commits.map(({ index, offset, metadata }) => ({
@@ -114,7 +121,8 @@ export async function writeCommits(
   }));
   const { topics } = await connections.send(
     node,
-    (to) => cluster.kafka.offsetCommitV8.api.async(to, group, generation, member, null, request),
+    (connection) =>
+      cluster.kafka.offsetCommitV8.api.async(connection, group, generation, member, null, request),
   );
   for (const { name, partitions } of topics) {
     for (const { errorCode } of partitions) {

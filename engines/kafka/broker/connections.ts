@@ -1,5 +1,5 @@
 /**
- * Requests to the nodes of a Kafka cluster, and their errors.
+ * Sends requests to the nodes of a Kafka cluster, and translates their errors.
  *
  * muon uses the connections and the protocol of `@platformatic/kafka`. `contributing/decisions.md` says why it does not use
  * the package's `Producer` and `Consumer`.
@@ -18,8 +18,12 @@ import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import type { KafkaAddress } from "./address.ts";
 import { Silence } from "./silence.ts";
 
-/** Its dependency reads a file beside its code, unless the bundler is told to take the variant that contains it. */
-const WITHOUT_WASM = "Kafka's client lacks the file native.wasm in this binary or bundle. For Bun, add " +
+/**
+ * The error message for a bundle that lacks `native.wasm`. A dependency of the Kafka package reads that file from
+ * beside its code, unless the bundler is configured to use the variant that embeds the file.
+ */
+const MISSING_WASM_MESSAGE =
+  "Kafka's client lacks the file native.wasm in this binary or bundle. For Bun, add " +
   '"paths": { "@platformatic/wasm-utils": ["./node_modules/@platformatic/wasm-utils/dist/bundled.js"] } to the ' +
   "compilerOptions of tsconfig.json, and build it again. For other bundlers, see docs/guides/single_file.md";
 
@@ -27,9 +31,9 @@ const WITHOUT_WASM = "Kafka's client lacks the file native.wasm in this binary o
 export type Kafka = typeof Package;
 
 /**
- * Loads the package.
+ * Loads the package `@platformatic/kafka`.
  *
- * @throws {PackageError} If it is not installed, or was bundled without its WebAssembly.
+ * @throws {PackageError} If the package is not installed, or was bundled without its WebAssembly file.
  */
 export function loadKafka(): Promise<Kafka> {
   return loadPackage<Kafka>("@platformatic/kafka", {
@@ -42,19 +46,27 @@ export function loadKafka(): Promise<Kafka> {
       }
     },
   }).catch(({ message, cause }: PackageError) => {
-    throw new PackageError(messageOf(cause).includes("native.wasm") ? WITHOUT_WASM : message, { cause });
+    throw new PackageError(messageOf(cause).includes("native.wasm") ? MISSING_WASM_MESSAGE : message, {
+      cause,
+    });
   });
 }
 
-/** How long a node may be silent, in ms. */
+/** How long a node may send nothing before a request fails, in ms. */
 export const TIMEOUT = 10_000;
-/** The library's own timeout, in ms. It is longer than that of any request. */
-const NEVER = 2 * 3_600_000;
-/** After how long an idle connection sends probes, in ms. A NAT forgets connections that stay idle for minutes. */
-const KEEP_ALIVE = 30_000;
+/**
+ * The request timeout that is passed to the package, in ms. It is longer than any of muon's own timeouts, so those
+ * expire first.
+ */
+const PACKAGE_REQUEST_TIMEOUT = 2 * 3_600_000;
+/**
+ * How long a connection may be idle before it sends TCP keep-alive probes, in ms. A NAT drops connections that stay
+ * idle for minutes.
+ */
+const KEEP_ALIVE_DELAY = 30_000;
 
-/** What to do about Kafka's errors. */
-const ADVICE: Readonly<Record<string, string>> = {
+/** The advice that is added to an error message, by Kafka's name of the error. */
+const ADVICE_BY_ERROR: Readonly<Record<string, string>> = {
   INVALID_SESSION_TIMEOUT:
     "--broker_lease must be within the server's group.min.session.timeout.ms and its maximum",
   MESSAGE_TOO_LARGE: "the record is larger than the topic allows: raise the topic's max.message.bytes",
@@ -62,30 +74,34 @@ const ADVICE: Readonly<Record<string, string>> = {
     "fewer replicas are in sync than min.insync.replicas demands: start the missing nodes, or give the topic more replicas",
 };
 
-/** On what an account lacks a right, by Kafka's error. */
-const RESOURCES: Readonly<Record<string, string>> = {
+/** The kind of resource on which the account lacks a permission, by Kafka's name of the error. */
+const DENIED_RESOURCE_BY_ERROR: Readonly<Record<string, string>> = {
   TOPIC_AUTHORIZATION_FAILED: "topic",
   GROUP_AUTHORIZATION_FAILED: "group",
 };
 
 /** A node of the cluster. */
 export interface Node {
-  /** Its name or IP address. */
+  /** The node's host name or IP address. */
   readonly host: string;
-  /** Its port. */
+  /** The node's port. */
   readonly port: number;
 }
 
-/** A failed request. */
+/** The error of a failed request to Kafka. */
 export class KafkaError extends EngineError {
-  /** Kafka's name of the error, such as `NOT_COORDINATOR`. `undefined`: the server has not responded. */
+  /** Kafka's name of the error, such as `NOT_COORDINATOR`. It is `undefined` if the server has not responded. */
   readonly kind: string | undefined;
-  /** The message without the servers. */
+  /** The error message without the addresses of the servers. */
   readonly reason: string;
 
-  constructor(failure: Failure, reason: string, about: { readonly servers: string; readonly kind?: string }) {
-    super(failure, reason, { engine: "Kafka", servers: about.servers });
-    this.kind = about.kind;
+  constructor(
+    failure: Failure,
+    reason: string,
+    details: { readonly servers: string; readonly kind?: string },
+  ) {
+    super(failure, reason, { engine: "Kafka", servers: details.servers });
+    this.kind = details.kind;
     this.reason = reason;
   }
 }
@@ -95,17 +111,17 @@ export function kindOf(error: unknown): string | undefined {
   return error instanceof KafkaError ? error.kind : undefined;
 }
 
-/** Whether the same request may succeed later. */
+/** Whether an error is transient, so that the same request may succeed later. */
 export function isPassing(error: unknown): boolean {
   return error instanceof KafkaError && error.failure === "unreachable";
 }
 
-/** Whether the server has refused a request because of a right, a quota or a rule. */
+/** Whether the server has refused a request because of a missing permission, a quota or a policy. */
 export function isRefusal(error: unknown): error is KafkaError {
   return error instanceof KafkaError && ["denied", "full", "refused"].includes(error.failure);
 }
 
-/** Handles a rejection: returns `undefined` if the account lacks the right. */
+/** A `catch` handler that returns `undefined` if the account lacks a permission, and rethrows all other errors. */
 export function unlessDenied(error: unknown): undefined {
   if (error instanceof KafkaError && error.failure === "denied") return undefined;
   throw error;
@@ -113,48 +129,54 @@ export function unlessDenied(error: unknown): undefined {
 
 /** Options of {@link Connections}. */
 export interface ConnectionsOptions {
-  /** The package. */
+  /** The loaded package `@platformatic/kafka`. */
   readonly kafka: Kafka;
-  /** The cluster. */
+  /** The parsed address of the cluster. */
   readonly address: KafkaAddress;
-  /** Certificates. */
+  /** The TLS certificates. */
   readonly tls: DialTlsOptions | undefined;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
   /** Kafka's `client.id`, by which operators set quotas. */
   readonly clientId: string;
   /** Returns an access token, for `?mechanism=oauthbearer`. */
   readonly token: (() => string | Promise<string>) | undefined;
-  /** Called when a node makes this client wait for so many ms because of a quota. */
+  /** Called when a node throttles this client because of a quota, with the length of the pause in ms. */
   readonly throttled: (ms: number) => void;
 }
 
-/** One connection to each node. A node answers them in order, so requests that wait need connections of their own. */
+/**
+ * A pool with one connection to each node. A node responds to the requests of a connection in order, so a request that
+ * waits on the server needs a separate pool.
+ */
 export class Connections {
   readonly #options: ConnectionsOptions;
   readonly #pool: Package.ConnectionPool;
-  readonly #silences = new WeakMap<Package.Connection, Silence>();
-  /** The errors of sockets, such as alerts of TLS. The package tells a request only that its connection has closed. */
-  readonly #errors = new WeakMap<Package.Connection, Error>();
+  readonly #silenceMonitors = new WeakMap<Package.Connection, Silence>();
+  /**
+   * The socket error of each connection, such as a TLS alert. It is recorded here because the package reports to a
+   * request only that its connection has closed.
+   */
+  readonly #socketErrors = new WeakMap<Package.Connection, Error>();
   /** Whether any node has ever responded. */
-  #reached = false;
+  #hasReachedCluster = false;
 
   constructor(options: ConnectionsOptions) {
     const { kafka, clientId, address: { secure }, tls } = options;
     this.#options = options;
-    const sasl = this.#sasl();
+    const sasl = this.#saslOptions();
     this.#pool = new kafka.ConnectionPool(clientId, {
-      requestTimeout: NEVER,
+      requestTimeout: PACKAGE_REQUEST_TIMEOUT,
       ...secure && { tls: withCertificates({}, (part) => tls?.[part]) },
       ...sasl && { sasl },
     });
   }
 
   /**
-   * Sends a request. The response may have error codes: see {@link check}.
+   * Sends a request. The response may contain error codes, which the caller must pass to {@link check}.
    *
-   * @param options `bytes`: the size of a request that may take long to arrive.
-   * @throws {KafkaError} If the node is silent for `timeout` ms.
+   * @param options `bytes` is the size of a large request. It extends the timeout, because the upload may take long.
+   * @throws {KafkaError} If the node sends nothing for `timeout` ms.
    */
   async send<T>(
     node: Node,
@@ -162,32 +184,36 @@ export class Connections {
     { timeout = TIMEOUT, bytes = 0 }: { readonly timeout?: number; readonly bytes?: number } = {},
   ): Promise<T> {
     const connection = await this.#connect(node);
-    const silence = this.#silenceOf(connection);
-    const expired = Promise.withResolvers<never>();
-    using _watch = silence.watch({ timeout, bytes }, () => {
-      expired.reject(this.#silent(node, timeout));
+    const monitor = this.#silenceMonitorOf(connection);
+    const timedOut = Promise.withResolvers<never>();
+    using _watch = monitor.watch({ timeout, bytes }, () => {
+      timedOut.reject(this.#timeoutError(node, timeout));
       connection.socket.destroy();
     });
-    const response = await Promise.race([request(connection), expired.promise]).catch((error) => {
-      // The package throws if a response has an error code.
+    const response = await Promise.race([request(connection), timedOut.promise]).catch((error) => {
+      // The package throws if a response has an error code. Return that response, so that the caller can check the
+      // code.
       if (error.response !== undefined) return error.response as T;
-      throw this.#explain(this.#errors.get(connection) ?? error, node);
+      throw this.#toKafkaError(this.#socketErrors.get(connection) ?? error, node);
     });
-    this.#reached = true;
+    this.#hasReachedCluster = true;
     const { throttleTimeMs = 0 } = response as { readonly throttleTimeMs?: number };
     if (throttleTimeMs > 0) {
-      silence.throttled(throttleTimeMs);
+      monitor.throttled(throttleTimeMs);
       this.#options.throttled(throttleTimeMs);
     }
     return response;
   }
 
-  /** @throws {KafkaError} If a quota keeps a node from reading a request before a time of the monotonic clock. */
-  checkQuota(node: Node, until: number): void {
+  /**
+   * @throws {KafkaError} If the node throttles this client, because of a quota, until after `deadline` on the monotonic
+   *   clock.
+   */
+  checkQuota(node: Node, deadline: number): void {
     const { clock, clientId } = this.#options;
     const connection = this.#pool.getEstablishedConnection(node);
-    const silence = connection && this.#silences.get(connection);
-    if (silence === undefined || silence.throttledUntil <= Math.max(until, clock.now())) return;
+    const monitor = connection && this.#silenceMonitors.get(connection);
+    if (monitor === undefined || monitor.throttledUntil <= Math.max(deadline, clock.now())) return;
     throw this.error(
       "full",
       `the client "${clientId}" is over its quota: write less, or raise its producer_byte_rate`,
@@ -195,15 +221,16 @@ export class Connections {
   }
 
   /**
-   * Checks an error code of a response.
+   * Throws if an error code in a response reports a failure.
    *
-   * @param doing Completes "cannot …".
-   * @param about `detail`: the server's own words. `right`: what the request needs on its topic or group.
+   * @param action The attempted action. It completes the error message "cannot …".
+   * @param options `detail` is the server's own error message. `right` is the permission that the request needs on its
+   *   topic or group.
    * @throws {KafkaError} Unless the code is 0.
    */
   check(
     code: number,
-    doing: string,
+    action: string,
     { detail, right = "Read" }: { readonly detail?: string | null; readonly right?: string } = {},
   ): void {
     if (code === 0) return;
@@ -211,10 +238,15 @@ export class Connections {
     const { id: kind, message, canRetry } = protocolErrors[protocolErrorsCodesById[code] ?? ""] ??
       { id: `error ${code}`, message: "unknown to this client", canRetry: false };
     const failure = kind.endsWith("AUTHORIZATION_FAILED") ? "denied" : canRetry ? "unreachable" : "refused";
-    const resource = RESOURCES[kind];
-    const advice = resource === undefined ? ADVICE[kind] : `grant this account ${right} on the ${resource}`;
-    const why = advice ?? (detail || message).replace(/\.$/, "");
-    throw new KafkaError(failure, `cannot ${doing}: ${why} (${kind})`, { servers: address.text, kind });
+    const resource = DENIED_RESOURCE_BY_ERROR[kind];
+    const advice = resource === undefined
+      ? ADVICE_BY_ERROR[kind]
+      : `grant this account ${right} on the ${resource}`;
+    const explanation = advice ?? (detail || message).replace(/\.$/, "");
+    throw new KafkaError(failure, `cannot ${action}: ${explanation} (${kind})`, {
+      servers: address.text,
+      kind,
+    });
   }
 
   /** Creates an error that names the cluster. */
@@ -222,7 +254,7 @@ export class Connections {
     return new KafkaError(failure, reason, { servers: this.#options.address.text });
   }
 
-  /** Closes all connections at once. Open requests fail. */
+  /** Closes all connections immediately. Pending requests fail. */
   close(): void {
     const sockets = Array.from(this.#pool, ([, connection]) => connection.socket);
     this.#pool.close(() => {});
@@ -230,42 +262,49 @@ export class Connections {
   }
 
   async #connect(node: Node): Promise<Package.Connection> {
-    const known = this.#pool.getEstablishedConnection(node);
-    if (known?.isConnected()) return known;
-    const expired = Promise.withResolvers<never>();
-    const timer = this.#options.clock.after(TIMEOUT, () => expired.reject(this.#silent(node, TIMEOUT)));
+    const existing = this.#pool.getEstablishedConnection(node);
+    if (existing?.isConnected()) return existing;
+    const timedOut = Promise.withResolvers<never>();
+    const timer = this.#options.clock.after(
+      TIMEOUT,
+      () => timedOut.reject(this.#timeoutError(node, TIMEOUT)),
+    );
     try {
-      return await Promise.race([this.#pool.get(node), expired.promise]);
+      return await Promise.race([this.#pool.get(node), timedOut.promise]);
     } catch (error) {
-      throw this.#explain(error, node);
+      throw this.#toKafkaError(error, node);
     } finally {
       timer.cancel();
     }
   }
 
-  /** Begins to observe a connection at its first request. */
-  #silenceOf(connection: Package.Connection): Silence {
-    const known = this.#silences.get(connection);
-    if (known !== undefined) return known;
-    const silence = new Silence(this.#options.clock);
-    this.#silences.set(connection, silence);
-    connection.once("error", (error) => this.#errors.set(connection, error));
-    connection.socket.on("data", () => silence.heard()).setKeepAlive(true, KEEP_ALIVE);
-    return silence;
+  /**
+   * Returns the silence monitor of a connection. At the connection's first request, it creates the monitor and starts
+   * listening to the socket.
+   */
+  #silenceMonitorOf(connection: Package.Connection): Silence {
+    const existing = this.#silenceMonitors.get(connection);
+    if (existing !== undefined) return existing;
+    const monitor = new Silence(this.#options.clock);
+    this.#silenceMonitors.set(connection, monitor);
+    connection.once("error", (error) => this.#socketErrors.set(connection, error));
+    connection.socket.on("data", () => monitor.heard()).setKeepAlive(true, KEEP_ALIVE_DELAY);
+    return monitor;
   }
 
-  #silent(node: Node, timeout: number): KafkaError {
+  #timeoutError(node: Node, timeout: number): KafkaError {
     return this.error("unreachable", `${hostAndPort(node)} has not responded for ${timeout / 1_000} s`);
   }
 
-  #sasl(): Package.SASLOptions | undefined {
+  #saslOptions(): Package.SASLOptions | undefined {
     const { address: { login }, token } = this.#options;
     if (login?.mechanism !== "OAUTHBEARER") return login;
     return {
       mechanism: login.mechanism,
       token: token!,
       oauthBearerExtensions: login.extensions,
-      // Kafka refuses a token with a text in place of an error code (RFC 7628, section 3.2.2).
+      // Treat any text in the response as a refusal, because Kafka refuses a token with a text instead of an error code
+      // (RFC 7628, section 3.2.2).
       authBytesValidator: (refusal, done) => {
         if (refusal.length === 0) done(null, refusal);
         else done(this.error("login", `the access token was refused: ${refusal}`));
@@ -273,23 +312,23 @@ export class Connections {
     };
   }
 
-  #explain(error: unknown, node: Node): KafkaError {
+  #toKafkaError(error: unknown, node: Node): KafkaError {
     const { login, secure } = this.#options.address;
-    const chain: unknown[] = [];
+    const causes: unknown[] = [];
     for (
-      let at = error;
-      at !== undefined && chain.length < 8;
-      at = Object(at).cause ?? Object(at).errors?.[0]
+      let current = error;
+      current !== undefined && causes.length < 8;
+      current = Object(current).cause ?? Object(current).errors?.[0]
     ) {
-      chain.push(at);
+      causes.push(current);
     }
-    const explained = chain.find((cause) => cause instanceof KafkaError);
-    if (explained !== undefined) return explained;
-    const reason = messageOf(chain.at(-1)).replace(/\.$/, "");
-    const closed = /closed|ECONNRESET|EPIPE|disconnected/i.test(reason);
+    const kafkaError = causes.find((cause) => cause instanceof KafkaError);
+    if (kafkaError !== undefined) return kafkaError;
+    const reason = messageOf(causes.at(-1)).replace(/\.$/, "");
+    const wasClosed = /closed|ECONNRESET|EPIPE|disconnected/i.test(reason);
     if (
-      login !== undefined && !closed &&
-      chain.some((one) => /SASL/.test(`${Object(one).apiId} ${messageOf(one)}`))
+      login !== undefined && !wasClosed &&
+      causes.some((cause) => /SASL/.test(`${Object(cause).apiId} ${messageOf(cause)}`))
     ) {
       const user = "username" in login ? ` of "${login.username}"` : "";
       return this.error("login", `the login${user} with ?mechanism=${login.mechanism} failed: ${reason}`);
@@ -297,8 +336,9 @@ export class Connections {
     if (/certificate|requires TLS/i.test(reason)) {
       return this.error("refused", `${hostAndPort(node)}: ${reason}${secure ? "" : ": use kafkas://"}`);
     }
-    // Kafka closes the connection without a word if it expects another protocol.
-    const hint = closed && !this.#reached
+    // Add a hint if no node has ever responded, because Kafka closes the connection without an error message if it
+    // expects another protocol.
+    const hint = wasClosed && !this.#hasReachedCluster
       ? ". Check whether it expects TLS (kafkas://), a client certificate or a login, whether it limits connections, and that it is Kafka 3.5 or later"
       : "";
     return this.error("unreachable", `no connection to ${hostAndPort(node)}: ${reason}${hint}`);

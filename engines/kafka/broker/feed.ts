@@ -1,5 +1,5 @@
 /**
- * Fetches records for the partitions of a subscription that have room, from all their leaders at once.
+ * Fetches records for a subscription's partitions that have free capacity, from all their leaders in parallel.
  *
  * @module
  */
@@ -14,69 +14,73 @@ import { TOLERANCE } from "./group.ts";
 import type { Partition } from "./partition.ts";
 import { fetchFrom, isOutOfRange } from "./records.ts";
 
-/** How long the server holds a fetch that finds nothing, in ms. Briefly if another partition may want more meanwhile. */
-const [WAIT, BRIEFLY] = [500, 20];
+/**
+ * How long the server keeps a fetch open while it has no records, in ms. The short wait is used if another partition of
+ * the same leader may need records in the meantime.
+ */
+const [FETCH_WAIT, SHORT_FETCH_WAIT] = [500, 20];
 
 /**
- * While the events of a subscription take more memory than this, in bytes, each partition gets only its share of that amount.
- * So a single partition can use much, and events that wait in some partitions never stop the others.
+ * The memory budget for the events of a subscription, in bytes. While the events exceed the budget, each partition is
+ * limited to an equal share of it. So a single partition can use much memory, and events that wait in some partitions
+ * never block the other partitions.
  */
-const BUDGET = 33_554_432;
+const MEMORY_BUDGET = 33_554_432;
 
 /** Options of {@link Feed}. */
 export interface FeedOptions {
-  /** Returns the partitions. */
+  /** Returns the partitions that the subscription reads at the moment. */
   readonly partitions: () => readonly Partition[];
   /** Called when records have arrived, or `problem` has changed. */
   readonly notify: () => void;
-  /** Called when the topic of a partition is gone. */
+  /** Called when the topic of a partition has been deleted or replaced. */
   readonly replaced: () => void;
   /** Topic and queue, for the log. */
   readonly about: { readonly topic: string; readonly queue: string | undefined };
 }
 
-/** Failures of a partition in a row. */
-interface Failing {
+/** The consecutive fetch failures of one partition. */
+interface FailureStreak {
   readonly since: number;
   readonly count: number;
   readonly error: Error;
 }
 
-/** Keeps one fetch open at each leader. */
+/** Fetches records for a subscription's partitions. It keeps one fetch open at each leader. */
 export class Feed {
   readonly #cluster: Cluster;
   readonly #options: FeedOptions;
-  readonly #wanted: Changes;
-  readonly #stop = new AbortController();
+  readonly #wakeups: Changes;
+  readonly #stopController = new AbortController();
   /** The partitions that are being fetched, by leader. */
-  readonly #open = new Map<string, readonly Partition[]>();
-  readonly #failing = new WeakMap<Partition, Failing>();
+  readonly #openFetches = new Map<string, readonly Partition[]>();
+  readonly #failureStreaks = new WeakMap<Partition, FailureStreak>();
   #connections: Connections;
-  #turn = 0;
+  #rotation = 0;
 
   constructor(cluster: Cluster, options: FeedOptions) {
     this.#cluster = cluster;
     this.#options = options;
-    this.#wanted = new Changes(cluster.clock, WAIT);
+    this.#wakeups = new Changes(cluster.clock, FETCH_WAIT);
     this.#connections = cluster.connect();
     void this.#run();
   }
 
-  /** Why a partition cannot be read. */
+  /** The error that prevents a partition from being read, if the error is permanent or has lasted too long. */
   get problem(): Error | undefined {
     const now = this.#cluster.clock.now();
-    return this.#options.partitions().map((partition) => this.#failing.get(partition))
-      .find((failing) => failing && (!isPassing(failing.error) || now - failing.since > TOLERANCE))?.error;
+    return this.#options.partitions().map((partition) => this.#failureStreaks.get(partition))
+      .find((streak) => streak && (!isPassing(streak.error) || now - streak.since > TOLERANCE))?.error;
   }
 
-  /** Call this when a partition may have got room. */
+  /** Wakes the fetch loop. Call it when a partition may have capacity for more records. */
   wake(): void {
-    this.#wanted.wake();
+    this.#wakeups.wake();
   }
 
-  /** Ends the fetches that wait, so that new partitions are read at once. */
+  /** Cancels the open fetches, so that newly assigned partitions are read immediately. */
   restart(): void {
-    if (this.#stop.signal.aborted) return;
+    if (this.#stopController.signal.aborted) return;
     this.#connections.close();
     this.#connections = this.#cluster.connect();
     this.wake();
@@ -84,52 +88,61 @@ export class Feed {
 
   /** Stops fetching. */
   close(): void {
-    this.#stop.abort();
-    this.#wanted.close();
+    this.#stopController.abort();
+    this.#wakeups.close();
     this.#connections.close();
   }
 
   async #run(): Promise<void> {
-    while (!this.#stop.signal.aborted) {
-      const seen = this.#wanted.count;
-      this.#unpack();
-      const led = await this.#leaders();
-      const fetching = new Set([...this.#open.values()].flat());
-      for (const [key, all] of Map.groupBy(led, ({ leader }) => hostAndPort(leader))) {
-        if (this.#open.has(key)) continue;
-        const hungry = all.map(({ partition }) => partition).filter((one) =>
-          one.hungry && one.more === undefined && !fetching.has(one)
+    while (!this.#stopController.signal.aborted) {
+      const seenWakeupCount = this.#wakeups.count;
+      this.#decodeFetchedBatches();
+      const partitionsWithLeader = await this.#findLeaders();
+      const fetching = new Set([...this.#openFetches.values()].flat());
+      for (
+        const [leaderAddress, leaderPartitions] of Map.groupBy(
+          partitionsWithLeader,
+          ({ leader }) => hostAndPort(leader),
+        )
+      ) {
+        if (this.#openFetches.has(leaderAddress)) continue;
+        const toFetch = leaderPartitions.map(({ partition }) => partition).filter((partition) =>
+          partition.hungry && partition.more === undefined && !fetching.has(partition)
         );
-        if (hungry.length === 0) continue;
-        // The server fills its response from the first partition on.
-        hungry.push(...hungry.splice(0, this.#turn++ % hungry.length));
-        this.#open.set(key, hungry);
-        void this.#fetch(hungry, all[0]!.leader, hungry.length < all.length ? BRIEFLY : WAIT).finally(() => {
-          this.#open.delete(key);
+        if (toFetch.length === 0) continue;
+        // Rotate the order of the partitions, because the server fills its response starting with the first partition.
+        toFetch.push(...toFetch.splice(0, this.#rotation++ % toFetch.length));
+        this.#openFetches.set(leaderAddress, toFetch);
+        void this.#fetch(
+          toFetch,
+          leaderPartitions[0]!.leader,
+          toFetch.length < leaderPartitions.length ? SHORT_FETCH_WAIT : FETCH_WAIT,
+        ).finally(() => {
+          this.#openFetches.delete(leaderAddress);
           this.wake();
         });
       }
-      await this.#wanted.after(seen);
+      await this.#wakeups.after(seenWakeupCount);
     }
   }
 
-  /** Unpacks what was fetched for the partitions that have room. */
-  #unpack(): void {
+  /** Decodes further batches that are already fetched, for the partitions that have free capacity. */
+  #decodeFetchedBatches(): void {
     const partitions = this.#options.partitions();
     let memory = partitions.reduce((sum, partition) => sum + partition.memory, 0);
     let hasAdded = false;
     for (const partition of partitions) {
-      partition.share = memory < BUDGET ? Infinity : BUDGET / partitions.length;
-      const { more, memory: before } = partition;
+      partition.share = memory < MEMORY_BUDGET ? Infinity : MEMORY_BUDGET / partitions.length;
+      const { more, memory: memoryBefore } = partition;
       if (more === undefined || !partition.hungry) continue;
-      // After a failure, the next fetch begins at the damaged batch, and reports it.
+      // Clear `more` first. If decoding fails, the next fetch then begins at the damaged batch and reports the error.
       partition.more = undefined;
       try {
         partition.add(more());
       } catch (error) {
-        this.#fail(partition, error as Error);
+        this.#recordFailure(partition, error as Error);
       }
-      memory += partition.memory - before;
+      memory += partition.memory - memoryBefore;
       hasAdded = true;
     }
     if (!hasAdded) return;
@@ -137,73 +150,79 @@ export class Feed {
     this.wake();
   }
 
-  async #leaders(): Promise<{ readonly partition: Partition; readonly leader: Node }[]> {
-    const led = [];
+  async #findLeaders(): Promise<{ readonly partition: Partition; readonly leader: Node }[]> {
+    const partitionsWithLeader = [];
     for (const [name, partitions] of Map.groupBy(this.#options.partitions(), ({ topic }) => topic.name)) {
       const topic = await this.#cluster.find(name).catch((error: Error) => error);
       for (const partition of partitions) {
         try {
           if (isError(topic)) throw topic;
           if (topic?.id !== partition.topic.id) this.#options.replaced();
-          else led.push({ partition, leader: this.#cluster.leaderOf(topic, partition.index) });
+          else {partitionsWithLeader.push({
+              partition,
+              leader: this.#cluster.leaderOf(topic, partition.index),
+            });}
         } catch (error) {
-          this.#fail(partition, error as Error);
+          this.#recordFailure(partition, error as Error);
         }
       }
     }
-    return led;
+    return partitionsWithLeader;
   }
 
   async #fetch(partitions: readonly Partition[], leader: Node, wait: number): Promise<void> {
     const connections = this.#connections;
-    const { signal } = this.#stop;
+    const { signal } = this.#stopController;
     const results = await fetchFrom(this.#cluster, partitions, { leader, wait, connections });
     if (connections !== this.#connections || signal.aborted) return;
-    let [failures, records] = [0, 0];
+    let [failureCount, recordCount] = [0, 0];
     for (const [i, result] of results.entries()) {
       const partition = partitions[i]!;
       try {
-        if (isOutOfRange(result)) await this.#recover(partition);
+        if (isOutOfRange(result)) await this.#recoverFromOutOfRange(partition);
         else if (isError(result)) throw result;
         else {
           partition.add(result);
-          records += result.records.length;
+          recordCount += result.records.length;
         }
-        this.#failing.delete(partition);
+        this.#failureStreaks.delete(partition);
       } catch (error) {
-        failures = Math.max(failures, this.#fail(partition, error as Error));
+        failureCount = Math.max(failureCount, this.#recordFailure(partition, error as Error));
       }
     }
     this.#options.notify();
-    if (failures === 0 || records > 0) return;
-    await sleep(this.#cluster.clock, pauseAfter(failures), { signal }).catch(() => {});
+    if (failureCount === 0 || recordCount > 0) return;
+    await sleep(this.#cluster.clock, pauseAfter(failureCount), { signal }).catch(() => {});
   }
 
-  #fail(partition: Partition, error: Error): number {
-    const { since = this.#cluster.clock.now(), count = 0 } = this.#failing.get(partition) ?? {};
-    this.#failing.set(partition, { since, count: count + 1, error });
+  #recordFailure(partition: Partition, error: Error): number {
+    const { since = this.#cluster.clock.now(), count = 0 } = this.#failureStreaks.get(partition) ?? {};
+    this.#failureStreaks.set(partition, { since, count: count + 1, error });
     return count + 1;
   }
 
-  /** Goes on with the oldest event that the partition has, and says so. */
-  async #recover(partition: Partition): Promise<void> {
+  /** Recovers from an offset that is out of range: continues with the partition's oldest event, and logs an error. */
+  async #recoverFromOutOfRange(partition: Partition): Promise<void> {
     const { index, next } = partition;
     const topic: Topic | undefined = await this.#cluster.find(partition.topic.name);
     if (topic?.id !== partition.topic.id) return;
-    const first = (await this.#cluster.offsets(topic, "first"))[index]!;
-    const about = { ...this.#options.about, partition: index, offset: next };
-    if (first > next) {
+    const firstOffset = (await this.#cluster.offsets(topic, "first"))[index]!;
+    const logFields = { ...this.#options.about, partition: index, offset: next };
+    if (firstOffset > next) {
       this.#cluster.log.error(
         "Kafka has deleted events before they were handled: raise the topic's retention",
         {
-          ...about,
-          events: first - next,
+          ...logFields,
+          events: firstOffset - next,
         },
       );
-      return partition.add({ records: [], next: first });
+      return partition.add({ records: [], next: firstOffset });
     }
     if ((await this.#cluster.offsets(topic, "end"))[index]! >= next) return;
-    this.#cluster.log.error("Kafka has lost the end of a partition: its events are delivered again", about);
-    partition.rewind(first);
+    this.#cluster.log.error(
+      "Kafka has lost the end of a partition: its events are delivered again",
+      logFields,
+    );
+    partition.rewind(firstOffset);
   }
 }

@@ -1,7 +1,9 @@
 /**
- * A member of a consumer group: it joins, sends heartbeats and commits, one after the other.
+ * A member of a Kafka consumer group. One loop joins the group, sends heartbeats and commits offsets, one request at a
+ * time.
  *
- * A partition moves only while none of its handlers runs, so a rebalance interrupts and repeats nothing.
+ * A partition moves to another member only while none of its handlers is running, so a rebalance neither interrupts nor
+ * repeats an event.
  *
  * @module
  */
@@ -18,24 +20,37 @@ import { Partition } from "./partition.ts";
 import { isCutOff, isProgress, readProgress } from "./progress.ts";
 import { type LateSuccess, leaveGroup, rebalance, type Seat } from "./rebalance.ts";
 
-/** How long results may wait for a commit that is needed anyway, in ms. */
-const LINGER = 20;
-/** How long requests may fail before that is a problem, in ms. */
+/**
+ * How long the results of handlers may wait before they are committed, in ms. A commit that is needed anyway during
+ * that time includes them.
+ */
+const COMMIT_LINGER = 20;
+/** How long requests may keep failing with transient errors before the subscription reports a problem, in ms. */
 export const TOLERANCE = 3_000;
-/** Pause between the tries to join a group that other clients use, in ms. */
-const OCCUPIED = 1_000;
-/** Most late successes that are passed on. */
-const LATE = 1_024;
-/** Errors that ask a member to join. */
-const REJOIN = /^(REBALANCE_IN_PROGRESS|ILLEGAL_GENERATION|MEMBER_ID_REQUIRED|UNKNOWN_MEMBER_ID)$/;
+/** The delay between attempts to join a group that other clients are using, in ms. */
+const OCCUPIED_GROUP_RETRY_DELAY = 1_000;
+/**
+ * The maximum number of late successes that a member reports in a rebalance. A late success is an event that was
+ * handled although the member had lost its partition.
+ */
+const MAX_LATE_SUCCESSES = 1_024;
+/** Matches the errors after which a member must join the group again. */
+const REJOIN_ERROR_PATTERN =
+  /^(REBALANCE_IN_PROGRESS|ILLEGAL_GENERATION|MEMBER_ID_REQUIRED|UNKNOWN_MEMBER_ID)$/;
 
 /** Options of {@link GroupMember}. */
 export interface GroupOptions {
-  /** The group. */
+  /** The name of the consumer group. */
   readonly group: string;
-  /** The topics of the queue. The first has its events. */
+  /**
+   * The Kafka topics that the queue reads. The first topic has the events, and the second, if any, has redriven dead
+   * letters.
+   */
   readonly topics: readonly Topic[];
-  /** Where the partitions of the first topic begin if they have no commit. Others begin with their oldest event. */
+  /**
+   * The start offset of each partition of the first topic, used if the partition has no commit. Partitions of other
+   * topics begin with their oldest event.
+   */
   readonly start: readonly number[];
   /** The ids of deleted topics that had the name of the first topic. */
   readonly deletedIds: readonly string[];
@@ -43,70 +58,76 @@ export interface GroupOptions {
   readonly committed: () => void;
   /** The session timeout, in ms. */
   readonly lease: number;
-  /** Called when partitions, `paused` or `problem` have changed. */
+  /** Called when `partitions`, `paused` or `problem` has changed. */
   readonly notify: () => void;
 }
 
-/** The {@link Owner} of a queue's partitions. */
+/** The {@link Owner} of a queue's partitions, which gets them by joining a consumer group. */
 export class GroupMember implements Owner {
   partitions: readonly Partition[] = [];
   paused = true;
   problem: Error | undefined;
   readonly #cluster: Cluster;
   readonly #options: GroupOptions;
-  readonly #seat: Seat;
-  readonly #work: Changes;
-  readonly #others: OtherClients;
+  readonly #membership: Seat;
+  readonly #wakeups: Changes;
+  readonly #otherClients: OtherClients;
   readonly #deletedIds: string[];
-  /** Pause between heartbeats, in ms. Their responses announce a rebalance. */
-  readonly #pulse: number;
-  readonly #stop = new AbortController();
+  /** The interval between heartbeats, in ms. The response to a heartbeat announces a rebalance. */
+  readonly #heartbeatInterval: number;
+  readonly #stopController = new AbortController();
   readonly #loop: Promise<void>;
   #topics: readonly Topic[];
-  #node: Node | undefined;
+  #coordinator: Node | undefined;
   #generation = -1;
   #mustJoin = true;
-  #draining = false;
-  #toldDraining = false;
-  #nextBeat = 0;
-  /** When the last heartbeat that was accepted was sent. */
-  #lastBeat = -Infinity;
-  #commitBy = Infinity;
-  #waiting: PromiseWithResolvers<void>[] = [];
-  /** Successes that are not committed. They become late if the partitions are lost. */
-  #unsaved: LateSuccess[] = [];
-  #late: LateSuccess[] = [];
+  #isDraining = false;
+  #hasReportedDraining = false;
+  #nextHeartbeatAt = 0;
+  /** When the last accepted heartbeat was sent, on the monotonic clock. */
+  #lastHeartbeatAt = -Infinity;
+  #commitDeadline = Infinity;
+  #commitWaiters: PromiseWithResolvers<void>[] = [];
+  /**
+   * Events that were handled successfully but are not committed yet. If the member loses their partitions, it reports
+   * them to the new owners as late successes.
+   */
+  #uncommittedSuccesses: LateSuccess[] = [];
+  #lateSuccesses: LateSuccess[] = [];
 
   constructor(cluster: Cluster, options: GroupOptions) {
     const { group, lease, topics } = options;
     this.#cluster = cluster;
     this.#options = options;
     this.#topics = topics;
-    this.#seat = { group, lease, connections: cluster.connect(), member: "" };
-    this.#others = new OtherClients(cluster, this.#seat, topics[0]!.name);
+    this.#membership = { group, lease, connections: cluster.connect(), member: "" };
+    this.#otherClients = new OtherClients(cluster, this.#membership, topics[0]!.name);
     this.#deletedIds = [...options.deletedIds];
-    this.#pulse = Math.min(500, lease / 10);
-    this.#work = new Changes(cluster.clock, this.#pulse);
+    this.#heartbeatInterval = Math.min(500, lease / 10);
+    this.#wakeups = new Changes(cluster.clock, this.#heartbeatInterval);
     this.#loop = this.#run();
     cluster.closed.addEventListener("abort", this.close);
   }
 
   get certain(): boolean {
-    return !this.#mustJoin && this.#cluster.clock.now() - this.#lastBeat < this.#seat.lease / 2;
+    return !this.#mustJoin && this.#cluster.clock.now() - this.#lastHeartbeatAt < this.#membership.lease / 2;
   }
 
   get warnings(): readonly string[] {
-    return this.#others.warnings;
+    return this.#otherClients.warnings;
   }
 
-  /** Resolves when it has joined and has committed where new partitions begin, or when it waits for other clients. */
+  /**
+   * Resolves when the member has joined the group and has committed the start offsets of new partitions. Also resolves
+   * if the member must wait for other clients to leave the group.
+   */
   async ready(): Promise<void> {
     const { clock } = this.#cluster;
-    for (const until = clock.now() + PATIENCE;;) {
+    for (const deadline = clock.now() + PATIENCE;;) {
       try {
         return await this.save();
       } catch (error) {
-        if (!isPassing(error) || clock.now() > until) throw error;
+        if (!isPassing(error) || clock.now() > deadline) throw error;
       }
     }
   }
@@ -117,114 +138,120 @@ export class GroupMember implements Owner {
     }
     this.#topics = topics;
     this.#mustJoin = true;
-    this.#work.wake();
+    this.#wakeups.wake();
   }
 
   save(): Promise<void> {
     const saved = Promise.withResolvers<void>();
-    if (this.#stop.signal.aborted) return Promise.resolve();
-    this.#waiting.push(saved);
-    this.#commitBy = 0;
-    this.#work.wake();
+    if (this.#stopController.signal.aborted) return Promise.resolve();
+    this.#commitWaiters.push(saved);
+    this.#commitDeadline = 0;
+    this.#wakeups.wake();
     return saved.promise;
   }
 
   changed(handled?: { readonly partition: Partition; readonly offset: number }): void {
     if (handled !== undefined) {
       const { partition: { topic, index, lost }, offset } = handled;
-      (lost ? this.#late : this.#unsaved).push([topic.id, index, offset]);
+      (lost ? this.#lateSuccesses : this.#uncommittedSuccesses).push([topic.id, index, offset]);
     }
-    if (this.#commitBy !== Infinity) return;
-    this.#commitBy = this.#cluster.clock.now() + LINGER;
-    this.#work.wake();
+    if (this.#commitDeadline !== Infinity) return;
+    this.#commitDeadline = this.#cluster.clock.now() + COMMIT_LINGER;
+    this.#wakeups.wake();
   }
 
   drain(): void {
-    this.#draining = true;
+    this.#isDraining = true;
   }
 
   async leave(): Promise<void> {
-    this.#draining = true;
+    this.#isDraining = true;
     for (const partition of this.partitions) partition.unclaim();
     try {
-      if (this.partitions.some(({ dirty }) => dirty) || this.#unsaved.length > 0) await this.save();
+      if (this.partitions.some(({ dirty }) => dirty) || this.#uncommittedSuccesses.length > 0) {
+        await this.save();
+      }
     } finally {
       this.close();
       await this.#loop;
     }
-    if (this.#seat.member === "") return;
+    if (this.#membership.member === "") return;
     await leaveGroup(
       this.#cluster,
-      this.#seat,
-      this.#node ?? await this.#cluster.coordinator(this.#seat.group),
+      this.#membership,
+      this.#coordinator ?? await this.#cluster.coordinator(this.#membership.group),
     );
   }
 
-  /** Stops without a word to the server. */
+  /** Stops the member without notifying the server. */
   readonly close = (): void => {
     this.#cluster.closed.removeEventListener("abort", this.close);
-    this.#stop.abort();
-    this.#work.close();
-    this.#seat.connections.close();
+    this.#stopController.abort();
+    this.#wakeups.close();
+    this.#membership.connections.close();
   };
 
   async #run(): Promise<void> {
     const { clock } = this.#cluster;
-    const { signal } = this.#stop;
-    let [failed, since] = [0, 0];
+    const { signal } = this.#stopController;
+    let [failureCount, failingSince] = [0, 0];
     while (!signal.aborted) {
-      const seen = this.#work.count;
-      const within = this.#mustJoin ? 0 : Math.min(this.#nextBeat, this.#commitBy) - clock.now();
-      if (within > 0) {
-        await this.#work.after(seen, { within });
+      const seenWakeupCount = this.#wakeups.count;
+      const waitTime = this.#mustJoin
+        ? 0
+        : Math.min(this.#nextHeartbeatAt, this.#commitDeadline) - clock.now();
+      if (waitTime > 0) {
+        await this.#wakeups.after(seenWakeupCount, { within: waitTime });
         continue;
       }
       try {
-        await this.#step(this.#node ??= await this.#cluster.coordinator(this.#seat.group));
-        failed = 0;
+        await this.#sendNextRequest(
+          this.#coordinator ??= await this.#cluster.coordinator(this.#membership.group),
+        );
+        failureCount = 0;
         this.problem = undefined;
       } catch (error) {
         if (signal.aborted) break;
-        if (REJOIN.test(kindOf(error) ?? "")) {
-          if (kindOf(error) === "UNKNOWN_MEMBER_ID") this.#lose();
+        if (REJOIN_ERROR_PATTERN.test(kindOf(error) ?? "")) {
+          if (kindOf(error) === "UNKNOWN_MEMBER_ID") this.#losePartitions();
           this.#mustJoin = true;
           continue;
         }
-        if (failed++ === 0) since = clock.now();
-        this.#node = undefined;
-        this.#nextBeat = 0;
-        if (!isPassing(error) || clock.now() - since > TOLERANCE) {
+        if (failureCount++ === 0) failingSince = clock.now();
+        this.#coordinator = undefined;
+        this.#nextHeartbeatAt = 0;
+        if (!isPassing(error) || clock.now() - failingSince > TOLERANCE) {
           this.problem = error as Error;
-          for (const { reject } of this.#waiting.splice(0)) reject(error);
+          for (const { reject } of this.#commitWaiters.splice(0)) reject(error);
           this.#options.notify();
         }
-        await sleep(clock, pauseAfter(failed), { signal }).catch(() => {});
+        await sleep(clock, pauseAfter(failureCount), { signal }).catch(() => {});
       }
     }
-    for (const { resolve } of this.#waiting.splice(0)) resolve();
+    for (const { resolve } of this.#commitWaiters.splice(0)) resolve();
   }
 
-  async #step(node: Node): Promise<void> {
+  async #sendNextRequest(node: Node): Promise<void> {
     const { kafka, clock } = this.#cluster;
-    const { group, connections, member } = this.#seat;
+    const { group, connections, member } = this.#membership;
     if (this.#mustJoin) return await this.#joinOrWait(node);
     const now = clock.now();
-    if (now < this.#nextBeat) return await this.#commit(node);
+    if (now < this.#nextHeartbeatAt) return await this.#commit(node);
     const { errorCode } = await connections.send(
       node,
-      (to) => kafka.heartbeatV4.api.async(to, group, this.#generation, member, null),
+      (connection) => kafka.heartbeatV4.api.async(connection, group, this.#generation, member, null),
     );
     connections.check(errorCode, `stay in the group "${group}"`);
-    this.#lastBeat = now;
-    this.#nextBeat = clock.now() + this.#pulse;
-    this.#mustJoin ||= this.#late.length > 0 || this.#draining !== this.#toldDraining ||
+    this.#lastHeartbeatAt = now;
+    this.#nextHeartbeatAt = clock.now() + this.#heartbeatInterval;
+    this.#mustJoin ||= this.#lateSuccesses.length > 0 || this.#isDraining !== this.#hasReportedDraining ||
       this.partitions.some(({ yielding, taken }) => yielding && taken === 0);
     for (const partition of this.partitions) {
-      if (this.#draining || !partition.reopen(now)) continue;
-      const about = { group, partition: partition.index, handlers: partition.taken };
+      if (this.#isDraining || !partition.reopen(now)) continue;
+      const logFields = { group, partition: partition.index, handlers: partition.taken };
       this.#cluster.log.warn(
         "a partition cannot move while its handlers run, and stays with this member",
-        about,
+        logFields,
       );
       this.#options.notify();
     }
@@ -232,99 +259,110 @@ export class GroupMember implements Owner {
 
   async #commit(node: Node): Promise<void> {
     const dirty = this.partitions.filter(({ dirty }) => dirty);
-    const [waiting, unsaved] = [this.#waiting.splice(0), this.#unsaved.splice(0)];
-    this.#commitBy = Infinity;
+    const [waiters, uncommitted] = [this.#commitWaiters.splice(0), this.#uncommittedSuccesses.splice(0)];
+    this.#commitDeadline = Infinity;
     const commits = dirty.map((partition) => {
       partition.dirty = false;
       return { topic: partition.topic.name, index: partition.index, ...partition.checkpoint() };
     });
     if (commits.some(({ metadata }) => isCutOff(metadata))) {
       this.#cluster.warnOnce(
-        `a commit of the group "${this.#seat.group}" has no room for all events that wait: if their partition moves ` +
+        `a commit of the group "${this.#membership.group}" has no room for all events that wait: if their partition moves ` +
           "meanwhile, finished events behind them come again",
       );
     }
     try {
-      const by = { ...this.#seat, node, generation: this.#generation };
+      const committer = { ...this.#membership, node, generation: this.#generation };
       if (commits.length > 0) {
-        await writeCommits(this.#cluster, commits, by);
+        await writeCommits(this.#cluster, commits, committer);
         this.#options.committed();
       }
-      for (const { resolve } of waiting) resolve();
+      for (const { resolve } of waiters) resolve();
     } catch (error) {
       for (const partition of dirty) partition.dirty = true;
-      this.#waiting = [...waiting, ...this.#waiting];
-      this.#unsaved = [...unsaved, ...this.#unsaved];
-      this.#commitBy = 0;
+      this.#commitWaiters = [...waiters, ...this.#commitWaiters];
+      this.#uncommittedSuccesses = [...uncommitted, ...this.#uncommittedSuccesses];
+      this.#commitDeadline = 0;
       throw error;
     }
   }
 
   async #joinOrWait(node: Node): Promise<void> {
-    if (await this.#others.tryJoin(node, () => this.#join(node))) return;
-    this.#lose();
-    for (const { resolve } of this.#waiting.splice(0)) resolve();
-    await sleep(this.#cluster.clock, OCCUPIED, { signal: this.#stop.signal });
+    if (await this.#otherClients.tryJoin(node, () => this.#join(node))) return;
+    this.#losePartitions();
+    for (const { resolve } of this.#commitWaiters.splice(0)) resolve();
+    await sleep(this.#cluster.clock, OCCUPIED_GROUP_RETRY_DELAY, { signal: this.#stopController.signal });
   }
 
   async #join(node: Node): Promise<void> {
     this.paused = true;
     for (const partition of this.partitions) partition.unclaim();
-    // A partition that cannot be committed now stays with this member, and is committed after the rebalance.
+    // Ignore a failed commit: the partition then stays with this member, and is committed after the rebalance.
     if (this.partitions.some(({ dirty }) => dirty)) await this.#commit(node).catch(() => {});
     const topics = this.#topics;
     const busy = new Set(this.partitions.filter(({ taken, dirty }) => taken > 0 || dirty));
     const claims = topics.map(({ name, id, leaders }) => {
-      const own = this.partitions.filter(({ topic }) => topic.id === id);
-      const indexes = (partitions: Partition[]): number[] => partitions.map(({ index }) => index);
+      const owned = this.partitions.filter(({ topic }) => topic.id === id);
+      const indexesOf = (partitions: Partition[]): number[] => partitions.map(({ index }) => index);
       return {
         topic: name,
         count: leaders.length,
-        owned: indexes(own),
-        busy: indexes(own.filter((p) => busy.has(p))),
+        owned: indexesOf(owned),
+        busy: indexesOf(owned.filter((partition) => busy.has(partition))),
       };
     });
-    const application = { claims, draining: this.#draining, late: this.#late.slice(-LATE) };
-    const told = this.#late.length;
-    const { shares, late, generation } = await rebalance(this.#cluster, this.#seat, { node, application });
+    const joinRequest = {
+      claims,
+      draining: this.#isDraining,
+      late: this.#lateSuccesses.slice(-MAX_LATE_SUCCESSES),
+    };
+    const reportedCount = this.#lateSuccesses.length;
+    const { shares, late, generation } = await rebalance(this.#cluster, this.#membership, {
+      node,
+      application: joinRequest,
+    });
 
-    // In a generation that this member has missed, another may have had its idle partitions.
-    const kept = this.partitions.filter((partition) =>
+    // If this member has missed a generation, it keeps the state of only its busy partitions, because another member
+    // may have owned the idle partitions in between.
+    const retained = this.partitions.filter((partition) =>
       generation === this.#generation + 1 || busy.has(partition)
     );
-    const partitions = await this.#load(shares, { topics, kept });
+    const partitions = await this.#loadPartitions(shares, { topics, kept: retained });
     for (const partition of this.partitions) partition.lost = !partitions.includes(partition);
     for (const [id, index, offset] of late) {
       partitions.find((partition) => partition.topic.id === id && partition.index === index)?.settle(offset);
     }
     this.partitions = partitions;
-    this.#late.splice(0, told);
+    this.#lateSuccesses.splice(0, reportedCount);
     this.#generation = generation;
-    this.#toldDraining = application.draining;
+    this.#hasReportedDraining = joinRequest.draining;
     this.#mustJoin = this.paused = topics !== this.#topics;
-    this.#nextBeat = this.#cluster.clock.now() + this.#pulse;
-    this.#commitBy = 0;
+    this.#nextHeartbeatAt = this.#cluster.clock.now() + this.#heartbeatInterval;
+    this.#commitDeadline = 0;
     this.#options.notify();
   }
 
-  async #load(
+  async #loadPartitions(
     shares: readonly Share[],
-    { topics, kept }: { readonly topics: readonly Topic[]; readonly kept: readonly Partition[] },
+    { topics, kept: retained }: { readonly topics: readonly Topic[]; readonly kept: readonly Partition[] },
   ): Promise<Partition[]> {
     const cluster = this.#cluster;
-    const { topics: [first], start } = this.#options;
+    const { topics: [eventTopic], start } = this.#options;
     const partitions: Partition[] = [];
-    // A topic also seems deleted while a right is missing, and then comes back with its id.
+    // Do not count a current topic as deleted. A topic also appears deleted while a permission is missing, and then
+    // comes back with the same id.
     const deletedIds = this.#deletedIds.filter((id) => !topics.some((topic) => topic.id === id));
     let commits;
     for (const { topic: name, index, yielding } of shares) {
       const topic = topics.find((topic) => topic.name === name)!;
-      let partition = kept.find((one) => one.topic.id === topic.id && one.index === index);
+      let partition = retained.find((candidate) =>
+        candidate.topic.id === topic.id && candidate.index === index
+      );
       if (partition === undefined) {
-        commits ??= withoutStale(await readCommits(cluster, this.#seat.group), deletedIds);
-        const commit = commits.find((one) => one.topic === name && one.index === index);
+        commits ??= withoutStale(await readCommits(cluster, this.#membership.group), deletedIds);
+        const commit = commits.find((candidate) => candidate.topic === name && candidate.index === index);
         const runs = commit && readProgress(topic.id, commit.offset, commit.metadata);
-        const next = commit?.offset ?? (topic.id === first!.id ? start[index] : 0) ?? 0;
+        const next = commit?.offset ?? (topic.id === eventTopic!.id ? start[index] : 0) ?? 0;
         partition = new Partition({ topic, index, next }, runs);
         partition.dirty = commit === undefined || !isProgress(commit.metadata, topic.id);
       }
@@ -333,12 +371,12 @@ export class GroupMember implements Owner {
     return partitions;
   }
 
-  /** The server has given the partitions to others. */
-  #lose(): void {
+  /** Marks all partitions as lost, because the server has given them to other members. */
+  #losePartitions(): void {
     for (const partition of this.partitions) partition.lost = true;
     this.partitions = [];
-    this.#late.push(...this.#unsaved.splice(0).slice(-LATE));
-    this.#seat.member = "";
+    this.#lateSuccesses.push(...this.#uncommittedSuccesses.splice(0).slice(-MAX_LATE_SUCCESSES));
+    this.#membership.member = "";
     this.#options.notify();
   }
 }

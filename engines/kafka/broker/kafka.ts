@@ -43,9 +43,9 @@ import { BIRTHS, eventShape, LETTERS, REDRIVE, type Shape } from "./topic_plan.t
 import { Writer } from "./writer.ts";
 
 /** The default session timeout, in ms. Kafka refuses less than 6 s by default. */
-const LEASE = 10_000;
-/** How long the start waits for the cluster, in ms. */
-const START = 15_000;
+const DEFAULT_LEASE = 10_000;
+/** How long the broker waits for the cluster at startup, in ms. */
+const STARTUP_TIMEOUT = 15_000;
 
 /** Options of {@link createKafkaBroker}. */
 export interface KafkaBrokerOptions {
@@ -55,31 +55,37 @@ export interface KafkaBrokerOptions {
    * @default {"127.0.0.1:9092"}
    */
   readonly address?: string | undefined;
-  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
   /** Kafka's `client.id`, unless the address has `?client_id=`. @default {"muon"} */
   readonly clientId?: string | undefined;
   /**
-   * Returns an access token for `?mechanism=oauthbearer`. It is called at each login of a connection.
+   * Returns an access token for `?mechanism=oauthbearer`. It is called each time a connection logs in.
    *
    * @default {tokens come from the `?oauth_url=` of the address}
    */
   readonly token?: (() => string | Promise<string>) | undefined;
   /** Certificates for `kafkas://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, random numbers, ids, and the end of the turn. */
+  /** Provides the clock, random numbers, ids, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random" | "entropy"> & {
     readonly platform: Pick<Platform, "endOfTurn">;
   };
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
   readonly log?: Logger;
-  /** How long the topics that it creates keep events, in ms, handled or not. @default {the server's setting} */
+  /**
+   * How long topics that the broker creates retain events, in ms, whether or not the events have been handled.
+   * @default {the server's setting}
+   */
   readonly retention?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
   /** Maximum size of a message, in bytes. @default {the topic's limit} */
   readonly maxMessage?: number;
-  /** How long a process that does not respond keeps its partitions, in ms. @default {10000} */
+  /**
+   * How long a process that has stopped responding keeps its partitions, in ms. This is Kafka's session timeout.
+   * @default {10000}
+   */
   readonly lease?: number | undefined;
 }
 
@@ -92,8 +98,8 @@ export interface KafkaBroker extends Broker {
 /**
  * Creates a broker that stores events in Kafka 3.5 or later.
  *
- * `publish` resolves when all replicas that are in sync have the event. A queue is a consumer group, whose members share
- * the partitions. Events with the same key are handled one after the other.
+ * `publish` resolves when all in-sync replicas have the event. A queue is a consumer group, whose members share the
+ * partitions. Events with the same key are handled one after the other.
  *
  * @throws {TypeError} If the address is invalid.
  * @throws {MuonError} If the cluster cannot be reached within 15 s, or refuses the login.
@@ -128,15 +134,18 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
   const isExternal = externalIn(options) !== undefined;
   const address = kafkaAddress(options.address ?? DEFAULT_ADDRESS, { isExternal });
   const clientId = address.clientId ?? options.clientId ?? "muon";
-  const token = tokenSource(address, options);
+  const token = createTokenSource(address, options);
   const kafka = await loadKafka();
   const cluster = new Cluster({ kafka, address, tls, clientId, token, clock: system.clock }, log);
   const names = new Names(options.namespace, address.plainGroups, { isExternal });
-  const driver = kafkaDriver(cluster, names, options);
+  const driver = createKafkaDriver(cluster, names, options);
   try {
-    const marker = await cluster.patiently(() => cluster.find(names.marker), system.clock.now() + START)
+    const formatMarker = await cluster.patiently(
+      () => cluster.find(names.marker),
+      system.clock.now() + STARTUP_TIMEOUT,
+    )
       .catch(unlessDenied);
-    checkFormat(`the events in Kafka at ${address.text}`, marker && 2);
+    checkFormat(`the events in Kafka at ${address.text}`, formatMarker && 2);
   } catch (error) {
     cluster.close();
     throw error;
@@ -144,7 +153,7 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
   return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as KafkaBroker;
 }
 
-function tokenSource(
+function createTokenSource(
   { login, text }: KafkaAddress,
   { token, system }: KafkaBrokerOptions,
 ): KafkaBrokerOptions["token"] {
@@ -160,28 +169,35 @@ function tokenSource(
   return token ?? new AccessTokens(login.client!, { clock: system.clock, servers: text, fetch }).get;
 }
 
-function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions): QueueDriver {
+function createKafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions): QueueDriver {
   const { namespace, system: { platform, random, entropy }, retention } = options;
   const { format } = cluster.address;
-  const lease = Math.ceil(checkLease(options.lease ?? LEASE));
-  const keep = retention === undefined ? undefined : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
-  const events = names.isExternal ? undefined : eventShape(cluster.address, keep);
+  const lease = Math.ceil(checkLease(options.lease ?? DEFAULT_LEASE));
+  const retentionMs = retention === undefined
+    ? undefined
+    : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
+  const eventTopicShape = names.isExternal ? undefined : eventShape(cluster.address, retentionMs);
   const writers = new Map<string, Writer>();
-  const births = new Births(cluster, tableOf(names.queues, BIRTHS));
-  const queues = new Queues(cluster, names, births);
-  const letters = new KafkaLetters(tableOf(names.letters, LETTERS), cluster.clock, async (place, message) => {
-    if (!await queues.has(place)) return false;
-    const record = { ...writeNative(place.topic, message, { hasKeys: true }), key: message.key };
-    return await writerOf(names.redrive(place), REDRIVE).write(record).then(() => true);
-  });
+  const origins = new Births(cluster, tableOf(names.queues, BIRTHS));
+  const queues = new Queues(cluster, names, origins);
+  const deadLetters = new KafkaLetters(
+    tableOf(names.letters, LETTERS),
+    cluster.clock,
+    async (queueId, message) => {
+      if (!await queues.has(queueId)) return false;
+      const record = { ...writeNative(queueId.topic, message, { hasKeys: true }), key: message.key };
+      return await writerOf(names.redrive(queueId), REDRIVE).write(record).then(() => true);
+    },
+  );
 
   function writerOf(name: string, shape: Shape | undefined): Writer {
-    const known = writers.get(name);
-    if (known !== undefined) return known;
-    // All processes must agree on the partition of a key in muon's own topics.
-    const hashesWithCrc = shape === events && cluster.address.hashesWithCrc;
-    const turn = Math.floor(random.next() * 2 ** 30);
-    const writer = new Writer(cluster, { name, shape, platform, turn, hashesWithCrc });
+    const existing = writers.get(name);
+    if (existing !== undefined) return existing;
+    // Use the configured partitioner only for event topics. In muon's internal topics, all processes must agree on the
+    // partition of a key.
+    const hashesWithCrc = shape === eventTopicShape && cluster.address.hashesWithCrc;
+    const firstPartition = Math.floor(random.next() * 2 ** 30);
+    const writer = new Writer(cluster, { name, shape, platform, turn: firstPartition, hashesWithCrc });
     writers.set(name, writer);
     return writer;
   }
@@ -190,51 +206,56 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     return new Table(cluster, name, writerOf(name, shape));
   }
 
-  /** Returns the topic with the events and, once a dead letter was sent again, the queue's own. */
+  /**
+   * Returns the Kafka topics that a subscription reads: the event topic, and the queue's redrive topic if a dead letter
+   * has ever been sent again.
+   */
   async function topicsOf(topic: string, queue: string | undefined): Promise<Topic[]> {
     const name = names.topic(topic);
-    const first = await cluster.find(name, { fresh: true }) ?? await cluster.ensure(name, events);
-    const second = queue === undefined ? undefined : await cluster
+    const eventTopic = await cluster.find(name, { fresh: true }) ??
+      await cluster.ensure(name, eventTopicShape);
+    const redriveTopic = queue === undefined ? undefined : await cluster
       .find(names.redrive({ topic, queue }), { fresh: true })
       .catch(unlessDenied);
-    return second === undefined ? [first] : [first, second];
+    return redriveTopic === undefined ? [eventTopic] : [eventTopic, redriveTopic];
   }
 
   async function join(topic: string, { queue, from, asksForNew }: OwnJoinOptions): Promise<KafkaMember> {
     const topics = await cluster.patiently(() => topicsOf(topic, queue));
-    const first = topics[0]!;
-    const opened = queue === undefined
+    const eventTopic = topics[0]!;
+    const openedQueue = queue === undefined
       ? undefined
-      : await queues.open({ topic, queue }, first, from === "new" && !asksForNew ? undefined : from);
-    const start = opened?.start ?? await startOf(cluster, first, from);
-    const redrive = queue === undefined ? undefined : names.redrive({ topic, queue });
-    const reader = queue ?? uuid(entropy);
-    let group: GroupMember | undefined;
-    const member = new KafkaMember(cluster, {
+      : await queues.open({ topic, queue }, eventTopic, from === "new" && !asksForNew ? undefined : from);
+    const startOffsets = openedQueue?.start ?? await startOf(cluster, eventTopic, from);
+    const redriveTopicName = queue === undefined ? undefined : names.redrive({ topic, queue });
+    const readerId = queue ?? uuid(entropy);
+    let groupMember: GroupMember | undefined;
+    const consumer = new KafkaMember(cluster, {
       topic,
       queue,
       lease,
       topics,
       look: () => topicsOf(topic, queue),
-      check: () => checkTopics(cluster, { events: first.name, letters: names.letters, redrive }),
+      check: () =>
+        checkTopics(cluster, { events: eventTopic.name, letters: names.letters, redrive: redriveTopicName }),
       own: (notify) => {
-        if (queue === undefined) return new SoleOwner(first, start);
-        return group = new GroupMember(cluster, {
+        if (queue === undefined) return new SoleOwner(eventTopic, startOffsets);
+        return groupMember = new GroupMember(cluster, {
           group: names.group({ topic, queue }),
           topics,
-          ...opened!,
+          ...openedQueue!,
           lease,
           notify,
         });
       },
-      bury: (source, letter) => letters.add(`${source}/${reader}`, letter),
+      bury: (source, deadLetter) => deadLetters.add(`${source}/${readerId}`, deadLetter),
     });
     try {
-      await Promise.all([group?.ready(), member.check()]);
-      return member;
+      await Promise.all([groupMember?.ready(), consumer.check()]);
+      return consumer;
     } catch (error) {
-      group!.close();
-      await member.leave().catch(() => {});
+      groupMember!.close();
+      await consumer.leave().catch(() => {});
       throw error;
     }
   }
@@ -244,26 +265,27 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     can: BROKER_ABILITIES.kafka!,
     namespace,
     address: options.address ?? DEFAULT_ADDRESS,
-    letters,
+    letters: deadLetters,
     join,
     checkTopic: (topic) => names.check(topic),
     ...pipeline((topic, message) => {
       const { header, body } = writeNative(topic, message, { format, hasKeys: true });
       const isTombstone = body.length === 0 && TOMBSTONE_HEADER in header;
       const record = { key: message.key, header, body: isTombstone ? undefined : body };
-      return (signal) => writerOf(names.topic(topic), events).write(record, signal).then(() => 1);
+      return (signal) => writerOf(names.topic(topic), eventTopicShape).write(record, signal).then(() => 1);
     }),
     async *read(topic, { from = "first", follow = false, signal }) {
       if (names.isExternal) await cluster.patiently(() => cluster.ensure(topic, undefined));
       yield* readTopic(cluster, names.topic(topic), { topic, from, follow, signal });
     },
-    // Not the id of the cluster, which is the same in all clusters that were started from one container image.
+    // Identify the stored data by the id of the topic of queue origins. The cluster's id would not do, because all
+    // clusters that were started from one container image have the same id.
     async storedId() {
       const id = (await cluster.find(names.queues, { fresh: true }))?.id;
-      // A server without ids of topics returns zeros.
+      // A server that does not support topic ids returns an id of only zeros.
       return id !== undefined && /[^0-]/.test(id) ? id : undefined;
     },
-    queues: () => listQueues(cluster, names, births),
+    queues: () => listQueues(cluster, names, origins),
     deleteQueue: (topic, queue) => queues.delete({ topic, queue }),
     [Symbol.asyncDispose]() {
       cluster.close();

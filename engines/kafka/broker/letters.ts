@@ -1,5 +1,6 @@
 /**
- * Dead letters in a compacted topic. A letter is the event as a native message, with one more header.
+ * Stores dead letters in a compacted topic. A dead letter is the event in muon's native message format, with one
+ * additional header.
  *
  * @module
  */
@@ -19,22 +20,25 @@ import type { Place } from "./names.ts";
 import { headerOf, type KafkaRecord } from "./records.ts";
 import type { Table } from "./table.ts";
 
-/** The header with topic, queue, attempts and reason, as JSON. */
-const LETTER = "Muon-Letter";
-/** For how long a refusal also holds for further letters, in ms. Thousands of letters must not each ask the server. */
-const REFUSAL_HOLDS = 1_000;
-/** A key that no letter has. */
-const NO_LETTER = "muon.write-check";
+/** The header that holds a dead letter's topic, queue, attempts and reason, as JSON. */
+const DEAD_LETTER_HEADER = "Muon-Letter";
+/**
+ * How long further writes fail immediately after the server has refused a dead letter, in ms. This keeps thousands of
+ * dead letters from each sending a request.
+ */
+const REFUSAL_CACHE_TTL = 1_000;
+/** A key that no dead letter has. Deleting this key tests whether the account may write to the topic. */
+const WRITE_CHECK_KEY = "muon.write-check";
 
-/** The dead letters of all processes. */
+/** The dead-letter store on Kafka, which all processes share. */
 export class KafkaLetters implements LetterStore {
   readonly #table: Table;
-  readonly #resend: (place: Place, message: Message) => Promise<boolean>;
+  readonly #resend: (queueId: Place, message: Message) => Promise<boolean>;
   readonly #clock: Clock;
-  #refusal: { readonly error: KafkaError; readonly until: number } | undefined;
+  #cachedRefusal: { readonly error: KafkaError; readonly until: number } | undefined;
 
   /** @param resend Sends a message to one queue. Returns `false` if the queue does not exist. */
-  constructor(table: Table, clock: Clock, resend: (place: Place, message: Message) => Promise<boolean>) {
+  constructor(table: Table, clock: Clock, resend: (queueId: Place, message: Message) => Promise<boolean>) {
     this.#table = table;
     this.#clock = clock;
     this.#resend = resend;
@@ -48,23 +52,25 @@ export class KafkaLetters implements LetterStore {
     return this.#table.refresh();
   }
 
-  /** Stores a letter. It replaces one with the same id. */
+  /** Stores a dead letter, and replaces an existing dead letter with the same id. */
   async add(id: string, { topic, queue, attempts, reason, message }: DeadLetter): Promise<void> {
-    if (this.#refusal !== undefined && this.#clock.now() < this.#refusal.until) throw this.#refusal.error;
+    if (this.#cachedRefusal !== undefined && this.#clock.now() < this.#cachedRefusal.until) {
+      throw this.#cachedRefusal.error;
+    }
     const { header, body } = writeNative(topic, message);
-    const about = JSON.stringify({ topic, queue, attempts, reason });
+    const metadata = JSON.stringify({ topic, queue, attempts, reason });
     try {
-      await this.#table.put({ key: id, header: { ...header, [LETTER]: about }, body });
+      await this.#table.put({ key: id, header: { ...header, [DEAD_LETTER_HEADER]: metadata }, body });
     } catch (error) {
-      if (isRefusal(error)) this.#refusal = { error, until: this.#clock.now() + REFUSAL_HOLDS };
+      if (isRefusal(error)) this.#cachedRefusal = { error, until: this.#clock.now() + REFUSAL_CACHE_TTL };
       throw error;
     }
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
     for await (const record of this.#table.list()) {
-      const letter = letterOf(record);
-      if (letter !== undefined) yield { id: record.key!, letter };
+      const deadLetter = deadLetterOf(record);
+      if (deadLetter !== undefined) yield { id: record.key!, letter: deadLetter };
     }
   }
 
@@ -87,8 +93,9 @@ export class KafkaLetters implements LetterStore {
         { id: "muon.broker" },
       );
     }
-    // An account that may not remove the letter must fail before the event is sent.
-    await this.#delete(NO_LETTER);
+    // Test the write permission first, so that an account that may not remove the dead letter fails before the event is
+    // sent.
+    await this.#delete(WRITE_CHECK_KEY);
     if (!await this.#resend({ topic, queue }, message)) return "closed";
     await this.#delete(id).catch((cause) => {
       throw new LetterNotRemoved(message.id, cause);
@@ -101,11 +108,11 @@ export class KafkaLetters implements LetterStore {
   }
 }
 
-/** Returns `undefined` for a record that another program has written. */
-function letterOf(record: KafkaRecord): DeadLetter | undefined {
-  const { [LETTER]: about = "", ...header } = headerOf(record);
+/** Decodes a record as a dead letter. Returns `undefined` for a record that another program has written. */
+function deadLetterOf(record: KafkaRecord): DeadLetter | undefined {
+  const { [DEAD_LETTER_HEADER]: metadata = "", ...header } = headerOf(record);
   try {
-    const { topic, queue, attempts, reason } = JSON.parse(about);
+    const { topic, queue, attempts, reason } = JSON.parse(metadata);
     if (typeof topic !== "string" || typeof reason !== "string") return undefined;
     const message = readNative(topic, { header, body: record.value ?? EMPTY });
     return { topic, queue, attempts, reason, message, time: record.time };

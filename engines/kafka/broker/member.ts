@@ -1,5 +1,6 @@
 /**
- * A subscription on Kafka. Retries wait in its partitions, so that the order of a key holds.
+ * The consumer of a subscription on Kafka. An event that awaits a retry stays in its partition, so that the events of a
+ * key stay in order.
  *
  * @module
  */
@@ -16,57 +17,63 @@ import type { Owner } from "./owner.ts";
 import type { Entry, Partition } from "./partition.ts";
 import { messageFrom } from "./records.ts";
 
-/** Longest time between two looks for new partitions and topics, in ms. */
-const LOOK = 5_000;
-/** Every so many looks also check the settings of the topics. */
-const LOOKS_PER_CHECK = 6;
-/** How long a member that stops may go on with the events that later ones have overtaken, in ms. */
-const CATCH_UP = 3_000;
+/** The maximum time between two polls for new partitions and topics, in ms. */
+const MAX_TOPIC_POLL_INTERVAL = 5_000;
+/** The settings of the topics are checked once in this many polls for new partitions and topics. */
+const POLLS_PER_SETTINGS_CHECK = 6;
+/** How long a stopping consumer may keep handling older events that newer events have overtaken, in ms. */
+const CATCH_UP_TIMEOUT = 3_000;
 
 /** Options of {@link KafkaMember}. */
 export interface MemberOptions {
   /** The topic, as the program names it. */
   readonly topic: string;
-  /** The queue. */
+  /** The name of the queue, or `undefined` for a subscriber without a queue. */
   readonly queue: string | undefined;
   /** The session timeout, in ms. */
   readonly lease: number;
-  /** Kafka's topics that it reads at first. */
+  /** The Kafka topics that the consumer reads at first. */
   readonly topics: readonly Topic[];
-  /** Asks the server for them again. */
+  /** Fetches the current metadata of the consumer's topics from the server. */
   readonly look: () => Promise<readonly Topic[]>;
-  /** Returns the settings of topics that an operator has to change. */
+  /** Returns a warning for each topic setting that an operator has to change. */
   readonly check: () => Promise<readonly string[]>;
-  /** Creates the owner of its partitions, which calls `notify` when they change. */
+  /** Creates the owner of the consumer's partitions. The owner calls `notify` when the partitions change. */
   readonly own: (notify: () => void) => Owner;
-  /** Stores a dead letter. `source` is the same for each delivery of an event. */
-  readonly bury: (source: string, letter: DeadLetter) => Promise<void>;
+  /** Stores a dead letter. `source` identifies the event, and is the same for each of its deliveries. */
+  readonly bury: (source: string, deadLetter: DeadLetter) => Promise<void>;
 }
 
-/** A {@link Member} that reads partitions. */
+/** A consumer ({@link Member}) that reads Kafka partitions. */
 export class KafkaMember implements Member {
   readonly lease: number;
-  /** Another client may follow in a plain group, and would repeat all events after the oldest one that is not done. */
+  /**
+   * True if groups are named only after their queue. A client other than muon may take over such a group, and would
+   * repeat all events after the oldest unfinished event. So the consumer finishes its older events before it stops.
+   */
   readonly retiresFromQueue: boolean;
   readonly #cluster: Cluster;
   readonly #options: MemberOptions;
   readonly #changes: Changes;
   readonly #owner: Owner;
-  readonly #feed: Feed;
+  readonly #fetcher: Feed;
   #topics: readonly Topic[];
   #partitions: readonly Partition[] = [];
-  /** The timer of the next look. `undefined`: one is under way, or it has left. */
-  #timer: Timer | undefined;
-  /** Once it has retired, the offsets before which events may still begin. */
-  #ends: Map<Partition, number> | undefined;
-  #catchUp: Timer | undefined;
-  #risks: readonly string[] = [];
-  #looks = 0;
-  #lettersRefused = false;
-  #lettersTooLarge = false;
-  #watched: AbortSignal | undefined;
-  #closed = false;
-  #turn = 0;
+  /**
+   * The timer of the next poll for topics. It is `undefined` while a poll is in progress, and after the consumer has
+   * closed.
+   */
+  #pollTimer: Timer | undefined;
+  /** Set by {@link retire}: for each partition, the offset before which events may still begin. */
+  #drainEndOffsets: Map<Partition, number> | undefined;
+  #catchUpTimer: Timer | undefined;
+  #settingWarnings: readonly string[] = [];
+  #pollCount = 0;
+  #wasDeadLetterRefused = false;
+  #wasDeadLetterTooLarge = false;
+  #watchedSignal: AbortSignal | undefined;
+  #isClosed = false;
+  #roundRobinCursor = 0;
 
   constructor(cluster: Cluster, options: MemberOptions) {
     const { topic, queue, lease, topics } = options;
@@ -76,58 +83,66 @@ export class KafkaMember implements Member {
     this.#options = options;
     this.#topics = topics;
     this.#changes = new Changes(cluster.clock, 1_000);
-    this.#owner = options.own(() => this.#ownerChanged());
-    this.#feed = new Feed(cluster, {
+    this.#owner = options.own(() => this.#onOwnerChanged());
+    this.#fetcher = new Feed(cluster, {
       partitions: () => this.#owner.partitions,
       notify: () => {
         if (this.#owner.partitions.some(({ dirty }) => dirty)) this.#owner.changed();
         this.#changes.wake();
       },
-      replaced: () => void this.#look(),
+      replaced: () => void this.#pollTopics(),
       about: { topic, queue },
     });
-    this.#lookLater();
+    this.#scheduleTopicPoll();
     cluster.closed.addEventListener("abort", this.#close);
   }
 
   get warnings(): readonly string[] {
-    const stuck = this.#owner.partitions.some(({ stuck }) => stuck)
+    const stuckWarnings = this.#owner.partitions.some(({ stuck: stuckWarnings }) => stuckWarnings)
       ? ["a partition stands still, because too many of its events wait for dead letters that Kafka refuses"]
       : [];
-    return [...this.#owner.warnings, ...this.#risks, ...stuck];
+    return [...this.#owner.warnings, ...this.#settingWarnings, ...stuckWarnings];
   }
 
-  /** Checks the settings of its topics, for `warnings`. The feed reports a server that is away. */
+  /**
+   * Checks the settings of the consumer's topics, and updates `warnings`. Errors are ignored, because the fetch loop
+   * reports an unreachable server.
+   */
   async check(): Promise<void> {
-    this.#risks = await this.#options.check().catch(() => this.#risks);
+    this.#settingWarnings = await this.#options.check().catch(() => this.#settingWarnings);
   }
 
   async take(count: number, signal: AbortSignal): Promise<readonly Reserved[]> {
     const { clock } = this.#cluster;
     const owner = this.#owner;
-    if (this.#watched !== signal) (this.#watched = signal).addEventListener("abort", () => owner.drain());
-    for (let waited = false; !signal.aborted; waited = true) {
-      const seen = this.#changes.count;
-      const picked = owner.paused ? [] : this.#pick(count);
+    if (this.#watchedSignal !== signal) {
+      (this.#watchedSignal = signal).addEventListener("abort", () => owner.drain());
+    }
+    for (let hasWaited = false; !signal.aborted; hasWaited = true) {
+      const seenChangeCount = this.#changes.count;
+      const picked = owner.paused ? [] : this.#takeReadyEntries(count);
       if (picked.length > 0) return await this.#reserve(picked, signal);
-      const problem = owner.problem ?? this.#feed.problem;
+      const problem = owner.problem ?? this.#fetcher.problem;
       if (problem !== undefined) throw problem;
-      const ends = this.#ends;
-      const behind = (partition: Partition): boolean => {
-        const end = ends!.get(partition) ?? 0;
+      const endOffsets = this.#drainEndOffsets;
+      const hasEventsToDrain = (partition: Partition): boolean => {
+        const end = endOffsets!.get(partition) ?? 0;
         return owner.paused ? partition.countBefore(end) > 0 : partition.hungry && partition.next < end;
       };
-      if (ends === undefined ? waited : !owner.partitions.some(behind)) break;
-      const open = owner.paused ? [] : owner.partitions.filter(({ closed }) => !closed);
-      await this.#changes.after(seen, {
-        within: Math.min(...open.map(({ due }) => due)) - clock.wall(),
+      if (endOffsets === undefined ? hasWaited : !owner.partitions.some(hasEventsToDrain)) break;
+      const openPartitions = owner.paused ? [] : owner.partitions.filter(({ closed }) => !closed);
+      await this.#changes.after(seenChangeCount, {
+        within: Math.min(...openPartitions.map(({ due }) => due)) - clock.wall(),
         signal,
       });
     }
     return [];
   }
 
-  /** The heartbeats of the group keep the partitions. */
+  /**
+   * Only reports a problem of the owner. There is nothing to renew, because the group's heartbeats keep the partitions
+   * assigned.
+   */
   renew(): void {
     if (this.#owner.problem !== undefined) throw this.#owner.problem;
   }
@@ -135,12 +150,14 @@ export class KafkaMember implements Member {
   async retire(): Promise<void> {
     const owner = this.#owner;
     if (this.#options.queue === undefined) {
-      const ends = await this.#cluster.offsets(this.#topics[0]!, "end");
-      this.#ends = new Map(owner.partitions.map((partition) => [partition, ends[partition.index] ?? 0]));
-    } else if (this.#ends === undefined) {
-      this.#ends = new Map(owner.partitions.map((partition) => [partition, partition.begun]));
-      this.#catchUp = this.#cluster.clock.after(CATCH_UP, () => {
-        this.#ends!.clear();
+      const endOffsets = await this.#cluster.offsets(this.#topics[0]!, "end");
+      this.#drainEndOffsets = new Map(
+        owner.partitions.map((partition) => [partition, endOffsets[partition.index] ?? 0]),
+      );
+    } else if (this.#drainEndOffsets === undefined) {
+      this.#drainEndOffsets = new Map(owner.partitions.map((partition) => [partition, partition.begun]));
+      this.#catchUpTimer = this.#cluster.clock.after(CATCH_UP_TIMEOUT, () => {
+        this.#drainEndOffsets!.clear();
         owner.drain();
         this.#changes.wake();
       });
@@ -153,172 +170,190 @@ export class KafkaMember implements Member {
     this.#close();
     await this.#owner.leave();
     if (this.#options.queue !== undefined) return 0;
-    return partitions.reduce((sum, one) => sum + one.countBefore(this.#ends?.get(one) ?? one.next), 0);
+    return partitions.reduce(
+      (sum, partition) =>
+        sum + partition.countBefore(this.#drainEndOffsets?.get(partition) ?? partition.next),
+      0,
+    );
   }
 
   readonly #close = (): void => {
     this.#cluster.closed.removeEventListener("abort", this.#close);
-    this.#closed = true;
-    this.#catchUp?.cancel();
-    this.#timer?.cancel();
-    this.#timer = undefined;
-    this.#feed.close();
+    this.#isClosed = true;
+    this.#catchUpTimer?.cancel();
+    this.#pollTimer?.cancel();
+    this.#pollTimer = undefined;
+    this.#fetcher.close();
   };
 
-  /** Takes from the partitions in turn. */
-  #pick(count: number): (readonly [Partition, Entry])[] {
+  /** Takes up to `count` ready events from the partitions, in round-robin order. */
+  #takeReadyEntries(count: number): (readonly [Partition, Entry])[] {
     const now = this.#cluster.clock.wall();
-    const open = this.#owner.partitions.filter(({ closed }) => !closed);
-    const full = open.filter(({ hungry }) => !hungry);
+    const openPartitions = this.#owner.partitions.filter(({ closed }) => !closed);
+    const fullPartitions = openPartitions.filter(({ hungry }) => !hungry);
     const picked: (readonly [Partition, Entry])[] = [];
-    while (picked.length < count && open.length > 0) {
-      const at = this.#turn++ % open.length;
-      const partition = open[at]!;
-      const entry = partition.take(now, this.#ends && (this.#ends.get(partition) ?? 0));
-      if (entry === undefined) open.splice(at, 1);
+    while (picked.length < count && openPartitions.length > 0) {
+      const index = this.#roundRobinCursor++ % openPartitions.length;
+      const partition = openPartitions[index]!;
+      const entry = partition.take(now, this.#drainEndOffsets && (this.#drainEndOffsets.get(partition) ?? 0));
+      if (entry === undefined) openPartitions.splice(index, 1);
       else picked.push([partition, entry]);
     }
-    if (full.some(({ hungry }) => hungry)) this.#feed.wake();
+    if (fullPartitions.some(({ hungry }) => hungry)) this.#fetcher.wake();
     return picked;
   }
 
   /**
-   * Commits the attempts before their handlers begin, or an event that crashes the process would come for ever. The
-   * commit also proves that the partitions are still this member's. It takes several ms, so it claims further events.
+   * Commits the attempt counts before the handlers begin, because an event that crashes the process would otherwise be
+   * redelivered forever. The commit also proves that this member still owns the partitions. A commit takes several ms,
+   * so it also claims the following events, which then need no commit of their own.
    */
   async #reserve(picked: (readonly [Partition, Entry])[], signal: AbortSignal): Promise<Reserved[]> {
-    const claimed = this.#owner.certain && picked.every(([partition, entry]) => partition.isClaimed(entry));
-    const all = picked.map(([partition, entry]) => this.#reservation(partition, entry));
-    if (claimed) {
+    const areAllClaimed = this.#owner.certain &&
+      picked.every(([partition, entry]) => partition.isClaimed(entry));
+    const reservations = picked.map(([partition, entry]) => this.#createReservation(partition, entry));
+    if (areAllClaimed) {
       this.#owner.changed();
-      return all;
+      return reservations;
     }
-    const claims = Array.from(new Map(picked), ([partition, last]) => partition.claim(last));
+    const claimConfirmations = Array.from(new Map(picked), ([partition, last]) => partition.claim(last));
     try {
       await untilAborted(this.#owner.save(), signal);
-      for (const stored of claims) stored();
-      return all.filter((_, i) => !picked[i]![0].lost);
+      for (const confirmClaim of claimConfirmations) confirmClaim();
+      return reservations.filter((_, i) => !picked[i]![0].lost);
     } catch (error) {
-      for (const reserved of all) void reserved.release({ begun: false });
+      for (const reserved of reservations) void reserved.release({ begun: false });
       if (signal.aborted) return [];
       throw error;
     }
   }
 
-  #reservation(partition: Partition, entry: Entry): Reserved {
+  #createReservation(partition: Partition, entry: Entry): Reserved {
     const { topic, queue } = this.#options;
     const { clock, address: { envelope } } = this.#cluster;
     const owner = this.#owner;
-    const { record, attempts: before, interrupted: suspect } = entry;
+    const { record, attempts: previousAttempts, interrupted: wasInterrupted } = entry;
     const message = messageFrom(topic, partition, record, envelope);
-    const attempt = before + 1;
+    const attempt = previousAttempts + 1;
     const position = `${partition.topic.id}/${partition.index}/${record.offset}`;
-    const count = (): void => {
+    const countAttempt = (): void => {
       entry.attempts = attempt;
       entry.interrupted = partition.dirty = true;
     };
-    const ended = (handled: boolean): void => {
-      owner.changed(handled ? { partition, offset: record.offset } : undefined);
+    const reportOutcome = (isHandled: boolean): void => {
+      owner.changed(isHandled ? { partition, offset: record.offset } : undefined);
       this.#changes.wake();
     };
     const postpone = (due: number): void => {
       partition.postpone(entry, due);
-      ended(false);
+      reportOutcome(false);
     };
-    let refused = false;
-    if (!suspect) count();
+    let isDeadLetterRefused = false;
+    if (!wasInterrupted) countAttempt();
     partition.dirty = true;
     return {
       topic,
       message,
       attempt,
       position,
-      begin: suspect ? () => (count(), owner.save()) : undefined,
+      begin: wasInterrupted ? () => (countAttempt(), owner.save()) : undefined,
       done: () => {
         partition.finish(entry);
-        ended(true);
-        // The next suspect may crash the process.
-        if (suspect && before > 0) return owner.save();
+        reportOutcome(true);
+        // If the event had been interrupted before, commit its success immediately, because the next interrupted event
+        // may crash the process.
+        if (wasInterrupted && previousAttempts > 0) return owner.save();
       },
       retry: (delay) => {
         entry.interrupted = false;
         postpone(clock.wall() + delay);
       },
       postpone: (delay) => {
-        entry.attempts = before;
+        entry.attempts = previousAttempts;
         entry.interrupted = false;
         postpone(clock.wall() + delay);
       },
       giveUp: async (reason, attempts = Math.max(1, entry.attempts)) => {
-        // A refused letter must not pass for stored when its partition moves. The next owner writes it under the same key.
-        if (partition.lost && !refused) return;
+        // If the partition is lost, leave the event to the new owner, unless its dead letter was refused earlier: a
+        // refused dead letter must not be reported as stored. The new owner writes the dead letter under the same key.
+        if (partition.lost && !isDeadLetterRefused) return;
         try {
-          const letter = { topic, queue, message, attempts, reason, time: clock.wall() };
-          if (!entry.settled) await this.#bury(position, letter, { wasRefused: refused });
+          const deadLetter = { topic, queue, message, attempts, reason, time: clock.wall() };
+          if (!entry.settled) {
+            await this.#storeDeadLetter(position, deadLetter, { wasRefused: isDeadLetterRefused });
+          }
         } catch (error) {
-          if (!refused && (isRefusal(error) || error instanceof RefusedMessage)) {
-            refused = true;
-            // If the attempt counted, the next delivery could store the letter without its reason.
-            entry.attempts = before;
+          if (!isDeadLetterRefused && (isRefusal(error) || error instanceof RefusedMessage)) {
+            isDeadLetterRefused = true;
+            // Do not count this attempt. Otherwise the next delivery could store the dead letter without the reason of
+            // the failure.
+            entry.attempts = previousAttempts;
             partition.refuse(entry);
-            ended(false);
+            reportOutcome(false);
           }
           throw error;
         }
         partition.finish(entry);
-        ended(true);
+        reportOutcome(true);
         await owner.save();
       },
       release: ({ begun }) => {
-        entry.attempts = begun ? attempt : before;
-        entry.interrupted = suspect && !begun;
+        entry.attempts = begun ? attempt : previousAttempts;
+        entry.interrupted = wasInterrupted && !begun;
         postpone(0);
       },
     };
   }
 
-  /** Stores a dead letter. The first success after a refusal brings back the events that were put off meanwhile. */
-  async #bury(
+  /**
+   * Stores a dead letter. The first success after a refusal resumes the events that were postponed because their dead
+   * letters were refused.
+   */
+  async #storeDeadLetter(
     position: string,
-    letter: DeadLetter,
+    deadLetter: DeadLetter,
     { wasRefused }: { readonly wasRefused: boolean },
   ): Promise<void> {
     try {
-      await this.#options.bury(position, letter);
+      await this.#options.bury(position, deadLetter);
     } catch (error) {
-      this.#lettersRefused ||= isRefusal(error);
-      this.#lettersTooLarge ||= error instanceof RefusedMessage;
+      this.#wasDeadLetterRefused ||= isRefusal(error);
+      this.#wasDeadLetterTooLarge ||= error instanceof RefusedMessage;
       throw error;
     }
-    // A small letter says nothing about the limit of size.
-    const isLimitRaised = this.#lettersTooLarge && wasRefused;
-    if (!this.#lettersRefused && !isLimitRaised) return;
-    this.#lettersTooLarge = false;
-    this.#lettersRefused = false;
+    // Assume a raised size limit only if this dead letter had been refused before. Storing a small dead letter proves
+    // nothing about the limit.
+    const isLimitRaised = this.#wasDeadLetterTooLarge && wasRefused;
+    if (!this.#wasDeadLetterRefused && !isLimitRaised) return;
+    this.#wasDeadLetterTooLarge = false;
+    this.#wasDeadLetterRefused = false;
     for (const partition of this.#owner.partitions) partition.resumeRefused();
   }
 
-  #ownerChanged(): void {
+  #onOwnerChanged(): void {
     const { partitions } = this.#owner;
-    if (partitions.some((partition) => !this.#partitions.includes(partition))) this.#feed.restart();
-    else this.#feed.wake();
+    if (partitions.some((partition) => !this.#partitions.includes(partition))) this.#fetcher.restart();
+    else this.#fetcher.wake();
     this.#partitions = partitions;
     this.#changes.wake();
   }
 
-  #lookLater(): void {
-    if (!this.#closed) {
-      this.#timer = this.#cluster.clock.after(Math.min(LOOK, this.lease), () => void this.#look());
+  #scheduleTopicPoll(): void {
+    if (!this.#isClosed) {
+      this.#pollTimer = this.#cluster.clock.after(
+        Math.min(MAX_TOPIC_POLL_INTERVAL, this.lease),
+        () => void this.#pollTopics(),
+      );
     }
   }
 
-  async #look(): Promise<void> {
-    if (this.#timer === undefined) return;
-    this.#timer.cancel();
-    this.#timer = undefined;
-    // The feed reports a server that is away.
+  async #pollTopics(): Promise<void> {
+    if (this.#pollTimer === undefined) return;
+    this.#pollTimer.cancel();
+    this.#pollTimer = undefined;
+    // Ignore errors, because the fetch loop reports an unreachable server.
     const topics = await this.#options.look().catch(() => this.#topics);
-    const shapeOf = (topics: readonly Topic[]): string =>
+    const fingerprintOf = (topics: readonly Topic[]): string =>
       topics.map((t) => `${t.id} ${t.leaders.length}`).join();
     if (topics[0]!.id !== this.#topics[0]!.id) {
       const { topic, queue } = this.#options;
@@ -327,11 +362,11 @@ export class KafkaMember implements Member {
         queue,
       });
     }
-    if (shapeOf(topics) !== shapeOf(this.#topics)) {
+    if (fingerprintOf(topics) !== fingerprintOf(this.#topics)) {
       this.#owner.update(this.#topics = topics);
-      this.#ownerChanged();
+      this.#onOwnerChanged();
     }
-    if (++this.#looks % LOOKS_PER_CHECK === 0) void this.check();
-    this.#lookLater();
+    if (++this.#pollCount % POLLS_PER_SETTINGS_CHECK === 0) void this.check();
+    this.#scheduleTopicPoll();
   }
 }

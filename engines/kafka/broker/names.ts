@@ -1,5 +1,5 @@
 /**
- * The names of muon's topics and queues in Kafka.
+ * Maps muon's topics and queues to the names of Kafka topics and consumer groups.
  *
  * @module
  */
@@ -7,32 +7,38 @@
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 
-/** Kafka's longest name of a topic. */
-const LONGEST = 249;
-const LEGAL = /^(?!\.\.?$)[\w.-]+$/;
-const RESERVED = /^(__|muon\.(ns\.|redrive\.|format\.|dead-letters$|queues$))/;
+/** The maximum length of a Kafka topic name. */
+const MAX_TOPIC_NAME_LENGTH = 249;
+const VALID_TOPIC_PATTERN = /^(?!\.\.?$)[\w.-]+$/;
+const RESERVED_TOPIC_PATTERN = /^(__|muon\.(ns\.|redrive\.|format\.|dead-letters$|queues$))/;
 
-/** A queue of a topic. */
+/** Identifies a queue by its topic and its name. */
 export interface Place {
   /** The topic, as the program names it. */
   readonly topic: string;
-  /** The queue. */
+  /** The name of the queue. */
   readonly queue: string;
 }
 
-/** The names of one namespace. */
+/** Builds the Kafka topic names and group names for one muon namespace. */
 export class Names {
-  /** The compacted topic with the dead letters. */
+  /** The name of the compacted topic that stores the dead letters. */
   readonly letters: string;
-  /** The compacted topic that remembers where each queue began. */
+  /** The name of the compacted topic that stores where each queue began. */
   readonly queues: string;
-  /** The topic whose existence says that a later release has changed the format. */
+  /**
+   * The name of the format marker. If a topic with this name exists, a later release of muon has changed the storage
+   * format.
+   */
   readonly marker: string;
-  /** Whether the topics and their groups belong to others. Only muon's own topics are in the namespace then. */
+  /**
+   * Whether the topics and their groups belong to other programs. In that case, only muon's internal topics get the
+   * namespace prefix.
+   */
   readonly isExternal: boolean;
   readonly #prefix: string;
-  readonly #ownPrefix: string;
-  readonly #plainGroups: boolean;
+  readonly #internalPrefix: string;
+  readonly #usesPlainGroupNames: boolean;
 
   constructor(
     namespace: string | undefined,
@@ -40,24 +46,26 @@ export class Names {
     { isExternal = false }: { readonly isExternal?: boolean } = {},
   ) {
     this.isExternal = isExternal;
-    this.#ownPrefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
-    this.#prefix = isExternal ? "" : this.#ownPrefix;
-    this.#plainGroups = plainGroups;
-    this.letters = `${this.#ownPrefix}muon.dead-letters`;
-    this.queues = `${this.#ownPrefix}muon.queues`;
-    this.marker = `${this.#ownPrefix}muon.format.2`;
+    this.#internalPrefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+    this.#prefix = isExternal ? "" : this.#internalPrefix;
+    this.#usesPlainGroupNames = plainGroups;
+    this.letters = `${this.#internalPrefix}muon.dead-letters`;
+    this.queues = `${this.#internalPrefix}muon.queues`;
+    this.marker = `${this.#internalPrefix}muon.format.2`;
   }
 
-  /** @throws {TypeError} If Kafka cannot have such a topic, or the name is taken. */
+  /** @throws {TypeError} If Kafka does not allow the topic name, or the name is reserved. */
   check(topic: string): void {
-    const longest = LONGEST - this.#prefix.length;
-    if (!LEGAL.test(topic) || topic.length > longest) {
+    const maxLength = MAX_TOPIC_NAME_LENGTH - this.#prefix.length;
+    if (!VALID_TOPIC_PATTERN.test(topic) || topic.length > maxLength) {
       throw new TypeError(
-        `A topic of Kafka has up to ${longest} of the characters a-z A-Z 0-9 . _ -, and is neither "." nor "..": ` +
+        `A topic of Kafka has up to ${maxLength} of the characters a-z A-Z 0-9 . _ -, and is neither "." nor "..": ` +
           `current value is "${topic}"`,
       );
     }
-    if (RESERVED.test(topic)) throw new TypeError(`The topic "${topic}" is reserved on the kafka broker`);
+    if (RESERVED_TOPIC_PATTERN.test(topic)) {
+      throw new TypeError(`The topic "${topic}" is reserved on the kafka broker`);
+    }
   }
 
   /** Returns Kafka's name of a topic. */
@@ -65,29 +73,33 @@ export class Names {
     return this.#prefix + topic;
   }
 
-  /** Returns the consumer group of a queue. */
+  /** Returns the name of a queue's consumer group. */
   group({ topic, queue }: Place): string {
-    return this.#prefix + (this.#plainGroups ? queue : `${queue}.${topic}`);
+    return this.#prefix + (this.#usesPlainGroupNames ? queue : `${queue}.${topic}`);
   }
 
-  /** Returns the topic from which only this queue gets events again. */
+  /** Returns the name of a queue's redrive topic, through which dead letters are sent again to only that queue. */
   redrive({ topic, queue }: Place): string {
     const hash = fnv1a64(utf8(`${topic} ${queue}`));
-    const readable = `${this.#ownPrefix}muon.redrive.${queue.replace(/[^\w.-]/g, "-")}.${topic}`;
-    return `${readable.slice(0, LONGEST - hash.length - 1)}.${hash}`;
+    const readableName = `${this.#internalPrefix}muon.redrive.${queue.replace(/[^\w.-]/g, "-")}.${topic}`;
+    return `${readableName.slice(0, MAX_TOPIC_NAME_LENGTH - hash.length - 1)}.${hash}`;
   }
 
-  /** Whether a group can be a queue of this namespace. */
+  /** Whether a consumer group's name could belong to a queue of this namespace. */
   mayBeGroup(group: string): boolean {
-    return group.startsWith(this.#prefix) && (this.#plainGroups || group.includes(".", this.#prefix.length));
+    return group.startsWith(this.#prefix) &&
+      (this.#usesPlainGroupNames || group.includes(".", this.#prefix.length));
   }
 
-  /** Returns the queue that a group is for one of Kafka's topics, or `undefined` if it is none of this namespace. */
+  /**
+   * Returns the queue that a consumer group represents on the Kafka topic `name`, or `undefined` if the group is not a
+   * queue of this namespace.
+   */
   placeOf(group: string, name: string): Place | undefined {
     const topic = name.slice(this.#prefix.length);
-    const queue = group.slice(this.#prefix.length, this.#plainGroups ? undefined : -topic.length - 1);
-    const place = { topic, queue };
-    const fits = this.topic(topic) === name && this.group(place) === group;
-    return fits && queue !== "" && !RESERVED.test(topic) ? place : undefined;
+    const queue = group.slice(this.#prefix.length, this.#usesPlainGroupNames ? undefined : -topic.length - 1);
+    const queueId = { topic, queue };
+    const matchesNames = this.topic(topic) === name && this.group(queueId) === group;
+    return matchesNames && queue !== "" && !RESERVED_TOPIC_PATTERN.test(topic) ? queueId : undefined;
   }
 }

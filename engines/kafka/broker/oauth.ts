@@ -10,18 +10,21 @@ import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import type { OAuthClient } from "./address.ts";
 import { KafkaError } from "./connections.ts";
 
-/** How long the provider may take, in ms. The package allows 5 s for a connection and its login together. */
-const TIMEOUT = 4_000;
-/** For which part of its lifetime a token is reused. Connections log in again at 80 %, and need a new token then. */
-const REUSE = 0.5;
+/** How long a token request may take, in ms. The Kafka package allows 5 s for connecting and logging in together. */
+const TOKEN_REQUEST_TIMEOUT = 4_000;
+/**
+ * The fraction of a token's lifetime during which the token is reused. Connections log in again at 80 % of the
+ * lifetime, and need a new token then.
+ */
+const TOKEN_REUSE_FRACTION = 0.5;
 
 /** Options of {@link AccessTokens}. */
 export interface AccessTokensOptions {
-  /** Times the requests and the tokens. */
+  /** The clock for request timeouts and token expiry. */
   readonly clock: Clock;
-  /** Kafka's servers, for errors. */
+  /** The addresses of the Kafka servers, for error messages. */
   readonly servers: string;
-  /** Sends the requests. */
+  /** The `fetch` function that sends the token requests. */
   readonly fetch: typeof globalThis.fetch;
 }
 
@@ -29,8 +32,8 @@ export interface AccessTokensOptions {
 export class AccessTokens {
   readonly #client: OAuthClient;
   readonly #options: AccessTokensOptions;
-  #known: { readonly token: string; readonly until: number } | undefined;
-  #pending: Promise<string> | undefined;
+  #cachedToken: { readonly token: string; readonly until: number } | undefined;
+  #pendingRenewal: Promise<string> | undefined;
 
   constructor(client: OAuthClient, options: AccessTokensOptions) {
     this.#client = client;
@@ -39,20 +42,22 @@ export class AccessTokens {
 
   /** Returns a token. Rejects with a {@link KafkaError} if the provider gives none. */
   readonly get = (): Promise<string> => {
-    const known = this.#known;
-    if (known !== undefined && this.#options.clock.now() < known.until) return Promise.resolve(known.token);
-    return this.#pending ??= this.#renew().finally(() => this.#pending = undefined);
+    const cached = this.#cachedToken;
+    if (cached !== undefined && this.#options.clock.now() < cached.until) {
+      return Promise.resolve(cached.token);
+    }
+    return this.#pendingRenewal ??= this.#renew().finally(() => this.#pendingRenewal = undefined);
   };
 
   async #renew(): Promise<string> {
-    const began = this.#options.clock.now();
+    const startedAt = this.#options.clock.now();
     const { status, body } = await this.#request();
-    const { access_token: token, expires_in: seconds, error } = fieldsOf(body);
+    const { access_token: token, expires_in: seconds, error } = parseJsonFields(body);
     if (status === 200 && typeof token === "string" && token !== "") {
-      this.#known = { token, until: began + REUSE * 1_000 * (Number(seconds) || 0) };
+      this.#cachedToken = { token, until: startedAt + TOKEN_REUSE_FRACTION * 1_000 * (Number(seconds) || 0) };
       return token;
     }
-    // Only the code is shown, because a description may repeat the secret.
+    // Include only the error code in the message, because the provider's error description may repeat the secret.
     const code = typeof error === "string" && /^[a-z]+(_[a-z]+){1,3}$/.test(error) ? ` (${error})` : "";
     throw this.#error(status >= 500 || status === 429 ? "unreachable" : "login", `status ${status}${code}`);
   }
@@ -60,19 +65,21 @@ export class AccessTokens {
   async #request(): Promise<{ readonly status: number; readonly body: string }> {
     const { clock, fetch } = this.#options;
     const { url, id, secret, scope } = this.#client;
-    const login = toBase64(utf8(`${encodeURIComponent(id)}:${encodeURIComponent(secret)}`));
-    using late = abortAfter(clock, TIMEOUT);
+    const basicCredentials = toBase64(utf8(`${encodeURIComponent(id)}:${encodeURIComponent(secret)}`));
+    using timeout = abortAfter(clock, TOKEN_REQUEST_TIMEOUT);
     try {
       const response = await fetch(url, {
         method: "POST",
-        headers: { authorization: `Basic ${login}`, accept: "application/json" },
+        headers: { authorization: `Basic ${basicCredentials}`, accept: "application/json" },
         body: new URLSearchParams({ grant_type: "client_credentials", ...scope !== undefined && { scope } }),
         redirect: "manual",
-        signal: late.signal,
+        signal: timeout.signal,
       });
       return { status: response.status, body: await response.text() };
     } catch (error) {
-      const reason = late.signal.aborted ? `no response within ${TIMEOUT / 1_000} s` : reasonOf(error);
+      const reason = timeout.signal.aborted
+        ? `no response within ${TOKEN_REQUEST_TIMEOUT / 1_000} s`
+        : reasonOf(error);
       throw this.#error("unreachable", reason);
     }
   }
@@ -86,7 +93,7 @@ export class AccessTokens {
   }
 }
 
-function fieldsOf(json: string): Readonly<Record<string, unknown>> {
+function parseJsonFields(json: string): Readonly<Record<string, unknown>> {
   try {
     return Object(JSON.parse(json));
   } catch {

@@ -1,5 +1,6 @@
 /**
- * The wait of a member whose group is used by consumers that are not muon. They cannot share partitions with muon.
+ * Makes a group member wait while consumers other than muon use its group. Those consumers cannot share partitions with
+ * muon.
  *
  * @module
  */
@@ -8,29 +9,38 @@ import type { Cluster } from "./cluster.ts";
 import { kindOf, type Node } from "./connections.ts";
 import { leaveGroup, type Seat, ServerAssignsError } from "./rebalance.ts";
 
-/** After how long the wait fails the health checks, in ms. Until then, a rolling deploy must be able to go on. */
-const OVERDUE = 300_000;
+/**
+ * How long a member may wait for other clients before its health checks fail, in ms. Until then the checks pass, so
+ * that a rolling deploy can continue.
+ */
+const WAIT_WARNING_THRESHOLD = 300_000;
 
-/** Knows whether other clients keep a member out of its group. */
+/** Tracks whether clients other than muon keep a member from joining its consumer group. */
 export class OtherClients {
   readonly #cluster: Cluster;
-  readonly #seat: Seat;
+  readonly #membership: Seat;
   readonly #topic: string;
-  #since: number | undefined;
-  /** Whether they use `group.protocol=consumer`. Kafka admits any member then, and each join disturbs the others. */
-  #serverAssigns = false;
+  #waitingSince: number | undefined;
+  /**
+   * Whether the other clients use `group.protocol=consumer`. In that case Kafka admits any member, and each join
+   * disturbs the other clients.
+   */
+  #usesServerSideAssignment = false;
 
-  constructor(cluster: Cluster, seat: Seat, topic: string) {
+  constructor(cluster: Cluster, membership: Seat, topic: string) {
     this.#cluster = cluster;
-    this.#seat = seat;
+    this.#membership = membership;
     this.#topic = topic;
   }
 
-  /** What an operator must do, once the wait has lasted longer than a deploy. */
+  /** A warning that tells an operator what to do, once the member has waited longer than a deploy should take. */
   get warnings(): readonly string[] {
-    if (this.#since === undefined || this.#cluster.clock.now() - this.#since < OVERDUE) return [];
+    if (
+      this.#waitingSince === undefined ||
+      this.#cluster.clock.now() - this.#waitingSince < WAIT_WARNING_THRESHOLD
+    ) return [];
     return [
-      `consumers that are not muon still use the group "${this.#seat.group}", so this subscription gets no events: ` +
+      `consumers that are not muon still use the group "${this.#membership.group}", so this subscription gets no events: ` +
       "stop them, or choose another queue",
     ];
   }
@@ -38,35 +48,41 @@ export class OtherClients {
   /** Calls `join` unless that would disturb other clients. Returns whether the member is in the group. */
   async tryJoin(node: Node, join: () => Promise<void>): Promise<boolean> {
     const { clock, log } = this.#cluster;
-    const about = { topic: this.#topic, group: this.#seat.group };
-    if (this.#serverAssigns && await this.#hasMembers(node)) return false;
-    this.#serverAssigns = false;
+    const logFields = { topic: this.#topic, group: this.#membership.group };
+    if (this.#usesServerSideAssignment && await this.#hasMembers(node)) return false;
+    this.#usesServerSideAssignment = false;
     try {
       await join();
     } catch (error) {
       if (error instanceof ServerAssignsError) {
-        await leaveGroup(this.#cluster, this.#seat, node);
-        this.#serverAssigns = true;
+        await leaveGroup(this.#cluster, this.#membership, node);
+        this.#usesServerSideAssignment = true;
       } else if (kindOf(error) !== "INCONSISTENT_GROUP_PROTOCOL") throw error;
-      if (this.#since === undefined) {
-        log.warn("consumers that are not muon use this group: muon takes it over when they have left", about);
+      if (this.#waitingSince === undefined) {
+        log.warn(
+          "consumers that are not muon use this group: muon takes it over when they have left",
+          logFields,
+        );
       }
-      this.#since ??= clock.now();
+      this.#waitingSince ??= clock.now();
       return false;
     }
-    if (this.#since !== undefined) {
-      log.info("the other consumers have left, and muon has the group", about);
+    if (this.#waitingSince !== undefined) {
+      log.info("the other consumers have left, and muon has the group", logFields);
     }
-    this.#since = undefined;
+    this.#waitingSince = undefined;
     return true;
   }
 
-  /** A group that is missing, or that another member of muon has taken over, is described without members. */
+  /**
+   * Whether the group still has members that use `group.protocol=consumer`. Kafka reports no members if the group is
+   * missing, or if another muon member has taken it over.
+   */
   async #hasMembers(node: Node): Promise<boolean> {
-    const { group, connections } = this.#seat;
+    const { group, connections } = this.#membership;
     const { groups } = await connections.send(
       node,
-      (to) => this.#cluster.kafka.consumerGroupDescribeV0.api.async(to, [group], false),
+      (connection) => this.#cluster.kafka.consumerGroupDescribeV0.api.async(connection, [group], false),
     );
     return groups[0]!.members.length > 0;
   }

@@ -1,5 +1,5 @@
 /**
- * Which partitions a subscription reads, and where its progress is kept.
+ * Decides which partitions a subscription reads, and where its progress is stored.
  *
  * @module
  */
@@ -7,31 +7,37 @@
 import type { Topic } from "./cluster.ts";
 import { Partition } from "./partition.ts";
 
-/** The owner of a subscription's partitions: a member of a consumer group, or the subscription alone. */
+/**
+ * The owner of a subscription's partitions. It is a member of a consumer group, or, without a queue, the subscription
+ * itself.
+ */
 export interface Owner {
-  /** The partitions. */
+  /** The partitions that are owned at the moment. */
   readonly partitions: readonly Partition[];
-  /** Whether no event may begin at the moment. */
+  /** Whether no new event may be passed to a handler at the moment, as during a rebalance. */
   readonly paused: boolean;
-  /** Whether the partitions are surely still its own. */
+  /** Whether it is certain that the partitions have not been reassigned to another member. */
   readonly certain: boolean;
-  /** Why it cannot keep its partitions. */
+  /** The error that prevents the owner from keeping its partitions, if any. */
   readonly problem: Error | undefined;
-  /** What an operator has to change. */
+  /** Warnings about what an operator has to change. */
   readonly warnings: readonly string[];
-  /** Tells it that topics were created, or have got more partitions. */
+  /** Notifies the owner that topics were created, or have more partitions than before. */
   update(topics: readonly Topic[]): void;
-  /** Resolves when the state of all partitions is stored, or they are lost. */
+  /** Resolves when the state of all partitions is committed, or when the partitions are lost. */
   save(): Promise<void>;
-  /** Stores that state soon. `handled`: the event that has succeeded. */
+  /**
+   * Schedules a commit of the partitions' state. `handled` is the event that has just been handled successfully, if
+   * any.
+   */
   changed(handled?: { readonly partition: Partition; readonly offset: number }): void;
-  /** Tells it that no more events begin. */
+  /** Notifies the owner that the subscription will start no more events. */
   drain(): void;
-  /** Gives up the partitions. */
+  /** Releases the partitions. */
   leave(): Promise<void>;
 }
 
-/** A subscription without a queue has all partitions, and leaves nothing on the server. */
+/** The owner for a subscription without a queue. It reads all partitions, and stores nothing on the server. */
 export class SoleOwner implements Owner {
   partitions: readonly Partition[];
   readonly paused = false;
@@ -39,15 +45,15 @@ export class SoleOwner implements Owner {
   readonly problem: undefined = undefined;
   readonly warnings: readonly string[] = [];
 
-  /** @param start The first offset of each partition. */
+  /** @param start The offset at which reading begins, for each partition. */
   constructor(topic: Topic, start: readonly number[]) {
     this.partitions = start.map((next, index) => new Partition({ topic, index, next }));
   }
 
   update([topic]: readonly Topic[]): void {
     this.partitions = topic!.leaders.map((_, index) => {
-      const known = this.partitions[index];
-      return known?.topic.id === topic!.id ? known : new Partition({ topic: topic!, index, next: 0 });
+      const existing = this.partitions[index];
+      return existing?.topic.id === topic!.id ? existing : new Partition({ topic: topic!, index, next: 0 });
     });
   }
 

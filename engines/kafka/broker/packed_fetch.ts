@@ -1,7 +1,7 @@
 /**
- * Kafka's Fetch request, with its batches left packed. The package unpacks a whole response at once, and a compressed
- * response of 4 MiB may have hundreds of megabytes.
- * Source: {@link https://kafka.apache.org/protocol#The_Messages_Fetch | Fetch, version 13}.
+ * Sends Kafka's Fetch request, and leaves the record batches of the response undecoded ("packed"). The package would
+ * decode a whole response at once, and a compressed response of 4 MiB may expand to hundreds of megabytes. Source:
+ * {@link https://kafka.apache.org/protocol#The_Messages_Fetch | Fetch, version 13}.
  *
  * @module
  */
@@ -9,36 +9,42 @@
 import type { Connection, fetchV13, Reader, RecordsBatch } from "@platformatic/kafka";
 import type { Kafka } from "./connections.ts";
 
-/** The bytes of a batch before those that its length counts, and the place of that length. */
-const [BATCH_HEAD, LENGTH_AT] = [12, 8];
+/**
+ * The size of the prefix of a batch that its length field does not count, and the position of that length field, in
+ * bytes.
+ */
+const [BATCH_PREFIX_BYTES, LENGTH_FIELD_OFFSET] = [12, 8];
 
 type Bytes = NonNullable<ReturnType<Reader["readNullableBytes"]>>;
 
-/** What a partition has sent. */
+/** The part of a fetch response for one partition, with its batches not yet decoded. */
 export interface PackedPartition {
-  /** The id of its topic. */
+  /** The id of the partition's topic. */
   readonly topicId: string;
-  /** Its number. */
+  /** The index of the partition. */
   readonly index: number;
-  /** Kafka's error; 0: none. */
+  /** Kafka's error code for the partition, or 0 if there is no error. */
   readonly errorCode: number;
-  /** The aborted transactions among its batches. */
+  /** The aborted transactions among the partition's batches. */
   readonly aborted: readonly { readonly producerId: bigint; readonly firstOffset: bigint }[];
-  /** Its batches. Each is unpacked when the iteration reaches it. */
+  /** The record batches. Each batch is decoded only when the iteration reaches it. */
   readonly batches: Iterable<RecordsBatch>;
 }
 
 /** The response to a fetch. */
 export interface PackedResponse {
-  /** For how long a quota stops this client, in ms. */
+  /** How long the node throttles this client because of a quota, in ms. */
   readonly throttleTimeMs: number;
-  /** Kafka's error for the whole request; 0: none. */
+  /** Kafka's error code for the whole request, or 0 if there is no error. */
   readonly errorCode: number;
   /** The partitions of all topics. */
   readonly partitions: readonly PackedPartition[];
 }
 
-/** Sends a fetch, with the arguments that the package takes for it. */
+/**
+ * Sends a Fetch request, and returns the response with undecoded batches. `request` has the same arguments as the
+ * package's own Fetch.
+ */
 export function fetchPacked(
   kafka: Kafka,
   connection: Connection,
@@ -54,7 +60,7 @@ export function fetchPacked(
 function readResponse(kafka: Kafka, reader: Reader): PackedResponse {
   const throttleTimeMs = reader.readInt32();
   const errorCode = reader.readInt16();
-  reader.readInt32(); // The id of the session.
+  reader.readInt32(); // The id of the fetch session.
   const partitions = reader.readArray(() => {
     const topicId = reader.readUUID();
     return reader.readArray((): PackedPartition => {
@@ -66,22 +72,25 @@ function readResponse(kafka: Kafka, reader: Reader): PackedResponse {
       }));
       reader.readInt32(); // The preferred replica.
       const bytes = reader.readNullableBytes();
-      // A copy, or the records of one partition would keep the whole response in memory.
+      // Copy the bytes, because a view would keep the whole response in memory for the records of one partition.
       const batches: PackedPartition["batches"] = bytes === null
         ? []
-        : unpack(kafka, Uint8Array.prototype.slice.call(bytes) as Bytes);
+        : decodeBatches(kafka, Uint8Array.prototype.slice.call(bytes) as Bytes);
       return { topicId, index, errorCode, aborted, batches };
     });
   }).flat();
   return { throttleTimeMs, errorCode, partitions };
 }
 
-/** The server cuts off the last batch at the limit of the request. */
-function* unpack(kafka: Kafka, bytes: Bytes): Generator<RecordsBatch, void> {
-  for (let at = 0; at + BATCH_HEAD <= bytes.length;) {
-    const end = at + BATCH_HEAD + bytes.readUInt32BE(at + LENGTH_AT);
+/**
+ * Decodes the batches one at a time. An incomplete last batch is skipped, because the server truncates the response at
+ * the request's size limit.
+ */
+function* decodeBatches(kafka: Kafka, bytes: Bytes): Generator<RecordsBatch, void> {
+  for (let start = 0; start + BATCH_PREFIX_BYTES <= bytes.length;) {
+    const end = start + BATCH_PREFIX_BYTES + bytes.readUInt32BE(start + LENGTH_FIELD_OFFSET);
     if (end > bytes.length) return;
-    yield kafka.readRecordsBatch(kafka.Reader.from(bytes.subarray(at, end)));
-    at = end;
+    yield kafka.readRecordsBatch(kafka.Reader.from(bytes.subarray(start, end)));
+    start = end;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The events of one partition that a subscription has fetched and not finished. No I/O.
+ * Tracks the events of one partition that a subscription has fetched but not finished. This module does no I/O.
  *
  * @module
  */
@@ -8,146 +8,177 @@ import { DeliveryQueue } from "../../../runtime/broker/retry_share.ts";
 import { type Attempts, type Run, UNTOUCHED, writeProgress } from "./progress.ts";
 import { type Cursor, type Fetched, type KafkaRecord, RECORD_OVERHEAD, sizeOf } from "./records.ts";
 
-/** More is fetched while fewer new events than this could begin. */
-const READY = 256;
-/** Nothing is fetched while so many events, or bytes, wait for their key or a retry. */
-const [MOST, MOST_BYTES] = [10_000, 8_388_608];
-/** The same for the events whose dead letters the server refuses, which are counted apart. */
-const MOST_REFUSED = { events: 100_000, bytes: 33_554_432 };
-/** How many offsets are claimed ahead. After a crash, each of them needs a commit before it begins. */
-const AHEAD = 256;
-/** How long a partition that should move first holds back its events while handlers run, in ms. */
-const HOLD = 2_000;
-/** What is stored of an event that is claimed: it may have begun, so its next delivery is counted before it begins. */
-const CLAIMED: Attempts = { attempts: 0, interrupted: true, due: 0 };
+/** More records are fetched while fewer than this many new events are ready for a handler. */
+const TARGET_READY_COUNT = 256;
+/** Fetching stops while this many events, or this many bytes, wait for an earlier event with their key or for a retry. */
+const [MAX_WAITING_EVENTS, MAX_WAITING_BYTES] = [10_000, 8_388_608];
+/**
+ * Fetching also stops at this many events, or bytes, whose dead letters the server has refused. These events are
+ * counted separately from the others.
+ */
+const REFUSED_EVENT_LIMITS = { events: 100_000, bytes: 33_554_432 };
+/**
+ * How many offsets a commit claims in advance. After a crash, each claimed event needs its own commit before its
+ * handler begins.
+ */
+const CLAIM_AHEAD_COUNT = 256;
+/**
+ * How long a partition that must move to another member initially holds back new events while it waits for running
+ * handlers, in ms.
+ */
+const INITIAL_HANDOVER_WAIT = 2_000;
+/**
+ * The state that is committed for a claimed event. The event's handler may have begun, so its next delivery must be
+ * counted before the handler begins again.
+ */
+const CLAIMED_STATE: Attempts = { attempts: 0, interrupted: true, due: 0 };
 
-/** An event that is not done. */
+/** A fetched event that is not finished yet. */
 export interface Entry {
-  /** Its record. */
+  /** The event's Kafka record. */
   record: KafkaRecord;
-  /** Number of deliveries that have begun. */
+  /** The number of the event's deliveries that have begun. */
   attempts: number;
-  /** Whether the last one has no result. */
+  /** Whether the last delivery has no recorded result. */
   interrupted: boolean;
-  /** When the next may begin, in ms since the epoch. 0: now. */
+  /** The earliest time of the next delivery, in ms since the epoch. 0 means immediately. */
   due: number;
-  /** Whether the subscription has it. */
+  /** Whether the event has been passed to the subscription for handling. */
   taken: boolean;
-  /** Whether a member that has lost the partition has handled it. */
+  /** Whether the partition's previous owner handled the event after it had lost the partition. */
   settled: boolean;
-  /** The next event with its key. */
+  /** The next event with the same key, which waits until this event is finished. */
   behind: Entry | undefined;
 }
 
-/** Runs keys side by side, and each key in order. */
+/**
+ * The unfinished events of one partition. Events with different keys run concurrently, and events with the same key run
+ * in order.
+ */
 export class Partition implements Cursor {
   readonly topic: Cursor["topic"];
   readonly index: number;
   next: number;
-  /** Number of events that the subscription has, without those whose dead letters are refused. */
+  /** The number of events that the subscription is handling, not counting events whose dead letters were refused. */
   taken = 0;
-  /** Whether {@link checkpoint} has changed since it was stored. */
+  /** Whether the result of {@link checkpoint} has changed since it was last committed. */
   dirty = false;
-  /** Whether it goes to another member as soon as its handlers have finished. */
+  /** Whether the partition moves to another member as soon as its running handlers have finished. */
   yielding = false;
-  /** Whether it is no longer this member's. */
+  /** Whether this member no longer owns the partition. */
   lost = false;
-  /** When the first retry is due, in ms since the epoch. */
+  /** When the earliest retry is due, in ms since the epoch. */
   due = Infinity;
-  /** The offset after the newest event that has begun. */
+  /** The offset after the newest event whose handler has begun. */
   begun: number;
-  /** How much {@link Partition.memory} it may take before nothing more is added. */
+  /** The limit of {@link Partition.memory}, in bytes. At this limit, no more records are added. */
   share = Infinity;
-  /** Unpacks what was fetched from `next` on. `undefined`: a fetch is needed. */
+  /**
+   * Decodes the already fetched records from `next` on. If `undefined`, no such records are left, and a fetch is
+   * needed.
+   */
   more: Fetched["more"];
-  /** In the order of their offsets. */
-  readonly #open = new Map<number, Entry>();
-  /** The newest open event of each key. */
-  readonly #last = new Map<string, Entry>();
-  readonly #settled = new Set<number>();
-  /** The events whose dead letters the server has refused at their last delivery. */
-  readonly #refused = new Set<Entry>();
+  /** The unfinished events by offset, in ascending order. */
+  readonly #unfinished = new Map<number, Entry>();
+  /** The newest unfinished event of each key. */
+  readonly #newestByKey = new Map<string, Entry>();
+  readonly #offsetsHandledElsewhere = new Set<number>();
+  /** The events whose dead letters the server refused at their last delivery. */
+  readonly #refusedEntries = new Set<Entry>();
   #refusedBytes = 0;
-  #ready = new DeliveryQueue<Entry>();
-  #delayed: Entry[] = [];
-  /** What earlier owners know of the offsets from `next` on. */
-  #inherited: Run[];
-  /** No event from this offset on has been touched. */
-  #frontier: number;
+  #readyEntries = new DeliveryQueue<Entry>();
+  #delayedEntries: Entry[] = [];
+  /** The progress that earlier owners of the partition have committed for the offsets from `next` on. */
+  #inheritedProgress: Run[];
+  /** The offset from which on no event has been taken or claimed, by this owner or an earlier one. */
+  #untouchedFrom: number;
   #bytes = 0;
-  /** The ends of the offsets that are claimed, and of those whose claim is stored. */
-  #claimed = 0;
-  #stored = 0;
-  /** The events whose handlers have outlasted the last wait for a move. */
-  readonly #slow = new Set<Entry>();
+  /** The end of the claimed offsets, and the end of the offsets whose claim has been committed. */
+  #claimedEnd = 0;
+  #committedClaimEnd = 0;
+  /** The events whose handlers were still running when the partition last stopped waiting to move to another member. */
+  readonly #slowEntries = new Set<Entry>();
   #closedAt: number | undefined;
-  #hold = HOLD;
+  #handoverWait = INITIAL_HANDOVER_WAIT;
 
-  constructor({ topic, index, next }: Cursor, inherited: readonly Run[] = []) {
+  constructor({ topic, index, next }: Cursor, inheritedProgress: readonly Run[] = []) {
     this.topic = topic;
     this.index = index;
     this.next = next;
-    this.#inherited = [...inherited];
-    this.#frontier = inherited.at(-1)?.to ?? next;
-    this.begun = inherited.findLast(({ open }) => open === undefined)?.to ?? next;
+    this.#inheritedProgress = [...inheritedProgress];
+    this.#untouchedFrom = inheritedProgress.at(-1)?.to ?? next;
+    this.begun = inheritedProgress.findLast(({ open }) => open === undefined)?.to ?? next;
   }
 
-  /** Whether more should be fetched. */
+  /** Whether the partition has capacity for more records, so that more should be fetched. */
   get hungry(): boolean {
-    return !this.closed && this.#ready.newCount < READY && !this.#full && this.memory < this.share;
-  }
-
-  /** About how many bytes its events take, without those whose dead letters are refused. */
-  get memory(): number {
-    return this.#bytes - this.#refusedBytes + (this.#open.size - this.#refused.size) * RECORD_OVERHEAD;
-  }
-
-  /** Whether it stands still until the server takes its dead letters. */
-  get stuck(): boolean {
-    return this.#refused.size > 0 && this.#full && this.#ready.length === 0 && this.taken === 0;
-  }
-
-  get #full(): boolean {
-    return this.#open.size - this.#refused.size >= MOST || this.#bytes - this.#refusedBytes >= MOST_BYTES ||
-      this.#refused.size >= MOST_REFUSED.events || this.#refusedBytes >= MOST_REFUSED.bytes;
-  }
-
-  /** Whether no event may begin, so that its handlers run out and it can move. */
-  get closed(): boolean {
-    return this.yielding && this.#slow.size === 0;
+    return !this.closed && this.#readyEntries.newCount < TARGET_READY_COUNT && !this.#isFull &&
+      this.memory < this.share;
   }
 
   /**
-   * Lets events begin again if it has been closed for too long, and returns whether it did: one slow handler must not
-   * stop the other keys. It closes when those handlers have ended, and then for twice as long, so that it also moves
-   * if all handlers are slow.
+   * The approximate memory use of the partition's events, in bytes, not counting events whose dead letters were
+   * refused.
+   */
+  get memory(): number {
+    return this.#bytes - this.#refusedBytes +
+      (this.#unfinished.size - this.#refusedEntries.size) * RECORD_OVERHEAD;
+  }
+
+  /** Whether the partition can make no progress until the server accepts its dead letters. */
+  get stuck(): boolean {
+    return this.#refusedEntries.size > 0 && this.#isFull && this.#readyEntries.length === 0 &&
+      this.taken === 0;
+  }
+
+  get #isFull(): boolean {
+    return this.#unfinished.size - this.#refusedEntries.size >= MAX_WAITING_EVENTS ||
+      this.#bytes - this.#refusedBytes >= MAX_WAITING_BYTES ||
+      this.#refusedEntries.size >= REFUSED_EVENT_LIMITS.events ||
+      this.#refusedBytes >= REFUSED_EVENT_LIMITS.bytes;
+  }
+
+  /** Whether the partition starts no new events, so that its running handlers finish and it can move to another member. */
+  get closed(): boolean {
+    return this.yielding && this.#slowEntries.size === 0;
+  }
+
+  /**
+   * Lets the partition start events again if it has been closed for too long, because one slow handler must not stop
+   * the other keys. Returns whether it has reopened. The partition closes again when the slow handlers have finished,
+   * and then waits twice as long, so that it eventually moves even if all handlers are slow.
    */
   reopen(now: number): boolean {
-    if (!this.yielding) this.#hold = HOLD;
+    if (!this.yielding) this.#handoverWait = INITIAL_HANDOVER_WAIT;
     this.#closedAt = this.closed && this.taken > 0 ? this.#closedAt ?? now : undefined;
-    if (this.#closedAt === undefined || now - this.#closedAt < this.#hold) return false;
-    for (const entry of this.#open.values()) {
-      if (entry.taken && !this.#refused.has(entry)) this.#slow.add(entry);
+    if (this.#closedAt === undefined || now - this.#closedAt < this.#handoverWait) return false;
+    for (const entry of this.#unfinished.values()) {
+      if (entry.taken && !this.#refusedEntries.has(entry)) this.#slowEntries.add(entry);
     }
     this.#closedAt = undefined;
-    this.#hold *= 2;
+    this.#handoverWait *= 2;
     return true;
   }
 
-  /** Counts the events before an offset that are not done. */
+  /** Counts the unfinished events before the offset `end`, including those that are not fetched yet. */
   countBefore(end: number): number {
-    return this.#open.keys().filter((offset) => offset < end).toArray().length + Math.max(0, end - this.next);
+    return this.#unfinished.keys().filter((offset) => offset < end).toArray().length +
+      Math.max(0, end - this.next);
   }
 
-  /** Adds what was fetched from `next` on. */
+  /** Adds the records that were fetched from the offset `next` on. */
   add({ records, next, more }: Fetched): void {
     this.more = more;
     for (const record of records) {
       const { offset, key } = record;
-      while (this.#inherited.length > 0 && this.#inherited[0]!.to <= offset) this.#inherited.shift();
-      const known = this.#inherited.length > 0 ? this.#inherited[0]!.open : UNTOUCHED;
-      if (known === undefined || this.#settled.delete(offset)) continue;
-      const { attempts, interrupted, due } = known;
+      while (this.#inheritedProgress.length > 0 && this.#inheritedProgress[0]!.to <= offset) {
+        this.#inheritedProgress.shift();
+      }
+      const inheritedState = this.#inheritedProgress.length > 0
+        ? this.#inheritedProgress[0]!.open
+        : UNTOUCHED;
+      if (inheritedState === undefined || this.#offsetsHandledElsewhere.delete(offset)) continue;
+      const { attempts, interrupted, due } = inheritedState;
       const entry = {
         record,
         attempts,
@@ -157,48 +188,61 @@ export class Partition implements Cursor {
         settled: false,
         behind: undefined as undefined,
       };
-      const before = key === undefined ? undefined : this.#last.get(key);
-      this.#open.set(offset, entry);
+      const previousWithKey = key === undefined ? undefined : this.#newestByKey.get(key);
+      this.#unfinished.set(offset, entry);
       this.#bytes += sizeOf(record);
-      if (key !== undefined) this.#last.set(key, entry);
-      if (before === undefined) this.#offer(entry);
-      else before.behind = entry;
+      if (key !== undefined) this.#newestByKey.set(key, entry);
+      if (previousWithKey === undefined) this.#enqueue(entry);
+      else previousWithKey.behind = entry;
     }
-    // Without this, a queue would seem to lag behind the markers of transactions.
-    if (this.#open.size === 0 && next > this.next) this.dirty = true;
+    // Commit the new offset although no event was added. Otherwise the queue would appear to lag, because transaction
+    // markers also take offsets.
+    if (this.#unfinished.size === 0 && next > this.next) this.dirty = true;
     this.next = next;
   }
 
-  /** Begins again at an offset, and forgets all events. */
+  /** Discards all events, and restarts reading at the given offset. */
   rewind(offset: number): void {
-    for (const entry of this.#open.values()) this.#giveBack(entry);
-    for (const known of [this.#open, this.#last, this.#settled, this.#refused]) known.clear();
+    for (const entry of this.#unfinished.values()) this.#markNotTaken(entry);
+    for (
+      const collection of [
+        this.#unfinished,
+        this.#newestByKey,
+        this.#offsetsHandledElsewhere,
+        this.#refusedEntries,
+      ]
+    ) collection.clear();
     this.#refusedBytes = 0;
     this.more = undefined;
     this.begun = offset;
-    [this.#ready, this.#delayed, this.#inherited, this.#bytes] = [new DeliveryQueue(), [], [], 0];
-    this.next = this.#frontier = offset;
+    [this.#readyEntries, this.#delayedEntries, this.#inheritedProgress, this.#bytes] = [
+      new DeliveryQueue(),
+      [],
+      [],
+      0,
+    ];
+    this.next = this.#untouchedFrom = offset;
     this.unclaim();
     this.dirty = true;
   }
 
-  /** Returns an event that may begin, and that lies before `end`. */
+  /** Takes the next event that is ready for a handler and whose offset is before `end`. */
   take(now: number, end: number = Infinity): Entry | undefined {
     if (this.due <= now) {
-      const delayed = this.#delayed;
-      [this.#delayed, this.due] = [[], Infinity];
+      const delayed = this.#delayedEntries;
+      [this.#delayedEntries, this.due] = [[], Infinity];
       for (const entry of delayed) {
-        if (entry.due <= now) this.#ready.pushRetry(Object.assign(entry, { due: 0 }));
-        else this.#offer(entry);
+        if (entry.due <= now) this.#readyEntries.pushRetry(Object.assign(entry, { due: 0 }));
+        else this.#enqueue(entry);
       }
     }
-    for (let entry; (entry = this.#ready.shift()) !== undefined;) {
+    for (let entry; (entry = this.#readyEntries.shift()) !== undefined;) {
       if (entry.record.offset >= end) continue;
       this.#forgetRefusal(entry);
       this.begun = Math.max(this.begun, entry.record.offset + 1);
       entry.taken = true;
       this.taken++;
-      this.#frontier = Math.max(this.#frontier, entry.record.offset + 1);
+      this.#untouchedFrom = Math.max(this.#untouchedFrom, entry.record.offset + 1);
       if (!entry.settled) return entry;
       this.finish(entry);
     }
@@ -206,126 +250,136 @@ export class Partition implements Cursor {
   }
 
   /**
-   * Claims the fetched events that follow one that was taken, so that their first deliveries need not wait for a commit.
-   * Call the result when the checkpoint is stored.
+   * Claims the fetched events after the given event, so that their first deliveries need not wait for a commit. Call
+   * the returned function when the checkpoint has been committed.
    */
   claim({ record }: Entry): () => void {
-    const end = this.#claimed = Math.max(this.#claimed, Math.min(this.next, record.offset + AHEAD));
-    this.#frontier = Math.max(this.#frontier, end);
+    const end = this.#claimedEnd = Math.max(
+      this.#claimedEnd,
+      Math.min(this.next, record.offset + CLAIM_AHEAD_COUNT),
+    );
+    this.#untouchedFrom = Math.max(this.#untouchedFrom, end);
     this.dirty = true;
-    return () => void (this.#stored = Math.min(end, this.#claimed));
+    return () => void (this.#committedClaimEnd = Math.min(end, this.#claimedEnd));
   }
 
-  /** Whether this is the first delivery of an event whose claim is stored. */
+  /** Whether this is the first delivery of an event whose claim has been committed. */
   isClaimed({ record, attempts, interrupted }: Entry): boolean {
-    return attempts === 0 && !interrupted && record.offset < this.#stored;
+    return attempts === 0 && !interrupted && record.offset < this.#committedClaimEnd;
   }
 
-  /** Withdraws the claims, before the partition may go to another member. */
+  /** Withdraws the claims. Call it before the partition may move to another member. */
   unclaim(): void {
-    this.dirty ||= this.#claimed > (this.#open.keys().next().value ?? Infinity);
-    this.#claimed = this.#stored = 0;
+    this.dirty ||= this.#claimedEnd > (this.#unfinished.keys().next().value ?? Infinity);
+    this.#claimedEnd = this.#committedClaimEnd = 0;
   }
 
-  /** Ends an event that was taken. The next one with its key may begin. */
+  /** Marks a taken event as finished, so that the next event with the same key may begin. */
   finish(entry: Entry): void {
-    const { record, behind } = entry;
-    if (!this.#giveBack(entry)) return;
+    const { record, behind: nextWithKey } = entry;
+    if (!this.#markNotTaken(entry)) return;
     this.#forgetRefusal(entry);
-    this.#open.delete(record.offset);
+    this.#unfinished.delete(record.offset);
     this.#bytes -= sizeOf(record);
-    if (behind !== undefined) this.#offer(behind);
-    else if (record.key !== undefined) this.#last.delete(record.key);
+    if (nextWithKey !== undefined) this.#enqueue(nextWithKey);
+    else if (record.key !== undefined) this.#newestByKey.delete(record.key);
   }
 
-  /** Lets an event that was taken begin again at a time, or at once with 0. */
+  /** Puts a taken event back, to be delivered again at the time `due`, or immediately if `due` is 0. */
   postpone(entry: Entry, due: number): void {
-    if (!this.#giveBack(entry)) return;
+    if (!this.#markNotTaken(entry)) return;
     entry.due = entry.settled ? 0 : Math.ceil(due);
-    this.#offer(entry);
+    this.#enqueue(entry);
   }
 
-  /** Notes that the dead letter of a taken event was refused. It holds back its key, but lets the partition move. */
+  /**
+   * Records that the server has refused the dead letter of a taken event. The event still blocks later events with its
+   * key, but does not keep the partition from moving to another member.
+   */
   refuse(entry: Entry): void {
-    if (!entry.taken || this.#refused.has(entry)) return;
+    if (!entry.taken || this.#refusedEntries.has(entry)) return;
     entry.record = copyOf(entry.record);
-    this.#refused.add(entry);
+    this.#refusedEntries.add(entry);
     this.#refusedBytes += sizeOf(entry.record);
-    this.#slow.delete(entry);
+    this.#slowEntries.delete(entry);
     this.taken--;
     this.dirty = true;
   }
 
-  /** Lets the refused events that were postponed begin at once. */
+  /** Makes the events that were postponed because their dead letters were refused due immediately. */
   resumeRefused(): void {
-    for (const entry of this.#refused) this.#hasten(entry);
+    for (const entry of this.#refusedEntries) this.#makeDueNow(entry);
   }
 
-  /** Notes that another member has handled an event. */
+  /** Records that another member has handled the event at this offset. */
   settle(offset: number): void {
-    const entry = this.#open.get(offset);
-    if (offset >= this.next) this.#settled.add(offset);
+    const entry = this.#unfinished.get(offset);
+    if (offset >= this.next) this.#offsetsHandledElsewhere.add(offset);
     if (entry === undefined) return;
     entry.settled = true;
-    this.#hasten(entry);
+    this.#makeDueNow(entry);
   }
 
-  /** Returns what to commit: the oldest offset that is not done, and what has happened after it. */
+  /**
+   * Returns the data to commit: the offset of the oldest unfinished event, and metadata with the state of the events
+   * after it.
+   */
   checkpoint(): { readonly offset: number; readonly metadata: string } {
-    const offset = this.#open.keys().next().value ?? this.next;
-    return { offset, metadata: writeProgress(this.topic.id, this.#runs(offset)) };
+    const offset = this.#unfinished.keys().next().value ?? this.next;
+    return { offset, metadata: writeProgress(this.topic.id, this.#progressRanges(offset)) };
   }
 
-  *#runs(from: number): Generator<Run> {
-    const fetched = Math.min(this.#frontier, this.next);
-    for (const [offset, open] of this.#open) {
-      if (offset >= fetched) break;
+  *#progressRanges(from: number): Generator<Run> {
+    const touchedEnd = Math.min(this.#untouchedFrom, this.next);
+    for (const [offset, entry] of this.#unfinished) {
+      if (offset >= touchedEnd) break;
       if (offset > from) yield { from, to: offset, open: undefined };
       yield {
         from: offset,
         to: from = offset + 1,
-        open: this.#storedStateOf(open),
+        open: this.#storedStateOf(entry),
       };
     }
-    if (fetched > from) yield { from, to: fetched, open: undefined };
-    for (const run of this.#inherited) {
+    if (touchedEnd > from) yield { from, to: touchedEnd, open: undefined };
+    for (const run of this.#inheritedProgress) {
       if (run.to > this.next) yield { ...run, from: Math.max(run.from, this.next) };
     }
   }
 
   #storedStateOf(entry: Entry): Attempts {
     const { record, attempts, due } = entry;
-    // The next owner may have the missing right, so it does not wait. Without their times, neighbours form one run.
-    if (this.#refused.has(entry)) return { attempts, interrupted: false, due: 0 };
-    return attempts === 0 && due === 0 && record.offset < this.#claimed ? CLAIMED : entry;
+    // Store no due time for an event whose dead letter was refused: the next owner may have the missing permission, so
+    // it need not wait. Without due times, adjacent events also merge into one range.
+    if (this.#refusedEntries.has(entry)) return { attempts, interrupted: false, due: 0 };
+    return attempts === 0 && due === 0 && record.offset < this.#claimedEnd ? CLAIMED_STATE : entry;
   }
 
-  #hasten(entry: Entry): void {
+  #makeDueNow(entry: Entry): void {
     if (entry.due === 0) return;
     entry.due = 1;
     this.due = 1;
   }
 
   #forgetRefusal(entry: Entry): void {
-    if (this.#refused.delete(entry)) this.#refusedBytes -= sizeOf(entry.record);
+    if (this.#refusedEntries.delete(entry)) this.#refusedBytes -= sizeOf(entry.record);
   }
 
-  #giveBack(entry: Entry): boolean {
+  #markNotTaken(entry: Entry): boolean {
     if (!entry.taken) return false;
     entry.taken = false;
-    if (!this.#refused.has(entry)) this.taken--;
-    this.#slow.delete(entry);
+    if (!this.#refusedEntries.has(entry)) this.taken--;
+    this.#slowEntries.delete(entry);
     return this.dirty = true;
   }
 
-  #offer(entry: Entry): void {
-    if (entry.due === 0) return void this.#ready.push(entry);
-    this.#delayed.push(entry);
+  #enqueue(entry: Entry): void {
+    if (entry.due === 0) return void this.#readyEntries.push(entry);
+    this.#delayedEntries.push(entry);
     this.due = Math.min(this.due, entry.due);
   }
 }
 
-/** The bytes of a fetched record keep its whole response in memory. */
+/** Copies a record's bytes, because the bytes of a fetched record keep the whole fetch response in memory. */
 function copyOf(record: KafkaRecord): KafkaRecord {
   return {
     ...record,

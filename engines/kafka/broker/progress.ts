@@ -1,88 +1,98 @@
 /**
- * What a queue has done after its committed offset. It is kept in the metadata of the commit, so that the next owner of
- * a partition neither repeats finished events nor counts attempts from 1.
+ * Encodes a queue's progress beyond its committed offset. The progress is stored in the metadata of the commit, so that
+ * the next owner of a partition neither repeats finished events nor restarts their attempt counts at 1.
  *
- * The text is `muon1`, the beginning of the topic's id, and runs of offsets from the committed one on: `3d` three are done,
- * `2w0` two wait and had no attempt, `1r2` one is in its second attempt, `1w2@1700000000000` one waits for a time.
+ * The text consists of `muon1`, the first characters of the topic's id, and consecutive ranges of offsets, starting at
+ * the committed offset. For example, `3d` means that three events are done, `2w0` that two wait and have had no
+ * attempt, `1r2` that one is running its second attempt, and `1w2@1700000000000` that one has had two attempts and
+ * waits until that time.
  *
  * @module
  */
 
-/** Kafka keeps 4,096 characters by default. Runs beyond are left out, and their events may be handled again. */
-const LONGEST = 4_000;
-const RUN = /^([1-9]\d{0,14})(?:d|([wr])(\d{1,9})(?:@(\d{1,15}))?)$/;
+/**
+ * The length at which the metadata is truncated, because Kafka allows 4,096 characters by default. The events of the
+ * omitted ranges may be handled again.
+ */
+const MAX_METADATA_LENGTH = 4_000;
+const RANGE_PATTERN = /^([1-9]\d{0,14})(?:d|([wr])(\d{1,9})(?:@(\d{1,15}))?)$/;
 
-/** The deliveries of an event that is not done. */
+/** The delivery state of an unfinished event. */
 export interface Attempts {
-  /** How many have begun. */
+  /** The number of the event's deliveries that have begun. */
   readonly attempts: number;
-  /** Whether the last one has no result. */
+  /** Whether the last delivery has no recorded result. */
   readonly interrupted: boolean;
-  /** When the next may begin, in ms since the epoch. 0: now. */
+  /** The earliest time of the next delivery, in ms since the epoch. 0 means immediately. */
   readonly due: number;
 }
 
-/** Offsets that are alike. */
+/** A range of consecutive offsets whose events have the same state. */
 export interface Run {
-  /** The first one. */
+  /** The first offset of the range. */
   readonly from: number;
-  /** The one after the last. */
+  /** The offset after the last offset of the range. */
   readonly to: number;
-  /** `undefined`: they are done. */
+  /** The delivery state of the events, or `undefined` if they are finished. */
   readonly open: Attempts | undefined;
 }
 
-/** An event that no handler has had. */
+/** The state of an event that has never been passed to a handler. */
 export const UNTOUCHED: Attempts = { attempts: 0, interrupted: false, due: 0 };
 
-/** Returns the metadata for runs that follow each other from the committed offset on. */
-export function writeProgress(topicId: string, runs: Iterable<Run>): string {
-  let text = headOf(topicId);
-  let [last, count] = ["", 0];
-  for (const { from, to, open } of runs) {
+/** Encodes consecutive offset ranges, starting at the committed offset, as commit metadata. */
+export function writeProgress(topicId: string, ranges: Iterable<Run>): string {
+  let text = metadataPrefixOf(topicId);
+  let [lastState, count] = ["", 0];
+  for (const { from, to, open: deliveryState } of ranges) {
     if (to === from) continue;
-    const state = open === undefined
+    const state = deliveryState === undefined
       ? "d"
-      : `${open.interrupted ? "r" : "w"}${open.attempts}${open.due > 0 ? `@${open.due}` : ""}`;
-    if (state !== last) {
-      if (count > 0) text += ` ${count}${last}`;
-      if (text.length > LONGEST) return text;
-      [last, count] = [state, 0];
+      : `${deliveryState.interrupted ? "r" : "w"}${deliveryState.attempts}${
+        deliveryState.due > 0 ? `@${deliveryState.due}` : ""
+      }`;
+    if (state !== lastState) {
+      if (count > 0) text += ` ${count}${lastState}`;
+      if (text.length > MAX_METADATA_LENGTH) return text;
+      [lastState, count] = [state, 0];
     }
     count += to - from;
   }
-  return count === 0 || last === "w0" ? text : `${text} ${count}${last}`;
+  return count === 0 || lastState === "w0" ? text : `${text} ${count}${lastState}`;
 }
 
-/** Whether runs may have been left out of this metadata. */
+/** Whether the metadata has reached the length limit, so that ranges may have been omitted. */
 export function isCutOff(metadata: string): boolean {
-  return metadata.length > LONGEST;
-}
-
-/** Whether muon has written the metadata of a commit: for the topic with this id, or else for any topic. */
-export function isProgress(metadata: string, topicId: string = ""): boolean {
-  return metadata.startsWith(headOf(topicId));
+  return metadata.length > MAX_METADATA_LENGTH;
 }
 
 /**
- * Reads the metadata of a commit. That of another program has no runs. Neither has that of a topic with another id,
- * because a mirror translates only the offset.
+ * Whether muon has written this commit metadata. If `topicId` is given, the metadata must also be for the topic with
+ * that id.
+ */
+export function isProgress(metadata: string, topicId: string = ""): boolean {
+  return metadata.startsWith(metadataPrefixOf(topicId));
+}
+
+/**
+ * Decodes the offset ranges in commit metadata. Returns no ranges if another program wrote the metadata. Also returns
+ * none if the metadata is for a topic with another id, because a mirror translates only the committed offset.
  */
 export function readProgress(topicId: string, offset: number, metadata: string): Run[] {
   if (!isProgress(metadata, topicId)) return [];
   const words = metadata.split(" ").slice(2);
-  const runs: Run[] = [];
+  const ranges: Run[] = [];
   for (const word of words) {
-    const [, count, state, attempts, due = 0] = RUN.exec(word) ?? [];
+    const [, count, state, attempts, due = 0] = RANGE_PATTERN.exec(word) ?? [];
     if (count === undefined) return [];
-    const open = state === undefined
+    const deliveryState = state === undefined
       ? undefined
       : { attempts: Number(attempts), interrupted: state === "r", due: Number(due) };
-    runs.push({ from: offset, to: offset += Number(count), open });
+    ranges.push({ from: offset, to: offset += Number(count), open: deliveryState });
   }
-  return runs;
+  return ranges;
 }
 
-function headOf(topicId: string): string {
+function metadataPrefixOf(topicId: string): string {
   return `muon1 ${topicId.slice(0, 8)}`;
 }

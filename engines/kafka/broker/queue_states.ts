@@ -1,5 +1,6 @@
 /**
- * Lists the queues with their members and backlog, among the many groups that a shared cluster has.
+ * Lists muon's queues with their consumer counts and backlogs. A shared cluster also has many consumer groups that are
+ * not muon's queues.
  *
  * @module
  */
@@ -13,80 +14,93 @@ import type { Names, Place } from "./names.ts";
 import { isProgress, readProgress } from "./progress.ts";
 import { fetchOne } from "./records.ts";
 
-/** How many queues are counted at the same time. Other requests wait behind theirs. */
-const AT_ONCE = 8;
+/**
+ * How many queues have their state read concurrently. The number is limited because other requests wait behind these
+ * requests.
+ */
+const MAX_CONCURRENT_QUEUES = 8;
 
 /** A queue, with the coordinator and the commits of its group. */
-interface Found {
+interface FoundQueue {
   readonly place: Place;
   readonly node: Node;
   readonly byTopic: ReadonlyMap<string, readonly Commit[]>;
 }
 
 /** Returns the queues that this account may see. */
-export function listQueues(cluster: Cluster, names: Names, births: Births): Promise<QueueState[]> {
+export function listQueues(cluster: Cluster, names: Names, origins: Births): Promise<QueueState[]> {
   return cluster.patiently(async () => {
-    const found = await findQueues(cluster, names, births);
+    const foundQueues = await findQueues(cluster, names, origins);
     const states: (QueueState | undefined)[] = [];
-    while (found.length > 0) {
-      const counting = found.splice(0, AT_ONCE).map((queue) =>
-        stateOf(cluster, names, queue).catch(unlessDenied)
+    while (foundQueues.length > 0) {
+      const pendingStates = foundQueues.splice(0, MAX_CONCURRENT_QUEUES).map((queue) =>
+        readQueueState(cluster, names, queue).catch(unlessDenied)
       );
-      states.push(...await Promise.all(counting));
+      states.push(...await Promise.all(pendingStates));
     }
     return states.filter((state) => state !== undefined);
   });
 }
 
-async function findQueues(cluster: Cluster, names: Names, births: Births): Promise<Found[]> {
+async function findQueues(cluster: Cluster, names: Names, origins: Births): Promise<FoundQueue[]> {
   const { kafka, reading, address: { plainGroups } } = cluster;
-  const born = new Set(plainGroups ? (await births.list()).map(({ name, queue }) => `${name} ${queue}`) : []);
-  const found: Found[] = [];
+  const queuesWithOrigin = new Set(
+    plainGroups ? (await origins.list()).map(({ name, queue }) => `${name} ${queue}`) : [],
+  );
+  const foundQueues: FoundQueue[] = [];
   for (const node of await cluster.nodes()) {
-    const listed = await reading.send(node, (to) => kafka.listGroupsV4.api.async(to, [], []));
+    const listed = await reading.send(node, (connection) => kafka.listGroupsV4.api.async(connection, [], []));
     reading.check(listed.errorCode, "list the groups");
     const groups = listed.groups.map(({ groupId }) => groupId).filter((group) => names.mayBeGroup(group));
-    for await (const [group, all] of readCommitsAt(cluster, node, groups)) {
-      const byTopic = Map.groupBy(all, ({ topic }) => topic);
-      for (const [name, commits] of byTopic) {
-        const place = names.placeOf(group, name);
-        if (place === undefined) continue;
-        // A plain name does not tell a queue from the group of another program.
-        const isQueue = !plainGroups || born.has(`${name} ${place.queue}`) ||
+    for await (const [group, groupCommits] of readCommitsAt(cluster, node, groups)) {
+      const commitsByTopic = Map.groupBy(groupCommits, ({ topic }) => topic);
+      for (const [name, commits] of commitsByTopic) {
+        const queueId = names.placeOf(group, name);
+        if (queueId === undefined) continue;
+        // With plain group names, the name alone does not distinguish a queue from another program's group. So require
+        // a stored queue origin or muon's commit metadata.
+        const isQueue = !plainGroups || queuesWithOrigin.has(`${name} ${queueId.queue}`) ||
           commits.some(({ metadata }) => isProgress(metadata));
-        if (isQueue) found.push({ place, node, byTopic });
+        if (isQueue) foundQueues.push({ place: queueId, node, byTopic: commitsByTopic });
       }
     }
   }
-  return found;
+  return foundQueues;
 }
 
-async function stateOf(cluster: Cluster, names: Names, { place, node, byTopic }: Found): Promise<QueueState> {
+async function readQueueState(
+  cluster: Cluster,
+  names: Names,
+  { place: queueId, node, byTopic: commitsByTopic }: FoundQueue,
+): Promise<QueueState> {
   const { kafka, reading } = cluster;
-  const group = names.group(place);
-  const name = names.topic(place.topic);
-  const redrive = names.redrive(place);
-  const { groups } = await reading.send(node, (to) => kafka.describeGroupsV5.api.async(to, [group], false));
+  const group = names.group(queueId);
+  const name = names.topic(queueId.topic);
+  const redrive = names.redrive(queueId);
+  const { groups } = await reading.send(
+    node,
+    (connection) => kafka.describeGroupsV5.api.async(connection, [group], false),
+  );
   reading.check(groups[0]!.errorCode, `describe the group "${group}"`);
-  // During a rebalance, Kafka does not say what members subscribe to.
+  // Also count members without metadata, because Kafka does not report the members' topics during a rebalance.
   const members = groups[0]!.members.filter(({ memberMetadata }) =>
     memberMetadata.length === 0 ||
     kafka.decodeConsumerProtocolSubscription(memberMetadata).topics.includes(name)
   );
   const backlogs = [
-    ...await backlogOf(cluster, name, byTopic.get(name)!),
-    ...await backlogOf(cluster, redrive, byTopic.get(redrive) ?? []).catch(unlessDenied) ?? [],
+    ...await backlogOf(cluster, name, commitsByTopic.get(name)!),
+    ...await backlogOf(cluster, redrive, commitsByTopic.get(redrive) ?? []).catch(unlessDenied) ?? [],
   ];
   const oldest = Math.min(...backlogs.map(({ oldest }) => oldest));
   return {
-    ...place,
+    ...queueId,
     members: members.length,
     waiting: backlogs.reduce((sum, { waiting }) => sum + waiting, 0),
     oldest: oldest === Infinity ? undefined : oldest,
   };
 }
 
-/** Returns what waits in each partition. */
+/** Returns, for each partition, the number of waiting events and the time of the oldest waiting event. */
 async function backlogOf(
   cluster: Cluster,
   name: string,
@@ -94,17 +108,18 @@ async function backlogOf(
 ): Promise<{ waiting: number; oldest: number }[]> {
   const topic = await cluster.find(name);
   if (topic === undefined) return [];
-  const firsts = await cluster.offsets(topic, "first");
-  const ends = await cluster.offsets(topic, "end");
-  return await Promise.all(ends.map(async (end, index) => {
-    // A commit beyond the end makes its partition begin again.
+  const firstOffsets = await cluster.offsets(topic, "first");
+  const endOffsets = await cluster.offsets(topic, "end");
+  return await Promise.all(endOffsets.map(async (end, index) => {
+    // Ignore a commit beyond the partition's end, because the consumer then reads the partition from the beginning
+    // again.
     const commit = commits.find((commit) => commit.index === index && commit.offset <= end);
-    const runs = commit === undefined ? [] : readProgress(topic.id, commit.offset, commit.metadata);
-    const next = Math.max(firsts[index]!, commit?.offset ?? 0);
+    const ranges = commit === undefined ? [] : readProgress(topic.id, commit.offset, commit.metadata);
+    const next = Math.max(firstOffsets[index]!, commit?.offset ?? 0);
     if (next >= end) return { waiting: 0, oldest: Infinity };
-    const done = runs.filter(({ open }) => open === undefined)
-      .reduce((sum, { from, to }) => sum + Math.max(0, to - Math.max(from, next)), 0);
+    const finishedCount = ranges.filter(({ open }) => open === undefined)
+      .reduce((sum, { from, to: connection }) => sum + Math.max(0, connection - Math.max(from, next)), 0);
     const { records } = await fetchOne(cluster, { topic, index, next });
-    return { waiting: end - next - done, oldest: records[0]?.time ?? Infinity };
+    return { waiting: end - next - finishedCount, oldest: records[0]?.time ?? Infinity };
   }));
 }

@@ -1,5 +1,6 @@
 /**
- * Reads the stored events of a topic. Kafka orders only each partition; they are merged by the events' times.
+ * Reads the stored events of a topic. Kafka orders events only within a partition, so this module merges the partitions
+ * by event time.
  *
  * @module
  */
@@ -11,35 +12,38 @@ import type { Cluster, Topic } from "./cluster.ts";
 import { readPosition, writePosition } from "./position.ts";
 import { type Fetched, fetchOne, isOutOfRange, type KafkaRecord, messageFrom } from "./records.ts";
 
-/** Pause of a reader that follows a topic and has found nothing new, in ms. */
-const POLL = 100;
+/** How long a reader that follows a topic waits after it has found no new events, in ms. */
+const POLL_INTERVAL = 100;
 
 /**
- * Returns the offset at which each partition begins.
+ * Returns the offset at which reading from `from` begins, for each partition.
  *
- * @throws {MuonError} `out_of_range`, if events that are asked for were deleted.
+ * @throws {MuonError} `out_of_range`, if requested events were deleted.
  */
 export function startOf(cluster: Cluster, topic: Topic, from: ReadFrom): Promise<number[]> {
   return cluster.patiently(async () => {
     if (from === "new") return await cluster.offsets(topic, "end");
-    const firsts = await cluster.offsets(topic, "first");
-    if (from === "first") return firsts;
-    const ends = await cluster.offsets(topic, "end");
+    const firstOffsets = await cluster.offsets(topic, "first");
+    if (from === "first") return firstOffsets;
+    const endOffsets = await cluster.offsets(topic, "end");
     if ("after" in from) {
-      const offsets = readPosition(from.after, ends.length);
-      if (offsets.every((offset, i) => offset >= firsts[i]! && offset <= ends[i]!)) return offsets;
-      throw deleted(topic, `after position ${from.after}`);
+      const offsets = readPosition(from.after, endOffsets.length);
+      if (offsets.every((offset, i) => offset >= firstOffsets[i]! && offset <= endOffsets[i]!)) {
+        return offsets;
+      }
+      throw eventsDeletedError(topic, `after position ${from.after}`);
     }
     const time = Math.max(0, Math.ceil(Number(from.time)));
-    const found = await cluster.offsets(topic, time);
-    // Kafka does not say when deleted events were published. They may be later than the time if the first one left is.
-    if (found.some((offset, i) => offset > 0 && offset === firsts[i])) {
+    const offsetsAtTime = await cluster.offsets(topic, time);
+    // Only warn, because Kafka does not report when deleted events were published. If the oldest remaining event is
+    // after the requested time, deleted events may have been after that time too.
+    if (offsetsAtTime.some((offset, i) => offset > 0 && offset === firstOffsets[i])) {
       cluster.log.warn("Kafka may have deleted some of the events that are asked for", {
         topic: topic.name,
         since: new Date(time).toISOString(),
       });
     }
-    return found.map((offset, i) => offset < 0 ? ends[i]! : offset);
+    return offsetsAtTime.map((offset, i) => offset < 0 ? endOffsets[i]! : offset);
   });
 }
 
@@ -47,75 +51,82 @@ export function startOf(cluster: Cluster, topic: Topic, from: ReadFrom): Promise
 export interface ReadTopicOptions {
   /** The topic, as the program names it. */
   readonly topic: string;
-  /** Where to begin. */
+  /** Where to begin reading. */
   readonly from: ReadFrom;
   /** Whether to wait for new events. */
   readonly follow: boolean;
-  /** Ends the iteration. */
+  /** Ends the iteration when it is aborted. */
   readonly signal: AbortSignal;
 }
 
-/** Reads the topic that Kafka knows by a name. It is not created. */
+/** Reads the events of the Kafka topic `name`. A missing topic is not created. */
 export async function* readTopic(
   cluster: Cluster,
   name: string,
   options: ReadTopicOptions,
 ): AsyncGenerator<StoredMessage, void> {
   const { from, follow, signal } = options;
-  const find = (): Promise<Topic | undefined> => cluster.patiently(() => cluster.find(name));
+  const findTopic = (): Promise<Topic | undefined> => cluster.patiently(() => cluster.find(name));
   try {
-    let topic = await find();
+    let topic = await findTopic();
     if (topic === undefined && typeof from === "object" && "after" in from) {
       readPosition(from.after, from.after.length);
-      throw deleted({ name }, `after position ${from.after}`);
+      throw eventsDeletedError({ name }, `after position ${from.after}`);
     }
     const offsets = topic === undefined ? [] : await startOf(cluster, topic, from);
     while (!signal.aborted) {
-      const before = writePosition(offsets);
-      if (topic !== undefined) yield* merge(cluster, topic, { ...options, offsets });
+      const previousPosition = writePosition(offsets);
+      if (topic !== undefined) yield* mergePartitions(cluster, topic, { ...options, offsets });
       if (!follow) return;
-      if (writePosition(offsets) === before) await sleep(cluster.clock, POLL, { signal });
-      const now = await find();
-      if (topic !== undefined && now?.id !== topic.id) throw deleted(topic, `after position ${before}`);
-      topic = now;
+      if (writePosition(offsets) === previousPosition) await sleep(cluster.clock, POLL_INTERVAL, { signal });
+      const currentTopic = await findTopic();
+      if (topic !== undefined && currentTopic?.id !== topic.id) {
+        throw eventsDeletedError(topic, `after position ${previousPosition}`);
+      }
+      topic = currentTopic;
     }
   } catch (error) {
     if (!signal.aborted) throw error;
   }
 }
 
-/** Reads up to the present end, and moves `offsets` along. */
-async function* merge(
+/**
+ * Yields the events of all partitions in time order, up to the current end of the topic. Advances `options.offsets`
+ * with each event.
+ */
+async function* mergePartitions(
   cluster: Cluster,
   topic: Topic,
   options: ReadTopicOptions & { readonly offsets: number[] },
 ): AsyncGenerator<StoredMessage, void> {
   const { offsets, signal } = options;
-  const ends = await cluster.patiently(() => cluster.offsets(topic, "end"));
-  const parts = ends.map((end, index) => ({
+  const endOffsets = await cluster.patiently(() => cluster.offsets(topic, "end"));
+  const readers = endOffsets.map((end, index) => ({
     index,
     end,
     next: offsets[index] ??= 0,
-    /** Fetched and not yet returned, newest first. */
+    /** The records that are fetched but not yet yielded, newest first. */
     records: [] as KafkaRecord[],
     more: undefined as Fetched["more"],
   }));
-  const fill = async (part: typeof parts[number]): Promise<void> => {
-    while (part.records.length === 0 && part.next < part.end && !signal.aborted) {
-      const { records, next, more } = part.more?.() ??
-        await fetchOne(cluster, { topic, ...part }).catch((error) => {
-          throw isOutOfRange(error) ? deleted(topic, `after position ${writePosition(offsets)}`) : error;
+  const fillBuffer = async (reader: typeof readers[number]): Promise<void> => {
+    while (reader.records.length === 0 && reader.next < reader.end && !signal.aborted) {
+      const { records, next, more } = reader.more?.() ??
+        await fetchOne(cluster, { topic, ...reader }).catch((error) => {
+          throw isOutOfRange(error)
+            ? eventsDeletedError(topic, `after position ${writePosition(offsets)}`)
+            : error;
         });
-      part.more = more;
-      part.records = records.filter(({ offset }) => offset < part.end).reverse();
-      part.next = Math.min(next, part.end);
+      reader.more = more;
+      reader.records = records.filter(({ offset }) => offset < reader.end).reverse();
+      reader.next = Math.min(next, reader.end);
     }
-    offsets[part.index] = part.records.at(-1)?.offset ?? part.next;
+    offsets[reader.index] = reader.records.at(-1)?.offset ?? reader.next;
   };
-  await Promise.all(parts.map(fill));
+  await Promise.all(readers.map(fillBuffer));
   while (!signal.aborted) {
-    const timeOf = ({ records }: typeof parts[number]): number => records.at(-1)?.time ?? Infinity;
-    const oldest = parts.reduce((oldest, part) => timeOf(part) < timeOf(oldest) ? part : oldest);
+    const timeOf = ({ records }: typeof readers[number]): number => records.at(-1)?.time ?? Infinity;
+    const oldest = readers.reduce((oldest, reader) => timeOf(reader) < timeOf(oldest) ? reader : oldest);
     const record = oldest.records.pop();
     if (record === undefined) return;
     offsets[oldest.index] = record.offset + 1;
@@ -126,14 +137,14 @@ async function* merge(
       cluster.address.envelope,
     );
     yield { position: writePosition(offsets), time: record.time, message };
-    if (oldest.records.length === 0) await fill(oldest);
+    if (oldest.records.length === 0) await fillBuffer(oldest);
   }
 }
 
-function deleted({ name }: Pick<Topic, "name">, where: string): MuonError {
+function eventsDeletedError({ name }: Pick<Topic, "name">, rangeText: string): MuonError {
   return new MuonError(
     "out_of_range",
-    `Events of "${name}" ${where} were deleted by Kafka; begin with { from: "first" }`,
+    `Events of "${name}" ${rangeText} were deleted by Kafka; begin with { from: "first" }`,
     { id: "muon.broker" },
   );
 }

@@ -1,8 +1,8 @@
 /**
  * One round of Kafka's protocol for consumer groups: all members join, and their leader divides the partitions.
  *
- * Subscriptions and assignments have Kafka's usual form, so that its tools show them. What muon adds is JSON in their
- * user data.
+ * Subscriptions and assignments use Kafka's standard format, so that Kafka's tools can show them. muon adds its own
+ * data as JSON in their user data field.
  *
  * @module
  */
@@ -12,42 +12,45 @@ import { assign, type Candidate, type Share } from "./assign.ts";
 import type { Cluster } from "./cluster.ts";
 import { type Connections, type Node, TIMEOUT } from "./connections.ts";
 
-/** Name of the assignor. Kafka admits only members that have the same one. */
-const ASSIGNOR = "muon1";
+/** The name of muon's partition assignor. Kafka admits to a group only members that use the same assignor. */
+const ASSIGNOR_NAME = "muon1";
 
 /** An event that a member has handled after it had lost the partition. */
 export type LateSuccess = readonly [topicId: string, index: number, offset: number];
 
-/** What a member tells the leader. */
+/** The data that a member sends to the group leader when it joins. */
 export interface Application extends Omit<Candidate, "id"> {
-  /** Successes for the new owners of their partitions. */
+  /** The events that the member handled after it had lost their partitions. The leader forwards them to the new owners. */
   readonly late: readonly LateSuccess[];
 }
 
-/** What the leader tells a member. */
+/** The data that the group leader sends to a member at the end of a rebalance. */
 export interface Assignment {
-  /** Its partitions. */
+  /** The partitions that are assigned to the member. */
   readonly shares: readonly Share[];
-  /** The late successes of all members. */
+  /** The events that any member handled after it had lost their partitions. */
   readonly late: readonly LateSuccess[];
 }
 
-/** A member of a group. */
+/** The identity and the connections of one member of a consumer group. */
 export interface Seat {
-  /** The group. */
+  /** The name of the consumer group. */
   readonly group: string;
   /** The member's own connections. */
   readonly connections: Connections;
-  /** Its session timeout, in ms. */
+  /** The member's session timeout, in ms. */
   readonly lease: number;
-  /** Its id, which the server chooses. `""`: it has none yet. */
+  /** The member's id, which the server assigns. It is `""` until the member has an id. */
   member: string;
 }
 
-/** A member has joined a group whose partitions the server divides, because others use `group.protocol=consumer`. */
+/**
+ * Thrown when a member has joined a group whose partitions the server assigns, because other clients use
+ * `group.protocol=consumer`.
+ */
 export class ServerAssignsError extends Error {}
 
-/** Takes a member out of its group. */
+/** Removes a member from its consumer group. */
 export async function leaveGroup(
   { kafka, shared }: Cluster,
   { group, member }: Seat,
@@ -55,68 +58,81 @@ export async function leaveGroup(
 ): Promise<void> {
   const { errorCode } = await shared.send(
     node,
-    (to) => kafka.leaveGroupV4.api.async(to, group, [{ memberId: member }]),
+    (connection) => kafka.leaveGroupV4.api.async(connection, group, [{ memberId: member }]),
   );
   shared.check(errorCode, `leave the group "${group}"`);
 }
 
-/** Takes part in a rebalance. It lasts until all members have joined, or their lease is over. */
+/**
+ * Takes part in a rebalance, and returns this member's assignment. A rebalance lasts until all members have joined or
+ * their leases have expired.
+ */
 export async function rebalance(
   { kafka }: Cluster,
-  seat: Seat,
-  { node, application }: { readonly node: Node; readonly application: Application },
+  membership: Seat,
+  { node, application: joinRequest }: { readonly node: Node; readonly application: Application },
 ): Promise<Assignment & { readonly generation: number }> {
-  const { group, connections, lease } = seat;
-  const doing = `join the group "${group}"`;
+  const { group, connections, lease } = membership;
+  const action = `join the group "${group}"`;
   const metadata = kafka.encodeConsumerProtocolSubscription({
     version: 0,
-    topics: application.claims.map(({ topic }) => topic),
-    userData: JSON.stringify(application),
+    topics: joinRequest.claims.map(({ topic }) => topic),
+    userData: JSON.stringify(joinRequest),
   });
-  const protocols = [{ name: ASSIGNOR, metadata }];
-  const joined = await connections.send(
+  const protocols = [{ name: ASSIGNOR_NAME, metadata }];
+  const joinResponse = await connections.send(
     node,
-    (to) => kafka.joinGroupV7.api.async(to, group, lease, lease, seat.member, null, "consumer", protocols),
+    (connection) =>
+      kafka.joinGroupV7.api.async(
+        connection,
+        group,
+        lease,
+        lease,
+        membership.member,
+        null,
+        "consumer",
+        protocols,
+      ),
     { timeout: lease + TIMEOUT },
   );
-  seat.member ||= joined.memberId;
-  connections.check(joined.errorCode, doing);
-  if (!joined.leader) throw new ServerAssignsError();
+  membership.member ||= joinResponse.memberId;
+  connections.check(joinResponse.errorCode, action);
+  if (!joinResponse.leader) throw new ServerAssignsError();
 
-  // Only the leader receives the members.
-  const candidates = joined.members.map(({ memberId, metadata }) => ({
+  // Only the group leader receives the list of members. For all other members, this list is empty.
+  const candidates = joinResponse.members.map(({ memberId, metadata }) => ({
     ...JSON.parse(text(kafka.decodeConsumerProtocolSubscription(metadata).userData)) as Application,
     id: memberId,
   }));
-  const late = candidates.flatMap(({ late }) => late);
-  const assignments = Array.from(assign(candidates), ([memberId, shares]) => ({
+  const lateSuccesses = candidates.flatMap(({ late: lateSuccesses }) => lateSuccesses);
+  const assignments = Array.from(assign(candidates), ([memberId, assigned]) => ({
     memberId,
     assignment: kafka.encodeConsumerProtocolAssignment({
       version: 0,
       assignedPartitions: Array.from(
-        Map.groupBy(shares, ({ topic }) => topic),
-        ([topic, shares]) => ({ topic, partitions: shares.map(({ index }) => index) }),
+        Map.groupBy(assigned, ({ topic }) => topic),
+        ([topic, assigned]) => ({ topic, partitions: assigned.map(({ index }) => index) }),
       ),
-      userData: JSON.stringify({ shares, late } satisfies Assignment),
+      userData: JSON.stringify({ shares: assigned, late: lateSuccesses } satisfies Assignment),
     }),
   }));
-  const { generationId: generation } = joined;
-  const synced = await connections.send(
+  const { generationId: generation } = joinResponse;
+  const syncResponse = await connections.send(
     node,
-    (to) =>
+    (connection) =>
       kafka.syncGroupV5.api.async(
-        to,
+        connection,
         group,
         generation,
-        seat.member,
+        membership.member,
         null,
         "consumer",
-        ASSIGNOR,
+        ASSIGNOR_NAME,
         assignments,
       ),
     { timeout: lease + TIMEOUT },
   );
-  connections.check(synced.errorCode, doing);
-  const { userData } = kafka.decodeConsumerProtocolAssignment(synced.assignment);
+  connections.check(syncResponse.errorCode, action);
+  const { userData } = kafka.decodeConsumerProtocolAssignment(syncResponse.assignment);
   return { ...JSON.parse(text(userData)) as Assignment, generation };
 }

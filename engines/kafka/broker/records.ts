@@ -1,5 +1,5 @@
 /**
- * Kafka's records: how they are fetched, and how they become messages.
+ * Fetches Kafka records, and converts them to muon messages.
  *
  * @module
  */
@@ -15,50 +15,59 @@ import { type Cluster, READ_COMMITTED, type Topic } from "./cluster.ts";
 import { type Connections, kindOf, type Node } from "./connections.ts";
 import { fetchPacked, type PackedPartition } from "./packed_fetch.ts";
 
-/** How many bytes are fetched from one partition, and from one node. A larger batch comes whole. */
-const [PARTITION_BYTES, NODE_BYTES] = [262_144, 4_194_304];
-/** About how much memory a record takes besides its bytes. */
+/**
+ * The maximum bytes that one fetch requests from a partition, and from a node. Kafka still sends a larger batch in
+ * full.
+ */
+const [MAX_PARTITION_FETCH_BYTES, MAX_NODE_FETCH_BYTES] = [262_144, 4_194_304];
+/** The approximate memory that a record uses in addition to its payload, in bytes. */
 export const RECORD_OVERHEAD = 512;
-/** How much memory the records take that are unpacked at a time, in bytes. A batch is unpacked whole. */
-const PORTION = 2 * PARTITION_BYTES;
-/** Attributes of a batch. */
-const [APPEND_TIME, TRANSACTIONAL, CONTROL] = [8, 16, 32];
+/** How many bytes of records are decoded at a time. A batch is always decoded in full. */
+const DECODE_PORTION_BYTES = 2 * MAX_PARTITION_FETCH_BYTES;
+/** The flag bits in the attributes of a record batch. */
+const [APPEND_TIME_FLAG, TRANSACTIONAL_FLAG, CONTROL_FLAG] = [8, 16, 32];
 
 /** A record of a partition. */
 export interface KafkaRecord {
-  /** Its offset. */
+  /** The record's offset in its partition. */
   readonly offset: number;
-  /** Its time, in ms since the epoch. */
+  /** The record's timestamp, in ms since the epoch. */
   readonly time: number;
-  /** Its key. */
+  /** The record's key, if it has one. */
   readonly key: string | undefined;
-  /** Its value. `undefined`: it is a tombstone. */
+  /** The record's value, or `undefined` if the record is a tombstone. */
   readonly value: Uint8Array | undefined;
-  /** Its headers, as names and values. */
+  /** The record's headers, as pairs of name and value. */
   readonly headers: readonly (readonly [Uint8Array | null, Uint8Array | null])[];
 }
 
-/** Where to fetch. */
+/** The partition and the offset from which to fetch. */
 export interface Cursor {
   /** The topic. */
   readonly topic: Pick<Topic, "name" | "id">;
-  /** Number of the partition. */
+  /** The index of the partition. */
   readonly index: number;
-  /** The first offset that is wanted. */
+  /** The first offset to fetch. */
   readonly next: number;
 }
 
-/** What a partition has sent. */
+/** The records that a fetch has returned for one partition. */
 export interface Fetched {
   /** The committed records. Their offsets may have gaps. */
   readonly records: readonly KafkaRecord[];
-  /** Where the next fetch begins. */
+  /** The offset at which the next fetch begins. */
   readonly next: number;
-  /** Unpacks the records that follow, or throws if they are damaged. @default {the partition has sent no more} */
+  /**
+   * Decodes the next portion of the fetched records, or throws if they are damaged.
+   * @default {the response has no more records}
+   */
   readonly more?: () => Fetched;
 }
 
-/** Fetches from partitions that one node leads, and waits up to `wait` ms for a record. Each may fail by itself. */
+/**
+ * Fetches from partitions that have the same leader, and waits up to `wait` ms for a record. Returns a result or an
+ * error for each partition.
+ */
 export async function fetchFrom(
   cluster: Cluster,
   cursors: readonly Cursor[],
@@ -73,28 +82,48 @@ export async function fetchFrom(
     partitions: cursors.map(({ index, next }) => ({
       partition: index,
       fetchOffset: BigInt(next),
-      partitionMaxBytes: PARTITION_BYTES,
+      partitionMaxBytes: MAX_PARTITION_FETCH_BYTES,
       currentLeaderEpoch: -1,
       lastFetchedEpoch: -1,
     })),
   }));
   const response = await connections.send(
     leader,
-    (to) => fetchPacked(cluster.kafka, to, [wait, 1, NODE_BYTES, READ_COMMITTED, 0, -1, topics, [], ""]),
+    (connection) =>
+      fetchPacked(cluster.kafka, connection, [
+        wait,
+        1,
+        MAX_NODE_FETCH_BYTES,
+        READ_COMMITTED,
+        0,
+        -1,
+        topics,
+        [],
+        "",
+      ]),
   ).catch((error: Error) => error);
-  const parts = new Map(
+  const responsesByPartition = new Map(
     isError(response)
       ? []
-      : response.partitions.map((part) => [`${part.topicId} ${part.index}`, part] as const),
+      : response.partitions.map((partitionResponse) =>
+        [`${partitionResponse.topicId} ${partitionResponse.index}`, partitionResponse] as const
+      ),
   );
   return cursors.map(({ topic, index, next }) => {
     try {
       if (isError(response)) throw response;
-      const part = parts.get(`${topic.id} ${index}`);
-      connections.check(response.errorCode || (part?.errorCode ?? 0), `read the topic "${topic.name}"`);
+      const partitionResponse = responsesByPartition.get(`${topic.id} ${index}`);
+      connections.check(
+        response.errorCode || (partitionResponse?.errorCode ?? 0),
+        `read the topic "${topic.name}"`,
+      );
       // A client that is over its quota gets an empty response.
-      if (part === undefined) return { records: [], next };
-      return committed(explained(part.batches, { connections, topic, index }), part.aborted, next);
+      if (partitionResponse === undefined) return { records: [], next };
+      return committed(
+        withDecodeErrorContext(partitionResponse.batches, { connections, topic, index }),
+        partitionResponse.aborted,
+        next,
+      );
     } catch (error) {
       cluster.forget(topic.name);
       return error as Error;
@@ -116,30 +145,33 @@ export function fetchOne(cluster: Cluster, cursor: Cursor): Promise<Fetched> {
   });
 }
 
-/** Whether a fetch has failed because the partition does not have its offset. */
+/** Whether a fetch has failed because the partition does not contain the requested offset. */
 export function isOutOfRange(error: unknown): boolean {
   return kindOf(error) === "OFFSET_OUT_OF_RANGE";
 }
 
-function* explained(
+function* withDecodeErrorContext(
   batches: Iterable<RecordsBatch>,
   { connections, topic, index }: Omit<Cursor, "next"> & { readonly connections: Connections },
 ): Generator<RecordsBatch, void> {
   try {
     yield* batches;
   } catch (error) {
-    const place = `partition ${index} of "${topic.name}"`;
-    throw connections.error("refused", `a batch in ${place} cannot be unpacked: ${messageOf(error)}`);
+    const location = `partition ${index} of "${topic.name}"`;
+    throw connections.error("refused", `a batch in ${location} cannot be unpacked: ${messageOf(error)}`);
   }
 }
 
-/** Returns the first records from an offset on, without those of aborted transactions and the markers that end one. */
+/**
+ * Decodes the first portion of the committed records, starting at the offset `from`. Skips the records of aborted
+ * transactions, and the markers that end a transaction.
+ */
 export function committed(
   batches: Iterable<RecordsBatch>,
   aborted: PackedPartition["aborted"],
   from: number,
 ): Fetched {
-  const portions = portionsOf(batches, aborted, from);
+  const portions = decodePortions(batches, aborted, from);
   const more = (): Fetched => {
     const { done, value } = portions.next();
     return done ? value : { ...value, more };
@@ -147,44 +179,50 @@ export function committed(
   return more();
 }
 
-function* portionsOf(
+function* decodePortions(
   batches: Iterable<RecordsBatch>,
   aborted: PackedPartition["aborted"],
   from: number,
 ): Generator<Fetched, Fetched> {
   let records: KafkaRecord[] = [];
   let bytes = 0;
-  const coming = aborted.toSorted((a, b) => Number(b.firstOffset - a.firstOffset));
-  const aborting = new Set<bigint>();
+  const upcomingAborts = aborted.toSorted((a, b) => Number(b.firstOffset - a.firstOffset));
+  const abortedProducerIds = new Set<bigint>();
   let next = from;
   for (const batch of batches) {
     const { attributes, producerId } = batch;
-    const first = Number(batch.firstOffset);
-    next = Math.max(next, first + batch.lastOffsetDelta + 1);
-    while (coming.length > 0 && coming.at(-1)!.firstOffset <= first + batch.lastOffsetDelta) {
-      aborting.add(coming.pop()!.producerId);
+    const firstOffset = Number(batch.firstOffset);
+    next = Math.max(next, firstOffset + batch.lastOffsetDelta + 1);
+    while (
+      upcomingAborts.length > 0 && upcomingAborts.at(-1)!.firstOffset <= firstOffset + batch.lastOffsetDelta
+    ) {
+      abortedProducerIds.add(upcomingAborts.pop()!.producerId);
     }
-    if (attributes & CONTROL) aborting.delete(producerId);
-    if (attributes & CONTROL || (attributes & TRANSACTIONAL && aborting.has(producerId))) continue;
+    if (attributes & CONTROL_FLAG) abortedProducerIds.delete(producerId);
+    if (
+      attributes & CONTROL_FLAG || (attributes & TRANSACTIONAL_FLAG && abortedProducerIds.has(producerId))
+    ) continue;
     for (const { offsetDelta, timestampDelta, key, value, headers } of batch.records) {
-      if (first + offsetDelta < from) continue;
+      if (firstOffset + offsetDelta < from) continue;
       records.push({
-        offset: first + offsetDelta,
-        time: Number(attributes & APPEND_TIME ? batch.maxTimestamp : batch.firstTimestamp + timestampDelta),
+        offset: firstOffset + offsetDelta,
+        time: Number(
+          attributes & APPEND_TIME_FLAG ? batch.maxTimestamp : batch.firstTimestamp + timestampDelta,
+        ),
         key: key === null ? undefined : textOfBytes(key),
         value: value === null ? undefined : plainBytes(value),
         headers,
       });
       bytes += sizeOf(records.at(-1)!) + RECORD_OVERHEAD;
     }
-    if (bytes < PORTION) continue;
+    if (bytes < DECODE_PORTION_BYTES) continue;
     yield { records, next };
     [records, bytes] = [[], 0];
   }
   return { records, next };
 }
 
-/** Returns the bytes of a record's value and of the values of its headers. */
+/** Returns the total size of a record's value and header values, in bytes. */
 export function sizeOf({ value, headers }: KafkaRecord): number {
   return headers.reduce((size, [, value]) => size + (value?.length ?? 0), value?.length ?? 0);
 }
@@ -196,7 +234,7 @@ export function headerOf({ headers }: KafkaRecord): Record<string, string> {
   return header;
 }
 
-/** Returns a record of a partition as a message. */
+/** Converts a Kafka record to a muon message. */
 export function messageFrom(
   topic: string,
   partition: Pick<Cursor, "topic" | "index">,
@@ -206,14 +244,16 @@ export function messageFrom(
   const { key, value, offset, time } = record;
   return readNative(topic, {
     header: headerOf(record),
-    // The queue's own topic has the dead letters that are sent again, with the headers that muon has given them.
+    // Do not treat records of the queue's redrive topic as external: they are dead letters that muon has sent again,
+    // with muon's own headers.
     envelope: envelope === "external" && partition.topic.name !== topic ? "marked" : envelope,
     time,
     tombstone: value === undefined,
     body: value ?? EMPTY,
     key,
     id: `${partition.index}-${offset}`,
-    // Offsets begin again in a topic that is created again, but that topic has another id.
+    // Include the topic's id to identify the record, because offsets restart when a topic is created again, but the new
+    // topic has a different id.
     occurrence: occurrenceOf(time, partition.topic.id),
   });
 }

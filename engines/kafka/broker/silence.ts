@@ -1,60 +1,71 @@
 /**
- * Tells a node that is silent from a node that is slow, or that enforces a quota. No I/O.
+ * Distinguishes an unresponsive node from a node that is only slow, or that is enforcing a quota. This module does no
+ * I/O.
  *
  * @module
  */
 
 import type { Clock } from "../../../runtime/system/clock.ts";
 
-/** A program cannot see how far an upload has come. It gets 1 ms for so many bytes, and at most so many ms. */
-const UPLOAD = { bytesPerMs: 50, longest: 20_000 };
+/**
+ * The extra time that a request gets for its upload: 1 ms for each `bytesPerMs` bytes, and at most `longest` ms. It is
+ * an estimate, because a program cannot see the progress of an upload.
+ */
+const UPLOAD_ALLOWANCE = { bytesPerMs: 50, longest: 20_000 };
 
-/** Times the requests of one connection. */
+/** Detects when the node of one connection has been silent for too long while requests are pending. */
 export class Silence {
   readonly #clock: Clock;
-  #heardAt = -Infinity;
+  #lastReceivedAt = -Infinity;
   #throttledUntil = -Infinity;
-  /** The size of the requests that have no response yet. */
-  #uploading = 0;
+  /** The total size of the requests that have no response yet, in bytes. */
+  #pendingRequestBytes = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Until when the node reads no request because of a quota, on the monotonic clock. */
+  /** The time until which the node reads no requests because of a quota, on the monotonic clock. */
   get throttledUntil(): number {
     return this.#throttledUntil;
   }
 
-  /** Notes that bytes have arrived. */
+  /** Records that bytes have arrived from the node. */
   heard(): void {
-    this.#heardAt = this.#clock.now();
+    this.#lastReceivedAt = this.#clock.now();
   }
 
-  /** Notes that the node has announced a pause of so many ms. */
+  /** Records that the node has announced a quota pause of `ms` milliseconds. */
   throttled(ms: number): void {
     this.#throttledUntil = this.#clock.now() + ms;
   }
 
-  /** Calls `expired` when the node has been silent for `timeout` ms without a reason. Dispose it at the response. */
+  /**
+   * Calls `onTimeout` when the node has been silent for `timeout` ms, not counting quota pauses and the time for
+   * uploads. Dispose the result when the response arrives.
+   */
   watch(
     { timeout, bytes }: { readonly timeout: number; readonly bytes: number },
-    expired: () => void,
+    onTimeout: () => void,
   ): Disposable {
     const clock = this.#clock;
-    const began = clock.now();
+    const startedAt = clock.now();
     const check = (): void => {
-      const upload = Math.min(UPLOAD.longest, this.#uploading / UPLOAD.bytesPerMs);
-      const left = Math.max(began, this.#heardAt, this.#throttledUntil) + upload + timeout - clock.now();
-      if (left > 0) timer = clock.after(Math.ceil(Math.min(left, timeout)), check);
-      else expired();
+      const uploadTime = Math.min(
+        UPLOAD_ALLOWANCE.longest,
+        this.#pendingRequestBytes / UPLOAD_ALLOWANCE.bytesPerMs,
+      );
+      const remaining = Math.max(startedAt, this.#lastReceivedAt, this.#throttledUntil) + uploadTime +
+        timeout - clock.now();
+      if (remaining > 0) timer = clock.after(Math.ceil(Math.min(remaining, timeout)), check);
+      else onTimeout();
     };
     let timer = clock.after(timeout, check);
-    this.#uploading += bytes;
+    this.#pendingRequestBytes += bytes;
     return {
       [Symbol.dispose]: () => {
         timer.cancel();
-        this.#uploading -= bytes;
+        this.#pendingRequestBytes -= bytes;
       },
     };
   }

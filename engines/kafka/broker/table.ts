@@ -1,5 +1,6 @@
 /**
- * A compacted topic as a table: the newest record of each key counts, and a tombstone deletes it.
+ * Uses a compacted topic as a key-value table. The newest record of a key is its value, and a tombstone deletes the
+ * key.
  *
  * @module
  */
@@ -8,19 +9,22 @@ import type { Cluster, Topic } from "./cluster.ts";
 import { fetchOne, type KafkaRecord } from "./records.ts";
 import type { Outgoing, Writer } from "./writer.ts";
 
-/** Keeps the keys in memory, and reads values when they are asked for. */
+/** A key-value table in a compacted topic. It keeps the keys in memory, and fetches values on demand. */
 export class Table {
   readonly #cluster: Cluster;
   readonly #name: string;
   readonly #writer: Writer;
-  /** Where the record of each key is. `undefined`: this process has written it, and not read it yet. */
-  readonly #rows = new Map<string, { readonly index: number; readonly offset: number } | undefined>();
+  /**
+   * The partition and offset of each key's record. The value is `undefined` if this process has written the record but
+   * has not read it back yet.
+   */
+  readonly #locations = new Map<string, { readonly index: number; readonly offset: number } | undefined>();
   #topic: Topic | undefined;
-  /** How far each partition is read. */
-  #read: number[] = [];
-  /** Where each partition began when it was last read. */
-  #firsts: readonly number[] = [];
-  #reading: Promise<unknown> = Promise.resolve();
+  /** The offset up to which each partition has been read. */
+  #readOffsets: number[] = [];
+  /** The first offset of each partition at the last refresh. */
+  #firstOffsets: readonly number[] = [];
+  #lastRefresh: Promise<unknown> = Promise.resolve();
 
   constructor(cluster: Cluster, name: string, writer: Writer) {
     this.#cluster = cluster;
@@ -28,87 +32,92 @@ export class Table {
     this.#writer = writer;
   }
 
-  /** Number of keys, as far as this process knows. */
+  /** The number of keys, as far as this process knows. */
   get size(): number {
-    return this.#rows.size;
+    return this.#locations.size;
   }
 
   /** Returns the keys. */
   async keys(): Promise<string[]> {
     await this.refresh();
-    return [...this.#rows.keys()];
+    return [...this.#locations.keys()];
   }
 
   /** Returns the record of a key. */
   async get(key: string): Promise<KafkaRecord | undefined> {
     await this.refresh();
-    const row = this.#rows.get(key);
-    if (row === undefined) return undefined;
+    const location = this.#locations.get(key);
+    if (location === undefined) return undefined;
     const { records } = await fetchOne(this.#cluster, {
       topic: this.#topic!,
-      index: row.index,
-      next: row.offset,
+      index: location.index,
+      next: location.offset,
     });
-    return records.find(({ offset }) => offset === row.offset);
+    return records.find(({ offset }) => offset === location.offset);
   }
 
-  /** Returns the records, those of each partition oldest first. */
+  /** Yields the current record of each key. The records of each partition come oldest first. */
   async *list(): AsyncGenerator<KafkaRecord, void> {
     await this.refresh();
     const topic = this.#topic;
-    const rows = this.#rows.values().filter((row) => row !== undefined);
-    for (const [index, [first]] of Map.groupBy(rows, ({ index }) => index)) {
-      for await (const record of this.#scan(topic!, index, [first!.offset, this.#read[index]!])) {
-        if (this.#rows.get(record.key!)?.offset === record.offset) yield record;
+    const locations = this.#locations.values().filter((location) => location !== undefined);
+    for (const [index, [first]] of Map.groupBy(locations, ({ index }) => index)) {
+      for await (const record of this.#scan(topic!, index, [first!.offset, this.#readOffsets[index]!])) {
+        if (this.#locations.get(record.key!)?.offset === record.offset) yield record;
       }
     }
   }
 
-  /** Writes a record. Without a body, it deletes its key. */
+  /** Writes a record. A record without a body deletes its key. */
   async put(record: Outgoing & { readonly key: string }): Promise<void> {
     await this.#writer.write(record);
-    if (record.body === undefined) this.#rows.delete(record.key);
-    else if (!this.#rows.has(record.key)) this.#rows.set(record.key, undefined);
+    if (record.body === undefined) this.#locations.delete(record.key);
+    else if (!this.#locations.has(record.key)) this.#locations.set(record.key, undefined);
   }
 
-  /** Reads what other processes have written since the last time. */
+  /** Reads what other processes have written since the last refresh. */
   refresh(): Promise<void> {
-    const reading = this.#reading.then(() => this.#catchUp());
-    this.#reading = reading.catch(() => {});
-    return reading;
+    const currentRefresh = this.#lastRefresh.then(() => this.#catchUp());
+    this.#lastRefresh = currentRefresh.catch(() => {});
+    return currentRefresh;
   }
 
   async #catchUp(): Promise<void> {
     const cluster = this.#cluster;
-    const { topic, ends } = await cluster.patiently(async () => {
+    const { topic, ends: endOffsets } = await cluster.patiently(async () => {
       const topic = await cluster.find(this.#name, { fresh: true });
       return { topic, ends: topic === undefined ? [] : await cluster.offsets(topic, "end") };
     });
     if (this.#topic !== undefined && topic?.id !== this.#topic.id) {
-      this.#rows.clear();
-      this.#read = [];
+      this.#locations.clear();
+      this.#readOffsets = [];
     }
     this.#topic = topic;
     if (topic === undefined) return;
-    const firsts = await cluster.patiently(() => cluster.offsets(topic, "first"));
-    this.#forgetBefore(firsts);
-    for (const [index, end] of ends.entries()) {
-      const from = Math.max(firsts[index]!, this.#read[index] ?? 0);
+    const firstOffsets = await cluster.patiently(() => cluster.offsets(topic, "first"));
+    this.#dropDeletedKeys(firstOffsets);
+    for (const [index, end] of endOffsets.entries()) {
+      const from = Math.max(firstOffsets[index]!, this.#readOffsets[index] ?? 0);
       for await (const { key, value, offset } of this.#scan(topic, index, [from, end])) {
         if (key === undefined) continue;
-        this.#rows.delete(key);
-        if (value !== undefined) this.#rows.set(key, { index, offset });
+        this.#locations.delete(key);
+        if (value !== undefined) this.#locations.set(key, { index, offset });
       }
-      this.#read[index] = end;
+      this.#readOffsets[index] = end;
     }
   }
 
-  /** An operator or the topic's retention may have deleted records. */
-  #forgetBefore(firsts: readonly number[]): void {
-    if (firsts.every((first, index) => first === this.#firsts[index])) return;
-    this.#firsts = firsts;
-    for (const [key, row] of this.#rows) {
-      if (row === undefined || row.offset < firsts[row.index]!) this.#rows.delete(key);
+  /**
+   * Removes the keys whose records are before the first offset of their partition. An operator or the topic's retention
+   * may have deleted those records.
+   */
+  #dropDeletedKeys(firstOffsets: readonly number[]): void {
+    if (firstOffsets.every((first, index) => first === this.#firstOffsets[index])) return;
+    this.#firstOffsets = firstOffsets;
+    for (const [key, location] of this.#locations) {
+      if (location === undefined || location.offset < firstOffsets[location.index]!) {
+        this.#locations.delete(key);
+      }
     }
   }
 

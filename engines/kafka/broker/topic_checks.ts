@@ -1,6 +1,6 @@
 /**
- * Finds the settings with which Kafka would delete dead letters, or letters that were sent again. An operator or a
- * policy may have chosen them, and muon never changes a topic that exists.
+ * Finds topic settings that would make Kafka delete dead letters, including dead letters that were sent again. An
+ * operator or a policy may have chosen such settings, and muon never changes an existing topic.
  *
  * @module
  */
@@ -9,55 +9,57 @@ import type { Cluster, Topic } from "./cluster.ts";
 import { unlessDenied } from "./connections.ts";
 import type { Configs } from "./topic_plan.ts";
 
-/** Kafka's type of resource for a topic. */
-const TOPIC = 2;
-const RETENTION = ["retention.ms", "retention.bytes"];
+/** Kafka's resource type code for a topic. */
+const TOPIC_RESOURCE_TYPE = 2;
+const RETENTION_SETTINGS = ["retention.ms", "retention.bytes"];
 
-/** A topic with its settings. They are empty if the account may not read them. */
+/** A topic with its settings. The settings are empty if the account may not read them. */
 export interface DescribedTopic extends Pick<Topic, "name" | "replicas"> {
-  /** Its cleanup policy and retention. */
+  /** The topic's cleanup policy and retention settings. */
   readonly configs: Configs;
 }
 
 /** The topics of a subscription. */
 export interface SubscriptionTopics<T> {
-  /** The topic with its events. */
+  /** The topic with the subscription's events. */
   readonly events: T;
   /** The topic with the dead letters. */
   readonly letters: T | undefined;
-  /** The topic from which its queue gets dead letters again. */
+  /** The redrive topic, through which dead letters are sent again to the subscription's queue. */
   readonly redrive: T | undefined;
 }
 
-/** Returns a sentence for each setting that an operator must change. */
-export function risksOf({ events, letters, redrive }: SubscriptionTopics<DescribedTopic>): string[] {
+/** Returns a warning for each setting that an operator must change. */
+export function risksOf(
+  { events, letters: deadLetters, redrive }: SubscriptionTopics<DescribedTopic>,
+): string[] {
   const risks: string[] = [];
-  for (const setting of RETENTION) {
-    if (letters !== undefined && limitOf(letters, setting) < Infinity) {
+  for (const setting of RETENTION_SETTINGS) {
+    if (deadLetters !== undefined && retentionLimitOf(deadLetters, setting) < Infinity) {
       risks.push(
-        `Kafka deletes dead letters, because the topic "${letters.name}" has ${
-          shown(letters, "cleanup.policy")
+        `Kafka deletes dead letters, because the topic "${deadLetters.name}" has ${
+          formatSetting(deadLetters, "cleanup.policy")
         } ` +
-          `and ${shown(letters, setting)}: set cleanup.policy=compact`,
+          `and ${formatSetting(deadLetters, setting)}: set cleanup.policy=compact`,
       );
     }
     if (
       redrive !== undefined && setting in events.configs &&
-      limitOf(redrive, setting) < limitOf(events, setting)
+      retentionLimitOf(redrive, setting) < retentionLimitOf(events, setting)
     ) {
       risks.push(
         `Kafka may delete dead letters that were sent again sooner than other events, because the topic ` +
-          `"${redrive.name}" has ${shown(redrive, setting)}: set ${setting}=-1`,
+          `"${redrive.name}" has ${formatSetting(redrive, setting)}: set ${setting}=-1`,
       );
     }
   }
   if (redrive?.configs["cleanup.policy"]?.includes("compact")) {
     risks.push(
       `Kafka keeps only one dead letter of each key that was sent again, because the topic "${redrive.name}" has ` +
-        `${shown(redrive, "cleanup.policy")}: set cleanup.policy=delete`,
+        `${formatSetting(redrive, "cleanup.policy")}: set cleanup.policy=delete`,
     );
   }
-  for (const topic of [letters, redrive]) {
+  for (const topic of [deadLetters, redrive]) {
     if (topic?.replicas !== 1 || events.replicas === 1) continue;
     risks.push(
       `dead letters are lost with a single node, because the topic "${topic.name}" has one replica: ` +
@@ -67,16 +69,19 @@ export function risksOf({ events, letters, redrive }: SubscriptionTopics<Describ
   return risks;
 }
 
-/** Asks the server for the topics with these names, and returns their {@link risksOf}. */
+/** Reads the settings of the named topics from the server, and returns the warnings of {@link risksOf}. */
 export async function checkTopics(cluster: Cluster, names: SubscriptionTopics<string>): Promise<string[]> {
-  const letters = await describe(cluster, names.letters);
-  const redrive = await describe(cluster, names.redrive);
-  if (letters === undefined && redrive === undefined) return [];
-  const events = await describe(cluster, names.events);
-  return events === undefined ? [] : risksOf({ events, letters, redrive });
+  const deadLetters = await describeTopic(cluster, names.letters);
+  const redrive = await describeTopic(cluster, names.redrive);
+  if (deadLetters === undefined && redrive === undefined) return [];
+  const events = await describeTopic(cluster, names.events);
+  return events === undefined ? [] : risksOf({ events, letters: deadLetters, redrive });
 }
 
-async function describe(cluster: Cluster, name: string | undefined): Promise<DescribedTopic | undefined> {
+async function describeTopic(
+  cluster: Cluster,
+  name: string | undefined,
+): Promise<DescribedTopic | undefined> {
   const topic = name === undefined
     ? undefined
     : await cluster.find(name, { fresh: true }).catch(unlessDenied);
@@ -91,11 +96,11 @@ async function describe(cluster: Cluster, name: string | undefined): Promise<Des
 }
 
 async function configsOf(cluster: Cluster, resourceName: string): Promise<Configs> {
-  const configurationKeys = ["cleanup.policy", ...RETENTION];
-  const { results } = await cluster.any((to) =>
+  const configurationKeys = ["cleanup.policy", ...RETENTION_SETTINGS];
+  const { results } = await cluster.any((connection) =>
     cluster.kafka.describeConfigsV4.api.async(
-      to,
-      [{ resourceType: TOPIC, resourceName, configurationKeys }],
+      connection,
+      [{ resourceType: TOPIC_RESOURCE_TYPE, resourceName, configurationKeys }],
       false,
       false,
     )
@@ -105,14 +110,14 @@ async function configsOf(cluster: Cluster, resourceName: string): Promise<Config
   return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? ""]));
 }
 
-/** Returns the age or size beyond which a topic deletes records. */
-function limitOf({ configs }: DescribedTopic, setting: string): number {
+/** Returns the age or size beyond which a topic deletes records, or `Infinity` if there is no such limit. */
+function retentionLimitOf({ configs }: DescribedTopic, setting: string): number {
   const limit = Number(configs[setting]);
   const isLimited = configs["cleanup.policy"]?.includes("delete") && limit >= 0 &&
     Number.isSafeInteger(limit);
   return isLimited ? limit : Infinity;
 }
 
-function shown({ configs }: DescribedTopic, setting: string): string {
+function formatSetting({ configs }: DescribedTopic, setting: string): string {
   return `${setting}=${configs[setting]}`;
 }

@@ -1,5 +1,6 @@
 /**
- * What muon asks for when it creates a topic, and how it settles for what the cluster's policy allows. No I/O.
+ * Chooses the settings of a new topic: muon requests what it prefers, and falls back to what the cluster's policy
+ * allows. This module does no I/O.
  *
  * @module
  */
@@ -9,25 +10,28 @@ import type { KafkaAddress } from "./address.ts";
 /** The settings of a topic, such as `retention.ms`. */
 export type Configs = Readonly<Record<string, string>>;
 
-/** How a missing topic is created. */
+/** The requirements and preferences for creating a missing topic. */
 export interface Shape {
-  /** The numbers of partitions that will do, the best one first. */
+  /** The acceptable numbers of partitions, in order of preference. */
   readonly partitions: readonly number[];
-  /** Settings that the user has chosen. The creation fails if the cluster refuses them. */
+  /** Settings that the user has chosen. Creating the topic fails if the cluster refuses them. */
   readonly required: Configs;
-  /** Settings that are left out if the cluster refuses them. */
+  /** Preferred settings, which are omitted if the cluster refuses them. */
   readonly wanted: Configs;
-  /** Whether the topic holds copies of events. muon then asks for a higher size limit and for three replicas. */
+  /**
+   * Whether the topic holds copies of events, such as dead letters. muon then requests a higher message size limit and
+   * three replicas.
+   */
   readonly holdsCopies: boolean;
 }
 
-/** What the cluster is asked to create. */
+/** The exact settings of a request to create a topic. */
 export interface Plan {
   /** Number of partitions. */
   readonly partitions: number;
-  /** Number of replicas. -1: the server's default. */
+  /** The number of replicas, or -1 for the server's default. */
   readonly replicas: number;
-  /** Its settings. */
+  /** The topic's settings. */
   readonly configs: Configs;
 }
 
@@ -37,31 +41,40 @@ export interface PlanOptions {
   readonly replicas: number | undefined;
   /** Number of the cluster's nodes. */
   readonly nodes: number;
-  /** Returns the plan with the defaults that this account may see, or `undefined` if the cluster would refuse it. */
+  /**
+   * Validates a plan with the cluster. Returns the resulting replicas and settings, including the defaults that this
+   * account may see, or `undefined` if the cluster would refuse the plan.
+   */
   readonly validate: (plan: Plan) => Promise<Omit<Plan, "partitions"> | undefined>;
 }
 
-/** The limits for a copy of an event that are tried, in bytes. */
-const SIZES = [32, 16, 8, 4, 2].map((mebibytes) => mebibytes * 1_048_576);
+/** The values of `max.message.bytes` that are tried for a topic that holds copies of events, largest first. */
+const MESSAGE_SIZE_CANDIDATES = [32, 16, 8, 4, 2].map((mebibytes) => mebibytes * 1_048_576);
 /** The usual number of replicas in production. */
-const REPLICAS = 3;
-const FOR_EVER: Configs = { "retention.ms": "-1", "retention.bytes": "-1" };
+const PRODUCTION_REPLICAS = 3;
+const UNLIMITED_RETENTION: Configs = { "retention.ms": "-1", "retention.bytes": "-1" };
 
-/** The topic that remembers where each queue began. */
+/** The specification of the topic that stores where each queue began. */
 export const BIRTHS: Shape = {
   partitions: [1],
   required: {},
-  wanted: { "cleanup.policy": "compact", ...FOR_EVER },
+  wanted: { "cleanup.policy": "compact", ...UNLIMITED_RETENTION },
   holdsCopies: false,
 };
 
-/** The topic with the dead letters. */
+/** The specification of the topic that stores the dead letters. */
 export const LETTERS: Shape = { ...BIRTHS, holdsCopies: true };
 
-/** The topic from which a queue gets its dead letters again. Compaction would keep only one event of each key. */
-export const REDRIVE: Shape = { ...LETTERS, wanted: { "cleanup.policy": "delete", ...FOR_EVER } };
+/**
+ * The specification of a redrive topic, through which dead letters are sent again to one queue. It is not compacted,
+ * because compaction would keep only one event of each key.
+ */
+export const REDRIVE: Shape = { ...LETTERS, wanted: { "cleanup.policy": "delete", ...UNLIMITED_RETENTION } };
 
-/** Returns the shape of a topic that keeps events for `retention` ms, or as long as the server says. */
+/**
+ * Returns the specification of an event topic that retains events for `retention` ms. Without `retention`, the server's
+ * default applies.
+ */
 export function eventShape(
   { partitions }: Pick<KafkaAddress, "partitions">,
   retention: number | undefined,
@@ -74,18 +87,21 @@ export function eventShape(
   };
 }
 
-/** Returns the best plan that the cluster accepts. If it accepts none, the creation will fail in the server's words. */
+/**
+ * Returns the best plan that the cluster accepts. If the cluster accepts none, returns the first candidate, so that
+ * creating the topic fails with the server's own error message.
+ */
 export async function planTopic(shape: Shape, options: PlanOptions): Promise<Plan> {
   const candidates = basicPlans(shape, options);
-  for (const basic of candidates) {
-    const defaults = await options.validate(basic);
+  for (const basicPlan of candidates) {
+    const defaults = await options.validate(basicPlan);
     if (defaults === undefined) continue;
-    let plan = basic;
+    let plan = basicPlan;
     for (const alternatives of improvements(shape, { ...options, defaults })) {
       for (const change of alternatives) {
-        const better = { ...plan, ...change, configs: { ...plan.configs, ...change.configs } };
-        if (await options.validate(better) === undefined) continue;
-        plan = better;
+        const improvedPlan = { ...plan, ...change, configs: { ...plan.configs, ...change.configs } };
+        if (await options.validate(improvedPlan) === undefined) continue;
+        plan = improvedPlan;
         break;
       }
     }
@@ -94,31 +110,34 @@ export async function planTopic(shape: Shape, options: PlanOptions): Promise<Pla
   return candidates[0]!;
 }
 
-/** Some policies demand that a request names its number of replicas, or its cleanup policy. */
+/**
+ * Returns the minimal plans to try, in order of preference. Some variants state the number of replicas or the cleanup
+ * policy, because some cluster policies require that.
+ */
 function basicPlans({ partitions, required, wanted }: Shape, { replicas, nodes }: PlanOptions): Plan[] {
-  const counts = replicas === undefined ? [-1, Math.min(REPLICAS, nodes)] : [replicas];
+  const replicaCounts = replicas === undefined ? [-1, Math.min(PRODUCTION_REPLICAS, nodes)] : [replicas];
   const settings = [required, { ...required, "cleanup.policy": wanted["cleanup.policy"]! }];
   return partitions.flatMap((partitions) =>
-    counts.flatMap((replicas) => settings.map((configs) => ({ partitions, replicas, configs })))
+    replicaCounts.flatMap((replicas) => settings.map((configs) => ({ partitions, replicas, configs })))
   );
 }
 
-/** Yields for each wish the changes that would fulfil it, the best one first. */
+/** Yields, for each preferred setting, the alternative changes to a plan that would achieve it, the best change first. */
 function* improvements(
   { wanted, holdsCopies }: Shape,
   { replicas, nodes, defaults }: PlanOptions & { readonly defaults: Omit<Plan, "partitions"> },
 ): Generator<readonly Partial<Plan>[]> {
   for (const [name, value] of Object.entries(wanted)) yield [{ configs: { [name]: value } }];
   if (holdsCopies) {
-    const usual = Number(defaults.configs["max.message.bytes"] ?? 0);
-    yield SIZES.filter((size) => size > usual).map((size) => ({
+    const defaultMaxBytes = Number(defaults.configs["max.message.bytes"] ?? 0);
+    yield MESSAGE_SIZE_CANDIDATES.filter((size) => size > defaultMaxBytes).map((size) => ({
       configs: { "max.message.bytes": `${size}` },
     }));
   }
-  const inSync = Number(defaults.configs["min.insync.replicas"] ?? 1);
-  const safe = Math.min(nodes, Math.max(REPLICAS, inSync));
-  const needsMore = holdsCopies || (inSync > 1 && defaults.replicas < inSync);
-  if (replicas === undefined && needsMore && safe > Math.max(1, defaults.replicas)) {
-    yield [{ replicas: safe }];
+  const minInSyncReplicas = Number(defaults.configs["min.insync.replicas"] ?? 1);
+  const safeReplicas = Math.min(nodes, Math.max(PRODUCTION_REPLICAS, minInSyncReplicas));
+  const needsMoreReplicas = holdsCopies || (minInSyncReplicas > 1 && defaults.replicas < minInSyncReplicas);
+  if (replicas === undefined && needsMoreReplicas && safeReplicas > Math.max(1, defaults.replicas)) {
+    yield [{ replicas: safeReplicas }];
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Writes records to a topic: in order, once, and confirmed by all replicas that are in sync.
+ * Writes records to a topic in order and without duplicates. A write is confirmed by all in-sync replicas.
  *
  * @module
  */
@@ -13,22 +13,24 @@ import { type Cluster, PATIENCE, type Topic } from "./cluster.ts";
 import { isPassing, KafkaError, kindOf, type Node, TIMEOUT } from "./connections.ts";
 import type { Shape } from "./topic_plan.ts";
 
-/** Most bytes that are sent together. Kafka takes 1 MiB for a partition by default. */
-const SIZE = 900_000;
+/** The maximum size of a batch, in bytes. By default, Kafka accepts 1 MiB for a partition. */
+const MAX_BATCH_BYTES = 900_000;
 /** Kafka's `acks=all`. */
-const ALL = -1;
-/** Errors that one record of a batch causes. */
-const BAD_RECORD = /^(MESSAGE_TOO_LARGE|RECORD_LIST_TOO_LARGE|INVALID_RECORD|INVALID_TIMESTAMP)$/;
-/** Errors after which a producer needs a new id. */
-const BAD_PRODUCER = /^(OUT_OF_ORDER_SEQUENCE_NUMBER|UNKNOWN_PRODUCER_ID|INVALID_PRODUCER_EPOCH)$/;
+const ACKS_ALL = -1;
+/** Matches the errors that a single invalid record in a batch causes. */
+const BAD_RECORD_ERROR_PATTERN =
+  /^(MESSAGE_TOO_LARGE|RECORD_LIST_TOO_LARGE|INVALID_RECORD|INVALID_TIMESTAMP)$/;
+/** Matches the errors after which a producer needs a new id. */
+const BAD_PRODUCER_ERROR_PATTERN =
+  /^(OUT_OF_ORDER_SEQUENCE_NUMBER|UNKNOWN_PRODUCER_ID|INVALID_PRODUCER_EPOCH)$/;
 
 /** A record to write. */
 export interface Outgoing {
-  /** Its key, which chooses the partition. */
+  /** The record's key, which determines the partition. */
   readonly key: string | undefined;
-  /** Its headers. */
+  /** The record's headers. */
   readonly header: Readonly<Record<string, string>>;
-  /** Its value. `undefined`: it is a tombstone. */
+  /** The record's value, or `undefined` for a tombstone. */
   readonly body: Uint8Array | undefined;
 }
 
@@ -36,23 +38,26 @@ export interface Outgoing {
 export interface WriterOptions {
   /** Kafka's name of the topic. */
   readonly name: string;
-  /** How it is created if it is missing. `undefined`: it is never created. */
+  /** How to create the topic if it is missing. If `undefined`, the topic is never created. */
   readonly shape: Shape | undefined;
   /** Whether a key's partition follows librdkafka's `consistent_random`. @default {it follows Java's producer} */
   readonly hashesWithCrc?: boolean;
-  /** Runs a function at the end of the turn. */
+  /** Runs a callback at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
-  /** Any whole number: the partition of the first record without a key. */
+  /**
+   * The start of the round-robin counter that chooses the partition of records without a key. It may be any whole
+   * number.
+   */
   readonly turn: number;
 }
 
-interface Pending {
+interface PendingWrite {
   readonly record: MessageRecord;
   readonly size: number;
   readonly until: number;
   readonly signal: AbortSignal | undefined;
   readonly written: PromiseWithResolvers<void>;
-  /** Whether a server may have it. */
+  /** Whether the record has been sent, so that a server may have stored it. */
   sent: boolean;
 }
 
@@ -63,25 +68,28 @@ interface Producer {
   readonly sequences: InstanceType<Cluster["kafka"]["NumericMap"]>;
 }
 
-/** The idempotent producer of one topic. One batch is under way at a time; what comes meanwhile forms the next. */
+/**
+ * The idempotent producer of one topic. It sends one batch at a time, and records that arrive in the meantime form the
+ * next batch.
+ */
 export class Writer {
   readonly #cluster: Cluster;
   readonly #options: WriterOptions;
-  readonly #waiting: Pending[] = [];
+  readonly #queuedWrites: PendingWrite[] = [];
   #producer: Producer | undefined;
-  #busy = false;
-  #turn: number;
+  #isSending = false;
+  #roundRobinCursor: number;
 
   constructor(cluster: Cluster, options: WriterOptions) {
     this.#cluster = cluster;
     this.#options = options;
-    this.#turn = options.turn;
+    this.#roundRobinCursor = options.turn;
   }
 
   /**
-   * Writes a record. It is left out if the signal is aborted before it is sent.
+   * Writes a record. If the signal is aborted before the record is sent, the record is not written.
    *
-   * @throws {RefusedMessage} If the topic does not take it.
+   * @throws {RefusedMessage} If the topic does not accept the record.
    */
   write({ key, header, body }: Outgoing, signal?: AbortSignal): Promise<void> {
     const { clock } = this.#cluster;
@@ -100,153 +108,175 @@ export class Writer {
       timestamp: BigInt(Math.floor(clock.wall())),
     } as MessageRecord;
     const written = Promise.withResolvers<void>();
-    this.#waiting.push({ record, size, until: clock.now() + PATIENCE, signal, written, sent: false });
-    if (!this.#busy) void this.#run();
+    this.#queuedWrites.push({ record, size, until: clock.now() + PATIENCE, signal, written, sent: false });
+    if (!this.#isSending) void this.#sendQueuedWrites();
     return written.promise;
   }
 
-  /** Returns the bytes of a key or a header as a `Buffer`. The package's partitioner takes nothing else. */
+  /** Returns the bytes of a key or a header as a `Buffer`, because the package's partitioner accepts no other type. */
   #bytesOf(text: string): Uint8Array {
     const buffer = this.#cluster.kafka.stringSerializer(text)!;
     if (!text.startsWith("=")) return buffer;
-    // The text may stand for other bytes, which are never more than its own.
+    // A text that begins with "=" may be an encoding of binary data. The decoded bytes are never longer than the text,
+    // so they fit into the same buffer.
     const bytes = bytesOfText(text);
     buffer.set(bytes);
     return buffer.subarray(0, bytes.length);
   }
 
-  async #run(): Promise<void> {
-    this.#busy = true;
-    while (this.#waiting.length > 0) {
-      await this.#endOfTurn();
+  async #sendQueuedWrites(): Promise<void> {
+    this.#isSending = true;
+    while (this.#queuedWrites.length > 0) {
+      await this.#waitForEndOfTick();
       let size = 0;
-      const over = this.#waiting.findIndex((pending) => (size += pending.size) > SIZE);
-      await this.#deliver(this.#waiting.splice(0, over === -1 ? Infinity : Math.max(1, over)));
+      const firstExcessIndex = this.#queuedWrites.findIndex((pending) =>
+        (size += pending.size) > MAX_BATCH_BYTES
+      );
+      await this.#deliver(
+        this.#queuedWrites.splice(0, firstExcessIndex === -1 ? Infinity : Math.max(1, firstExcessIndex)),
+      );
     }
-    this.#busy = false;
+    this.#isSending = false;
   }
 
-  /** Lets more records arrive, and lets the publisher of a record that has failed abort the records behind it. */
-  #endOfTurn(): Promise<void> {
+  /**
+   * Waits for the end of the current tick. Meanwhile, more records can arrive, and the publisher of a failed record can
+   * abort the records that are queued behind it.
+   */
+  #waitForEndOfTick(): Promise<void> {
     return new Promise((resolve) => this.#options.platform.endOfTurn(resolve));
   }
 
-  /** Settles each record of a batch. */
-  async #deliver(all: readonly Pending[]): Promise<void> {
-    for (const { signal, written } of all) if (signal?.aborted) written.reject(signal.reason);
-    const batch = all.filter(({ signal }) => !signal?.aborted);
+  /** Sends a batch, and resolves or rejects the promise of each record. */
+  async #deliver(writes: readonly PendingWrite[]): Promise<void> {
+    for (const { signal, written } of writes) if (signal?.aborted) written.reject(signal.reason);
+    const batch = writes.filter(({ signal }) => !signal?.aborted);
     if (batch.length === 0) return;
     const cluster = this.#cluster;
-    const open = new Set(batch);
-    const refused: Pending[][] = [];
+    const unconfirmed = new Set(batch);
+    const refusedBatches: PendingWrite[][] = [];
     try {
-      await cluster.patiently(() => this.#attempt(open, refused), batch[0]!.until);
+      await cluster.patiently(() => this.#tryBatch(unconfirmed, refusedBatches), batch[0]!.until);
     } catch (error) {
-      // The numbers of records that may have arrived cannot be used again.
+      // Get a new producer id for the next batch, because the sequence numbers of records that may have arrived cannot
+      // be reused.
       if (batch.some(({ sent }) => sent)) this.#producer = undefined;
-      const late = this.#waiting.findLastIndex(({ until }) => until < cluster.clock.now());
+      const lastExpiredIndex = this.#queuedWrites.findLastIndex(({ until }) => until < cluster.clock.now());
       for (
         const { written, sent } of [
-          ...open,
-          ...refused.splice(0).flat(),
-          ...this.#waiting.splice(0, late + 1),
+          ...unconfirmed,
+          ...refusedBatches.splice(0).flat(),
+          ...this.#queuedWrites.splice(0, lastExpiredIndex + 1),
         ]
       ) {
-        const unknown = sent && isPassing(error);
-        written.reject(unknown ? cluster.shared.error("unknown", (error as KafkaError).reason) : error);
+        const isOutcomeUnknown = sent && isPassing(error);
+        written.reject(
+          isOutcomeUnknown ? cluster.shared.error("unknown", (error as KafkaError).reason) : error,
+        );
       }
     }
-    // Halves find the record that is at fault.
-    for (const records of refused) {
+    // Send each half of a refused batch separately, to find the invalid record.
+    for (const records of refusedBatches) {
       for (const half of [records.slice(0, records.length >> 1), records.slice(records.length >> 1)]) {
-        await this.#endOfTurn();
+        await this.#waitForEndOfTick();
         await this.#deliver(half);
       }
     }
   }
 
-  async #attempt(open: Set<Pending>, refused: Pending[][]): Promise<void> {
+  async #tryBatch(unconfirmed: Set<PendingWrite>, refusedBatches: PendingWrite[][]): Promise<void> {
     const cluster = this.#cluster;
     const { name, shape } = this.#options;
     const topic = await cluster.ensure(name, shape);
-    const producer = this.#producer ??= await this.#register();
-    for (const { record } of open) record.partition ??= this.#partitionOf(record, topic);
-    const byLeader = Map.groupBy(open, ({ record }) => topic.leaders[record.partition!]);
+    const producer = this.#producer ??= await this.#initProducer();
+    for (const { record } of unconfirmed) record.partition ??= this.#partitionOf(record, topic);
+    const byLeader = Map.groupBy(unconfirmed, ({ record }) => topic.leaders[record.partition!]);
     const results = await Promise.allSettled(Array.from(byLeader, async ([, pending]) => {
       const leader = cluster.leaderOf(topic, pending[0]!.record.partition!);
-      await this.#send(pending, { leader, producer, open, refused });
+      await this.#sendToLeader(pending, { leader, producer, open: unconfirmed, refused: refusedBatches });
     }));
     const failed = results.find((result) => result.status === "rejected");
     if (failed === undefined) return;
     cluster.forget(name);
-    if (!BAD_PRODUCER.test(kindOf(failed.reason) ?? "")) throw failed.reason;
+    if (!BAD_PRODUCER_ERROR_PATTERN.test(kindOf(failed.reason) ?? "")) throw failed.reason;
     this.#producer = undefined;
     throw cluster.shared.error("unreachable", failed.reason.reason);
   }
 
-  async #send(
-    all: readonly Pending[],
-    { leader, producer, open, refused }: {
+  async #sendToLeader(
+    writes: readonly PendingWrite[],
+    { leader, producer, open: unconfirmed, refused: refusedBatches }: {
       readonly leader: Node;
       readonly producer: Producer;
-      readonly open: Set<Pending>;
-      readonly refused: Pending[][];
+      readonly open: Set<PendingWrite>;
+      readonly refused: PendingWrite[][];
     },
   ): Promise<void> {
     const { kafka, writing, address: { compression } } = this.#cluster;
     const { name } = this.#options;
-    const bytes = all.reduce((sum, { size }) => sum + size, 0);
-    writing.checkQuota(leader, all[0]!.until);
-    const { responses } = await writing.send(leader, (to) => {
-      const records = all.map((pending) => (pending.sent = true, pending.record));
-      return kafka.produceV9.api.async(to, ALL, TIMEOUT / 2, records, {
+    const bytes = writes.reduce((sum, { size }) => sum + size, 0);
+    writing.checkQuota(leader, writes[0]!.until);
+    const { responses } = await writing.send(leader, (connection) => {
+      const records = writes.map((pending) => (pending.sent = true, pending.record));
+      return kafka.produceV9.api.async(connection, ACKS_ALL, TIMEOUT / 2, records, {
         ...producer,
         compression,
       }) as Promise<
         produceV9.ProduceResponse
       >;
     }, { bytes });
-    const byPartition = Map.groupBy(all, ({ record }) => record.partition!);
+    const byPartition = Map.groupBy(writes, ({ record }) => record.partition!);
     let failure: unknown;
     for (const { index, errorCode, errorMessage } of responses[0]!.partitionResponses) {
       const batch = byPartition.get(index)!;
       try {
         writing.check(errorCode, `write to the topic "${name}"`, { detail: errorMessage, right: "Write" });
-        // Kafka's numbers begin again after 2^31 - 1.
-        const place = `${name}:${index}`;
-        producer.sequences.set(place, ((producer.sequences.get(place) ?? 0) + batch.length) % 2 ** 31);
+        // Kafka's sequence numbers wrap around after 2^31 - 1.
+        const sequenceKey = `${name}:${index}`;
+        producer.sequences.set(
+          sequenceKey,
+          ((producer.sequences.get(sequenceKey) ?? 0) + batch.length) % 2 ** 31,
+        );
         for (const { written } of batch) written.resolve();
       } catch (error) {
-        if (!(error instanceof KafkaError && BAD_RECORD.test(error.kind ?? ""))) {
+        if (!(error instanceof KafkaError && BAD_RECORD_ERROR_PATTERN.test(error.kind ?? ""))) {
           failure = error;
           continue;
         }
         for (const pending of batch) pending.sent = false;
-        if (batch.length > 1) refused.push(batch);
+        if (batch.length > 1) refusedBatches.push(batch);
         else batch[0]!.written.reject(new RefusedMessage(error.detail, { cause: error }));
       }
-      for (const pending of batch) open.delete(pending);
+      for (const pending of batch) unconfirmed.delete(pending);
     }
     if (failure !== undefined) throw failure;
   }
 
-  /** A key goes where Java's producer, or librdkafka, puts it. Other records go to the partitions in turn. */
+  /**
+   * Chooses a record's partition. A key is hashed as Java's producer or librdkafka does it. Records without a key are
+   * distributed round-robin.
+   */
   #partitionOf(record: MessageRecord, { leaders }: Topic): number {
     const { key } = record;
     if (key !== undefined && this.#options.hashesWithCrc) return crc32(key) % leaders.length;
     if (key !== undefined) return this.#cluster.kafka.compatibilityPartitioner(record, key) % leaders.length;
-    for (let left = leaders.length; left > 0 && leaders[this.#turn % leaders.length] === undefined; left--) {
-      this.#turn++;
+    for (
+      let partitionsLeft = leaders.length;
+      partitionsLeft > 0 && leaders[this.#roundRobinCursor % leaders.length] === undefined;
+      partitionsLeft--
+    ) {
+      this.#roundRobinCursor++;
     }
-    return this.#turn++ % leaders.length;
+    return this.#roundRobinCursor++ % leaders.length;
   }
 
-  async #register(): Promise<Producer> {
+  async #initProducer(): Promise<Producer> {
     const { kafka, shared } = this.#cluster;
-    const { errorCode, producerId, producerEpoch } = await this.#cluster.any((to) =>
-      kafka.initProducerIdV4.api.async(to, null, 0, -1n, -1)
+    const { errorCode, producerId, producerEpoch } = await this.#cluster.any((connection) =>
+      kafka.initProducerIdV4.api.async(connection, null, 0, -1n, -1)
     );
-    // Kafka gives an id to each account that may write to any topic.
+    // Advise the permission to write to the topic, because Kafka gives a producer id to every account that may write to
+    // any topic.
     const detail = errorCode === kafka.protocolErrors.CLUSTER_AUTHORIZATION_FAILED!.code
       ? "grant this account Write on the topic"
       : null;
