@@ -80,6 +80,16 @@ const SILENT_CASES = {
   "a transform to a map": [User.transform((user) => new Map(Object.entries(user))), ROW],
   "a transform of a date": [z.any().transform(() => ({ at: new Date(1) })), { ...ROW, at: new Date(0) }],
   "a transform that shortens a list": [z.array(User).transform((users) => users.slice(0, 1)), [ROW, ROW]],
+  "a transform of one field": [
+    z.object({ at: z.date().transform(String) }),
+    { ...ROW, at: new Date(0) },
+  ],
+  "a transform of a null": [z.object({ none: z.null().transform(() => ({})) }), { ...ROW, none: null }],
+  "a transform of a nested list": [z.object({ tags: z.array(z.int()).transform(() => []) }), {
+    ...ROW,
+    tags: [1],
+  }],
+  "a key that is not enumerable": [User, Object.defineProperty({ id: "1" }, "password", { value: "" })],
   "an event whose toJSON decides what is sent": [User, { ...ROW, toJSON: () => ({ id: "1" }) }],
 };
 for (const [name, [schema, value]] of Object.entries(SILENT_CASES)) {

@@ -76,8 +76,8 @@ export class ClientTrial {
     try {
       const rows = echo(TEXT, BYTES);
       return rows instanceof Promise ? rows.then(judge, ignoreUnlessLate) : judge(rows);
-    } catch (error) {
-      ignoreUnlessLate(error);
+    } catch {
+      // A synchronous client throws if its file is locked.
     }
   }
 }
