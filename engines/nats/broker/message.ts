@@ -1,5 +1,5 @@
 /**
- * Messages as they are on a NATS server.
+ * Converts between muon's messages and the messages on a NATS server.
  *
  * @module
  */
@@ -13,21 +13,21 @@ import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 import type { Nats } from "../client/nats.ts";
 
-/** The beginning of Go Micro's JSON for messages. */
-const ENVELOPE = new TextEncoder().encode('{"Header":');
+/** The first bytes of a message in Go Micro's JSON envelope. */
+const ENVELOPE_PREFIX = new TextEncoder().encode('{"Header":');
 
-/** What the subjects of all namespaces begin with. */
+/** The common prefix of the subjects of all namespaces. */
 export const NAMESPACES = "muon.ns.";
 
-/** Returns what the subjects of a namespace begin with. Without one, the subject is the topic. */
+/** Returns the subject prefix of a namespace. Without a namespace the prefix is empty, so the subject equals the topic. */
 export function prefixOf(namespace: string | undefined): string {
   return namespace === undefined ? "" : `${NAMESPACES}${namespace}.`;
 }
 
 /**
- * Checks that a topic can be a subject.
+ * Checks that a topic is a valid NATS subject.
  *
- * @throws {TypeError} If it has an empty part.
+ * @throws {TypeError} If the topic has an empty part between its dots.
  */
 export function checkSubject(topic: string): void {
   if (!/^\.|\.\.|\.$/.test(topic)) return;
@@ -36,7 +36,7 @@ export function checkSubject(topic: string): void {
   );
 }
 
-/** @throws {RefusedMessage} If the server does not accept a message of that size. */
+/** @throws {RefusedMessage} If a message of `bytes` bytes exceeds the server's `max_payload`. */
 export function checkSize(topic: string, bytes: number, { info }: NatsConnection): void {
   const limit = info?.max_payload ?? Infinity;
   if (bytes <= limit) return;
@@ -47,15 +47,16 @@ export function checkSize(topic: string, bytes: number, { info }: NatsConnection
 }
 
 /**
- * Reads a message from any publisher: in Go Micro's JSON, with the headers of NATS, or plain JSON, as of `nats pub`.
+ * Decodes a message from any publisher. The message may be in Go Micro's JSON envelope, have NATS headers, or be plain
+ * JSON such as `nats pub` sends.
  *
- * @throws {MuonError} `invalid_argument`, if it is Go Micro's JSON, but damaged.
+ * @throws {MuonError} `invalid_argument`, if the message is a damaged Go Micro envelope.
  */
 export function readMessage(
   received: Pick<Msg, "subject" | "data" | "headers">,
 ): Delivered {
   const { subject, data } = received;
-  const unwrapped = unwrap(data);
+  const unwrapped = unwrapEnvelope(data);
   if (unwrapped !== undefined) return unwrapped;
   const { [KEY]: key, ...header } = headerOf(received);
   if (!Object.keys(header).some((name) => name.toLowerCase() === "content-type")) {
@@ -68,18 +69,19 @@ export function readMessage(
   };
 }
 
-/** A message to send. */
+/** An encoded message that is ready to be sent to NATS. */
 export interface Outgoing {
-  /** Its body. */
+  /** The message's body. */
   readonly data: Uint8Array;
-  /** Its headers. @default {none} */
+  /** The message's NATS headers. @default {none} */
   readonly headers?: MsgHdrs;
-  /** The bytes of both, which count toward the server's limit. */
+  /** The total size of body and headers in bytes, which counts toward the server's limit. */
   readonly size: number;
 }
 
 /**
- * Encodes an event: for an external topic with the headers of NATS, and otherwise in Go Micro's JSON.
+ * Encodes an event. An event for an external topic gets NATS headers. Any other event is wrapped in Go Micro's JSON
+ * envelope.
  *
  * @throws {RefusedMessage} If NATS cannot carry a header.
  */
@@ -108,21 +110,21 @@ export function writeMessage(
 }
 
 /**
- * Reads a message of an external topic. It never throws.
+ * Decodes a message of an external topic. Never throws.
  *
- * @param about What only the server knows.
+ * @param metadata The message's id, occurrence and time, which only the server knows.
  */
 export function readExternal(
   received: Pick<Msg, "subject" | "data" | "headers">,
-  about: Pick<Received, "id" | "occurrence" | "time">,
+  metadata: Pick<Received, "id" | "occurrence" | "time">,
 ): Message {
   const native = { header: headerOf(received), body: received.data };
-  return readNative(received.subject, { ...native, ...about, envelope: "external" });
+  return readNative(received.subject, { ...native, ...metadata, envelope: "external" });
 }
 
-/** Reads Go Micro's JSON. Returns `undefined` for any other message. */
-function unwrap(data: Uint8Array): Delivered | undefined {
-  if (!ENVELOPE.every((byte, i) => data[i] === byte)) return undefined;
+/** Decodes Go Micro's JSON envelope. Returns `undefined` for any other message. */
+function unwrapEnvelope(data: Uint8Array): Delivered | undefined {
+  if (!ENVELOPE_PREFIX.every((byte, i) => data[i] === byte)) return undefined;
   try {
     const delivered = decodeMessage(data);
     return "Micro-Topic" in delivered.message.header || !isOtherJson(data) ? delivered : undefined;
@@ -132,7 +134,10 @@ function unwrap(data: Uint8Array): Delivered | undefined {
   }
 }
 
-/** Whether a message is an event of another program whose first field happens to be `Header`. */
+/**
+ * Whether a message is another program's JSON whose first field just happens to be `Header`, and not a Go Micro
+ * envelope.
+ */
 function isOtherJson(data: Uint8Array): boolean {
   try {
     const { Header: _header, Body, ...others } = JSON.parse(text(data));
@@ -146,19 +151,19 @@ function headerOf(received: Pick<Msg, "data" | "headers">): Record<string, strin
   const header: Record<string, string> = {};
   for (const [name, [value]] of received.headers ?? []) {
     if (name === "__proto__" || name.startsWith("Nats-")) continue;
-    header[name] = value!.includes("\ufffd") ? exactValue(received, name) ?? value! : value!;
+    header[name] = value!.includes("\ufffd") ? rawHeaderValue(received, name) ?? value! : value!;
   }
   return header;
 }
 
 /**
- * Returns a header in which the package has replaced bytes that are no UTF-8. The package has the original bytes only in a
- * private field, which a message of JetStream keeps under `msg`.
+ * Returns the original value of a header in which the package has replaced bytes that are not valid UTF-8. The package
+ * has the original bytes only in a private field, which a JetStream message keeps under `msg`.
  */
-function exactValue(received: Pick<Msg, "data">, name: string): string | undefined {
-  const whole: Uint8Array | undefined = (Object(received).msg ?? received)._rdata;
-  const head = whole?.subarray(0, whole.length - received.data.length) ?? new Uint8Array();
-  const lines = Array.from(head, (byte) => String.fromCharCode(byte)).join("").split("\r\n");
+function rawHeaderValue(received: Pick<Msg, "data">, name: string): string | undefined {
+  const rawMessage: Uint8Array | undefined = (Object(received).msg ?? received)._rdata;
+  const headerBytes = rawMessage?.subarray(0, rawMessage.length - received.data.length) ?? new Uint8Array();
+  const lines = Array.from(headerBytes, (byte) => String.fromCharCode(byte)).join("").split("\r\n");
   const value = lines.find((line) => line.startsWith(`${name}:`))?.slice(name.length + 1).replace(/^ /, "");
   return value && textOfBytes(Uint8Array.from(value, (character) => character.charCodeAt(0)));
 }

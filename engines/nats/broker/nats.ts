@@ -1,5 +1,5 @@
 /**
- * The `nats` broker: events over a NATS server, in Go Micro's format. Events are not kept.
+ * The `nats` broker: it sends events through a NATS server, in Go Micro's format. Events are not stored.
  *
  * @module
  */
@@ -29,20 +29,20 @@ import {
   writeMessage,
 } from "./message.ts";
 
-/** How long a subscription that ends waits for a server that does not respond, in ms. */
-const STOP = 1_000;
+/** How long a closing subscription waits for an unresponsive server, in ms. */
+const DRAIN_TIMEOUT = 1_000;
 
 /** Options of {@link createNatsBroker}. */
 export interface NatsBrokerOptions {
-  /** The connection. The broker disposes it. */
+  /** The NATS connection. The broker disposes it. */
   readonly nats: Nats;
-  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
   /** Clock, random numbers and the platform. */
   readonly system: Pick<System, "clock" | "random" | "platform">;
   /** Logs each dead letter, and events that cannot be read. @default {SILENT} */
   readonly log?: Logger;
-  /** Queueing and retries in this process. @default {DELIVERY_POLICY} */
+  /** The policy for queueing and retrying events in this process. @default {DELIVERY_POLICY} */
   readonly policy?: Partial<DeliveryPolicy>;
 }
 
@@ -56,7 +56,8 @@ export interface NatsBroker extends Broker {
  * Creates a broker over a NATS server. Subscribers receive the events that are published while they are connected. The
  * subject is the topic, so that Go Micro's services and other clients of NATS can publish and subscribe, too.
  *
- * `publish` resolves when the server has the event. The server does not say who received it: `accepted` is always 1.
+ * `publish` resolves when the server has the event. The server does not report who received the event, so `accepted` is
+ * always 1.
  *
  * @example The module's default export opens the connection, and calls this function.
  * ```ts
@@ -71,28 +72,32 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
     of: "createNatsBroker",
     takesMore: true,
   });
-  return createBroker(natsDriver(options), options) as NatsBroker;
+  return createBroker(createNatsDriver(options), options) as NatsBroker;
 }
 
-function natsDriver(options: NatsBrokerOptions): ListenDriver {
+function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
   const { nats, system: { clock, platform }, log = SILENT } = options;
   const isExternal = externalIn(options) !== undefined;
   const prefix = isExternal ? "" : prefixOf(options.namespace);
   const { connection } = nats;
-  const endOfTurn = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
-  /** All publications of a turn of the event loop share one request. */
-  let flushing: ReturnType<typeof flush> | undefined;
+  const waitForEndOfTick = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
+  /** The pending flush. All events that are published in one tick of the event loop share it. */
+  let pendingFlush: ReturnType<typeof flush> | undefined;
 
-  /** Waits until the server has what is published in this turn. Returns its refusals, by subject. */
+  /**
+   * Waits until the server has received the events that are published in this tick of the event loop. Returns the
+   * server's refusals, by subject.
+   */
   async function flush(): Promise<ReadonlyMap<string, Error>> {
     const refusals = new Map<string, Error>();
     const stopListening = nats.onDenied((subject, error) => refusals.set(subject, error));
     try {
-      await endOfTurn();
-      flushing = undefined;
+      await waitForEndOfTick();
+      pendingFlush = undefined;
       await connection.flush();
-      // A refusal arrives before the response, but the package reports it a moment later.
-      await endOfTurn();
+      // Wait one more tick: a refusal arrives before the response to the flush, but the package reports it slightly
+      // later.
+      await waitForEndOfTick();
       return refusals;
     } finally {
       stopListening();
@@ -111,7 +116,7 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
       checkSize(topic, size, connection);
       try {
         connection.publish(prefix + topic, data, headers && { headers });
-        const refusal = (await (flushing ??= flush())).get(prefix + topic);
+        const refusal = (await (pendingFlush ??= flush())).get(prefix + topic);
         if (refusal !== undefined) throw refusal;
       } catch (error) {
         throw nats.error("take the event", error);
@@ -123,41 +128,42 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
       let refusal: unknown;
       const callback = (error: Error | null, received: Msg): void => {
         if (error !== null) return void (refusal = error);
-        // A pattern may match the subjects of namespaces, too.
+        // Without a namespace, ignore the subjects of namespaces, which a wildcard pattern may match too.
         if (prefix === "" && received.subject.startsWith(NAMESPACES)) return;
-        // The server delivers nothing twice, so each message without an id is a new event. An inbox is a unique name.
-        const occurrence = (): string => occurrenceOf(undefined, nats.createInbox());
+        // The server never delivers a message twice, so each message without an id is a new event. An inbox name serves
+        // as its unique id.
+        const newOccurrence = (): string => occurrenceOf(undefined, nats.createInbox());
         if (isExternal) {
-          return deliver(received.subject, readExternal(received, { occurrence: occurrence() }));
+          return deliver(received.subject, readExternal(received, { occurrence: newOccurrence() }));
         }
         try {
           const { message } = readMessage(received);
-          const distinct = message.id === "" ? withOccurrence(message, occurrence()) : message;
-          deliver(received.subject.slice(prefix.length), distinct);
+          const identifiedMessage = message.id === "" ? withOccurrence(message, newOccurrence()) : message;
+          deliver(received.subject.slice(prefix.length), identifiedMessage);
         } catch (error) {
           log.error("event dropped: it cannot be read", { topic: received.subject, error });
         }
       };
-      const subscribed = connection.subscribe(prefix + topic, {
+      const subscription = connection.subscribe(prefix + topic, {
         callback,
         ...(queue === undefined ? {} : { queue }),
       });
       await connection.flush().catch((error) => refusal ??= error);
-      const problem = (): Error | undefined => {
+      const currentProblem = (): Error | undefined => {
         const cause = nats.connected ? refusal : "the connection is lost";
         return cause === undefined ? undefined : nats.error(`subscribe to "${topic}"`, cause);
       };
       if (refusal !== undefined) {
-        subscribed.unsubscribe();
-        throw problem();
+        subscription.unsubscribe();
+        throw currentProblem();
       }
       return {
         get problem(): Error | undefined {
-          return problem();
+          return currentProblem();
         },
         async leave() {
-          if (!nats.connected || subscribed.isClosed()) return subscribed.unsubscribe();
-          await waitAtMost(clock, STOP, subscribed.drain().catch(() => {}));
+          if (!nats.connected || subscription.isClosed()) return subscription.unsubscribe();
+          await waitAtMost(clock, DRAIN_TIMEOUT, subscription.drain().catch(() => {}));
         },
       };
     },

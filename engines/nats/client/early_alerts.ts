@@ -1,16 +1,19 @@
 /**
- * Keeps a refused TLS handshake or a reset connection from ending the process in the client of NATS.
+ * Prevents a refused TLS handshake or a reset connection from crashing the process inside the NATS client.
  *
- * That client removes all listeners from its socket after each step of connecting, and when it closes. Deno may
- * report the server's refusal just then, and an error without a listener is fatal. The client does not expose the socket
- * before then, so the guard has to be on the class.
+ * The NATS client removes all listeners from its socket after each step of connecting, and when it closes. Deno may
+ * report the server's refusal at that moment, and an error without a listener is fatal. The client does not expose the
+ * socket that early, so this module patches the `Socket` class.
  *
  * @module
  */
 
 let isGuarded = false;
 
-/** Leaves a listener for errors on each socket that loses all its listeners. The client then sees the socket close. */
+/**
+ * Patches `Socket` so that a socket keeps an error listener when all its listeners are removed. After an error, the
+ * NATS client then only sees that the socket closes.
+ */
 export function surviveEarlyAlerts(): void {
   if (isGuarded) return;
   isGuarded = true;

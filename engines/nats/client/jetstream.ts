@@ -1,6 +1,7 @@
 /**
- * Requests to JetStream that outlast the loss of a server, and streams that fit the cluster and the account.
- * Source: {@link https://docs.nats.io/reference/reference-protocols/nats_api_reference | JetStream's wire API}.
+ * Sends JetStream requests that survive the loss of a server, and creates streams within the limits of the cluster and
+ * the account. Source:
+ * {@link https://docs.nats.io/reference/reference-protocols/nats_api_reference | JetStream's wire API}.
  *
  * @module
  */
@@ -13,14 +14,17 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { GRANT_ADVICE, type Nats } from "./nats.ts";
 
-/** How long a request is repeated, and how long a write waits for its confirmation, in ms. */
-const PATIENCE = 5_000;
-/** How long the first attempt of a read waits, in ms. Each next one waits twice as long. */
-const FIRST = 1_000;
-/** Pause before the next attempt, in ms. */
-const RETRY = 100;
-/** The size of a stream if its account demands one: at most so many bytes, and this share of the account's. */
-const SIZE = { bytes: 2 ** 30, share: 1 / 16 } as const;
+/** How long a request is retried, and how long a write waits for its confirmation, in ms. */
+const REQUEST_TIMEOUT = 5_000;
+/** The timeout of the first attempt of a read, in ms. The timeout doubles with each further attempt. */
+const FIRST_ATTEMPT_TIMEOUT = 1_000;
+/** The delay before a request is retried, in ms. */
+const RETRY_DELAY = 100;
+/**
+ * The size limit that a new stream gets if its account requires one: at most `bytes`, and at most the fraction `share`
+ * of the account's storage.
+ */
+const DEFAULT_STREAM_SIZE = { bytes: 2 ** 30, share: 1 / 16 } as const;
 
 /** JetStream's error codes. Source: `server/errors.json` of nats-server. */
 export const CODES = {
@@ -44,8 +48,8 @@ export const CODES = {
   sequenceInFlight: 10_164,
 } as const;
 
-/** The limit that an operator has to raise, by the code of the error. */
-const LIMITS: Readonly<Record<number, string>> = {
+/** The limit that an operator has to raise, by JetStream's error code. */
+const LIMIT_BY_ERROR_CODE: Readonly<Record<number, string>> = {
   [CODES.accountFull]:
     "max_file of the account (max_mem for a stream in memory), or delete data from any of its streams",
   [CODES.tooManyConsumers]: "max_consumers of the account or the stream",
@@ -54,15 +58,15 @@ const LIMITS: Readonly<Record<number, string>> = {
 
 /** An error as JetStream sends it. */
 export interface ApiError {
-  /** As in HTTP. */
+  /** A status code with the same meaning as in HTTP. */
   readonly code: number;
-  /** One of {@link CODES}, or another. */
+  /** JetStream's specific error code. {@link CODES} lists the codes that muon handles. */
   readonly err_code: number;
-  /** For people. */
+  /** The human-readable description of the error. */
   readonly description: string;
 }
 
-/** A response: the result, or one of the errors that the caller expects. */
+/** A response of JetStream's API: the result, or one of the errors that the caller expects. */
 export type ApiResponse<T> = Partial<T> & { readonly error?: ApiError };
 
 /** Options of {@link JetStreamApi.publish}. */
@@ -71,18 +75,18 @@ export interface PublishOptions {
   readonly data: Uint8Array;
   /** Headers. @default {none} */
   readonly headers?: MsgHdrs | undefined;
-  /** Codes of errors that are returned, not thrown. @default {none} */
+  /** The error codes that are returned in the response instead of being thrown. @default {none} */
   readonly expected?: readonly number[];
-  /** Prevents further attempts. @default {none} */
+  /** Prevents further attempts when it is aborted. @default {none} */
   readonly signal?: AbortSignal | undefined;
 }
 
-interface Limits {
+interface AccountLimits {
   readonly max_storage: number;
   readonly storage_max_stream_bytes: number;
 }
 
-/** JetStream's API on a connection. Methods reject with an {@link EngineError}. */
+/** A client for JetStream's API on one connection. Methods reject with an {@link EngineError}. */
 export class JetStreamApi {
   readonly #nats: Nats;
   readonly #clock: Clock;
@@ -95,10 +99,10 @@ export class JetStreamApi {
   }
 
   /**
-   * Sends a request that may run any number of times.
+   * Sends an idempotent API request, and retries it while the server is unreachable.
    *
-   * @param operation What follows `$JS.API.`.
-   * @param options `expected`: codes of errors that are returned, not thrown.
+   * @param operation The part of the request's subject after `$JS.API.`.
+   * @param options `expected` lists the error codes that are returned in the response instead of being thrown.
    */
   call<T>(
     operation: string,
@@ -111,36 +115,41 @@ export class JetStreamApi {
     });
   }
 
-  /** Stores a message, at most once. Its failure is `unknown` if it may be stored. */
+  /**
+   * Stores a message at most once. If the call fails but the message may have been stored, the error's failure is
+   * `unknown`.
+   */
   publish(subject: string, options: PublishOptions): Promise<ApiResponse<{ readonly seq: number }>> {
     return this.#request(subject, { ...options, once: true });
   }
 
   /**
-   * Creates a stream, unless another process has just done so. Without `num_replicas`, it gets three on a cluster that
-   * has room for them. It gets a size if the account demands one.
+   * Creates a stream, unless another process has just done so. Without `num_replicas`, the stream gets three replicas
+   * on a cluster that has the capacity. The stream gets a size limit if the account requires one.
    */
   async addStream(wanted: Partial<StreamConfig> & { readonly name: string }): Promise<void> {
     const replicas = this.#nats.connection.info?.cluster ? 3 : 1;
     const body = { ...wanted, num_replicas: wanted.num_replicas ?? replicas };
     for (;;) {
-      const mayShrink = wanted.num_replicas === undefined && body.num_replicas > 1;
+      const mayReduceReplicas = wanted.num_replicas === undefined && body.num_replicas > 1;
       const expected = [
         CODES.nameInUse,
         CODES.subjectsOverlap,
         ...body.max_bytes === undefined ? [CODES.sizeRequired] : [],
-        ...mayShrink ? [CODES.noPeers, CODES.noResources, CODES.notClustered] : [],
+        ...mayReduceReplicas ? [CODES.noPeers, CODES.noResources, CODES.notClustered] : [],
       ];
       const { error } = await this.call(`STREAM.CREATE.${body.name}`, { body, expected });
       if (error === undefined || error.err_code === CODES.nameInUse) break;
       if (error.err_code === CODES.subjectsOverlap) {
-        // The loser of a race for one name can be told that it overlaps with the winner.
+        // Check whether the stream exists. If two processes create the same stream concurrently, the slower one can get
+        // the error that its subjects overlap.
         const found = await this.call(`STREAM.INFO.${body.name}`, { expected: [CODES.noStream] });
         if (found.error === undefined) break;
-        throw this.#refusal(error, false);
+        throw this.#errorOfResponse(error, false);
       }
-      if (error.err_code === CODES.sizeRequired) body.max_bytes = await this.#sizeFor(body.num_replicas);
-      else body.num_replicas = 1;
+      if (error.err_code === CODES.sizeRequired) {
+        body.max_bytes = await this.#streamSizeFor(body.num_replicas);
+      } else body.num_replicas = 1;
     }
     if (body.max_bytes === wanted.max_bytes) return;
     this.#log.info('the NATS account demands a size for each stream: "nats stream edit" changes it', {
@@ -149,25 +158,38 @@ export class JetStreamApi {
     });
   }
 
-  /** Returns an error that names the servers. */
+  /** Creates an error whose message names the servers. */
   error(failure: Failure, reason: string, cause?: unknown): EngineError {
     return new EngineError(failure, reason, { engine: "NATS", servers: this.#nats.servers, cause });
   }
 
-  /** As {@link Nats.error}, for an error of the package `@nats-io/jetstream`. It tells a refusal from an outage. */
-  explain(doing: string, cause: unknown): MuonError {
-    if (!isError(cause) || cause.name !== "JetStreamApiError") return this.#nats.error(doing, cause);
+  /**
+   * Like {@link Nats.error}, but for an error of the package `@nats-io/jetstream`. It distinguishes a refusal from an
+   * outage.
+   */
+  explain(action: string, cause: unknown): MuonError {
+    if (!isError(cause) || cause.name !== "JetStreamApiError") return this.#nats.error(action, cause);
     const { status, code, message } = cause as JetStreamApiError;
-    return this.#refusal({ code: status, err_code: code, description: `cannot ${doing}: ${message}` }, false);
+    return this.#errorOfResponse({
+      code: status,
+      err_code: code,
+      description: `cannot ${action}: ${message}`,
+    }, false);
   }
 
-  async #sizeFor(replicas: number): Promise<number> {
-    const { limits, tiers } = await this.call<{ limits: Limits; tiers: Record<string, { limits: Limits }> }>(
+  async #streamSizeFor(replicas: number): Promise<number> {
+    const { limits, tiers } = await this.call<
+      { limits: AccountLimits; tiers: Record<string, { limits: AccountLimits }> }
+    >(
       "INFO",
     );
     const { max_storage = -1, storage_max_stream_bytes = -1 } = tiers?.[`R${replicas}`]?.limits ?? limits ??
       {};
-    const bounds = [SIZE.bytes, max_storage * SIZE.share, storage_max_stream_bytes];
+    const bounds = [
+      DEFAULT_STREAM_SIZE.bytes,
+      max_storage * DEFAULT_STREAM_SIZE.share,
+      storage_max_stream_bytes,
+    ];
     return Math.floor(Math.min(...bounds.filter((bytes) => bytes > 0)));
   }
 
@@ -175,11 +197,15 @@ export class JetStreamApi {
     subject: string,
     options: Omit<PublishOptions, "data"> & { readonly data: Uint8Array | string; readonly once: boolean },
   ): Promise<ApiResponse<T>> {
-    const { data, headers, expected, signal, once } = options;
-    const until = this.#clock.now() + PATIENCE;
-    for (let timeout = once ? PATIENCE : FIRST;; timeout = Math.min(2 * timeout, PATIENCE)) {
+    const { data, headers, expected, signal, once: isAtMostOnce } = options;
+    const deadline = this.#clock.now() + REQUEST_TIMEOUT;
+    for (
+      let timeout = isAtMostOnce ? REQUEST_TIMEOUT : FIRST_ATTEMPT_TIMEOUT;;
+      timeout = Math.min(2 * timeout, REQUEST_TIMEOUT)
+    ) {
       signal?.throwIfAborted();
-      // The client would buffer the request, and send it when its caller has long given up.
+      // Fail immediately while disconnected. The client would buffer the request, and send it long after the caller has
+      // abandoned it.
       if (!this.#nats.connected) throw this.error("unreachable", "the connection is lost");
       try {
         const reply = await this.#nats.connection.request(subject, data, {
@@ -188,17 +214,21 @@ export class JetStreamApi {
         });
         const response = reply.json<ApiResponse<T>>();
         if (response.error === undefined || expected?.includes(response.error.err_code)) return response;
-        throw this.#refusal(response.error, once);
+        throw this.#errorOfResponse(response.error, isAtMostOnce);
       } catch (cause) {
-        const error = failureOf(cause) === undefined ? this.#loss(cause, once) : cause;
-        if (failureOf(error) !== "unreachable" || this.#clock.now() + RETRY >= until) throw error;
-        await sleep(this.#clock, RETRY, { signal });
+        const error = failureOf(cause) === undefined
+          ? this.#errorOfFailedRequest(cause, isAtMostOnce)
+          : cause;
+        if (failureOf(error) !== "unreachable" || this.#clock.now() + RETRY_DELAY >= deadline) throw error;
+        await sleep(this.#clock, RETRY_DELAY, { signal });
       }
     }
   }
 
-  #refusal({ code, err_code, description }: ApiError, once: boolean): EngineError {
-    if (err_code in LIMITS) return this.error("full", `${description}. Raise ${LIMITS[err_code]}`);
+  #errorOfResponse({ code, err_code, description }: ApiError, isAtMostOnce: boolean): EngineError {
+    if (err_code in LIMIT_BY_ERROR_CODE) {
+      return this.error("full", `${description}. Raise ${LIMIT_BY_ERROR_CODE[err_code]}`);
+    }
     if (
       /maximum (bytes|messages) exceeded|insufficient (storage )?resources/.test(
         description,
@@ -207,18 +237,19 @@ export class JetStreamApi {
       return this.error("full", `${description}. Delete entries, or raise the limit`);
     }
     const isTemporary = err_code === CODES.unavailable || err_code === CODES.offline || code === 429;
-    const mayPass = isTemporary || (once && code >= 500);
-    return this.error(!mayPass ? "refused" : once ? "unknown" : "unreachable", description);
+    const isTransient = isTemporary || (isAtMostOnce && code >= 500);
+    return this.error(!isTransient ? "refused" : isAtMostOnce ? "unknown" : "unreachable", description);
   }
 
-  #loss(cause: unknown, once: boolean): EngineError {
+  #errorOfFailedRequest(cause: unknown, isAtMostOnce: boolean): EngineError {
     const reason = messageOf(cause);
     if (/permissions violation/i.test(reason)) return this.error("denied", reason + GRANT_ADVICE, cause);
     if (/max_payload/.test(reason)) return this.error("refused", reason, cause);
-    // Nobody has received it. The reason names the subject, which may be a secret.
+    // No server has received the request. Do not repeat the original error message, because it names the subject, which
+    // may be a secret.
     if (/no responders/.test(reason)) {
       return this.error("unreachable", 'JetStream does not respond. Does the server run with "-js"?', cause);
     }
-    return this.error(once ? "unknown" : "unreachable", reason, cause);
+    return this.error(isAtMostOnce ? "unknown" : "unreachable", reason, cause);
   }
 }

@@ -1,5 +1,6 @@
 /**
- * How a process logs in at NATS: as its address says, else as the variables of the `nats` command do.
+ * Determines how a process logs in to NATS: with the credentials in its address, or else with the environment variables
+ * that the `nats` command uses.
  *
  * @module
  */
@@ -12,7 +13,7 @@ import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 
-/** What the package has for keys. */
+/** The NATS package's functions for logging in with a key. */
 export interface Authenticators {
   /** Logs in with the text of a `.creds` file. */
   credsAuthenticator(creds: () => Uint8Array): Authenticator;
@@ -20,65 +21,72 @@ export interface Authenticators {
   nkeyAuthenticator(seed: () => Uint8Array): Authenticator;
 }
 
-/** A login. */
+/** The credentials and certificates for a NATS connection. */
 export interface Login {
-  /** Options of the connection. */
+  /** The login options of the connection. */
   readonly options: Pick<NodeConnectionOptions, "user" | "pass" | "token" | "authenticator">;
-  /** The certificates that variables name. They are renewed in place. */
+  /** The certificates that environment variables name. This object is updated in place when the files are reloaded. */
   readonly certificates: DialTlsOptions;
-  /** Reads the files again, for the next connection: credentials expire, and are replaced. Never rejects. */
+  /**
+   * Reads the credential files again for the next connection, because credentials expire and are replaced. Never
+   * rejects.
+   */
   readonly reload: () => Promise<unknown>;
 }
 
-interface Sources {
+interface LoginDependencies {
   readonly library: Authenticators;
   readonly platform: Environment | undefined;
 }
 
-/** The seed of a user's key, in a `.nk` or a `.creds` file. */
-const SEED = /\bSU[A-Z2-7]{56}\b/;
+/** Matches the seed of a user's NKey in a `.nk` or `.creds` file. */
+const SEED_PATTERN = /\bSU[A-Z2-7]{56}\b/;
 
 /**
  * Returns the login for an address.
  *
  * @throws {StartError} If a file cannot be read, or has no key.
  */
-export async function loginOf(address: Address, sources: Sources): Promise<Login> {
-  const { platform } = sources;
-  const isOwn = address.user !== "" || address.options.has("creds") || address.options.has("nkey");
-  const variable = (name: string) => isOwn ? "" : platform?.env(name) ?? "";
-  const files = await rotatingCertificates(
+export async function loginOf(address: Address, dependencies: LoginDependencies): Promise<Login> {
+  const { platform } = dependencies;
+  const hasLoginInAddress = address.user !== "" || address.options.has("creds") ||
+    address.options.has("nkey");
+  const fallbackVariable = (name: string) => hasLoginInAddress ? "" : platform?.env(name) ?? "";
+  const certificateFiles = await rotatingCertificates(
     (part) => fileOfVariable(`NATS_${part.toUpperCase()}`, platform),
     { platform },
   );
-  const certificates = files.current;
-  const user = address.user || variable("NATS_USER");
-  const pass = address.password || variable("NATS_PASSWORD");
-  const token = user || variable("NATS_TOKEN");
+  const certificates = certificateFiles.current;
+  const user = address.user || fallbackVariable("NATS_USER");
+  const pass = address.password || fallbackVariable("NATS_PASSWORD");
+  const token = user || fallbackVariable("NATS_TOKEN");
   const options = user !== "" && pass !== "" ? { user, pass } : token !== "" ? { token } : {};
   for (const kind of ["creds", "nkey"] as const) {
     const name = `NATS_${kind.toUpperCase()}`;
-    const path = address.options.get(kind) ?? variable(name);
+    const path = address.options.get(kind) ?? fallbackVariable(name);
     if (path === "") continue;
-    const key = await keyOf({ kind, path, setting: isOwn ? `?${kind}=` : name }, sources);
-    const reload = () => Promise.all([key.reload(), files.reload()]);
+    const key = await loadKeyFile(
+      { kind, path, setting: hasLoginInAddress ? `?${kind}=` : name },
+      dependencies,
+    );
+    const reload = () => Promise.all([key.reload(), certificateFiles.reload()]);
     return { options: { ...options, authenticator: key.authenticator }, certificates, reload };
   }
-  return { options, certificates, reload: files.reload };
+  return { options, certificates, reload: certificateFiles.reload };
 }
 
-async function keyOf(
+async function loadKeyFile(
   { kind, path, setting }: {
     readonly kind: "creds" | "nkey";
     readonly path: string;
     readonly setting: string;
   },
-  { library, platform }: Sources,
+  { library, platform }: LoginDependencies,
 ): Promise<{ readonly authenticator: Authenticator; readonly reload: Login["reload"] }> {
   const authenticatorOf = kind === "creds" ? library.credsAuthenticator : library.nkeyAuthenticator;
   const read = async (): Promise<Uint8Array> => {
     const content = await readNamedFile(path, { setting, platform });
-    const bytes = utf8(kind === "creds" ? content : SEED.exec(content)?.[0] ?? "none");
+    const bytes = utf8(kind === "creds" ? content : SEED_PATTERN.exec(content)?.[0] ?? "none");
     try {
       authenticatorOf(() => bytes)("nonce");
     } catch {

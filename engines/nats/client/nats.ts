@@ -1,6 +1,6 @@
 /**
- * Connections to NATS, with the package `@nats-io/transport-node`, or `@nats-io/nats-core` over WebSocket. The registry, the broker and the transport of a
- * process share one.
+ * Opens connections to NATS, with the package `@nats-io/transport-node`, or with `@nats-io/nats-core` over WebSocket.
+ * The registry, the broker and the transport of a process share one connection.
  *
  * @module
  */
@@ -28,83 +28,93 @@ import { surviveEarlyAlerts } from "./early_alerts.ts";
 import { NatsSocket } from "./socket.ts";
 import { withCertificates } from "../../../runtime/engine_support/rotation.ts";
 
-/** What muon uses of the packages. */
-interface Library extends Authenticators {
+/** The functions of the NATS packages that muon uses. */
+interface NatsLibrary extends Authenticators {
   connect(options: NodeConnectionOptions): Promise<NatsConnection>;
   wsconnect(options: object): Promise<NatsConnection>;
   createInbox(prefix?: string): string;
   headers(): MsgHdrs;
 }
 
-/** Where a server is that runs on the same machine with its default settings. */
+/** The address of a server that runs on the same machine with its default settings. */
 const DEFAULT_SERVER = "127.0.0.1:4222";
 /** How long to wait for a server that is starting, in ms. */
-const START = 15_000;
-/** Pause before the next attempt to connect, in ms. */
-const RETRY = 250;
-/** How long a connection that closes waits for a silent server, in ms. */
-const LAST_FLUSH = 2_000;
-/** Number of refused subjects that are remembered. */
-const MAX_DENIED = 1_000;
+const STARTUP_TIMEOUT = 15_000;
+/** The delay before the next attempt to connect, in ms. */
+const RECONNECT_DELAY = 250;
+/** How long a closing connection waits for an unresponsive server, in ms. */
+const CLOSE_TIMEOUT = 2_000;
+/** The maximum number of denied subjects that a connection remembers. */
+const MAX_DENIED_SUBJECTS = 1_000;
 /**
- * In ms: how often to check that the server is still there, and how long it may take to accept a connection. After two
- * checks without a response, it is gone. That is decided sooner if there are others to turn to.
+ * How often the client pings the server, and how long a server may take to accept a connection, in ms. After two pings
+ * without a response, the server counts as lost. The times are shorter if the address has several servers, because the
+ * client can then switch to another server.
  */
-const PATIENCE = {
+const CONNECTION_TIMEOUTS = {
   alone: { pingInterval: 10_000, timeout: 20_000 },
   several: { pingInterval: 1_500, timeout: 2_000 },
 } as const;
 
-const OPTIONS = { creds: TEXT, nkey: TEXT, inbox_prefix: /^[^\s.*>]+(\.[^\s.*>]+)*$/ } as const;
+const COMMON_ADDRESS_OPTIONS = {
+  creds: TEXT,
+  nkey: TEXT,
+  inbox_prefix: /^[^\s.*>]+(\.[^\s.*>]+)*$/,
+} as const;
 
-const FORM: AddressForm = {
+const TCP_ADDRESS_FORMAT: AddressForm = {
   engine: "NATS",
   usage: "host:port, nats://host:port or tls://host:port",
   port: 4222,
   schemes: { nats: { secure: false }, tls: { secure: true } },
   urls: true,
-  options: { ...OPTIONS, tls_first: BOOLEAN },
+  options: { ...COMMON_ADDRESS_OPTIONS, tls_first: BOOLEAN },
 };
 
-const WEB_SOCKET: AddressForm = {
+const WEB_SOCKET_ADDRESS_FORMAT: AddressForm = {
   engine: "NATS",
   usage: "ws://host:port/path or wss://host:port/path, for each server of a list",
   port: 80,
   schemes: { ws: { secure: false }, wss: { secure: true, port: 443 } },
   urls: true,
   path: /./s,
-  options: OPTIONS,
+  options: COMMON_ADDRESS_OPTIONS,
 };
 
-/** The number of open connections of each kind. The packages keep one way to reconnect for the whole process. */
-const OPEN = { TCP: 0, WebSocket: 0 };
+/**
+ * The number of open connections over TCP and over WebSocket. A process can use only one of the two, because the NATS
+ * packages keep a single way to reconnect for the whole process.
+ */
+const OPEN_CONNECTION_COUNTS = { TCP: 0, WebSocket: 0 };
 
-/** The server's messages. Any other failure means that it cannot be reached. */
-const FAILURES: readonly (readonly [RegExp, Failure])[] = [
+/** The kind of failure for each known error message of the server. Any other error means that the server is unreachable. */
+const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure])[] = [
   [/permissions violation/i, "denied"],
   [/authorization violation|authentication (expired|revoked)/i, "login"],
 ];
 
-/** Follows the server's message about a missing right, which names the subject. */
+/** The advice that is appended to the server's error message about a missing permission. That message names the subject. */
 export const GRANT_ADVICE = ". Allow that subject in the permissions of the NATS user";
 
 /** Options of {@link connectNats}. */
 export interface NatsOptions {
   /**
-   * The servers: `host:port`, several separated by commas, each optionally with `nats://`, `tls://`, `ws://` or `wss://`, and
-   * `user:password@` or `token@`. Options follow the last one: `?creds=FILE`, `nkey`, `inbox_prefix`, `tls_first`.
+   * The servers, as `host:port`, separated by commas. Each server may have the scheme `nats://`, `tls://`, `ws://` or
+   * `wss://`, and a login as `user:password@` or `token@`. Options follow the last server: `?creds=FILE`, `nkey`,
+   * `inbox_prefix`, `tls_first`.
    *
    * @default {NATS_URL, or "127.0.0.1:4222"}
    */
   readonly address?: string | undefined;
-  /** Clock. Users with the same clock and address share a connection. */
+  /** The clock. Callers that pass the same clock and the same address share a connection. */
   readonly clock: Clock;
-  /** Logs when the connection is lost, and when it is back. */
+  /** Logs when the connection is lost, and when it is restored. */
   readonly log: Logger;
   /** Certificates for `tls://` and `wss://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
   /**
-   * Has the variables of the `nats` command, such as `NATS_CREDS`, and the files that they name. It opens WebSockets.
+   * Gives access to the environment variables of the `nats` command, such as `NATS_CREDS`, and to the files that they
+   * name. It also opens WebSockets.
    *
    * @default {none}
    */
@@ -112,7 +122,7 @@ export interface NatsOptions {
 }
 
 /**
- * Connects to NATS, or joins a connection that this process already has. A lost connection is opened again, however long
+ * Connects to NATS, or shares a connection that this process already has. A lost connection is reopened, however long
  * that takes.
  *
  * @throws {StartError} If the package is not installed, or no server responds within 15 seconds.
@@ -125,16 +135,22 @@ export interface NatsOptions {
  * ```
  */
 export async function connectNats(options: NatsOptions): Promise<Nats> {
-  const { written, over } = serversOf(options);
-  const address = parseAddress(written, over === "TCP" ? FORM : WEB_SOCKET);
-  // Another release in this process may share its connections, too. The number is that of the shape of `Shared`.
-  const name = `nats 4 ${written}`;
-  const unused = (): Shared => ({ users: 0, opening: undefined });
-  // On the edge, a connection belongs to one request.
-  const shared = options.platform?.runtime === "workers" ? unused() : sharedBy(options.clock, name, unused);
+  const { written: addressText, over: protocol } = resolveAddress(options);
+  const address = parseAddress(
+    addressText,
+    protocol === "TCP" ? TCP_ADDRESS_FORMAT : WEB_SOCKET_ADDRESS_FORMAT,
+  );
+  // The number in this key is the version of the structure of `Shared`, because another release of muon in this process
+  // may share its connections too.
+  const sharingKey = `nats 4 ${addressText}`;
+  const createSharedState = (): Shared => ({ users: 0, opening: undefined });
+  // Do not share connections on the edge, where a connection belongs to one request.
+  const shared = options.platform?.runtime === "workers"
+    ? createSharedState()
+    : sharedBy(options.clock, sharingKey, createSharedState);
   shared.users++;
   try {
-    const opened = await (shared.opening ??= openOver(over, address, options));
+    const opened = await (shared.opening ??= openCountedConnection(protocol, address, options));
     return new Nats(opened, shared);
   } catch (error) {
     if (--shared.users === 0) shared.opening = undefined;
@@ -144,68 +160,72 @@ export async function connectNats(options: NatsOptions): Promise<Nats> {
 
 interface Shared {
   users: number;
-  opening: Promise<Opened> | undefined;
+  opening: Promise<OpenConnection> | undefined;
 }
 
-interface Opened {
+interface OpenConnection {
   readonly clock: Clock;
   readonly createInbox: () => string;
   readonly createHeaders: () => MsgHdrs;
-  /** Called after it was closed. */
+  /** Called after the connection has been closed. */
   readonly closed: () => void;
   readonly connection: NatsConnection;
   readonly servers: string;
   readonly reconnected: Set<() => void>;
   readonly disconnected: Set<() => void>;
-  /** The server's refusals on this connection, by subject. */
+  /** The server's permission errors on this connection, by subject. */
   readonly denied: Map<string, Error>;
   readonly denialListeners: Set<(subject: string, error: Error) => void>;
   connected: boolean;
 }
 
-/** One user's share of a connection. Dispose it to leave the connection. The last user closes it. */
+/**
+ * A handle to a shared NATS connection. Dispose the handle when it is no longer needed. Disposing the last handle
+ * closes the connection.
+ */
 export class Nats implements AsyncDisposable {
-  readonly #opened: Opened;
+  readonly #openConnection: OpenConnection;
   readonly #shared: Shared;
   readonly #startingConsumers = new Set<Promise<unknown>>();
-  #left = false;
+  #isDisposed = false;
 
-  constructor(opened: Opened, shared: Shared) {
-    this.#opened = opened;
+  constructor(opened: OpenConnection, shared: Shared) {
+    this.#openConnection = opened;
     this.#shared = shared;
   }
 
-  /** The connection. Do not close it. */
+  /** The underlying connection. Do not close it, because it is shared. */
   get connection(): NatsConnection {
-    return this.#opened.connection;
+    return this.#openConnection.connection;
   }
 
-  /** Addresses of the servers, without passwords, for messages. */
+  /** The addresses of the servers without passwords, for error messages and logs. */
   get servers(): string {
-    return this.#opened.servers;
+    return this.#openConnection.servers;
   }
 
-  /** Whether the server can be reached now. */
+  /** Whether the server is reachable at the moment. */
   get connected(): boolean {
-    return this.#opened.connected;
+    return this.#openConnection.connected;
   }
 
-  /** Returns a new subject that nobody else uses. */
+  /** Returns a new, unique subject. */
   createInbox(): string {
-    return this.#opened.createInbox();
+    return this.#openConnection.createInbox();
   }
 
   /** Returns empty headers for a message. */
   createHeaders(): MsgHdrs {
-    return this.#opened.createHeaders();
+    return this.#openConnection.createHeaders();
   }
 
   /**
-   * Starts a push consumer, such as the watch of a bucket, and keeps the connection open until the consumer runs. If the
-   * connection closes just as the server responds, the client leaves an interval behind, and the process never ends.
+   * Starts a push consumer, such as the watch of a bucket, and keeps the connection open until the consumer is running.
+   * If the connection closed just as the server responds, the NATS client would leave an interval timer running, and
+   * the process would never exit.
    */
   async startConsumer<T>(start: () => Promise<T>): Promise<T> {
-    if (this.#left) throw new Error("the connection is closed");
+    if (this.#isDisposed) throw new Error("the connection is closed");
     const starting = start();
     this.#startingConsumers.add(starting);
     try {
@@ -215,34 +235,39 @@ export class Nats implements AsyncDisposable {
     }
   }
 
-  /** Calls back each time that a lost connection is back. Returns a function that ends this. */
+  /** Calls `listener` each time a lost connection is restored. Returns a function that removes the listener. */
   onReconnect(listener: () => void): () => void {
-    this.#opened.reconnected.add(listener);
-    return () => void this.#opened.reconnected.delete(listener);
+    this.#openConnection.reconnected.add(listener);
+    return () => void this.#openConnection.reconnected.delete(listener);
   }
 
-  /** Calls back each time that the connection is lost. Returns a function that ends this. */
+  /** Calls `listener` each time the connection is lost. Returns a function that removes the listener. */
   onDisconnect(listener: () => void): () => void {
-    this.#opened.disconnected.add(listener);
-    return () => void this.#opened.disconnected.delete(listener);
-  }
-
-  /** Calls back each time that the server denies the right to publish to a subject. Returns a function that ends this. */
-  onDenied(listener: (subject: string, error: Error) => void): () => void {
-    this.#opened.denialListeners.add(listener);
-    return () => void this.#opened.denialListeners.delete(listener);
+    this.#openConnection.disconnected.add(listener);
+    return () => void this.#openConnection.disconnected.delete(listener);
   }
 
   /**
-   * Checks that the server has not refused to publish or subscribe to these subjects. It says so only after the fact.
+   * Calls `listener` each time the server denies the permission to publish to a subject. Returns a function that
+   * removes the listener.
+   */
+  onDenied(listener: (subject: string, error: Error) => void): () => void {
+    this.#openConnection.denialListeners.add(listener);
+    return () => void this.#openConnection.denialListeners.delete(listener);
+  }
+
+  /**
+   * Checks that the server has not denied publishing or subscribing to these subjects. The server reports a denial only
+   * asynchronously, after the operation.
    *
-   * @throws {MuonError} `failed_precondition`, if it has.
+   * @throws {MuonError} `failed_precondition`, if the server has denied one of the subjects.
    */
   checkAllowed(doing: string, subjects: readonly string[]): void {
-    const { denied } = this.#opened;
+    const { denied } = this.#openConnection;
     const refusal = subjects.map((subject) => denied.get(subject)).find(Boolean);
     if (refusal === undefined) return;
-    // The right to publish may be granted later. A refused subscription stays closed.
+    // Clear the denials for publishing, because that permission may be granted later. Keep the denials for subscribing,
+    // because a denied subscription stays closed.
     for (const subject of subjects) {
       if (Object(denied.get(subject)).operation === "publish") denied.delete(subject);
     }
@@ -252,7 +277,7 @@ export class Nats implements AsyncDisposable {
   /** Returns an error for a failed operation. `doing` completes the sentence "NATS at … cannot …". */
   error(doing: string, cause: unknown, notProcessed = false): MuonError {
     if (cause instanceof MuonError) return cause;
-    const [, failure] = FAILURES.find(([pattern]) => pattern.test(messageOf(cause))) ?? [];
+    const [, failure] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(cause))) ?? [];
     if (failure !== undefined) {
       const advice = failure === "denied" ? GRANT_ADVICE : "";
       return new EngineError(failure, `cannot ${doing}: ${messageOf(cause)}${advice}`, {
@@ -269,56 +294,60 @@ export class Nats implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    if (this.#left) return;
-    this.#left = true;
+    if (this.#isDisposed) return;
+    this.#isDisposed = true;
     if (this.#startingConsumers.size > 0) {
       await this.#waitBriefly(() => Promise.allSettled(this.#startingConsumers));
     }
     if (--this.#shared.users > 0) return;
     this.#shared.opening = undefined;
-    // Sends what is still buffered.
+    // Send the messages that are still buffered.
     await this.#waitBriefly(() => this.connection.flush());
-    await this.connection.close().finally(this.#opened.closed);
+    await this.connection.close().finally(this.#openConnection.closed);
   }
 
-  /** Waits for work that needs the server, unless the server is gone or silent. */
+  /** Waits a limited time for work that needs the server. Skips the work if the connection is lost. */
   async #waitBriefly(work: () => Promise<unknown>): Promise<void> {
     if (!this.connected) return;
-    await waitAtMost(this.#opened.clock, LAST_FLUSH, work().catch(() => {}));
+    await waitAtMost(this.#openConnection.clock, CLOSE_TIMEOUT, work().catch(() => {}));
   }
 }
 
-async function openOver(over: keyof typeof OPEN, address: Address, options: NatsOptions): Promise<Opened> {
-  if (OPEN.TCP + OPEN.WebSocket > OPEN[over]) {
+async function openCountedConnection(
+  protocol: keyof typeof OPEN_CONNECTION_COUNTS,
+  address: Address,
+  options: NatsOptions,
+): Promise<OpenConnection> {
+  if (OPEN_CONNECTION_COUNTS.TCP + OPEN_CONNECTION_COUNTS.WebSocket > OPEN_CONNECTION_COUNTS[protocol]) {
     throw new StartError(
-      `Cannot use NATS at ${address.text} over ${over}: the client allows either TCP or WebSocket in one process. ` +
+      `Cannot use NATS at ${address.text} over ${protocol}: the client allows either TCP or WebSocket in one process. ` +
         "Write all addresses of NATS with ws:// or wss://, or none",
     );
   }
-  OPEN[over]++;
-  const closed = (): void => void OPEN[over]--;
+  OPEN_CONNECTION_COUNTS[protocol]++;
+  const onClosed = (): void => void OPEN_CONNECTION_COUNTS[protocol]--;
   try {
-    return await open(address, { ...options, over, closed });
+    return await openConnection(address, { ...options, over: protocol, closed: onClosed });
   } catch (error) {
-    closed();
+    onClosed();
     throw error;
   }
 }
 
-function serversOf(
+function resolveAddress(
   { address, platform }: Pick<NatsOptions, "address" | "platform">,
-): { readonly written: string; readonly over: keyof typeof OPEN } {
-  const written = address ?? (platform?.env("NATS_URL") || DEFAULT_SERVER);
-  return { written, over: /(^|,)\s*wss?:\/\//i.test(written) ? "WebSocket" : "TCP" };
+): { readonly written: string; readonly over: keyof typeof OPEN_CONNECTION_COUNTS } {
+  const addressText = address ?? (platform?.env("NATS_URL") || DEFAULT_SERVER);
+  return { written: addressText, over: /(^|,)\s*wss?:\/\//i.test(addressText) ? "WebSocket" : "TCP" };
 }
 
 /** Loads the package that {@link connectNats} needs for an address. */
 export async function loadNats(options: Pick<NatsOptions, "address" | "platform">): Promise<void> {
-  await loadLibrary(serversOf(options).over);
+  await loadLibrary(resolveAddress(options).over);
 }
 
-function loadLibrary(over: keyof typeof OPEN): Promise<Library> {
-  return over === "TCP"
+function loadLibrary(protocol: keyof typeof OPEN_CONNECTION_COUNTS): Promise<NatsLibrary> {
+  return protocol === "TCP"
     ? loadPackage("@nats-io/transport-node", {
       neededBy: "NATS",
       load: async () => {
@@ -342,7 +371,7 @@ function loadLibrary(over: keyof typeof OPEN): Promise<Library> {
 }
 
 /** Returns the options for `wsconnect` that differ from those of TCP. */
-function overWebSocket(
+function webSocketOptionsOf(
   { servers, path }: Address,
   { platform, tls }: { readonly platform: NatsOptions["platform"]; readonly tls: DialTlsOptions | undefined },
 ): object {
@@ -354,7 +383,7 @@ function overWebSocket(
   return {
     servers: servers.map((server) => `${encrypted ? "wss" : "ws"}://${hostAndPort(server)}`),
     tls: undefined,
-    // The path and TLS also apply to servers that the cluster names.
+    // Build the URL here, so that the path and TLS also apply to the servers that the cluster announces.
     wsFactory(server: string) {
       const url = `${encrypted ? "wss" : "ws"}://${server.replace(/^\w+:\/\/|\/.*/g, "")}/${encodeURI(path)}`;
       return Promise.resolve({ socket: new NatsSocket(url, { platform: dialer, tls }), encrypted });
@@ -362,13 +391,16 @@ function overWebSocket(
   };
 }
 
-async function open(
+async function openConnection(
   address: Address,
-  { clock, log, tls, platform, over, closed }: NatsOptions & Pick<Opened, "closed"> & {
-    readonly over: keyof typeof OPEN;
-  },
-): Promise<Opened> {
-  const library = await loadLibrary(over);
+  { clock, log, tls, platform, over: protocol, closed: onClosed }:
+    & NatsOptions
+    & Pick<OpenConnection, "closed">
+    & {
+      readonly over: keyof typeof OPEN_CONNECTION_COUNTS;
+    },
+): Promise<OpenConnection> {
+  const library = await loadLibrary(protocol);
   const login = await loginOf(address, { library, platform });
   const handshakeFirst = address.options.get("tls_first") === "true";
   const inboxPrefix = address.options.get("inbox_prefix");
@@ -383,31 +415,32 @@ async function open(
     ...login.options,
     ...(secure ? { tls: certificates } : {}),
     ...(inboxPrefix === undefined ? {} : { inboxPrefix }),
-    ...PATIENCE[address.servers.length === 1 ? "alone" : "several"],
+    ...CONNECTION_TIMEOUTS[address.servers.length === 1 ? "alone" : "several"],
     name: "muon",
     maxReconnectAttempts: -1,
-    // A server that starts again may refuse the password until it has read its configuration.
+    // Keep reconnecting after a refused login, because a restarting server may refuse the password until it has read
+    // its configuration.
     ignoreAuthErrorAbort: true,
-    reconnectTimeWait: RETRY,
-    // They cost a stack trace for each request.
+    reconnectTimeWait: RECONNECT_DELAY,
+    // Turn off async traces, because they capture a stack trace for each request.
     noAsyncTraces: true,
   };
-  const socket = over === "TCP"
+  const webSocketOptions = protocol === "TCP"
     ? undefined
-    : overWebSocket(address, { platform, tls: secure ? certificates : undefined });
-  // Without a platform, the runtime may be Deno.
-  if (over === "TCP" && (platform?.runtime ?? "deno") === "deno") surviveEarlyAlerts();
-  const deadline = clock.now() + START;
+    : webSocketOptionsOf(address, { platform, tls: secure ? certificates : undefined });
+  // Apply the workaround on Deno, and also if no platform is given, because the runtime may then be Deno.
+  if (protocol === "TCP" && (platform?.runtime ?? "deno") === "deno") surviveEarlyAlerts();
+  const deadline = clock.now() + STARTUP_TIMEOUT;
   for (;;) {
     try {
-      const connection = await (socket === undefined
+      const connection = await (webSocketOptions === undefined
         ? library.connect(options)
-        : library.wsconnect({ ...options, ...socket }));
-      const opened: Opened = {
+        : library.wsconnect({ ...options, ...webSocketOptions }));
+      const opened: OpenConnection = {
         createInbox: () =>
           library.createInbox(inboxPrefix),
         createHeaders: () => library.headers(),
-        closed,
+        closed: onClosed,
         clock,
         connection,
         servers: address.text,
@@ -417,27 +450,31 @@ async function open(
         disconnected: new Set(),
         connected: true,
       };
-      void watch(opened, login, log);
+      void watchConnectionStatus(opened, login, log);
       return opened;
     } catch (cause) {
-      if (isRefused(cause) && clock.now() < deadline) {
-        await sleep(clock, RETRY);
+      if (isServerUnavailable(cause) && clock.now() < deadline) {
+        await sleep(clock, RECONNECT_DELAY);
         continue;
       }
       const advice = adviceFor(cause);
       const message = `Cannot connect to NATS at ${address.text}: ${messageOf(cause)}. ${advice}`;
-      throw withReason(new StartError(message, { cause }), isRefused(cause) ? "server_down" : undefined);
+      throw withReason(
+        new StartError(message, { cause }),
+        isServerUnavailable(cause) ? "server_down" : undefined,
+      );
     }
   }
 }
 
-/** Says what to do about a connection that has failed. */
+/** Returns the advice that is added to the error message of a failed connection. */
 function adviceFor(error: unknown): string {
   if (isLoginRefused(error)) {
     return "Write the user and password into the address, or name a file in NATS_CREDS or NATS_NKEY";
   }
-  if (!isRefused(error)) return "Check the address and the certificates";
-  // With TLS 1.3, a server refuses a client after the handshake. The package drops that alert, and waits on.
+  if (!isServerUnavailable(error)) return "Check the address and the certificates";
+  // Mention client certificates on a timeout. With TLS 1.3, a server refuses a client only after the handshake, and the
+  // package ignores that alert and keeps waiting.
   if (isError(error) && error.name === "TimeoutError") {
     return "Check the address. If the server demands a client certificate, name one that it trusts in NATS_CERT and NATS_KEY";
   }
@@ -450,8 +487,11 @@ export function isNatsDown(error: unknown): error is StartError {
   return errorReason(error) === "server_down";
 }
 
-/** Whether a server may only need more time. A wrong password stays wrong. */
-function isRefused(error: unknown): boolean {
+/**
+ * Whether a connection error may go away once the server has started. That is not so for a refused login or a TLS
+ * problem.
+ */
+function isServerUnavailable(error: unknown): boolean {
   return !isLoginRefused(error) &&
     !/certificate|does not support '?tls|HTTP [2-4]\d\d/i.test(messageOf(error));
 }
@@ -460,7 +500,7 @@ function isLoginRefused(error: unknown): boolean {
   return isError(error) && /^(Authorization|UserAuthenticationExpired)Error$/.test(error.name);
 }
 
-async function watch(opened: Opened, login: Login, log: Logger): Promise<void> {
+async function watchConnectionStatus(opened: OpenConnection, login: Login, log: Logger): Promise<void> {
   const { connection, servers, reconnected, disconnected } = opened;
   for await (const status of connection.status()) {
     if (status.type === "disconnect" && opened.connected) {
@@ -468,7 +508,8 @@ async function watch(opened: Opened, login: Login, log: Logger): Promise<void> {
       log.warn("the connection to NATS is lost, and is opened again", { servers });
       for (const listener of [...disconnected]) listener();
     } else if (status.type === "reconnecting") {
-      // The package does not wait. If this attempt is faster than the read, the next one has the new files.
+      // Reload the credentials in the background, because the package does not wait. If this attempt to connect is
+      // faster than the reload, the next attempt uses the new files.
       void login.reload();
     } else if (status.type === "reconnect") {
       if (!opened.connected) log.info("connected to NATS again", { servers });
@@ -480,7 +521,9 @@ async function watch(opened: Opened, login: Login, log: Logger): Promise<void> {
         readonly subject?: string;
         readonly operation?: string;
       };
-      if (subject !== undefined && opened.denied.size < MAX_DENIED) opened.denied.set(subject, status.error);
+      if (subject !== undefined && opened.denied.size < MAX_DENIED_SUBJECTS) {
+        opened.denied.set(subject, status.error);
+      }
       if (operation === "publish") {
         for (const listener of opened.denialListeners) listener(subject!, status.error);
       }

@@ -1,6 +1,6 @@
 /**
- * The WebSocket that the package `@nats-io/nats-core` uses. That of the runtime would take no certificates, and would wait
- * for a silent server when it closes.
+ * A WebSocket implementation for the package `@nats-io/nats-core`. The runtime's own WebSocket does not accept
+ * certificates, and waits for an unresponsive server when it closes.
  *
  * @module
  */
@@ -9,8 +9,11 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import type { MessageSocket } from "../../../runtime/system/host.ts";
 import type { DialTlsOptions, Platform } from "../../../runtime/system/platform.ts";
 
-/** A server may send all that waits for a client as one message, by default up to 64 MiB. */
-const MAX_MESSAGE = 2 ** 27;
+/**
+ * The maximum size of a WebSocket message, in bytes. A server may send all its pending data for a client as one
+ * message, by default up to 64 MiB.
+ */
+const MAX_MESSAGE_BYTES = 2 ** 27;
 
 /** Options of {@link NatsSocket}. */
 export interface NatsSocketOptions {
@@ -20,31 +23,40 @@ export interface NatsSocketOptions {
   readonly tls: DialTlsOptions | undefined;
 }
 
-/** What the package uses of the standard's `WebSocket`. It connects at once. */
+/**
+ * Implements the part of the standard `WebSocket` interface that the NATS package uses. The constructor starts
+ * connecting immediately.
+ */
 export class NatsSocket {
-  /** The package would wait until it is 0 before it closes a socket. Connections are flushed before that. */
+  /**
+   * Always 0, because the package would wait for 0 before it closes a socket. muon has already flushed the connection
+   * by then.
+   */
   readonly bufferedAmount = 0;
   onmessage: ((event: { readonly data: Uint8Array }) => void) | null = null;
   onerror: ((event: { readonly message: string }) => void) | null = null;
   onclose: ((event: { readonly wasClean: boolean; readonly reason: string }) => void) | null = null;
-  readonly #closed = new AbortController();
+  readonly #closeController = new AbortController();
   #socket: MessageSocket | undefined;
-  #greeted = false;
+  #hasReceivedGreeting = false;
 
   constructor(url: string, { platform, tls }: NatsSocketOptions) {
-    const { signal } = this.#closed;
-    platform.dialWebSocket(url, { protocol: "", maxMessage: MAX_MESSAGE, tls, signal }).then((socket) => {
-      if (signal.aborted) return socket.terminate();
-      this.#socket = socket;
-      socket.listen({
-        message: (data) => {
-          this.#greeted = true;
-          this.onmessage?.({ data });
-        },
-        drain() {},
-        close: (_code, reason) => this.#end(reason || "the connection was closed"),
-      });
-    }, (error) => this.#end(messageOf(error)));
+    const { signal } = this.#closeController;
+    platform.dialWebSocket(url, { protocol: "", maxMessage: MAX_MESSAGE_BYTES, tls, signal }).then(
+      (socket) => {
+        if (signal.aborted) return socket.terminate();
+        this.#socket = socket;
+        socket.listen({
+          message: (data) => {
+            this.#hasReceivedGreeting = true;
+            this.onmessage?.({ data });
+          },
+          drain() {},
+          close: (_code, reason) => this.#onConnectionEnded(reason || "the connection was closed"),
+        });
+      },
+      (error) => this.#onConnectionEnded(messageOf(error)),
+    );
   }
 
   /** Sends bytes. */
@@ -52,16 +64,17 @@ export class NatsSocket {
     this.#socket?.send(new Uint8Array(data));
   }
 
-  /** Closes it without waiting for the server. */
+  /** Closes the socket without waiting for the server. */
   close(): void {
-    this.#closed.abort();
+    this.#closeController.abort();
     this.#socket?.terminate();
     void Promise.resolve().then(() => this.onclose?.({ wasClean: true, reason: "" }));
   }
 
-  #end(reason: string): void {
-    // Only an error ends the package's wait for the server's greeting.
-    if (!this.#greeted) this.onerror?.({ message: reason });
+  #onConnectionEnded(reason: string): void {
+    // Report an error if the server's greeting has not arrived, because only an error ends the package's wait for the
+    // greeting.
+    if (!this.#hasReceivedGreeting) this.onerror?.({ message: reason });
     this.onclose?.({ wasClean: false, reason });
   }
 }

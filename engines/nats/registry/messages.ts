@@ -1,6 +1,6 @@
 /**
- * Messages of the `nats` registry. They are those of Go Micro's, since v5.7.
- * Source: go-micro `registry/nats/nats.go`.
+ * The messages of the `nats` registry. They are the same as those of Go Micro's NATS registry since v5.7. Source:
+ * go-micro `registry/nats/nats.go`.
  *
  * @module
  */
@@ -9,15 +9,18 @@ import { parseRecord, type ServiceRecord } from "../../../runtime/model/record/r
 import { compare } from "../../../runtime/model/record/record_set.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 
-/** Subject of queries. Every process responds with its own services. */
+/** The subject on which queries for services are published. Every process responds with its own services. */
 export const QUERY = "micro.nats.query";
-/** Subject of changes. */
+/** The subject on which changes of registered nodes are announced. */
 export const CHANGES = "micro.nats.watch";
 
 /** The subjects of one namespace. */
 export type Subjects = Readonly<Record<"query" | "changes", string>>;
 
-/** Returns the subjects of a namespace. They begin as those of its events do, so that one permission covers both. */
+/**
+ * Returns the registry's subjects in a namespace. They have the same prefix as the namespace's events, so that one
+ * permission covers both.
+ */
 export function subjectsOf(namespace: string | undefined): Subjects {
   const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
   return { query: prefix + QUERY, changes: prefix + CHANGES };
@@ -26,20 +29,23 @@ export function subjectsOf(namespace: string | undefined): Subjects {
 /** What happened to the nodes of a record, or what a query asks for. */
 export type Action = "create" | "update" | "delete" | "get" | "list";
 
-/** A change, or a query. */
+/** A registry message: the announcement of a change, or a query. */
 export interface Result {
-  /** What happened, or what is asked for. */
+  /** The kind of change, or the kind of query. */
   readonly action: string;
-  /** The nodes, or a record that has only the name. `undefined` in a query for all services. */
+  /**
+   * The changed nodes or, in a query, a record that has only the service's name. It is `undefined` in a query for all
+   * services.
+   */
   readonly service: ServiceRecord | undefined;
 }
 
-/** Writes a change or a query. */
+/** Encodes a registry message: a change or a query. */
 export function encodeResult(action: Action, service: Partial<ServiceRecord> | null): Uint8Array {
   return utf8(JSON.stringify({ Action: action, Service: service }));
 }
 
-/** @throws {TypeError} If it is neither a change nor a query. */
+/** @throws {TypeError} If the data is neither a change message nor a query. */
 export function decodeResult(data: Uint8Array): Result {
   const { Action, Service } = JSON.parse(text(data)) as { Action?: unknown; Service?: unknown };
   return {

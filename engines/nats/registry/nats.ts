@@ -1,6 +1,6 @@
 /**
- * The `nats` registry: processes that are connected to the same NATS server find each other, and those of Go Micro. The
- * server stores nothing. Every process responds for its own services.
+ * The `nats` registry: processes that are connected to the same NATS server find each other, including Go Micro
+ * processes. The server stores nothing. Every process responds to queries for its own services.
  *
  * @module
  */
@@ -20,34 +20,33 @@ import { decodeResult, encodeResult, inOrder, type Subjects, subjectsOf } from "
 import { Responder } from "./responder.ts";
 
 /** How long a query waits for responses, in ms. */
-const RESPONSES = 100;
-/** How long it waits for the first node of a service, in ms, if there are processes that may respond. */
-const FIRST_RESPONSE = 500;
-/** How long it waits for nodes that responded before, in ms: they may be busy. */
-const BUSY = 1_000;
-/** A watch that knows no nodes yet begins after so long without another response, in ms. */
-const QUIET = 20;
-/** Time between two queries while somebody watches, in ms. They find nodes whose process was killed. */
-const POLL = 10_000;
+const RESPONSE_WAIT = 100;
+/** How long a query waits for the first node of a service, in ms, if any process is listening for queries. */
+const FIRST_RESPONSE_TIMEOUT = 500;
+/** How long a query waits for nodes that responded to an earlier query, in ms. Those nodes may just be busy. */
+const KNOWN_NODE_TIMEOUT = 1_000;
+/** A watch that knows no nodes yet ends its query when no further response has arrived for this long, in ms. */
+const QUIET_PERIOD = 20;
+/** The interval between queries while a watch is active, in ms. These queries detect nodes whose process was killed. */
+const DEFAULT_POLL_INTERVAL = 10_000;
 
 /** Options of {@link createNatsRegistry}. */
 export interface NatsRegistryOptions {
-  /** The connection. The registry disposes it. */
+  /** The NATS connection. The registry disposes it. */
   readonly nats: Nats;
-  /** Keeps its nodes apart from those of other namespaces. @default {none} */
+  /** A namespace that separates this registry's nodes from the nodes of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
-  /** Clock. */
+  /** The clock for timeouts and polling. */
   readonly clock: Clock;
-  /** Logs records that cannot be read, and when the server is away. @default {SILENT} */
+  /** Logs records that cannot be read, and when the server is unreachable. @default {SILENT} */
   readonly log?: Logger;
   /** Time between two queries of a watch, in ms. @default {10000} */
   readonly poll?: number;
 }
 
 /**
- * Creates a registry over a NATS server. A lookup sends a query and waits 100 ms for responses, or 500
- * ms for the first one. A watch gets every change
- * as a message, and finds nodes whose process was killed with its next query.
+ * Creates a registry over a NATS server. A lookup sends a query and waits 100 ms for responses, or up to 500 ms for the
+ * first response. A watch gets every change as a message, and its next query detects nodes whose process was killed.
  *
  * Anybody who may connect to the server can register nodes.
  *
@@ -64,7 +63,7 @@ export function createNatsRegistry(options: NatsRegistryOptions): Registry {
     of: "createNatsRegistry",
     takesMore: true,
   });
-  const { namespace, clock, log = SILENT, poll = POLL } = options;
+  const { namespace, clock, log = SILENT, poll = DEFAULT_POLL_INTERVAL } = options;
   return createPolledRegistry(new NatsBackend({ ...options, log, poll }), { namespace, clock, log, poll });
 }
 
@@ -74,27 +73,27 @@ class NatsBackend implements PolledBackend {
   readonly #clock: Clock;
   readonly #subjects: Subjects;
   readonly #log: Logger;
-  readonly #poll: number;
+  readonly #pollInterval: number;
   readonly #responder: Responder;
   readonly #inbox: string;
-  readonly #responses: Subscription;
-  readonly #forget: () => void;
+  readonly #responseSubscription: Subscription;
+  readonly #removeReconnectListener: () => void;
   /** Nodes that have responded or were announced, by key. */
   readonly #nodes = new Map<string, ServiceRecord>();
   /** Keys of the nodes that have responded to the current query. */
-  #heard = new Set<string>();
-  /** Services whose nodes are complete. `undefined`: all. */
-  #complete: ReadonlySet<string> | undefined = new Set();
-  /** Services of the latest query, which may not have ended. `undefined`: all. */
-  #asked: ReadonlySet<string> | undefined = new Set();
-  #changes: Subscription | undefined;
-  #changed: () => void = () => {};
+  #respondedKeys = new Set<string>();
+  /** The services for which all nodes are known. `undefined` means all services. */
+  #completeServices: ReadonlySet<string> | undefined = new Set();
+  /** The services that the latest query has requested. That query may still be running. `undefined` means all services. */
+  #queriedServices: ReadonlySet<string> | undefined = new Set();
+  #changeSubscription: Subscription | undefined;
+  #onChange: () => void = () => {};
   #wake: () => void = () => {};
-  #queried = -Infinity;
-  #anew = false;
-  #reconnected = false;
-  #alone = false;
-  #warned = false;
+  #lastQueryAt = -Infinity;
+  #isFirstPollAfterReconnect = false;
+  #hasReconnected = false;
+  #hasNoResponders = false;
+  #hasWarned = false;
 
   constructor(
     { nats, namespace, clock, log, poll }: NatsRegistryOptions & {
@@ -105,24 +104,25 @@ class NatsBackend implements PolledBackend {
     this.#nats = nats;
     this.#clock = clock;
     this.#log = log;
-    this.#poll = poll;
+    this.#pollInterval = poll;
     this.#subjects = subjectsOf(namespace);
     this.#responder = new Responder(nats, clock, this.#subjects);
     this.#inbox = nats.createInbox();
-    this.#responses = nats.connection.subscribe(this.#inbox, {
+    this.#responseSubscription = nats.connection.subscribe(this.#inbox, {
       callback: (error, { data, headers }) => {
         if (error !== null) return;
-        if (data.length > 0) this.#hearResponse(data);
-        // The server reports that no process listens for queries.
-        else if (headers?.code === 503) this.#alone = true;
+        if (data.length > 0) this.#onResponse(data);
+        // Status 503 means that no process listens for queries.
+        else if (headers?.code === 503) this.#hasNoResponders = true;
       },
     });
-    // Changes may have been missed, and other processes may need longer to connect again.
-    this.#forget = nats.onReconnect(() => {
-      this.#queried = -Infinity;
-      this.#reconnected = true;
+    // After a reconnect, query again and announce this process's nodes: changes may have been missed, and other
+    // processes may take longer to reconnect.
+    this.#removeReconnectListener = nats.onReconnect(() => {
+      this.#lastQueryAt = -Infinity;
+      this.#hasReconnected = true;
       this.#responder.announce();
-      this.#changed();
+      this.#onChange();
     });
   }
 
@@ -130,19 +130,23 @@ class NatsBackend implements PolledBackend {
     return this.#nats.servers;
   }
 
-  /** Whether the latest look was the first one after the connection was lost. */
+  /** Whether the latest call of {@link look} was the first call after a reconnect. */
   get anew(): boolean {
-    return this.#anew;
+    return this.#isFirstPollAfterReconnect;
   }
 
   async look(services?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
-    this.#anew = this.#reconnected;
-    this.#reconnected = false;
+    this.#isFirstPollAfterReconnect = this.#hasReconnected;
+    this.#hasReconnected = false;
     const now = this.#clock.now();
-    const known = this.#complete === undefined ||
-      (services !== undefined && services.isSubsetOf(this.#complete));
-    // While somebody watches, changes arrive by themselves, and those of before now arrive before the response of `flush`.
-    if (this.#changes === undefined || !known || now - this.#queried >= 0.9 * this.#poll) {
+    const areServicesKnown = this.#completeServices === undefined ||
+      (services !== undefined && services.isSubsetOf(this.#completeServices));
+    // During a watch, a flush can replace the query: changes arrive as messages, and all earlier changes arrive before
+    // the response to `flush`.
+    if (
+      this.#changeSubscription === undefined || !areServicesKnown ||
+      now - this.#lastQueryAt >= 0.9 * this.#pollInterval
+    ) {
       await this.#query(services);
     } else await this.#flush();
     return inOrder(this.#nodes);
@@ -162,30 +166,30 @@ class NatsBackend implements PolledBackend {
     await this.#flush();
   }
 
-  watched(changed: () => void): void {
-    this.#changed = changed;
-    this.#queried = -Infinity;
-    this.#changes = this.#nats.connection.subscribe(this.#subjects.changes, {
+  watched(onChange: () => void): void {
+    this.#onChange = onChange;
+    this.#lastQueryAt = -Infinity;
+    this.#changeSubscription = this.#nats.connection.subscribe(this.#subjects.changes, {
       callback: (error, { data }) => {
-        if (error === null) this.#hearChange(data);
+        if (error === null) this.#onChangeMessage(data);
       },
     });
   }
 
   unwatched(): void {
-    this.#changed = () => {};
-    this.#changes?.unsubscribe();
-    this.#changes = undefined;
+    this.#onChange = () => {};
+    this.#changeSubscription?.unsubscribe();
+    this.#changeSubscription = undefined;
   }
 
   async close(): Promise<void> {
-    this.#forget();
+    this.#removeReconnectListener();
     this.#responder.stop();
-    this.#responses.unsubscribe();
+    this.#responseSubscription.unsubscribe();
     await this.#nats[Symbol.asyncDispose]();
   }
 
-  /** Waits until the server has what was published. */
+  /** Waits until the server has received everything that was published. */
   async #flush(): Promise<void> {
     try {
       await this.#nats.connection.flush();
@@ -194,14 +198,16 @@ class NatsBackend implements PolledBackend {
     }
   }
 
-  /** Asks for the nodes of some services or all, and forgets those that do not respond. */
+  /** Queries the nodes of some or all services, and removes the known nodes that do not respond. */
   async #query(services: ReadonlySet<string> | undefined): Promise<void> {
-    const began = this.#clock.now();
-    const asked = ({ name }: ServiceRecord) => services === undefined || services.has(name);
-    const before = new Set([...this.#nodes].filter(([, record]) => asked(record)).map(([key]) => key));
-    this.#asked = services;
-    this.#heard = new Set();
-    this.#alone = false;
+    const startedAt = this.#clock.now();
+    const isQueried = ({ name }: ServiceRecord) => services === undefined || services.has(name);
+    const previousKeys = new Set(
+      [...this.#nodes].filter(([, record]) => isQueried(record)).map(([key]) => key),
+    );
+    this.#queriedServices = services;
+    this.#respondedKeys = new Set();
+    this.#hasNoResponders = false;
     const queries = services === undefined
       ? [encodeResult("list", null)]
       : Array.from(services, (name) => encodeResult("get", { name }));
@@ -209,44 +215,52 @@ class NatsBackend implements PolledBackend {
       this.#nats.connection.publish(this.#subjects.query, query, { reply: this.#inbox });
     }
     await this.#flush();
-    const watching = this.#changes !== undefined;
-    for (let quiet = false; !this.#alone;) {
-      const known = before.isSubsetOf(this.#heard);
-      const all = known && this.#hasResponses(services);
-      // A watch also gets the nodes that respond later.
-      if (watching && all && quiet) break;
-      const patience = !watching && all ? RESPONSES : known ? FIRST_RESPONSE : BUSY;
-      if (this.#clock.now() - began >= patience) break;
-      const count = this.#heard.size;
-      await sleep(this.#clock, QUIET);
-      quiet = this.#heard.size === count;
+    const isWatching = this.#changeSubscription !== undefined;
+    for (let isQuiet = false; !this.#hasNoResponders;) {
+      const haveKnownNodesResponded = previousKeys.isSubsetOf(this.#respondedKeys);
+      const haveAllResponded = haveKnownNodesResponded && this.#hasResponses(services);
+      // Stop early during a watch, because a watch also receives the nodes that respond later.
+      if (isWatching && haveAllResponded && isQuiet) break;
+      const timeout = !isWatching && haveAllResponded
+        ? RESPONSE_WAIT
+        : haveKnownNodesResponded
+        ? FIRST_RESPONSE_TIMEOUT
+        : KNOWN_NODE_TIMEOUT;
+      if (this.#clock.now() - startedAt >= timeout) break;
+      const count = this.#respondedKeys.size;
+      await sleep(this.#clock, QUIET_PERIOD);
+      isQuiet = this.#respondedKeys.size === count;
     }
-    // Otherwise a missing right would look like a mesh without services.
+    // Check for denied subjects, because a missing permission would otherwise look like a mesh without services.
     this.#nats.checkAllowed("be used as a registry", [this.#subjects.query, this.#inbox]);
     for (const [key, record] of this.#nodes) {
-      if (asked(record) ? !this.#heard.has(key) : !watching) this.#nodes.delete(key);
+      if (isQueried(record) ? !this.#respondedKeys.has(key) : !isWatching) this.#nodes.delete(key);
     }
-    this.#complete = services;
-    this.#queried = began;
+    this.#completeServices = services;
+    this.#lastQueryAt = startedAt;
   }
 
-  /** Whether a node of each service has responded. */
+  /** Whether at least one node of each requested service has responded. */
   #hasResponses(services: ReadonlySet<string> | undefined): boolean {
-    if (services === undefined) return this.#heard.size > 0;
-    const names = new Set(Array.from(this.#heard, (key) => this.#nodes.get(key)?.name));
+    if (services === undefined) return this.#respondedKeys.size > 0;
+    const names = new Set(Array.from(this.#respondedKeys, (key) => this.#nodes.get(key)?.name));
     return services.isSubsetOf(names);
   }
 
-  #hearResponse(data: Uint8Array): void {
-    const record = this.#read(() => parseRecord(JSON.parse(text(data))));
+  #onResponse(data: Uint8Array): void {
+    const record = this.#tryParse(() => parseRecord(JSON.parse(text(data))));
     if (record !== undefined) this.#add(record);
   }
 
-  #hearChange(data: Uint8Array): void {
-    const { action, service } = this.#read(() => decodeResult(data)) ?? {};
+  #onChangeMessage(data: Uint8Array): void {
+    const { action, service } = this.#tryParse(() => decodeResult(data)) ?? {};
     if (service === undefined) return;
-    // A query does not find what changes after its responses.
-    if (this.#asked?.has(service.name) === false && this.#complete?.has(service.name) === false) return;
+    // Ignore a change only if its service is neither known nor being queried. A running query would miss a change that
+    // happens after its responses.
+    if (
+      this.#queriedServices?.has(service.name) === false &&
+      this.#completeServices?.has(service.name) === false
+    ) return;
     if (action === "delete") this.#delete(service);
     else this.#add(service);
   }
@@ -254,32 +268,37 @@ class NatsBackend implements PolledBackend {
   #add(service: ServiceRecord): void {
     for (const record of byNode(service)) {
       const key = keyOf(record);
-      const known = this.#nodes.get(key);
-      this.#heard.add(key);
-      // The same object shows the caller of `look` that nothing has changed.
-      if (known !== undefined && sameRecord(known, record)) continue;
+      const knownRecord = this.#nodes.get(key);
+      this.#respondedKeys.add(key);
+      // Keep the existing object if the record is equal, because the same object shows the caller of `look` that
+      // nothing has changed.
+      if (knownRecord !== undefined && sameRecord(knownRecord, record)) continue;
       this.#nodes.set(key, record);
-      this.#changed();
+      this.#onChange();
     }
   }
 
   #delete(service: ServiceRecord): void {
     for (const record of byNode(service)) {
-      const [known] = this.#nodes.get(keyOf(record))?.nodes ?? [];
-      // Another process may have registered a node with this id.
-      if (known?.address !== record.nodes[0]!.address) continue;
+      const [knownNode] = this.#nodes.get(keyOf(record))?.nodes ?? [];
+      // Delete the node only if its address matches, because another process may have registered a node with the same
+      // id.
+      if (knownNode?.address !== record.nodes[0]!.address) continue;
       this.#nodes.delete(keyOf(record));
-      this.#changed();
+      this.#onChange();
     }
   }
 
-  /** Anybody can publish anything. What is no record is logged once. */
-  #read<T>(parse: () => T): T | undefined {
+  /**
+   * Parses a message, or returns `undefined` if it is invalid, because any client can publish anything on these
+   * subjects. Only the first invalid message is logged.
+   */
+  #tryParse<T>(parse: () => T): T | undefined {
     try {
       return parse();
     } catch (error) {
-      if (this.#warned) return undefined;
-      this.#warned = true;
+      if (this.#hasWarned) return undefined;
+      this.#hasWarned = true;
       this.#log.warn("registry messages are skipped: they cannot be read", { registry: "nats", error });
       return undefined;
     }

@@ -1,5 +1,5 @@
 /**
- * The nodes that this process has registered.
+ * Keeps the nodes that this process has registered, and responds to registry queries for them.
  *
  * @module
  */
@@ -12,18 +12,18 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
 import { decodeResult, encodeResult, type Subjects } from "./messages.ts";
 
-interface Own {
+interface RegisteredNode {
   readonly record: ServiceRecord;
   readonly expiry: Timer;
 }
 
-/** Announces this process's nodes and responds to queries, while the nodes are renewed. */
+/** Announces this process's nodes and responds to queries for them, as long as the nodes are renewed. */
 export class Responder {
   readonly #nats: Nats;
   readonly #clock: Clock;
   readonly #subjects: Subjects;
-  readonly #own = new Map<string, Own>();
-  #queries: Subscription | undefined;
+  readonly #registeredNodes = new Map<string, RegisteredNode>();
+  #querySubscription: Subscription | undefined;
 
   constructor(nats: Nats, clock: Clock, subjects: Subjects) {
     this.#subjects = subjects;
@@ -31,78 +31,87 @@ export class Responder {
     this.#clock = clock;
   }
 
-  /** Adds the record's nodes, or replaces them, for `ttl` ms. Nodes that have not changed are not announced. */
+  /** Adds or replaces the record's nodes for `ttl` ms. Only new or changed nodes are announced. */
   put(record: ServiceRecord, ttl: number): void {
-    this.#queries ??= this.#nats.connection.subscribe(this.#subjects.query, {
+    this.#querySubscription ??= this.#nats.connection.subscribe(this.#subjects.query, {
       callback: (error, message) => {
         if (error === null) this.#respond(message);
       },
     });
-    for (const one of byNode(record)) {
-      const known = this.#own.get(keyOf(one))?.record;
-      this.#keep(one, ttl);
-      if (known === undefined || !sameRecord(known, one)) {
+    for (const nodeRecord of byNode(record)) {
+      const previous = this.#registeredNodes.get(keyOf(nodeRecord))?.record;
+      this.#storeWithExpiry(nodeRecord, ttl);
+      if (previous === undefined || !sameRecord(previous, nodeRecord)) {
         this.#nats.connection.publish(
           this.#subjects.changes,
-          encodeResult(known === undefined ? "create" : "update", one),
+          encodeResult(previous === undefined ? "create" : "update", nodeRecord),
         );
       }
     }
   }
 
-  /** Announces all nodes again, as others may have lost them together with their connection. */
+  /** Announces all nodes again, because other processes may have dropped the nodes when they lost their connection. */
   announce(): void {
-    for (const { record } of this.#own.values()) {
+    for (const { record } of this.#registeredNodes.values()) {
       this.#nats.connection.publish(this.#subjects.changes, encodeResult("create", record));
     }
   }
 
-  /** Keeps the record's nodes for another `ttl` ms. Returns `false` if they have expired or are others. */
+  /**
+   * Keeps the record's nodes for another `ttl` ms. Returns `false` if a node has expired or differs from the registered
+   * node.
+   */
   renew(record: ServiceRecord, ttl: number): boolean {
     const nodes = byNode(record);
-    for (const one of nodes) {
-      const known = this.#own.get(keyOf(one))?.record;
-      if (known === undefined || !sameRecord(known, one)) return false;
+    for (const nodeRecord of nodes) {
+      const previous = this.#registeredNodes.get(keyOf(nodeRecord))?.record;
+      if (previous === undefined || !sameRecord(previous, nodeRecord)) return false;
     }
-    for (const one of nodes) this.#keep(one, ttl);
+    for (const nodeRecord of nodes) this.#storeWithExpiry(nodeRecord, ttl);
     return true;
   }
 
   /** Removes the record's nodes. */
   remove(record: ServiceRecord): void {
-    for (const one of byNode(record)) {
-      const own = this.#own.get(keyOf(one));
-      if (own === undefined) continue;
-      own.expiry.cancel();
-      this.#own.delete(keyOf(one));
-      this.#nats.connection.publish(this.#subjects.changes, encodeResult("delete", own.record));
+    for (const nodeRecord of byNode(record)) {
+      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
+      if (registered === undefined) continue;
+      registered.expiry.cancel();
+      this.#registeredNodes.delete(keyOf(nodeRecord));
+      this.#nats.connection.publish(this.#subjects.changes, encodeResult("delete", registered.record));
     }
   }
 
-  /** Responds to no more queries. */
+  /** Stops responding to queries. */
   stop(): void {
-    for (const { expiry } of this.#own.values()) expiry.cancel();
-    this.#own.clear();
-    this.#queries?.unsubscribe();
+    for (const { expiry } of this.#registeredNodes.values()) expiry.cancel();
+    this.#registeredNodes.clear();
+    this.#querySubscription?.unsubscribe();
   }
 
-  #keep(record: ServiceRecord, ttl: number): void {
-    this.#own.get(keyOf(record))?.expiry.cancel();
-    this.#own.set(keyOf(record), { record, expiry: this.#clock.after(ttl, () => this.remove(record)) });
+  #storeWithExpiry(record: ServiceRecord, ttl: number): void {
+    this.#registeredNodes.get(keyOf(record))?.expiry.cancel();
+    this.#registeredNodes.set(keyOf(record), {
+      record,
+      expiry: this.#clock.after(ttl, () => this.remove(record)),
+    });
   }
 
   #respond(query: Msg): void {
-    let asked: string | undefined;
+    let requestedName: string | undefined;
     try {
       const { action, service } = decodeResult(query.data);
       if (action !== "list" && action !== "get") return;
-      if (action === "get") asked = service?.name ?? "";
+      if (action === "get") requestedName = service?.name ?? "";
     } catch {
-      return; // Anybody can publish anything here.
+      return; // Ignore an invalid query, because any client can publish anything here.
     }
-    const own = Array.from(this.#own.values(), ({ record }) => record);
-    const records = asked === undefined ? own : own.filter(({ name }) => name === asked);
-    // In a merged record, a node would keep the endpoints of another one after that has left.
+    const registered = Array.from(this.#registeredNodes.values(), ({ record }) => record);
+    const records = requestedName === undefined
+      ? registered
+      : registered.filter(({ name }) => name === requestedName);
+    // Respond with a separate record for each node. In a merged record, a node would keep the endpoints of another node
+    // after that node has left.
     for (const record of records) query.respond(utf8(JSON.stringify(record)));
   }
 }

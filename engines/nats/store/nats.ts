@@ -1,6 +1,6 @@
 /**
- * The store `nats`: the bucket `muon` of NATS KV, with the package `@nats-io/kv`. NATS writes one key at a time,
- * so commits of several use {@link Intents}, or in format 1 a {@link Journal}.
+ * The store `nats`: it keeps entries in the bucket `muon` of NATS KV, with the package `@nats-io/kv`. NATS writes only
+ * one key at a time, so a commit of several keys uses {@link Intents}, or a {@link Journal} in format 1.
  *
  * @module
  */
@@ -30,17 +30,20 @@ import { Intents } from "./intents.ts";
 import { Journal, type JournalState } from "./journal.ts";
 import { openBucket } from "./bucket.ts";
 
-/** The keys that are used only once: those of events, and the records of commits. */
-const USED_ONCE = /^muon\.(outbox(\.for|\.later|\.due)?|journal)\//;
-/** How long a delete marker stays, in ms. A watch that has not seen it by then would miss the delete. */
-const MARKER = { usedOnce: 5_000, other: 600_000 } as const;
-/** Room for the headers of a message, in bytes. */
-const HEADERS = 1_024;
-/** How often a watch checks that it is not behind, in ms. */
-const CHECK = 2_000;
+/** Matches the keys that are used only once: the keys of outbox events and of commit records. */
+const SINGLE_USE_KEY_PATTERN = /^muon\.(outbox(\.for|\.later|\.due)?|journal)\//;
+/** How long a delete marker is kept, in ms. A watch that has not seen the marker by then would miss the deletion. */
+const DELETE_MARKER_TTL = { usedOnce: 5_000, other: 600_000 } as const;
+/** The bytes that are reserved for the NATS headers of a message. */
+const RESERVED_HEADER_BYTES = 1_024;
+/** How often a watch checks that it has not fallen behind the bucket, in ms. */
+const WATCH_LAG_CHECK_INTERVAL = 2_000;
 
-/** How often a list begins. While keys are written, one in five ends just before the newest write. */
-const LIST_TRIES = 20;
+/**
+ * The maximum number of attempts to list a bucket. While keys are being written, one list in five ends just before the
+ * newest write.
+ */
+const MAX_LIST_ATTEMPTS = 20;
 
 interface NatsBackendOptions {
   /** Name of the bucket. */
@@ -51,8 +54,8 @@ interface NatsBackendOptions {
   readonly log: Logger;
 }
 
-/** A message as `STREAM.MSG.GET` returns it, in base64. */
-interface Message {
+/** A message as `STREAM.MSG.GET` returns it, with its data and headers in base64. */
+interface StreamMessage {
   readonly seq: number;
   readonly data?: string;
   readonly hdrs?: string;
@@ -65,64 +68,79 @@ class NatsBackend implements Backend {
   readonly #nats: Nats;
   readonly #api: JetStreamApi;
   readonly #options: NatsBackendOptions;
-  readonly #unlisten: () => void;
-  readonly #feeds = new Feeds((prefix, signal) => this.#feed(prefix, signal));
-  readonly #warned = new Set<string>();
-  /** The delete markers of this process that are to be removed: their versions by key, for each lifetime. */
-  readonly #markers = new Map<number, Map<string, number>>();
+  readonly #removeReconnectListener: () => void;
+  readonly #feeds = new Feeds((prefix, signal) => this.#watchEntries(prefix, signal));
+  readonly #loggedWarnings = new Set<string>();
+  /**
+   * The delete markers that this process has written and still has to remove. For each marker lifetime, it has the
+   * markers' versions by key.
+   */
+  readonly #markersToPurge = new Map<number, Map<string, number>>();
   #opening: Promise<KV> | undefined;
 
   constructor(nats: Nats, options: NatsBackendOptions) {
-    const maxValue = (nats.connection.info?.max_payload ?? 2 ** 20) - HEADERS - HEADER;
+    const maxValue = (nats.connection.info?.max_payload ?? 2 ** 20) - RESERVED_HEADER_BYTES - HEADER;
     this.can = { steps: 1, durable: true, minTtl: 1, maxValue };
     this.#nats = nats;
     this.#api = new JetStreamApi(nats, options);
     this.#options = options;
-    // The server may come back without the bucket, or with an older copy.
-    this.#unlisten = nats.onReconnect(() => this.#forget());
+    // Open the bucket again after a reconnect, because the server may come back without the bucket, or with an older
+    // copy.
+    this.#removeReconnectListener = nats.onReconnect(() => this.#resetBucketState());
   }
 
   async read(key: string): Promise<Versioned> {
-    const { seq = 0, data = "", hdrs = "" } = await this.#use("read", () => this.#last(subjectOf(key))) ?? {};
-    const isMarker = /^(KV-Operation|Nats-Marker-Reason):/im.test(looseText(fromBase64(hdrs)));
-    return { key, data: seq === 0 || isMarker ? undefined : fromBase64(data), version: seq };
+    const { seq = 0, data = "", hdrs = "" } =
+      await this.#withBucket("read", () => this.#lastMessage(subjectOf(key))) ?? {};
+    const isDeleteMarker = /^(KV-Operation|Nats-Marker-Reason):/im.test(looseText(fromBase64(hdrs)));
+    return { key, data: seq === 0 || isDeleteMarker ? undefined : fromBase64(data), version: seq };
   }
 
   scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
-    return this.#use("list", async (bucket) => {
+    return this.#withBucket("list", async (bucket) => {
       const filter = filterOf(prefix);
       const latest = new Map<string, Versioned>();
-      // The client ends a list without an error if its server is lost, and that server may be a replica that lags.
-      for (let seen = 0, end = await this.#lastVersion(filter), tries = 0; seen < end; tries++) {
-        if (tries === LIST_TRIES) throw new Error("the list stays incomplete");
+      // Repeat the list until it includes the latest version. The client ends a list without an error if its server is
+      // lost, and that server may be a lagging replica.
+      for (
+        let seenVersion = 0, endVersion = await this.#lastVersion(filter), tries = 0;
+        seenVersion < endVersion;
+        tries++
+      ) {
+        if (tries === MAX_LIST_ATTEMPTS) throw new Error("the list stays incomplete");
         const entries = await this.#nats.startConsumer(() => bucket.history({ key: filter }));
-        const unlisten = this.#nats.onDisconnect(() => entries.stop(new Error("the connection was lost")));
+        const removeDisconnectListener = this.#nats.onDisconnect(() =>
+          entries.stop(new Error("the connection was lost"))
+        );
         try {
           latest.clear();
           for await (const entry of entries) {
             options?.progressed?.();
             const found = versionedOf(entry);
             latest.set(found.key, found);
-            seen = found.version;
+            seenVersion = found.version;
             const age = this.#options.clock.wall() - entry.created.getTime();
-            if (found.data === undefined && age >= this.#lifeOfMarker(found.key)) this.#dropMarker(found);
-            // If keys are overwritten meanwhile, the server counts too many pending entries, and the client waits for them.
-            if (seen >= end && seen >= (end = await this.#lastVersion(filter))) break;
+            if (found.data === undefined && age >= this.#markerTtlOf(found.key)) this.#dropMarker(found);
+            // Stop at the latest version. If keys are overwritten during the list, the server counts too many pending
+            // entries, and the client would keep waiting for them.
+            if (seenVersion >= endVersion && seenVersion >= (endVersion = await this.#lastVersion(filter))) {
+              break;
+            }
           }
         } finally {
-          unlisten();
+          removeDisconnectListener();
         }
-        if (seen < end) end = Math.min(end, await this.#lastVersion(filter));
+        if (seenVersion < endVersion) endVersion = Math.min(endVersion, await this.#lastVersion(filter));
       }
       return [...latest.values()];
     });
   }
 
   async swap([step]: readonly Swap[], { signal }: KvOptions = {}): Promise<number | undefined> {
-    // A single check is complete when the entry has been read.
+    // A step that only checks a version needs no write, because the caller has already read the entry.
     if (step?.data === undefined) return step?.version ?? 0;
     if (step.data === null && step.version === 0) return 0;
-    return await this.#use("write", async () => {
+    return await this.#withBucket("write", async () => {
       try {
         return await this.#publish(step, signal);
       } catch (error) {
@@ -140,12 +158,12 @@ class NatsBackend implements Backend {
   }
 
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined> {
-    // The server filters only by bucket.
+    // Watch the whole bucket of the prefix, because the server can filter only by bucket.
     return this.#feeds.keys(prefix.slice(0, prefix.indexOf("/") + 1), { signal, clock: this.#options.clock });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#unlisten();
+    this.#removeReconnectListener();
     await this.#nats[Symbol.asyncDispose]();
   }
 
@@ -165,57 +183,68 @@ class NatsBackend implements Backend {
     return seq;
   }
 
-  /** A full bucket has no room for a delete marker, until the entry itself is gone. */
-  async #deleteWhileFull({ key, version: wanted }: Swap): Promise<number | undefined> {
+  /**
+   * Deletes a key in a full bucket by purging its entry first, because the bucket has no capacity for a delete marker
+   * until the entry is gone.
+   */
+  async #deleteWhileFull({ key, version: expectedVersion }: Swap): Promise<number | undefined> {
     const { version } = await this.read(key);
-    if (wanted !== undefined && wanted !== version) return undefined;
+    if (expectedVersion !== undefined && expectedVersion !== version) return undefined;
     if (version === 0) return 0;
     if (await this.#purge({ key, version }) === 0) return undefined;
-    // For the watches.
+    // Write a delete marker, so that watches see the deletion.
     return await this.#publish({ key, data: null, version: 0 }).catch(() => 0) ?? 0;
   }
 
-  async *#feed(prefix: string, signal: AbortSignal): AsyncGenerator<readonly Versioned[], void> {
+  async *#watchEntries(prefix: string, signal: AbortSignal): AsyncGenerator<readonly Versioned[], void> {
     const filter = filterOf(prefix);
-    // Before the watch, so that it misses nothing even if it reads from a replica that lags.
-    let seen = await this.#use("watch", () => this.#lastVersion(">"));
-    const options = { key: filter, resumeFromRevision: seen + 1, headers_only: true };
-    const watch = await this.#use("watch", (bucket) => this.#nats.startConsumer(() => bucket.watch(options)));
-    const end = new AbortController();
+    // Get the latest version before starting the watch, so that the watch misses nothing even if it reads from a
+    // lagging replica.
+    let seenVersion = await this.#withBucket("watch", () => this.#lastVersion(">"));
+    const options = { key: filter, resumeFromRevision: seenVersion + 1, headers_only: true };
+    const watch = await this.#withBucket(
+      "watch",
+      (bucket) => this.#nats.startConsumer(() => bucket.watch(options)),
+    );
+    const stopController = new AbortController();
     const stop = (): void => {
-      end.abort();
+      stopController.abort();
       watch.stop();
     };
-    const unlisten = this.#nats.onDisconnect(stop);
+    const removeDisconnectListener = this.#nats.onDisconnect(stop);
     signal.addEventListener("abort", stop, { once: true });
     if (signal.aborted) stop();
-    // The watch is served by one server of a cluster, whose loss the client notices late or never.
+    // Stop the watch if it falls behind the bucket. One server of a cluster serves the watch, and the client notices
+    // the loss of that server late or never.
     (async () => {
-      for (let due = 0; seen >= due;) {
-        due = await this.#lastVersion(filter);
-        await sleep(this.#options.clock, CHECK, { signal: end.signal, background: true });
+      for (let expectedVersion = 0; seenVersion >= expectedVersion;) {
+        expectedVersion = await this.#lastVersion(filter);
+        await sleep(this.#options.clock, WATCH_LAG_CHECK_INTERVAL, {
+          signal: stopController.signal,
+          background: true,
+        });
       }
     })().then(stop, stop);
     try {
       yield [];
       for await (const entry of watch) {
-        seen = entry.revision;
+        seenVersion = entry.revision;
         yield [versionedOf(entry)];
       }
     } catch (error) {
       throw this.#nats.error("watch", error);
     } finally {
-      unlisten();
+      removeDisconnectListener();
       stop();
     }
   }
 
-  /** Asks the leader for the last message of the keys that match a filter. */
-  async #last(filter: string): Promise<Message | undefined> {
+  /** Fetches from the leader the last message among the keys that match a filter. */
+  async #lastMessage(filter: string): Promise<StreamMessage | undefined> {
     const { bucket } = this.#options;
     const body = { last_by_subj: `$KV.${bucket}.${filter}` };
     const operation = `STREAM.MSG.GET.KV_${bucket}`;
-    const { message, error } = await this.#api.call<{ message: Message }>(operation, {
+    const { message, error } = await this.#api.call<{ message: StreamMessage }>(operation, {
       body,
       expected: [CODES.noMessage, CODES.noStream],
     });
@@ -226,61 +255,70 @@ class NatsBackend implements Backend {
   }
 
   async #lastVersion(filter: string): Promise<number> {
-    return (await this.#last(filter))?.seq ?? 0;
+    return (await this.#lastMessage(filter))?.seq ?? 0;
   }
 
-  /** In format 1, a marker keeps a frozen writer from creating its key again. For an event, that is only one more delivery. */
-  #lifeOfMarker(key: string): number {
-    return USED_ONCE.test(key) ? MARKER.usedOnce : this.state.retired ? MARKER.other : Infinity;
+  /**
+   * Returns how long the delete marker of a key is kept, in ms. In format 1, most markers stay forever, because a
+   * marker keeps a frozen writer from creating its key again. The marker of an event may go, because creating an event
+   * again only causes one more delivery.
+   */
+  #markerTtlOf(key: string): number {
+    return SINGLE_USE_KEY_PATTERN.test(key)
+      ? DELETE_MARKER_TTL.usedOnce
+      : this.state.retired
+      ? DELETE_MARKER_TTL.other
+      : Infinity;
   }
 
   #dropMarkerLater(key: string, version: number): void {
-    const life = this.#lifeOfMarker(key);
-    if (life === Infinity) return;
-    if (!this.#markers.has(life)) {
+    const ttl = this.#markerTtlOf(key);
+    if (ttl === Infinity) return;
+    if (!this.#markersToPurge.has(ttl)) {
       const { clock } = this.#options;
       const batch = new Map<string, number>();
-      this.#markers.set(life, batch);
-      clock.after(life, () => {
-        this.#markers.delete(life);
-        clock.after(life, () => void this.#dropAll(batch));
+      this.#markersToPurge.set(ttl, batch);
+      clock.after(ttl, () => {
+        this.#markersToPurge.delete(ttl);
+        clock.after(ttl, () => void this.#purgeMarkers(batch));
       });
     }
-    this.#markers.get(life)!.set(key, version);
+    this.#markersToPurge.get(ttl)!.set(key, version);
   }
 
-  async #dropAll(markers: ReadonlyMap<string, number>): Promise<void> {
+  async #purgeMarkers(markers: ReadonlyMap<string, number>): Promise<void> {
     try {
       for (const [key, version] of markers) {
-        // It may have been written since, and a bucket that was replaced uses the versions again.
+        // Check that the marker is still there. The key may have been written since, and a bucket that was replaced
+        // reuses the same versions.
         const found = await this.read(key);
         if (found.data === undefined && found.version === version) await this.#purge(found);
       }
     } catch {
-      // The next list of their bucket removes them.
+      // Ignore the error. The next list of the bucket removes the remaining markers.
     }
   }
 
   #dropMarker(marker: Versioned): void {
-    this.#purge(marker).catch(() => {}); // The next list tries again.
+    this.#purge(marker).catch(() => {}); // If the purge fails, the next list tries again.
   }
 
-  /** Removes the messages of a key up to a version, and returns their number. Later writes stay. */
+  /** Removes the messages of a key up to a version, and returns how many were removed. Later writes are kept. */
   async #purge({ key, version }: Pick<Versioned, "key" | "version">): Promise<number> {
     const { bucket } = this.#options;
     const body = { filter: `$KV.${bucket}.${subjectOf(key)}`, seq: version + 1 };
     return (await this.#api.call<{ purged: number }>(`STREAM.PURGE.KV_${bucket}`, { body })).purged ?? 0;
   }
 
-  async #use<T>(doing: string, work: (bucket: KV) => Promise<T>): Promise<T> {
+  async #withBucket<T>(action: string, work: (bucket: KV) => Promise<T>): Promise<T> {
     try {
       if (this.#opening === undefined) {
-        this.#opening = this.#open().catch((error) => (this.#forget(), Promise.reject(error)));
+        this.#opening = this.#open().catch((error) => (this.#resetBucketState(), Promise.reject(error)));
       }
       return await work(await this.#opening);
     } catch (error) {
-      if (failureOf(error) === "unreachable") this.#forget();
-      throw this.#nats.error(doing, error);
+      if (failureOf(error) === "unreachable") this.#resetBucketState();
+      throw this.#nats.error(action, error);
     }
   }
 
@@ -289,19 +327,19 @@ class NatsBackend implements Backend {
     const { isNew, warnings } = await openBucket(bucket, { nats: this.#nats, api: this.#api, replicas });
     this.state.isNew = isNew;
     for (const warning of warnings) {
-      if (!this.#warned.has(warning)) log.warn(warning, { stream: `KV_${bucket}` });
-      this.#warned.add(warning);
+      if (!this.#loggedWarnings.has(warning)) log.warn(warning, { stream: `KV_${bucket}` });
+      this.#loggedWarnings.add(warning);
     }
     return await manager.open(bucket, { allow_direct: false });
   }
 
-  #forget(): void {
+  #resetBucketState(): void {
     this.#opening = undefined;
     this.state.retired = false;
   }
 }
 
-/** `orders/42` becomes `orders.42`, so that the server can filter by bucket. */
+/** Converts a key to a subject. `orders/42` becomes `orders.42`, so that the server can filter by bucket. */
 function subjectOf(key: string): string {
   const bucket = bucketOf(key);
   return bucket === ""

@@ -1,5 +1,6 @@
 /**
- * The `nats` transport: muon.v1 over the subjects of a NATS server. Services need no port, and callers no route to them.
+ * The `nats` transport: it carries the muon.v1 protocol over the subjects of a NATS server. Services need no open port,
+ * and callers need no network route to them.
  *
  * @module
  */
@@ -15,15 +16,15 @@ import { transportOverSockets } from "../../../runtime/transport/sockets/sockets
 import type { Transport } from "../../../runtime/transport/transport.ts";
 
 /** How long a node may take to accept a connection, in ms. */
-const ACCEPT = 5_000;
-/** After so many bytes, a socket waits until the server has them. */
-const AHEAD = 1_048_576;
+const ACCEPT_TIMEOUT = 5_000;
+/** After sending this many bytes, a socket waits until the server has received them. */
+const FLUSH_THRESHOLD_BYTES = 1_048_576;
 
 /**
- * Creates a transport over a NATS server. A node's address is a subject. Two processes that call each other use two more,
- * one for each direction.
+ * Creates a transport over a NATS server. A node's address is a subject. A connection between two processes uses two
+ * more subjects, one for each direction.
  *
- * @param nats The connection. The transport disposes it.
+ * @param nats The NATS connection. The transport disposes it.
  *
  * @example The module's default export opens the connection, and calls this function.
  * ```ts
@@ -39,9 +40,9 @@ export function createNatsTransport(nats: Nats, context: TransportContext): Tran
     async dial({ address }, { signal }) {
       const inbox = new Inbox(nats);
       try {
-        // The response's own reply subject is where the node listens.
+        // The reply subject of the response is the subject on which the node listens for this connection.
         const accepted = await untilAborted(
-          nats.connection.request(address, utf8(inbox.subject), { timeout: ACCEPT }),
+          nats.connection.request(address, utf8(inbox.subject), { timeout: ACCEPT_TIMEOUT }),
           signal,
         );
         return inbox.connect(accepted.reply!);
@@ -52,7 +53,7 @@ export function createNatsTransport(nats: Nats, context: TransportContext): Tran
     },
     async listen(accept) {
       const address = `muon.calls.${nats.createInbox().split(".").at(-1)}`;
-      const listening = nats.connection.subscribe(address, {
+      const subscription = nats.connection.subscribe(address, {
         callback(error, call) {
           if (error !== null) return;
           const inbox = new Inbox(nats);
@@ -61,70 +62,70 @@ export function createNatsTransport(nats: Nats, context: TransportContext): Tran
         },
       });
       await nats.connection.flush();
-      return { address, close: () => listening.unsubscribe() };
+      return { address, close: () => subscription.unsubscribe() };
     },
     close: () => nats[Symbol.asyncDispose](),
   }, context);
 }
 
-/** A subject on which one side of a connection receives. */
+/** The subject on which one side of a connection receives its messages. */
 class Inbox {
   readonly subject: string;
   readonly #nats: Nats;
   readonly #subscription: Subscription;
-  readonly #forget: () => void;
-  #lost = false;
+  readonly #removeDisconnectListener: () => void;
+  #isConnectionLost = false;
 
   constructor(nats: Nats) {
     this.#nats = nats;
     this.subject = nats.createInbox();
     this.#subscription = nats.connection.subscribe(this.subject);
-    // Messages that were on their way are gone, and muon.v1 needs all of them.
-    this.#forget = nats.onDisconnect(() => {
-      this.#lost = true;
+    // Close the connection when NATS disconnects, because messages in transit are lost and muon.v1 needs every message.
+    this.#removeDisconnectListener = nats.onDisconnect(() => {
+      this.#isConnectionLost = true;
       this.close();
     });
   }
 
-  /** Returns the connection to the side that receives on `peer`. */
+  /** Returns a socket that receives on this inbox and sends to the subject `peer`. */
   connect(peer: string): TransportSocket {
     const { connection } = this.#nats;
-    let sent = 0;
+    let unflushedBytes = 0;
     return {
       messages: this.#messages(),
       send: (message) => {
-        if (this.#lost) throw new Error("the connection to NATS was lost");
-        // With a reply subject, the server reports when nobody receives the message.
+        if (this.#isConnectionLost) throw new Error("the connection to NATS was lost");
+        // Set a reply subject, so that the server reports when the message has no receiver.
         connection.publish(peer, message, { reply: this.subject });
-        sent += message.length;
-        if (sent < AHEAD) return;
-        sent = 0;
+        unflushedBytes += message.length;
+        if (unflushedBytes < FLUSH_THRESHOLD_BYTES) return;
+        unflushedBytes = 0;
         return connection.flush();
       },
       close: () => {
-        if (!this.#lost) connection.publish(peer);
+        if (!this.#isConnectionLost) connection.publish(peer);
         this.close();
       },
     };
   }
 
   close(): void {
-    this.#forget();
+    this.#removeDisconnectListener();
     this.#subscription.unsubscribe();
   }
 
   async *#messages(): AsyncGenerator<Uint8Array, void> {
     for await (const message of this.#subscription) {
       if (message.data.length > 0) yield message.data;
-      else if (isGone(message)) throw new Error("the process does not listen any more");
-      else return; // The other side has closed the connection.
+      else if (isNoRespondersStatus(message)) throw new Error("the process does not listen any more");
+      else return; // An empty message means that the peer has closed the connection.
     }
-    if (this.#lost) throw new Error("the connection to NATS was lost");
+    if (this.#isConnectionLost) throw new Error("the connection to NATS was lost");
   }
 }
 
-/** Whether the server reports that nobody receives a message. */
-function isGone({ headers }: Msg): boolean {
+/** Whether a message is the server's report that a sent message had no receiver. */
+function isNoRespondersStatus({ headers }: Msg): boolean {
   return headers?.code === 503;
 }
 

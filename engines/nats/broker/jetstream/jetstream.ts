@@ -53,23 +53,23 @@ import {
 } from "./streams.ts";
 
 /** How long `publish` waits for the response of the server before it sends the event again, in ms. */
-const RESPONSE = 2_000;
-/** How long `publish` tries to reach the server, in ms. */
-const PATIENCE = 10_000;
-/** Pause before the next attempt, in ms. */
-const PAUSE = 100;
-/** How often a person who follows a topic without a stream looks for that stream, in ms. */
-const LOOK = 500;
-/** Bytes of the header with a message's id, without the id. */
-const ID_HEADER = 27;
+const PUBLISH_RESPONSE_TIMEOUT = 2_000;
+/** How long `publish` keeps retrying while the server is unreachable, in ms. */
+const PUBLISH_RETRY_TIMEOUT = 10_000;
+/** The delay before `publish` tries again, in ms. */
+const PUBLISH_RETRY_DELAY = 100;
+/** How often a read-only follower checks whether the topic's missing stream has been created, in ms. */
+const STREAM_POLL_INTERVAL = 500;
+/** The size of the header that carries a message's id, not counting the id itself, in bytes. */
+const ID_HEADER_BYTES = 27;
 
 /** Options of {@link createJetStreamBroker}. */
 export interface JetStreamBrokerOptions {
-  /** The connection. The broker disposes it. */
+  /** The NATS connection. The broker disposes it. */
   readonly nats: Nats;
-  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
-  /** Clock, random numbers, and the end of the turn. */
+  /** Provides the clock, random numbers, and a callback at the end of the current tick of the event loop. */
   readonly system: BrokerContext["system"];
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
   readonly log?: Logger;
@@ -77,7 +77,10 @@ export interface JetStreamBrokerOptions {
   readonly retention?: number | undefined;
   /** How many servers of a cluster store the events of a new topic. @default {3, if it has as many} */
   readonly replicas?: number | undefined;
-  /** How long an event stays with a process that does not respond, in ms. @default {as its queue has it, or 5000} */
+  /**
+   * How long an event stays reserved for a process that has stopped responding, in ms.
+   * @default {as its queue has it, or 5000}
+   */
   readonly lease?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
@@ -87,7 +90,10 @@ export interface JetStreamBrokerOptions {
 export interface JetStreamBroker extends Broker {
   /** The dead letters of all processes that use the server. */
   readonly deadLetters: DeadLetters & {
-    /** Counts the letters on the server. Otherwise `size` is their number when this process last read or changed them. */
+    /**
+     * Counts the dead letters on the server, and updates `size`. Without this call, `size` is the number from when this
+     * process last read or changed the dead letters.
+     */
     count(): Promise<void>;
     /** @deprecated Subscriptions store their dead letters themselves. */
     add(letter: Omit<DeadLetter, "time">, source: LetterSource): Promise<void>;
@@ -96,10 +102,10 @@ export interface JetStreamBroker extends Broker {
 
 /**
  * Creates a broker on NATS JetStream. `publish` resolves when the server has stored the event. A queue receives every
- * event since its first subscription, also those that are published while none of its members runs.
+ * event since its first subscription, including events that are published while none of its consumers is running.
  *
- * The subject is the topic, so that events of Go Micro's services and other clients of NATS are stored, too. If a stream
- * already has the subject, the broker uses it. Otherwise it creates one for the topic.
+ * The NATS subject is the topic, so that events from Go Micro services and other NATS clients are stored too. If a
+ * stream already has the subject, the broker uses that stream. Otherwise it creates a stream for the topic.
  *
  * @throws {StartError} If the server has no JetStream.
  *
@@ -120,12 +126,12 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
     const isExternal = externalIn(options) !== undefined;
     const jetstream = await openJetStream(options.nats, options.namespace, { isExternal });
     await checkStreams(jetstream, options.nats);
-    const driver = jetStreamDriver(jetstream, options);
-    const { letters } = driver;
+    const driver = createJetStreamDriver(jetstream, options);
+    const { letters: deadLetters } = driver;
     const broker = createBroker(driver, options);
     Object.assign(broker.deadLetters!, {
-      count: letters.count.bind(letters),
-      add: letters.add.bind(letters),
+      count: deadLetters.count.bind(deadLetters),
+      add: deadLetters.add.bind(deadLetters),
     });
     return broker as JetStreamBroker;
   } catch (error) {
@@ -134,7 +140,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
   }
 }
 
-function jetStreamDriver(
+function createJetStreamDriver(
   jetstream: JetStream,
   options: JetStreamBrokerOptions,
 ): QueueDriver & { readonly letters: JetStreamLetters } {
@@ -144,13 +150,13 @@ function jetStreamDriver(
   if (retention !== undefined) checkRetention(retention);
   const api = new JetStreamApi(nats, { clock, log });
   const streams = new Streams(jetstream, api, { retention, replicas, log });
-  const notes = new Notes({ nats, jetstream, streams, log });
-  const letters = new JetStreamLetters({ nats, api, jetstream, streams, notes, clock });
+  const metadataStore = new Notes({ nats, jetstream, streams, log });
+  const deadLetters = new JetStreamLetters({ nats, api, jetstream, streams, notes: metadataStore, clock });
   const settings = new StreamSettings(jetstream, clock);
-  /** Ids for the server, which stores a message once if it is sent twice. */
-  const ids = nats.createInbox();
-  let published = 0;
-  let closed = false;
+  /** A unique prefix for message ids. With an id, the server stores a message only once even if it is sent twice. */
+  const messageIdPrefix = nats.createInbox();
+  let publishedCount = 0;
+  let isClosed = false;
 
   async function publish(
     topic: string,
@@ -159,9 +165,12 @@ function jetStreamDriver(
       readonly signal?: AbortSignal | undefined;
     },
   ): Promise<void> {
-    checkSize(topic, size + ID_HEADER + id.length, nats.connection);
-    const timeout = RESPONSE + timeToSend(data.length);
-    for (const deadline = clock.now() + PATIENCE;; await sleep(clock, PAUSE, { signal })) {
+    checkSize(topic, size + ID_HEADER_BYTES + id.length, nats.connection);
+    const timeout = PUBLISH_RESPONSE_TIMEOUT + timeToSend(data.length);
+    for (
+      const deadline = clock.now() + PUBLISH_RETRY_TIMEOUT;;
+      await sleep(clock, PUBLISH_RETRY_DELAY, { signal })
+    ) {
       try {
         await streams.of(topic);
         return void await jetstream.client.publish(prefix + topic, data, {
@@ -180,22 +189,29 @@ function jetStreamDriver(
         if (/maximum (bytes|messages) exceeded/.test(messageOf(error))) {
           throw api.error("full", `the stream of "${topic}" is full: ${messageOf(error)}`, error);
         }
-        if (closed || isRefusal(error) || clock.now() >= deadline) throw nats.error("store the event", error);
-        // Without its stream, a topic has no subscriber on the server.
+        if (isClosed || isRefusal(error) || clock.now() >= deadline) {
+          throw nats.error("store the event", error);
+        }
+        // Look up the stream again at the next attempt. The stream may have been deleted, and then nothing on the
+        // server listens to the topic's subject.
         streams.forget(topic);
       }
     }
   }
 
   /** @throws {MuonError} `out_of_range`, if events after the requested position or time were already deleted. */
-  async function checkStored(stream: string, topic: string, from: ReadFrom | undefined): Promise<void> {
+  async function checkEventsRetained(
+    stream: string,
+    topic: string,
+    from: ReadFrom | undefined,
+  ): Promise<void> {
     if (typeof from !== "object") return;
     const { state, config } = await jetstream.manager.streams.info(stream);
-    const kept = config.max_age > 0 ? config.max_age / NANOS : Infinity;
-    const deleted = "after" in from
+    const retentionMs = config.max_age > 0 ? config.max_age / NANOS : Infinity;
+    const wereEventsDeleted = "after" in from
       ? Number(from.after) + 1 < state.first_seq
-      : state.first_seq > 1 && new Date(from.time).getTime() < clock.wall() - kept;
-    if (!deleted) return;
+      : state.first_seq > 1 && new Date(from.time).getTime() < clock.wall() - retentionMs;
+    if (!wereEventsDeleted) return;
     throw new MuonError(
       "out_of_range",
       `Events of "${topic}" were deleted: the stream "${stream}" begins at position ${state.first_seq}; begin with ` +
@@ -204,8 +220,8 @@ function jetStreamDriver(
     );
   }
 
-  const failing = (doing: string) => (error: unknown): never => {
-    throw nats.error(doing, error);
+  const throwAsFailureOf = (action: string) => (error: unknown): never => {
+    throw nats.error(action, error);
   };
 
   return {
@@ -215,16 +231,16 @@ function jetStreamDriver(
     address: nats.servers,
     checkTopic(topic) {
       checkSubject(topic);
-      checkLength(prefix + topic);
+      checkNameLength(prefix + topic);
     },
-    letters,
+    letters: deadLetters,
     ...!isExternal && { schedule: jetStreamSchedule({ nats, api, jetstream, streams, clock, publish }) },
 
     async publish(topic, message, { signal }) {
       const outgoing = writeMessage(topic, message, { nats, isExternal });
       await publish(topic, {
         ...outgoing,
-        id: outgoing.headers?.get("Nats-Msg-Id") || `${ids}.${++published}`,
+        id: outgoing.headers?.get("Nats-Msg-Id") || `${messageIdPrefix}.${++publishedCount}`,
         signal,
       });
       return 1;
@@ -232,15 +248,15 @@ function jetStreamDriver(
 
     join(topic, { queue, from }) {
       checkSequence(from, "jetstream");
-      checkLength(prefix + topic, queue ?? ids);
+      checkNameLength(prefix + topic, queue ?? messageIdPrefix);
       checkPattern(topic);
       if (isExternal && queue !== undefined) checkConsumerName(queue);
       return JetStreamMember.join({
         nats,
         jetstream,
         streams,
-        notes,
-        letters,
+        notes: metadataStore,
+        letters: deadLetters,
         api,
         settings,
         topic,
@@ -256,15 +272,17 @@ function jetStreamDriver(
       checkSequence(options.from, "jetstream");
       const { follow, signal } = options;
       streams.forget(topic);
-      // A stream for a subject answers its requests. A program that follows needs one for the events of other clients.
+      // Create a missing stream only for a program that follows the topic, because it needs a stream to get the events
+      // of other clients. A reader that only inspects must not create one, because a stream responds to the requests on
+      // its subject.
       let stream = await (follow && !onlyLooks(options) ? streams.of(topic) : streams.find(topic));
       const from = stream === undefined ? "first" : options.from ?? "first";
       while (stream === undefined && follow && !signal.aborted) {
-        await sleep(clock, LOOK, { signal }).catch(() => {});
+        await sleep(clock, STREAM_POLL_INTERVAL, { signal }).catch(() => {});
         if (!signal.aborted) stream = await streams.find(topic);
       }
       if (stream === undefined) return;
-      await checkStored(stream, topic, from);
+      await checkEventsRetained(stream, topic, from);
       for await (
         const stored of readStream({ nats, api, jetstream }, stream, {
           ...options,
@@ -285,24 +303,27 @@ function jetStreamDriver(
       }
     },
 
-    storedId: () => storedIdOf(jetstream, streams).catch(failing("read the stream of dead letters")),
-    queues: () => queuesOf(jetstream).catch(failing("list the queues")),
+    storedId: () => storedIdOf(jetstream, streams).catch(throwAsFailureOf("read the stream of dead letters")),
+    queues: () => queuesOf(jetstream).catch(throwAsFailureOf("list the queues")),
     deleteQueue: (topic, queue) =>
       streams.of(topic).then((stream) =>
         deleteConsumers(jetstream, placeOf(stream, { subject: prefix + topic, queue, isExact: isExternal }))
       )
-        .catch(failing("delete the queue")),
+        .catch(throwAsFailureOf("delete the queue")),
 
     async [Symbol.asyncDispose]() {
-      closed = true;
+      isClosed = true;
       await nats[Symbol.asyncDispose]();
     },
   };
 }
 
-/** @throws {TypeError} If the names are too long for a stream, or for a queue's consumer. */
-function checkLength(topic: string, queue?: string): void {
-  // Most names are short, and need not be encoded.
+/**
+ * @throws {TypeError} If the encoded topic is too long for a stream name, or topic and queue are too long for a
+ *   consumer name.
+ */
+function checkNameLength(topic: string, queue?: string): void {
+  // Skip the encoding for short names, which are the common case and cannot exceed the limit.
   if (topic.length + (queue?.length ?? 0) < MAX_NAME / 10) return;
   const { length } = queue === undefined ? nameOf(topic) : `${nameOf(topic)}+${nameOf(queue)}`;
   if (length <= MAX_NAME) return;
@@ -312,7 +333,7 @@ function checkLength(topic: string, queue?: string): void {
   );
 }
 
-/** @throws {MuonError} `unimplemented`, for a pattern that NATS would take literally. */
+/** @throws {MuonError} `unimplemented`, if the topic has a wildcard that NATS would treat as a literal character. */
 function checkPattern(topic: string): void {
   if (!isPattern(topic.replace(/(^|\.)>$/, "").split(".").filter((part) => part !== "*").join("."))) return;
   throw new MuonError(
@@ -323,7 +344,7 @@ function checkPattern(topic: string): void {
   );
 }
 
-/** @throws {TypeError} If no consumer can have this name. */
+/** @throws {TypeError} If JetStream does not allow the queue's name as a consumer name. */
 function checkConsumerName(queue: string): void {
   if (/^[^\s.*>/\\]+$/.test(queue)) return;
   throw new TypeError(

@@ -1,5 +1,5 @@
 /**
- * Events for later in JetStream.
+ * Stores delayed events in JetStream, and publishes them when they are due.
  *
  * @module
  */
@@ -23,38 +23,44 @@ import { PullSizes } from "./limits.ts";
 import { encodeStored, HEADERS, readStored } from "./stored_message.ts";
 import { isCode, isMissing, type JetStream, nameOf, NANOS, type Streams, textOfName } from "./streams.ts";
 
-/** In place of a time: the event is being published, and cannot be canceled any more. */
-const DUE = 0;
-/** The consumer that all processes share. */
-const CONSUMER = "muon";
-/** How long a request waits for events, and how often to look whether the stream exists, in ms. */
-const LOOK = 5_000;
-/** Longest time for which the server holds an event back at once, in ms. */
-const DAY = 86_400_000;
-/** Delay of an event that its topic has refused, in ms. */
-const REFUSED = { backoff: 100, maxBackoff: 30_000 };
-/** How long a process that lacks the right to a topic does not try again, in ms. */
-const DENIED = 300_000;
-/** Maximum length of an id in a subject. */
-const MAX_ID = 1_024;
-/** The most events that a search reads at a time. */
-const READS = 64;
-/** The most events that a process receives at a time. */
-const BATCH = 256;
+/**
+ * A value that is stored instead of an event's due time. It means that the event is being published, and can no longer
+ * be canceled.
+ */
+const DUE_NOW = 0;
+/** The name of the JetStream consumer that all processes share to receive delayed events. */
+const SHARED_CONSUMER_NAME = "muon";
+/** How long a pull request waits for delayed events, and how often a process checks whether their stream exists, in ms. */
+const POLL_INTERVAL = 5_000;
+/**
+ * The longest redelivery delay that is requested from the server at one time, in ms. An event that is due later is
+ * delayed again.
+ */
+const MAX_REDELIVERY_DELAY = 86_400_000;
+/** The retry backoff for a delayed event that its topic has refused, in ms. */
+const REFUSED_EVENT_BACKOFF = { backoff: 100, maxBackoff: 30_000 };
+/** How long a process stops publishing delayed events to a topic after the server has denied it the permission, in ms. */
+const DENIED_TOPIC_RETRY_DELAY = 300_000;
+/** The maximum length of an event id, after it is encoded as part of a subject. */
+const MAX_ID_LENGTH = 1_024;
+/** The maximum number of delayed events that a search reads concurrently. */
+const MAX_CONCURRENT_READS = 64;
+/** The maximum number of delayed events that a process receives in one pull request. */
+const MAX_PULL_BATCH = 256;
 
 /** Options of {@link jetStreamSchedule}. */
 export interface JetStreamScheduleOptions {
-  /** The connection. */
+  /** The NATS connection. */
   readonly nats: Nats;
-  /** JetStream on it. */
+  /** The JetStream clients of the connection. */
   readonly jetstream: JetStream;
-  /** Explains the refusals of the server. */
+  /** Translates the server's refusals into muon's errors. */
   readonly api: JetStreamApi;
-  /** Creates the stream. */
+  /** Creates the stream of delayed events, and writes to it. */
   readonly streams: Streams;
-  /** Clock. */
+  /** The clock that decides when an event is due. */
   readonly clock: Clock;
-  /** Stores an encoded event in its topic. The server stores it once for each `id`. */
+  /** Stores an encoded event in its topic. The server stores only one event for each `id`. */
   readonly publish: (
     topic: string,
     event: { readonly data: Uint8Array; readonly id: string },
@@ -62,37 +68,48 @@ export interface JetStreamScheduleOptions {
 }
 
 /**
- * Keeps each event under a subject of its own in the stream `muon_later`. A process that receives one too early gives it
- * back with a delay, so the server is the timer.
+ * Creates the store of delayed events. Each event has its own subject in the stream `muon_later`. A process that
+ * receives an event too early asks the server to redeliver it after a delay, so the server acts as the timer.
  */
 export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleStore {
-  const { nats, api, jetstream: { client, manager, layout: { later } }, streams, clock, publish } = options;
+  const {
+    nats,
+    api,
+    jetstream: { client, manager, layout: { later: delayedStream } },
+    streams,
+    clock,
+    publish,
+  } = options;
   const subjectOf = (topic: string, id: string): string => `${nameOf(topic)}.${nameOf(id) || "="}`;
 
-  /** Until when each topic is left to other processes, as this one may not publish there. */
-  const denied = new Map<string, number>();
+  /**
+   * For each topic to which this process may not publish: the time until which it leaves the topic's events to other
+   * processes.
+   */
+  const deniedUntilByTopic = new Map<string, number>();
   const receivedSizes = new PullSizes();
 
-  function giveBack(message: JsMsg): void {
-    if (nats.connected) message.nak(retryDelay(REFUSED, message.info.deliveryCount, 1));
+  function redeliverWithBackoff(message: JsMsg): void {
+    if (nats.connected) message.nak(retryDelay(REFUSED_EVENT_BACKOFF, message.info.deliveryCount, 1));
   }
 
   async function receive(message: JsMsg): Promise<void> {
     const { subject, seq } = message;
-    const { at, data } = readTimed(message.data);
-    const wait = at - clock.wall();
-    if (wait > 0) return message.nak(Math.ceil(Math.min(wait, DAY)));
-    if (at === DUE) {
-      if (clock.now() < (denied.get(topicOf(subject)) ?? 0)) return giveBack(message);
+    const { at: dueAt, data } = decodeWithDueTime(message.data);
+    const wait = dueAt - clock.wall();
+    if (wait > 0) return message.nak(Math.ceil(Math.min(wait, MAX_REDELIVERY_DELAY)));
+    if (dueAt === DUE_NOW) {
+      if (clock.now() < (deniedUntilByTopic.get(topicOf(subject)) ?? 0)) return redeliverWithBackoff(message);
       await publish(topicOf(subject), {
         data,
         id: `later.${seq}.${message.timestampNanos}`,
       });
     } else {
-      // Either this or `cancel` succeeds.
-      await streams.send(later, {
-        subject: subject.slice(later.prefix.length),
-        data: timed(DUE, data),
+      // Mark the event as due, on the condition that it is unchanged. So either this write or a concurrent `cancel`
+      // succeeds, but not both.
+      await streams.send(delayedStream, {
+        subject: subject.slice(delayedStream.prefix.length),
+        data: encodeWithDueTime(DUE_NOW, data),
         after: seq,
       }).catch((error) => {
         if (!isCode(error, CODES.wrongSequence)) throw error;
@@ -102,37 +119,45 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   }
 
   async function addConsumer(): Promise<void> {
-    await manager.consumers.add(later.name, {
-      durable_name: CONSUMER,
+    await manager.consumers.add(delayedStream.name, {
+      durable_name: SHARED_CONSUMER_NAME,
       ack_policy: "explicit",
-      ack_wait: LOOK * NANOS,
+      ack_wait: POLL_INTERVAL * NANOS,
       max_deliver: -1,
-      // Each event is pending until it is due, so any limit would delay events. Accounts with a limit accept -1, too.
+      // Set no limit: each event is unacknowledged until it is due, so any limit would delay events. Accounts that have
+      // a limit also accept -1.
       max_ack_pending: -1,
     });
   }
 
-  /** Returns the event under a subject of the stream, unless it is gone or being published. */
-  async function waiting(
+  /** Returns the delayed event that is stored under a subject, unless the event is gone or is already being published. */
+  async function findWaitingEvent(
     subject: string,
-  ): Promise<ReturnType<typeof readTimed> & { readonly seq: number } | undefined> {
-    const found = await manager.streams.getMessage(later.name, { last_by_subj: subject }).catch((error) => {
-      if (!isMissing(error)) throw error;
-    });
+  ): Promise<ReturnType<typeof decodeWithDueTime> & { readonly seq: number } | undefined> {
+    const found = await manager.streams.getMessage(delayedStream.name, { last_by_subj: subject }).catch(
+      (error) => {
+        if (!isMissing(error)) throw error;
+      },
+    );
     if (!found) return undefined;
-    const { at, data } = readTimed(found.data);
-    return at === DUE ? undefined : { at, data, seq: found.seq };
+    const { at: dueAt, data } = decodeWithDueTime(found.data);
+    return dueAt === DUE_NOW ? undefined : { at: dueAt, data, seq: found.seq };
   }
 
-  /** The stream has no order by time, so this reads every event that matches. */
-  async function* candidates({ topic, id }: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
+  /**
+   * Yields the delayed events that match a query. It must read every matching event, because the stream is not ordered
+   * by due time.
+   */
+  async function* findMatchingEvents({ topic, id }: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
     const filter = [topic, id].map((part) => part === undefined ? "*" : nameOf(part) || "=").join(".");
-    const { state } = await manager.streams.info(later.name, { subjects_filter: later.prefix + filter });
+    const { state } = await manager.streams.info(delayedStream.name, {
+      subjects_filter: delayedStream.prefix + filter,
+    });
     const subjects = Object.keys(state.subjects ?? {});
     const sizes = new PullSizes();
     while (subjects.length > 0) {
-      const batch = subjects.splice(-Math.min(READS, sizes.count));
-      for (const [index, found] of (await Promise.all(batch.map(waiting))).entries()) {
+      const batch = subjects.splice(-Math.min(MAX_CONCURRENT_READS, sizes.count));
+      for (const [index, found] of (await Promise.all(batch.map(findWaitingEvent))).entries()) {
         if (found === undefined) continue;
         sizes.note(found.data.length);
         const { message } = readStored({ subject: "", data: found.data, headers: undefined }, "");
@@ -142,28 +167,32 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   }
 
   return {
-    async add(topic, message, { at }) {
-      if (nameOf(message.id).length > MAX_ID) {
+    async add(topic, message, { at: dueAt }) {
+      if (nameOf(message.id).length > MAX_ID_LENGTH) {
         throw new RefusedMessage(
-          `the id of an event for later is too long: use at most ${MAX_ID} letters and digits`,
+          `the id of an event for later is too long: use at most ${MAX_ID_LENGTH} letters and digits`,
         );
       }
       const data = encodeStored(topic, { message, before: 0 });
       checkSize(topic, data.length + HEADERS, nats.connection);
       try {
-        // The topic gets the retention of its publisher.
+        // Create the topic's stream now, so that it gets the retention setting of the publishing process.
         await streams.of(topic);
-        await streams.send(later, { subject: subjectOf(topic, message.id), data: timed(at, data) });
+        await streams.send(delayedStream, {
+          subject: subjectOf(topic, message.id),
+          data: encodeWithDueTime(dueAt, data),
+        });
       } catch (error) {
         throw api.explain("store the event", error);
       }
     },
 
     async cancel(topic, id) {
-      if (nameOf(id).length > MAX_ID) return false;
+      if (nameOf(id).length > MAX_ID_LENGTH) return false;
       try {
-        const found = await waiting(later.prefix + subjectOf(topic, id));
-        return found !== undefined && await manager.streams.deleteMessage(later.name, found.seq, false);
+        const found = await findWaitingEvent(delayedStream.prefix + subjectOf(topic, id));
+        return found !== undefined &&
+          await manager.streams.deleteMessage(delayedStream.name, found.seq, false);
       } catch (error) {
         if (isMissing(error)) return false;
         throw nats.error("cancel the event", error);
@@ -171,7 +200,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     },
 
     findScheduled: (query) =>
-      soonestOf(candidates(query), query).catch((error): ScheduledMessage[] => {
+      soonestOf(findMatchingEvents(query), query).catch((error): ScheduledMessage[] => {
         if (isMissing(error)) return [];
         throw nats.error("list the events for later", error);
       }),
@@ -180,9 +209,13 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       const subject = subjectOf(topic, id);
       for (;;) {
         try {
-          const found = await waiting(later.prefix + subject);
+          const found = await findWaitingEvent(delayedStream.prefix + subject);
           if (found === undefined) return false;
-          await streams.send(later, { subject, data: timed(DUE, found.data), after: found.seq });
+          await streams.send(delayedStream, {
+            subject,
+            data: encodeWithDueTime(DUE_NOW, found.data),
+            after: found.seq,
+          });
           return true;
         } catch (error) {
           if (!isCode(error, CODES.wrongSequence)) throw nats.error("deliver the event", error);
@@ -190,21 +223,26 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       }
     },
 
-    async release(signal, refused) {
-      // Anyone who may publish may list names.
+    async release(signal, onRefused) {
+      // Check whether the stream exists by listing stream names, because every account that may publish may also list
+      // them.
       if (
-        (await manager.streams.names(later.config.subjects[0]).next()).every((name) => name !== later.name)
+        (await manager.streams.names(delayedStream.config.subjects[0]).next()).every((name) =>
+          name !== delayedStream.name
+        )
       ) {
-        return LOOK;
+        return POLL_INTERVAL;
       }
-      const consumer = await client.consumers.get(later.name, CONSUMER).catch(async (error) => {
-        if (!isMissing(error)) throw error;
-        await addConsumer();
-        return await client.consumers.get(later.name, CONSUMER);
-      });
+      const consumer = await client.consumers.get(delayedStream.name, SHARED_CONSUMER_NAME).catch(
+        async (error) => {
+          if (!isMissing(error)) throw error;
+          await addConsumer();
+          return await client.consumers.get(delayedStream.name, SHARED_CONSUMER_NAME);
+        },
+      );
       const { max_batch } = (await consumer.info(true)).config;
-      const count = Math.min(BATCH, receivedSizes.count, max_batch || Infinity);
-      const messages = await consumer.fetch({ max_messages: count, expires: LOOK });
+      const count = Math.min(MAX_PULL_BATCH, receivedSizes.count, max_batch || Infinity);
+      const messages = await consumer.fetch({ max_messages: count, expires: POLL_INTERVAL });
       const stop = (): void => void messages.close();
       if (signal.aborted) stop();
       signal.addEventListener("abort", stop, { once: true });
@@ -215,9 +253,11 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
           received.push(
             receive(message).catch((error) => {
               const topic = topicOf(message.subject);
-              if (failureOf(error) === "denied") denied.set(topic, clock.now() + DENIED);
-              refused(topic, error);
-              giveBack(message);
+              if (failureOf(error) === "denied") {
+                deniedUntilByTopic.set(topic, clock.now() + DENIED_TOPIC_RETRY_DELAY);
+              }
+              onRefused(topic, error);
+              redeliverWithBackoff(message);
             }),
           );
         }
@@ -231,8 +271,8 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     async list() {
       const counts = new Map<string, number>();
       try {
-        const { state } = await manager.streams.info(later.name, {
-          subjects_filter: later.config.subjects[0],
+        const { state } = await manager.streams.info(delayedStream.name, {
+          subjects_filter: delayedStream.config.subjects[0],
         });
         for (const subject of Object.keys(state.subjects ?? {})) {
           const topic = topicOf(subject);
@@ -250,16 +290,16 @@ function topicOf(subject: string): string {
   return textOfName(subject.split(".").at(-2)!);
 }
 
-/** Puts a line with its time, in ms since the epoch, before an encoded event. */
-function timed(at: number, event: Uint8Array): Uint8Array {
-  const line = utf8(`${at}\n`);
+/** Prefixes an encoded event with a line that has its due time, in ms since the epoch. */
+function encodeWithDueTime(dueAt: number, event: Uint8Array): Uint8Array {
+  const line = utf8(`${dueAt}\n`);
   const bytes = new Uint8Array(line.length + event.length);
   bytes.set(line);
   bytes.set(event, line.length);
   return bytes;
 }
 
-function readTimed(bytes: Uint8Array): { readonly at: number; readonly data: Uint8Array } {
+function decodeWithDueTime(bytes: Uint8Array): { readonly at: number; readonly data: Uint8Array } {
   const end = bytes.indexOf(10);
   return { at: Number(text(bytes.subarray(0, end))), data: bytes.subarray(end + 1) };
 }

@@ -1,5 +1,5 @@
 /**
- * The dead letters on the server.
+ * Stores dead letters in a JetStream stream.
  *
  * @module
  */
@@ -18,41 +18,41 @@ import { readStream } from "./read.ts";
 import { readStored } from "./stored_message.ts";
 import { isMissing, isTooLarge, type Layout } from "./streams.ts";
 
-/** Header with the letter as JSON, without its message. */
-const LETTER = "Muon-Dead-Letter";
+/** The header that holds a dead letter's fields as JSON, without the message itself. */
+const DEAD_LETTER_HEADER = "Muon-Dead-Letter";
 
 /** Where a dead letter comes from. */
 export interface LetterSource {
   /** Name of the stream. */
   readonly stream: string;
-  /** Name of the consumer. */
+  /** Name of the JetStream consumer. */
   readonly consumer: string;
-  /** Prevents that the letter is stored twice. */
+  /** A deduplication id, which prevents the dead letter from being stored twice. */
   readonly id: string;
 }
 
 /** Options of {@link JetStreamLetters}. */
 export interface JetStreamLettersOptions extends Omit<NotesOptions, "log"> {
-  /** Explains the refusals of the server. */
+  /** Translates the server's refusals into muon's errors. */
   readonly api: JetStreamApi;
-  /** Stores letters that are too large. */
+  /** Stores a dead letter in chunks if it is too large for one message. */
   readonly notes: Notes;
-  /** Clock. */
+  /** The clock for the time of a dead letter. */
   readonly clock: Clock;
 }
 
-/** What the id of a letter says. */
-interface Place {
+/** The location of a stored dead letter. Its JSON is the dead letter's id. */
+interface DeadLetterLocation {
   readonly position: number;
-  /** The last parts of its subject, which name the stream and the consumer. */
+  /** The last tokens of the dead letter's subject, which name the stream and the consumer that it came from. */
   readonly queue: string;
-  /** Positions of its parts, if it is too large. */
+  /** The stream positions of the dead letter's chunks, if it was too large for one message. */
   readonly notes: readonly number[];
 }
 
-/** Dead letters that the server stores. All processes that use it see all of them. */
+/** The dead-letter store on JetStream. All processes that use the server see all dead letters. */
 export class JetStreamLetters implements LetterStore {
-  /** Number of letters when this process last read or changed them. */
+  /** The number of dead letters when this process last read or changed them. */
   size = 0;
   readonly #options: JetStreamLettersOptions;
   readonly #layout: Layout;
@@ -62,24 +62,27 @@ export class JetStreamLetters implements LetterStore {
     this.#layout = options.jetstream.layout;
   }
 
-  /** Stores a letter. */
+  /** Stores a dead letter. */
   async add(
-    { message, ...letter }: Omit<DeadLetter, "time">,
+    { message, ...deadLetter }: Omit<DeadLetter, "time">,
     { stream, consumer, id }: LetterSource,
   ): Promise<void> {
-    const { api, streams, notes, clock } = this.#options;
-    const { dead } = this.#layout;
-    const header = { [LETTER]: JSON.stringify({ ...letter, time: clock.wall() }) };
+    const { api, streams, notes: metadataStore, clock } = this.#options;
+    const { dead: deadLetterStream } = this.#layout;
+    const header = { [DEAD_LETTER_HEADER]: JSON.stringify({ ...deadLetter, time: clock.wall() }) };
     try {
-      const data = await notes.pack(letter.topic, message, { header, id });
-      await streams.send(dead, { subject: `${stream}.${consumer}`, data, id });
+      const data = await metadataStore.pack(deadLetter.topic, message, { header, id });
+      await streams.send(deadLetterStream, { subject: `${stream}.${consumer}`, data, id });
     } catch (cause) {
-      if (!isTooLarge(cause)) throw api.explain(`write to the stream "${dead.name}"`, cause);
-      throw new RefusedMessage(`the letter is too large: raise max_msg_size of the stream "${dead.name}"`, {
-        cause,
-      });
+      if (!isTooLarge(cause)) throw api.explain(`write to the stream "${deadLetterStream.name}"`, cause);
+      throw new RefusedMessage(
+        `the letter is too large: raise max_msg_size of the stream "${deadLetterStream.name}"`,
+        {
+          cause,
+        },
+      );
     }
-    // The letter is stored, also if the account may not count the letters.
+    // Ignore a failure to count, because the dead letter is stored even if the account may not count dead letters.
     await this.count().catch(() => this.size++);
   }
 
@@ -87,22 +90,24 @@ export class JetStreamLetters implements LetterStore {
     return this.count();
   }
 
-  /** Counts the letters on the server. */
+  /** Counts the dead letters on the server, and updates {@link size}. */
   async count(): Promise<void> {
     const { streams } = this.#options.jetstream.manager;
     this.size =
-      (await this.#ifThere("count the dead letters", streams.info(this.#layout.dead.name)))?.state.messages ??
+      (await this.#nullIfMissing("count the dead letters", streams.info(this.#layout.dead.name)))?.state
+        .messages ??
         0;
   }
 
   async remove(id: string): Promise<boolean> {
-    const { jetstream: { manager }, notes } = this.#options;
-    const place: Place = JSON.parse(id);
-    const deleting = manager.streams.deleteMessage(this.#layout.dead.name, place.position);
-    const doing = "delete the dead letter";
-    if (await this.#ifThere(doing, deleting) === null) {
-      // The server has the same code for a missing message and for a stream that allows no deletion.
-      const stream = await this.#ifThere(doing, manager.streams.info(this.#layout.dead.name));
+    const { jetstream: { manager }, notes: metadataStore } = this.#options;
+    const location: DeadLetterLocation = JSON.parse(id);
+    const deleting = manager.streams.deleteMessage(this.#layout.dead.name, location.position);
+    const action = "delete the dead letter";
+    if (await this.#nullIfMissing(action, deleting) === null) {
+      // Check the stream's settings, because the server returns the same error code for a missing message and for a
+      // stream that forbids deletion.
+      const stream = await this.#nullIfMissing(action, manager.streams.info(this.#layout.dead.name));
       if (!stream?.config.deny_delete) return false;
       throw new MuonError(
         "failed_precondition",
@@ -110,7 +115,7 @@ export class JetStreamLetters implements LetterStore {
         { id: "muon.broker" },
       );
     }
-    for (const note of place.notes) notes.forget(note);
+    for (const chunkPosition of location.notes) metadataStore.forget(chunkPosition);
     await this.count();
     return true;
   }
@@ -119,26 +124,35 @@ export class JetStreamLetters implements LetterStore {
     id: string,
     { topic, message, time }: DeadLetter,
   ): Promise<"delivered" | "missing" | "closed"> {
-    const { nats, jetstream: { manager }, streams, notes } = this.#options;
-    const { position, queue }: Place = JSON.parse(id);
-    const doing = "deliver the dead letter";
-    if (!await this.#ifThere(doing, manager.streams.getMessage(this.#layout.dead.name, { seq: position }))) {
+    const { nats, jetstream: { manager }, streams, notes: metadataStore } = this.#options;
+    const { position, queue }: DeadLetterLocation = JSON.parse(id);
+    const action = "deliver the dead letter";
+    if (
+      !await this.#nullIfMissing(
+        action,
+        manager.streams.getMessage(this.#layout.dead.name, { seq: position }),
+      )
+    ) {
       return "missing";
     }
     if (
-      !await this.#ifThere(
-        doing,
+      !await this.#nullIfMissing(
+        action,
         manager.consumers.info(this.#layout.redelivery.name, queue.replace(".", "+")),
       )
     ) {
       return "closed";
     }
     try {
-      // Two operators may do this at the same time.
-      const again = { subject: queue, id: `${position}.${time}` };
-      await streams.send(this.#layout.redelivery, { ...again, data: await notes.pack(topic, message) });
+      // Send the message with a deduplication id, because two operators may redrive the same dead letter at the same
+      // time.
+      const redelivery = { subject: queue, id: `${position}.${time}` };
+      await streams.send(this.#layout.redelivery, {
+        ...redelivery,
+        data: await metadataStore.pack(topic, message),
+      });
     } catch (error) {
-      throw nats.error(doing, error);
+      throw nats.error(action, error);
     }
     await this.remove(id).catch((cause) => {
       throw new LetterNotRemoved(message.id, cause);
@@ -147,27 +161,28 @@ export class JetStreamLetters implements LetterStore {
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    const { notes } = this.#options;
+    const { notes: metadataStore } = this.#options;
     await this.count();
     if (this.size === 0) return;
     for await (const stored of readStream(this.#options, this.#layout.dead.name, { from: "first" })) {
-      const { header: { [LETTER]: about = "{}", ...header }, ...rest } = readStored(stored, "").message;
-      const whole = await notes.unpack({ ...rest, header });
-      const place: Place = {
+      const { header: { [DEAD_LETTER_HEADER]: metadata = "{}", ...header }, ...rest } =
+        readStored(stored, "").message;
+      const unpacked = await metadataStore.unpack({ ...rest, header });
+      const location: DeadLetterLocation = {
         position: stored.seq,
         queue: stored.subject.slice(this.#layout.dead.prefix.length),
-        notes: whole.notes,
+        notes: unpacked.notes,
       };
-      yield { id: JSON.stringify(place), letter: { ...JSON.parse(about), message: whole.message } };
+      yield { id: JSON.stringify(location), letter: { ...JSON.parse(metadata), message: unpacked.message } };
     }
   }
 
-  async #ifThere<T>(doing: string, request: Promise<T>): Promise<T | null> {
+  async #nullIfMissing<T>(action: string, request: Promise<T>): Promise<T | null> {
     try {
       return await request;
     } catch (error) {
       if (isMissing(error)) return null;
-      throw this.#options.nats.error(doing, error);
+      throw this.#options.nats.error(action, error);
     }
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Fits consumers and requests to the limits of the server, the account and the stream.
+ * Adapts JetStream consumers and pull requests to the limits of the server, the account and the stream.
  *
  * @module
  */
@@ -9,29 +9,35 @@ import { messageOf } from "../../../../runtime/model/errors.ts";
 import { CODES } from "../../client/jetstream.ts";
 import { isCode } from "./streams.ts";
 
-/** About how many bytes are requested at a time. The server closes a connection for which 64 MB wait. */
+/**
+ * The approximate number of bytes that one pull request asks for. The server closes a connection once 64 MB are waiting
+ * to be sent on it.
+ */
 export const PULL_BYTES: number = 8 * 2 ** 20;
 /** The server's default `max_payload`, in bytes. */
-const USUAL_PAYLOAD = 2 ** 20;
-/** How much of the expected size is left after a smaller message. */
-const DECAY = 0.9;
+const DEFAULT_MAX_PAYLOAD = 2 ** 20;
+/** The factor by which the expected message size shrinks with each smaller message. */
+const EXPECTED_SIZE_DECAY = 0.9;
 
-/** Chooses how many messages to request, from the sizes of the latest messages. */
+/** Chooses how many messages to request, based on the sizes of the latest messages. */
 export class PullSizes {
-  #expected = USUAL_PAYLOAD;
+  #expectedBytes = DEFAULT_MAX_PAYLOAD;
 
-  /** The number of messages that have about {@link PULL_BYTES}. */
+  /** The number of messages whose expected total size is about {@link PULL_BYTES}. */
   get count(): number {
-    return Math.ceil(PULL_BYTES / this.#expected);
+    return Math.ceil(PULL_BYTES / this.#expectedBytes);
   }
 
-  /** Learns from the size of a message. */
+  /** Updates the expected message size with the size of a received message. */
   note(bytes: number): void {
-    this.#expected = Math.max(1, bytes, this.#expected * DECAY);
+    this.#expectedBytes = Math.max(1, bytes, this.#expectedBytes * EXPECTED_SIZE_DECAY);
   }
 }
 
-/** Adds a consumer. Where a limit forbids its `max_ack_pending` or `inactive_threshold`, the consumer gets that limit. */
+/**
+ * Creates a JetStream consumer. If its `max_ack_pending` or `inactive_threshold` exceeds a limit on the server, the
+ * consumer is created with that limit instead.
+ */
 export async function addWithinLimits(
   consumers: ConsumerAPI,
   stream: string,
@@ -45,11 +51,12 @@ export async function addWithinLimits(
         cause: error,
       });
     }
-    // For a setting of 0, the server chooses a value that is allowed.
+    // Retry with `inactive_threshold` 0, for which the server chooses an allowed value.
     if (isCode(error, CODES.inactiveTooLong) && config.inactive_threshold) {
       return await addWithinLimits(consumers, stream, { ...config, inactive_threshold: 0 });
     }
-    // That value would be at most 1,000 here, and only the error tells an account the limit of the server.
+    // Read the limit of `max_ack_pending` from the error message, the only place where an account can see it. With a
+    // setting of 0, the server would choose at most 1,000.
     const limit = Number(/\d+$/.exec(messageOf(error))?.[0] ?? 0);
     if (!isCode(error, CODES.tooManyPending) || limit >= (config.max_ack_pending ?? 0)) throw error;
     return await addWithinLimits(consumers, stream, { ...config, max_ack_pending: limit });

@@ -17,75 +17,84 @@ import { Reservation, type Source } from "./reservation.ts";
 import { NANOS } from "./streams.ts";
 import { QueueWarnings, type QueueWarningsOptions } from "./warnings.ts";
 
-/** How often a member checks that its queue exists, and that retention deletes none of its events, in ms. */
-const CHECK = 60_000;
-/** Pause before a check after a failure, in ms. A stream that is created while its name is being deleted can get lost. */
-const SETTLE = 250;
-/** By how much the time at which something was created may differ after a restart of the server, in ms. */
-const RESTART = 2_000;
-/** How long a request for events that are delivered again waits on the server, in ms. */
-const RARE = 30_000;
+/** How often a subscriber checks that its queue still exists, and that retention is not deleting its events, in ms. */
+const QUEUE_CHECK_INTERVAL = 60_000;
+/**
+ * The delay before the queue is checked again after a failure, in ms. The delay is needed because a stream can get lost
+ * if it is created while a stream of the same name is being deleted.
+ */
+const RECHECK_DELAY = 250;
+/** How much the reported creation time of a stream or consumer may change when the server restarts, in ms. */
+const CREATION_TIME_TOLERANCE = 2_000;
+/** How long a pull request for redelivered events waits on the server, in ms. */
+const REDELIVERY_PULL_TIMEOUT = 30_000;
 
 /** Options of {@link JetStreamMember.join}. */
 export interface JetStreamMemberOptions
   extends QueueWarningsOptions, Pick<Source, "streams" | "notes" | "letters"> {
-  /** Explains the refusals of the server. */
+  /** Translates the server's refusals into muon's errors. */
   readonly api: JetStreamApi;
   /** Where a new queue begins. */
   readonly from: ReadFrom;
-  /** How long an event stays with a process that does not respond, in ms. `undefined`: as the queue has it. */
+  /**
+   * How long an event stays reserved for a process that has stopped responding, in ms. If `undefined`, an existing
+   * queue keeps its setting.
+   */
   readonly lease: number | undefined;
 }
 
-/** The consumers that a member pulls from. */
-interface Joined {
+/** The JetStream consumers that a subscriber pulls from, with their pullers. */
+interface ActivePullers {
   readonly source: Source;
-  /** When the stream and the consumer were created. If that changes, they are others. */
+  /**
+   * The creation times of the stream and the consumer. A changed time means that the stream or consumer was deleted and
+   * created again.
+   */
   readonly created: { readonly stream: string | undefined; readonly consumer: string };
   readonly events: Puller;
   readonly copies: Puller;
 }
 
-/** Pulls events from the server, and creates its queue again if that is gone. */
+/** A subscriber that pulls events from the server, and creates its queue again if the queue has been deleted. */
 export class JetStreamMember implements Member<Reservation> {
   lease = LEASE;
   readonly #options: JetStreamMemberOptions;
-  /** Name of its queue, or one of its own. */
-  readonly #group: string;
+  /** The name of the subscriber's queue, or a unique name if it has no queue. */
+  readonly #queueName: string;
   readonly #changes: Changes;
   readonly #warnings: QueueWarnings;
-  /** Events that were not taken yet. */
-  readonly #arrived: Reservation[] = [];
-  /** Events whose notes are being read. */
-  readonly #arriving = new Set<Promise<void>>();
-  #joined: Joined | undefined;
-  /** The consumers as the last check has found them. */
+  /** Events that have arrived but have not been returned by {@link take} yet. */
+  readonly #readyEvents: Reservation[] = [];
+  /** The pending reads of stored metadata, one for each event that cannot be handled without its metadata. */
+  readonly #metadataReads = new Set<Promise<void>>();
+  #activePullers: ActivePullers | undefined;
+  /** The queue's JetStream consumers, as the last check found them. */
   #consumers: Consumers | undefined;
-  /** When to ask the server whether the consumers exist. */
-  #checkAt = 0;
-  #watched: AbortSignal | undefined;
+  /** When to check next whether the JetStream consumers still exist, on the monotonic clock. */
+  #nextCheckAt = 0;
+  #watchedSignal: AbortSignal | undefined;
   #stopping: Promise<unknown> | undefined;
-  /** Position of the latest event. */
-  #last = 0;
-  /** While draining, events after this position are not delivered. */
-  #end = Infinity;
+  /** The stream position of the latest received event. */
+  #lastPosition = 0;
+  /** While the subscriber drains, events after this stream position are not delivered. */
+  #drainEndPosition = Infinity;
 
   private constructor(options: JetStreamMemberOptions) {
     this.#options = options;
-    this.#group = options.queue ?? options.nats.createInbox();
-    this.#changes = new Changes(options.clock, CHECK);
+    this.#queueName = options.queue ?? options.nats.createInbox();
+    this.#changes = new Changes(options.clock, QUEUE_CHECK_INTERVAL);
     this.#warnings = new QueueWarnings(options);
   }
 
-  /** Adds a subscription on the server. */
+  /** Creates a subscriber, and creates its queue on the server if the queue is missing. */
   static async join(options: JetStreamMemberOptions): Promise<JetStreamMember> {
-    const member = new JetStreamMember(options);
-    await member.#check().catch((error) => {
-      member.#warnings[Symbol.dispose]();
+    const subscriber = new JetStreamMember(options);
+    await subscriber.#ensureQueue().catch((error) => {
+      subscriber.#warnings[Symbol.dispose]();
       throw error;
     });
-    member.#joined!.copies.request(1);
-    return member;
+    subscriber.#activePullers!.copies.request(1);
+    return subscriber;
   }
 
   get warnings(): readonly string[] {
@@ -93,31 +102,33 @@ export class JetStreamMember implements Member<Reservation> {
   }
 
   async take(count: number, signal: AbortSignal): Promise<readonly Reservation[]> {
-    if (this.#watched !== signal) {
-      (this.#watched = signal).addEventListener("abort", () => void this.#stop(), { once: true });
+    if (this.#watchedSignal !== signal) {
+      (this.#watchedSignal = signal).addEventListener("abort", () => void this.#stop(), { once: true });
     }
     const { clock } = this.#options;
-    if (clock.now() >= this.#checkAt) {
-      if (this.#checkAt === 0) await sleep(clock, SETTLE, { signal, background: true });
-      await this.#check();
-      if (this.#end === Infinity) return [];
+    if (clock.now() >= this.#nextCheckAt) {
+      if (this.#nextCheckAt === 0) await sleep(clock, RECHECK_DELAY, { signal, background: true });
+      await this.#ensureQueue();
+      if (this.#drainEndPosition === Infinity) return [];
     }
-    if (this.#arrived.length === 0 && !signal.aborted) {
-      const seen = this.#changes.count;
-      this.#joined!.events.request(count);
-      this.#joined!.copies.request(1);
-      await (this.#end === Infinity ? this.#changes.after(seen, { signal }) : this.#rest(count, signal));
+    if (this.#readyEvents.length === 0 && !signal.aborted) {
+      const seenChangeCount = this.#changes.count;
+      this.#activePullers!.events.request(count);
+      this.#activePullers!.copies.request(1);
+      await (this.#drainEndPosition === Infinity
+        ? this.#changes.after(seenChangeCount, { signal })
+        : this.#waitForRemainingEvent(count, signal));
     }
-    return signal.aborted ? [] : this.#arrived.splice(0, count);
+    return signal.aborted ? [] : this.#readyEvents.splice(0, count);
   }
 
   renew(held: readonly Reservation[]): void {
-    for (const reservation of [...held, ...this.#arrived]) reservation.renew();
+    for (const reservation of [...held, ...this.#readyEvents]) reservation.renew();
   }
 
   async retire(): Promise<void> {
     const { jetstream: { manager } } = this.#options;
-    this.#end = (await manager.streams.info(this.#joined!.source.stream)).state.last_seq;
+    this.#drainEndPosition = (await manager.streams.info(this.#activePullers!.source.stream)).state.last_seq;
     this.#changes.wake();
   }
 
@@ -125,128 +136,143 @@ export class JetStreamMember implements Member<Reservation> {
     const { jetstream, queue, nats } = this.#options;
     this.#warnings[Symbol.dispose]();
     await this.#stop();
-    // Without a connection, the server deletes them after a while.
-    if (queue === undefined && nats.connected) await deleteConsumers(jetstream, this.#joined!.source);
+    // Delete the temporary consumers only if connected. Otherwise the server deletes them itself after a while.
+    if (queue === undefined && nats.connected) await deleteConsumers(jetstream, this.#activePullers!.source);
   }
 
-  /** Waits for the next event that was published before the drain began, unless there is none. */
-  async #rest(count: number, signal: AbortSignal): Promise<void> {
+  /** Waits for the next event that was published before the drain began. Returns if no such event is left. */
+  async #waitForRemainingEvent(count: number, signal: AbortSignal): Promise<void> {
     const { jetstream: { manager }, nats } = this.#options;
-    const { source: { stream, name }, events } = this.#joined!;
-    while (this.#arrived.length === 0 && !signal.aborted) {
-      const seen = this.#changes.count;
+    const { source: { stream, name }, events } = this.#activePullers!;
+    while (this.#readyEvents.length === 0 && !signal.aborted) {
+      const seenChangeCount = this.#changes.count;
       const { num_pending, delivered } = await manager.consumers.info(stream, name);
-      if (num_pending === 0 || delivered.stream_seq >= this.#end) {
-        // What the server has sent arrives before the response of `flush`.
+      if (num_pending === 0 || delivered.stream_seq >= this.#drainEndPosition) {
+        // Flush the connection, because all events that the server has already sent arrive before the response to
+        // `flush`.
         await nats.connection.flush();
-        return void await Promise.all(this.#arriving);
+        return void await Promise.all(this.#metadataReads);
       }
       events.request(count);
-      await this.#changes.after(seen, { within: 20, signal });
+      await this.#changes.after(seenChangeCount, { within: 20, signal });
     }
   }
 
-  /** Ends the requests. What has arrived since goes to other members. */
+  /** Ends the pull requests, and releases the events that were not taken to other subscribers. */
   #stop(): Promise<unknown> {
-    const { events, copies, source: { stream, name } } = this.#joined!;
+    const { events, copies, source: { stream, name } } = this.#activePullers!;
     const { jetstream: { manager }, nats } = this.#options;
     return this.#stopping ??= Promise.all([events.stop(), copies.stop()]).then(async () => {
-      // This makes the server drop the request. NATS 2.9 delivers the newest event twice if a retry meets a dead one.
+      // Request the consumer's info, which makes the server drop the abandoned pull request. NATS 2.9 delivers the
+      // newest event twice if a retry finds an abandoned request.
       if (nats.connected) await manager.consumers.info(stream, name).catch(() => {});
-      await Promise.all(this.#arriving);
-      // If this fails, the server delivers them again after a while.
-      await Promise.allSettled(this.#arrived.splice(0).map((reserved) => reserved.release({ begun: false })));
+      await Promise.all(this.#metadataReads);
+      // Ignore failures to release: the server then redelivers the events after a while.
+      await Promise.allSettled(
+        this.#readyEvents.splice(0).map((reserved) => reserved.release({ begun: false })),
+      );
     });
   }
 
   /** Creates the streams and consumers that are missing. */
-  async #check(): Promise<void> {
+  async #ensureQueue(): Promise<void> {
     const { jetstream, streams, nats, api, topic, queue, lease, clock, log } = this.#options;
     const { prefix, redelivery, isExternal } = jetstream.layout;
-    const before = this.#joined;
+    const previous = this.#activePullers;
     try {
       if (!nats.connected) throw new Error("the connection is lost");
-      this.#checkAt = clock.now() + CHECK;
-      if (before !== undefined) streams.forget(topic, redelivery.name);
+      this.#nextCheckAt = clock.now() + QUEUE_CHECK_INTERVAL;
+      if (previous !== undefined) streams.forget(topic, redelivery.name);
       const [name] = await Promise.all([streams.of(topic), streams.own(redelivery)]);
-      const place = placeOf(name, {
+      const location = placeOf(name, {
         subject: prefix + topic,
-        queue: this.#group,
+        queue: this.#queueName,
         isExact: isExternal && queue !== undefined,
       });
-      // An account may lack the right to this.
+      // Ignore a failure, because the account may lack the permission to read the stream's info.
       const stream = await jetstream.manager.streams.info(name).catch((): undefined => undefined);
       this.#consumers = await addConsumers(jetstream, {
-        ...place,
+        ...location,
         topic,
         durable: queue !== undefined,
-        from: this.#start(stream),
-        lease: { ms: lease ?? LEASE, set: lease !== undefined && before === undefined },
-        check(found): void {
-          const problem = hasOtherSubjects(found, stream, prefix + topic)
+        from: this.#startPosition(stream),
+        lease: { ms: lease ?? LEASE, set: lease !== undefined && previous === undefined },
+        check(existing): void {
+          const problem = hasOtherSubjects(existing, stream, prefix + topic)
             ? `has other subjects than "${topic}"`
-            : found.config.deliver_subject && "pushes its events, and muon pulls";
+            : existing.config.deliver_subject && "pushes its events, and muon pulls";
           if (!problem) return;
           throw api.error(
             "refused",
-            `the consumer "${found.name}" of the stream "${name}" ${problem}: choose another queue`,
+            `the consumer "${existing.name}" of the stream "${name}" ${problem}: choose another queue`,
           );
         },
       });
       const { info, added, copies } = this.#consumers;
-      if (stream !== undefined && !added && before === undefined) this.#warnings.logDeleted(stream, info);
+      if (stream !== undefined && !added && previous === undefined) this.#warnings.logDeleted(stream, info);
       await this.#warnings.check(stream, [info, copies]);
       const created = { stream: stream?.created, consumer: info.created };
-      if ((!added && isSame(before?.created.consumer, created.consumer)) || this.#stopping !== undefined) {
+      if (
+        (!added && isSameCreationTime(previous?.created.consumer, created.consumer)) ||
+        this.#stopping !== undefined
+      ) {
         return;
       }
       this.lease = (info.config.ack_wait ?? LEASE * NANOS) / NANOS;
-      this.#last = info.ack_floor.stream_seq;
-      this.#joined = this.#pull({ ...this.#options, ...place, gone: false }, created);
+      this.#lastPosition = info.ack_floor.stream_seq;
+      this.#activePullers = this.#createPullers({ ...this.#options, ...location, gone: false }, created);
     } catch (error) {
-      this.#checkAt = 0;
+      this.#nextCheckAt = 0;
       throw api.explain(`subscribe to "${topic}"`, error);
     }
-    if (before === undefined) return;
+    if (previous === undefined) return;
     log.error("the queue was gone from NATS, and is created again: events that were only there are lost", {
       topic,
       queue,
     });
-    before.source.gone = true;
-    this.#arrived.length = 0;
-    await Promise.all([before.events.stop(), before.copies.stop()]);
+    previous.source.gone = true;
+    this.#readyEvents.length = 0;
+    await Promise.all([previous.events.stop(), previous.copies.stop()]);
   }
 
-  /** Where the queue begins if it is missing. Everything in a new stream was published since the old one was lost. */
-  #start(stream: StreamInfo | undefined): ReadFrom {
-    if (this.#joined === undefined) return this.#options.from;
-    const same = isSame(stream?.created, this.#joined.created.stream) &&
-      (stream?.state.last_seq ?? Infinity) >= this.#last;
-    return same ? { after: `${this.#last}` } : "first";
+  /**
+   * Returns where the queue begins if it has to be created. If the stream was created again, the queue begins at its
+   * first event, because all its events were published after the old stream was lost.
+   */
+  #startPosition(stream: StreamInfo | undefined): ReadFrom {
+    if (this.#activePullers === undefined) return this.#options.from;
+    const isSameStream = isSameCreationTime(stream?.created, this.#activePullers.created.stream) &&
+      (stream?.state.last_seq ?? Infinity) >= this.#lastPosition;
+    return isSameStream ? { after: `${this.#lastPosition}` } : "first";
   }
 
-  #pull(source: Source, created: Joined["created"]): Joined {
+  #createPullers(source: Source, created: ActivePullers["created"]): ActivePullers {
     const { nats, clock } = this.#options;
-    const puller = (
-      at: Pick<PullerOptions, "consumer" | "expires">,
-      expired?: () => void,
+    const createPuller = (
+      pullerOptions: Pick<PullerOptions, "consumer" | "expires">,
+      onExpired?: () => void,
     ): Puller =>
       new Puller({
-        ...at,
+        ...pullerOptions,
         nats,
         clock,
         receive: (message) => this.#receive(message, source),
-        ended: (doubt) => {
-          if (doubt) this.#checkAt = 0;
-          else expired?.();
+        ended: (needsCheck) => {
+          if (needsCheck) this.#nextCheckAt = 0;
+          else onExpired?.();
           this.#changes.wake();
         },
       });
-    // The server would send an event to the open request of a frozen process again and again, so it ends with the lease.
-    const events = puller({ consumer: () => this.#consumers!.info, expires: Math.min(this.lease, LEASE) });
-    // This request is also open while all handlers are busy: it counts the member.
-    const copies: Puller = puller(
-      { consumer: () => this.#consumers!.copies, expires: RARE },
+    // Let the pull request expire with the lease. Otherwise the server would send an event to the open request of a
+    // frozen process again and again.
+    const events = createPuller({
+      consumer: () => this.#consumers!.info,
+      expires: Math.min(this.lease, LEASE),
+    });
+    // Keep this pull request open even while all handlers are busy, because the number of open requests is how a
+    // queue's subscribers are counted.
+    const copies: Puller = createPuller(
+      { consumer: () => this.#consumers!.copies, expires: REDELIVERY_PULL_TIMEOUT },
       () => copies.request(1),
     );
     return { source, created, events, copies };
@@ -256,21 +282,25 @@ export class JetStreamMember implements Member<Reservation> {
     if (source.gone) return;
     const reservation = new Reservation(raw, source);
     const { sequence = 0 } = reservation;
-    if (sequence > this.#end) return reservation.done();
-    this.#last = Math.max(this.#last, sequence);
-    if (reservation.isComplete) return this.#arrive(reservation);
-    // If this fails, the server delivers it again after the lease.
-    const arriving: Promise<void> = reservation.complete().then(() => this.#arrive(reservation), () => {})
-      .finally(() => this.#arriving.delete(arriving));
-    this.#arriving.add(arriving);
+    if (sequence > this.#drainEndPosition) return reservation.done();
+    this.#lastPosition = Math.max(this.#lastPosition, sequence);
+    if (reservation.isComplete) return this.#addReadyEvent(reservation);
+    // If the metadata cannot be read, drop the event. The server redelivers it when the lease expires.
+    const metadataRead: Promise<void> = reservation.complete().then(
+      () => this.#addReadyEvent(reservation),
+      () => {},
+    )
+      .finally(() => this.#metadataReads.delete(metadataRead));
+    this.#metadataReads.add(metadataRead);
   }
 
-  #arrive(reservation: Reservation): void {
-    if (this.#arrived.push(reservation) === 1) this.#changes.wake();
+  #addReadyEvent(reservation: Reservation): void {
+    if (this.#readyEvents.push(reservation) === 1) this.#changes.wake();
   }
 }
 
-/** Whether two times of creation are those of one stream or consumer. Two that are unknown count as the same. */
-function isSame(one: string | undefined, other: string | undefined): boolean {
-  return one === other || Math.abs(new Date(one ?? "").getTime() - new Date(other ?? "").getTime()) < RESTART;
+/** Whether two creation times belong to the same stream or consumer. Two unknown times count as the same. */
+function isSameCreationTime(first: string | undefined, second: string | undefined): boolean {
+  return first === second ||
+    Math.abs(new Date(first ?? "").getTime() - new Date(second ?? "").getTime()) < CREATION_TIME_TOLERANCE;
 }

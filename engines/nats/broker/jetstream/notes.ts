@@ -1,5 +1,6 @@
 /**
- * What the `jetstream` broker must know about an event and cannot store with it: its attempts, and bytes that do not fit.
+ * Stores data about an event that the `jetstream` broker cannot store with the event itself: its attempt count, and the
+ * chunks of a message that is too large.
  *
  * @module
  */
@@ -13,66 +14,73 @@ import type { Nats } from "../../client/nats.ts";
 import { encodeStored, HEADERS, readStored } from "./stored_message.ts";
 import { isMissing, type JetStream, type Streams } from "./streams.ts";
 
-/** Header of a message that stands for a larger one: the name of its parts, and their number. */
-const PARTS = "Muon-Parts";
+/**
+ * The header of a placeholder for a message that is stored in chunks. Its value has the name of the chunks and their
+ * number.
+ */
+const CHUNKS_HEADER = "Muon-Parts";
 
 /**
- * The attempts of an event. The server counts every delivery, also one that no handler saw, and does not say whether the
- * last one had a result.
+ * The stored attempt count of an event. The server's own count is not enough: it includes deliveries that no handler
+ * saw, and does not show whether the last delivery had a result.
  */
 export interface Attempts {
-  /** The server's number of the delivery at which this was noted. */
+  /** The server's number of the delivery during which this record was written. */
   readonly delivery: number;
   /** How many deliveries have counted as attempts. */
   readonly counted: number;
-  /** Whether the last of them has no result. */
+  /** Whether the last counted attempt has no result yet. */
   readonly open: boolean;
 }
 
 /** Options of {@link Notes}. */
 export interface NotesOptions {
-  /** The connection. */
+  /** The NATS connection. */
   readonly nats: Nats;
-  /** JetStream on it. */
+  /** The JetStream clients of the connection. */
   readonly jetstream: JetStream;
-  /** Creates the stream of the notes. */
+  /** Creates the metadata stream, and writes to it. */
   readonly streams: Streams;
-  /** Logs if the notes cannot be used. */
+  /** Logs a warning if the metadata stream cannot be used. */
   readonly log: Logger;
 }
 
-/** Reads and writes the stream `muon_notes`, which has the last message of each subject. */
+/** Reads and writes event metadata in the stream `muon_notes`, which retains only the last message of each subject. */
 export class Notes {
   readonly #options: NotesOptions;
-  #failing = false;
-  #forbidden = false;
+  #isFailing = false;
+  #isForbidden = false;
 
   constructor(options: NotesOptions) {
     this.#options = options;
   }
 
-  /** Returns the attempts of an event, and the position of the note. `null`: none. `undefined`: it cannot be read. */
-  attempts(event: string): Promise<Attempts & { readonly note: number } | null | undefined> {
-    return this.#try(async () => {
-      const found = await this.#get(`attempts.${event}`);
+  /**
+   * Returns the stored attempt count of an event, with the record's stream position in `note`. Returns `null` if there
+   * is no record, and `undefined` if the record cannot be read.
+   */
+  attempts(eventKey: string): Promise<Attempts & { readonly note: number } | null | undefined> {
+    return this.#tolerateFailure(async () => {
+      const found = await this.#get(`attempts.${eventKey}`);
       return found && { ...JSON.parse(text(found.data)) as Attempts, note: found.seq };
     });
   }
 
-  /** Stores the attempts of an event. Returns the position of the note, or `undefined` if that has failed. */
-  noteAttempts(event: string, attempts: Attempts): Promise<number | undefined> {
-    return this.#try(() => this.#put(`attempts.${event}`, utf8(JSON.stringify(attempts))));
+  /** Stores the attempt count of an event. Returns the record's stream position, or `undefined` if the write has failed. */
+  noteAttempts(eventKey: string, attempts: Attempts): Promise<number | undefined> {
+    return this.#tolerateFailure(() => this.#put(`attempts.${eventKey}`, utf8(JSON.stringify(attempts))));
   }
 
-  /** Deletes a note. If that fails, it expires. */
-  forget(note: number): void {
+  /** Deletes the record at a stream position, in the background. If that fails, the record expires later. */
+  forget(position: number): void {
     const { manager, layout } = this.#options.jetstream;
-    manager.streams.deleteMessage(layout.notes.name, note, false).catch(() => {});
+    manager.streams.deleteMessage(layout.notes.name, position, false).catch(() => {});
   }
 
   /**
-   * Encodes a message for one of muon's own streams. If the server would not accept it, stores it in parts, and encodes a
-   * message that names them. `header`: added to either. `id`: a repeated call with the same id replaces its parts.
+   * Encodes a message for one of muon's internal streams. If the message is too large for the server, this stores it in
+   * chunks, and encodes a placeholder that names the chunks. `header` is added to the message or the placeholder. A
+   * repeated call with the same `id` replaces the earlier chunks.
    */
   async pack(
     topic: string,
@@ -84,36 +92,44 @@ export class Notes {
     } = {},
   ): Promise<Uint8Array> {
     const { nats } = this.#options;
-    const encode = (one: Message): Uint8Array =>
-      encodeStored(topic, { message: { ...one, header: { ...one.header, ...header } }, before });
-    const room = (nats.connection.info?.max_payload ?? Infinity) - HEADERS;
+    const encode = (content: Message): Uint8Array =>
+      encodeStored(topic, { message: { ...content, header: { ...content.header, ...header } }, before });
+    const maxPayloadBytes = (nats.connection.info?.max_payload ?? Infinity) - HEADERS;
     const payload = encode(message);
-    if (payload.length <= room) return payload;
-    const whole = encodeStored(topic, { message, before: 0 });
+    if (payload.length <= maxPayloadBytes) return payload;
+    const encodedMessage = encodeStored(topic, { message, before: 0 });
     const name = fnv1a64(utf8(id ?? nats.createInbox()));
-    const count = Math.ceil(whole.length / room);
+    const count = Math.ceil(encodedMessage.length / maxPayloadBytes);
     for (let i = 0; i < count; i++) {
-      await this.#put(`parts.${name}.${i}`, whole.subarray(i * room, (i + 1) * room));
+      await this.#put(
+        `parts.${name}.${i}`,
+        encodedMessage.subarray(i * maxPayloadBytes, (i + 1) * maxPayloadBytes),
+      );
     }
-    return encode({ id: name, header: { [PARTS]: `${name} ${count}` }, body: new Uint8Array(0) });
+    return encode({ id: name, header: { [CHUNKS_HEADER]: `${name} ${count}` }, body: new Uint8Array(0) });
   }
 
-  /** Whether a message stands for one that is stored in parts. */
+  /** Whether a message is a placeholder for a message that is stored in chunks. */
   isPacked(message: Message): boolean {
-    return partsOf(message) !== undefined;
+    return chunkReferenceOf(message) !== undefined;
   }
 
-  /** Returns the message that {@link pack} got, and the positions of its parts. If they have expired, the given one. */
+  /**
+   * Returns the original message that was passed to {@link pack}, and the stream positions of its chunks. If the chunks
+   * have expired, returns the given message unchanged.
+   */
   async unpack(message: Message): Promise<{ readonly message: Message; readonly notes: readonly number[] }> {
-    const { name, count = 0 } = partsOf(message) ?? {};
-    const parts = await Promise.all(Array.from({ length: count }, (_, i) => this.#get(`parts.${name}.${i}`)));
-    if (count === 0 || parts.includes(null)) return { message, notes: [] };
+    const { name, count = 0 } = chunkReferenceOf(message) ?? {};
+    const chunks = await Promise.all(
+      Array.from({ length: count }, (_, i) => this.#get(`parts.${name}.${i}`)),
+    );
+    if (count === 0 || chunks.includes(null)) return { message, notes: [] };
     const data = new Uint8Array(
-      await new Blob(parts.map((part) => part!.data as Uint8Array<ArrayBuffer>)).arrayBuffer(),
+      await new Blob(chunks.map((chunk) => chunk!.data as Uint8Array<ArrayBuffer>)).arrayBuffer(),
     );
     return {
       message: readStored({ subject: "", data, headers: undefined }, message.id).message,
-      notes: parts.map((part) => part!.seq),
+      notes: chunks.map((chunk) => chunk!.seq),
     };
   }
 
@@ -132,28 +148,33 @@ export class Notes {
     return streams.send(streams.layout.notes, { subject: name, data });
   }
 
-  /** Without notes on attempts, events are still delivered, and each delivery counts. */
-  async #try<T>(work: () => Promise<T>): Promise<T | undefined> {
-    if (this.#forbidden) return undefined;
+  /**
+   * Runs a read or write of an attempt record, and returns `undefined` if it fails. Without these records, events are
+   * still delivered, and every delivery counts as an attempt.
+   */
+  async #tolerateFailure<T>(work: () => Promise<T>): Promise<T | undefined> {
+    if (this.#isForbidden) return undefined;
     try {
       const result = await work();
-      this.#failing = false;
+      this.#isFailing = false;
       return result;
     } catch (error) {
-      this.#forbidden = /permissions violation/i.test(messageOf(error));
-      if (!this.#failing && this.#options.nats.connected) {
+      this.#isForbidden = /permissions violation/i.test(messageOf(error));
+      if (!this.#isFailing && this.#options.nats.connected) {
         this.#options.log.warn(
           `the stream ${this.#options.streams.layout.notes.name} cannot be used: an event that crashes the process may use up the attempts of others, and postponing an event uses up an attempt`,
           { error },
         );
       }
-      this.#failing = true;
+      this.#isFailing = true;
       return undefined;
     }
   }
 }
 
-function partsOf({ header }: Message): { readonly name: string; readonly count: number } | undefined {
-  const [, name, count] = /^(\w{1,64}) ([1-9])$/.exec(header[PARTS] ?? "") ?? [];
+function chunkReferenceOf(
+  { header }: Message,
+): { readonly name: string; readonly count: number } | undefined {
+  const [, name, count] = /^(\w{1,64}) ([1-9])$/.exec(header[CHUNKS_HEADER] ?? "") ?? [];
   return name === undefined ? undefined : { name, count: Number(count) };
 }

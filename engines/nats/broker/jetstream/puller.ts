@@ -1,5 +1,5 @@
 /**
- * Fetches messages from a consumer of JetStream.
+ * Pulls messages from a JetStream consumer.
  *
  * @module
  */
@@ -13,40 +13,44 @@ import { SETTLE } from "../../../../runtime/broker/member.ts";
 import { PullSizes } from "./limits.ts";
 import { NANOS } from "./streams.ts";
 
-/** A request is lost if the server has not ended it so long after its time, in ms. */
-const LOST = 3_000;
+/** A pull request counts as lost if the server has not ended it this long after its expiry, in ms. */
+const LOST_REQUEST_TIMEOUT = 3_000;
 
 /** Options of {@link Puller}. */
 export interface PullerOptions {
-  /** The connection. */
+  /** The NATS connection. */
   readonly nats: Nats;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
-  /** Returns the consumer, with its current limits. */
+  /** Returns the JetStream consumer's info, with its current limits. */
   readonly consumer: () => ConsumerInfo;
   /** Called with each message. */
   readonly receive: (message: Msg) => void;
-  /** How long a request waits on the server, in ms. */
+  /** How long a pull request waits on the server, in ms. */
   readonly expires: number;
-  /** Called when a request has ended. `doubt`: the consumer may be gone or have new limits, or the server is away. */
-  readonly ended: (doubt: boolean) => void;
+  /**
+   * Called when a pull request has ended. `needsCheck` is true if the consumer may have been deleted or have new
+   * limits, or if the server is unreachable.
+   */
+  readonly ended: (needsCheck: boolean) => void;
 }
 
 /**
- * Requests messages from a consumer. The server sends no more than were requested, so that messages which this process
- * has no time for go to others. The package's own consumers hold messages in advance.
+ * Requests messages from a JetStream consumer. The server sends no more than were requested, so messages that this
+ * process has no capacity for go to other processes. The package's own consumers are not used, because they prefetch
+ * messages.
  */
 export class Puller {
   readonly #options: PullerOptions;
   readonly #inbox: string;
   readonly #subject: string;
   readonly #subscription: Subscription;
-  readonly #forget: readonly (() => void)[];
-  readonly #sizes = new PullSizes();
-  /** Number of messages that were requested and have not arrived. */
-  #requested = 0;
-  #timer: Timer | undefined;
-  #stopped = false;
+  readonly #listenerRemovers: readonly (() => void)[];
+  readonly #sizeEstimator = new PullSizes();
+  /** The number of messages that were requested and have not arrived yet. */
+  #outstandingCount = 0;
+  #lostRequestTimer: Timer | undefined;
+  #isStopped = false;
 
   constructor(options: PullerOptions) {
     const { nats } = options;
@@ -60,68 +64,84 @@ export class Puller {
         else this.#receive(message);
       },
     });
-    this.#forget = [nats.onReconnect(() => this.#lost()), nats.onDisconnect(() => this.#lost())];
+    this.#listenerRemovers = [
+      nats.onReconnect(() => this.#onRequestLost()),
+      nats.onDisconnect(() => this.#onRequestLost()),
+    ];
   }
 
   /**
-   * Requests messages until `wanted` are on their way, or as many as the limits allow. Does nothing if more than half of
-   * them are: one request for many is cheaper.
+   * Requests messages until `wanted` are outstanding, or as many as the limits allow. Does nothing if more than half of
+   * that number are still outstanding, because one request for many messages is cheaper than many small requests.
    */
   request(wanted: number): void {
     const { max_batch, max_expires } = this.#options.consumer().config;
-    const count = Math.min(wanted, this.#sizes.count, max_batch || Infinity);
-    if (this.#requested > count / 2 || this.#stopped) return;
+    const count = Math.min(wanted, this.#sizeEstimator.count, max_batch || Infinity);
+    if (this.#outstandingCount > count / 2 || this.#isStopped) return;
     const { nats: { connection }, clock } = this.#options;
     const expires = Math.min(this.#options.expires, (max_expires || Infinity) / NANOS);
-    const batch = count - this.#requested;
-    this.#requested = count;
+    const batch = count - this.#outstandingCount;
+    this.#outstandingCount = count;
     connection.publish(this.#subject, utf8(JSON.stringify({ batch, expires: Math.floor(expires) * NANOS })), {
       reply: this.#inbox,
     });
-    this.#timer?.cancel();
-    this.#timer = clock.after(expires + LOST, () => this.#requested > 0 && this.#lost());
+    this.#lostRequestTimer?.cancel();
+    this.#lostRequestTimer = clock.after(
+      expires + LOST_REQUEST_TIMEOUT,
+      () => this.#outstandingCount > 0 && this.#onRequestLost(),
+    );
   }
 
-  /** Ends the requests. Messages that the server has already sent still arrive. */
+  /** Ends the pull requests. Messages that the server has already sent still arrive. */
   async stop(): Promise<void> {
-    this.#stopped = true;
-    for (const forget of this.#forget) forget();
-    this.#timer?.cancel();
+    this.#isStopped = true;
+    for (const removeListener of this.#listenerRemovers) removeListener();
+    this.#lostRequestTimer?.cancel();
     const { nats, clock } = this.#options;
     if (!nats.connected) return this.#subscription.unsubscribe();
     await Promise.race([
-      this.#settle().finally(() => this.#subscription.drain()).catch(() => {}),
-      sleep(clock, LOST, { background: true }),
+      this.#waitUntilQuiet().finally(() => this.#subscription.drain()).catch(() => {}),
+      sleep(clock, LOST_REQUEST_TIMEOUT, { background: true }),
     ]);
   }
 
-  /** NATS 2.9 counts a delivery that meets the end of a subscription. So wait until the request is filled, or nothing comes. */
-  async #settle(): Promise<void> {
+  /**
+   * Waits until the pull request is filled or no more messages arrive. This is needed before unsubscribing, because
+   * NATS 2.9 counts a delivery even if it is sent just as the subscription ends.
+   */
+  async #waitUntilQuiet(): Promise<void> {
     const { nats, clock } = this.#options;
-    const until = clock.now() + SETTLE.most;
-    for (let before = 0; this.#requested > 0 && this.#requested !== before && clock.now() < until;) {
-      before = this.#requested;
+    const deadline = clock.now() + SETTLE.most;
+    for (
+      let previousCount = 0;
+      this.#outstandingCount > 0 && this.#outstandingCount !== previousCount && clock.now() < deadline;
+    ) {
+      previousCount = this.#outstandingCount;
       await nats.connection.flush();
-      if (this.#requested > 0) await sleep(clock, SETTLE.quiet);
+      if (this.#outstandingCount > 0) await sleep(clock, SETTLE.quiet);
     }
   }
 
   #receive(message: Msg): void {
-    // A status has no body. Headers are read only then, as that takes time.
+    // Read the headers only if the body is empty, because parsing them takes time and a status message never has a
+    // body.
     const status = message.data.length === 0 ? message.headers : undefined;
     if (status === undefined || status.code === 0) {
-      this.#requested = Math.max(0, this.#requested - 1);
-      this.#sizes.note(message.data.length);
+      this.#outstandingCount = Math.max(0, this.#outstandingCount - 1);
+      this.#sizeEstimator.note(message.data.length);
       return this.#options.receive(message);
     }
-    const left = Number(status.get("Nats-Pending-Messages"));
-    this.#requested = left > 0 ? Math.max(0, this.#requested - left) : 0;
-    // 408: the request has expired. After any other status, the same request may be refused again at once.
+    const undeliveredCount = Number(status.get("Nats-Pending-Messages"));
+    this.#outstandingCount = undeliveredCount > 0
+      ? Math.max(0, this.#outstandingCount - undeliveredCount)
+      : 0;
+    // Status 408 means that the request has simply expired. Any other status calls for a check, because the same
+    // request may be refused again immediately.
     this.#options.ended(status.code !== 408);
   }
 
-  #lost(): void {
-    this.#requested = 0;
+  #onRequestLost(): void {
+    this.#outstandingCount = 0;
     this.#options.ended(true);
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Queues on the server. Each has two consumers: one of its topic's stream, and one for events that are delivered again.
+ * Manages queues on the server. Each queue has two JetStream consumers: one on its topic's stream, and one on the
+ * stream of redelivered events.
  *
  * @module
  */
@@ -10,23 +11,24 @@ import { addWithinLimits } from "./limits.ts";
 import { startOf } from "./read.ts";
 import { isMissing, type JetStream, nameOf, NANOS, textOfName } from "./streams.ts";
 
-/** A subscription without a queue is deleted after so long without its process, in ms. */
-const NAMELESS = 300_000;
-/** Maximum number of events of a queue that are being handled or wait for another delivery. */
-const UNFINISHED = 100_000;
+/** The server deletes a subscription without a queue after its process has been gone for this long, in ms. */
+const TEMPORARY_CONSUMER_TTL = 300_000;
+/** The maximum number of a queue's events that are being handled or are waiting for redelivery. */
+const MAX_ACK_PENDING = 100_000;
 
-/** A queue's place on the server. */
+/** The stream and the JetStream consumer that represent a queue on the server. */
 export interface Place {
   /** Name of the topic's stream. */
   readonly stream: string;
-  /** Name of the queue's consumer in there. */
+  /** Name of the queue's consumer on that stream. */
   readonly name: string;
 }
 
 /**
- * Returns the place of a queue. A stream that somebody else created may have several topics.
+ * Returns the stream and consumer name of a queue. The consumer name includes the subject if muon did not create the
+ * stream, because such a stream may have several topics.
  *
- * @param of `isExact`: whether the consumer has exactly the queue's name, as on an external topic.
+ * @param options `isExact` is whether the consumer has exactly the queue's name, as on an external topic.
  */
 export function placeOf(
   stream: string,
@@ -44,87 +46,100 @@ export function placeOf(
 export interface ConsumersOptions extends Place {
   /** The topic. */
   readonly topic: string;
-  /** Whether the queue stays without members. */
+  /** Whether the queue continues to exist while it has no subscribers. */
   readonly durable: boolean;
-  /** Where it begins if it is new. */
+  /** Where the queue begins if it is new. */
   readonly from: ReadFrom;
-  /** How long an event stays with a member, in ms. `set`: change it in an existing queue, too. */
+  /**
+   * The lease: `ms` is how long an event stays reserved for a subscriber, and `set` is whether to apply that value to
+   * an existing queue too.
+   */
   readonly lease: { readonly ms: number; readonly set: boolean };
-  /** Throws if the queue cannot continue a consumer that exists. Nothing has been changed then. */
+  /**
+   * Throws if an existing JetStream consumer is not suitable for the queue. It is called before that consumer is
+   * changed.
+   */
   readonly check: (found: ConsumerInfo) => void;
 }
 
-/** The consumers of a queue. */
+/** The two JetStream consumers of a queue. */
 export interface Consumers {
-  /** The consumer of the topic's stream. */
+  /** The consumer on the topic's stream. */
   readonly info: ConsumerInfo;
-  /** Whether that consumer is new. */
+  /** Whether the consumer on the topic's stream has just been created. */
   readonly added: boolean;
-  /** The consumer of the events that are delivered again. */
+  /** The consumer on the stream of redelivered events. */
   readonly copies: ConsumerInfo;
 }
 
-/** The latest {@link addConsumers} of each queue on a connection. */
-const adding = new WeakMap<JetStream, Map<string, Promise<unknown>>>();
+/** The latest call of {@link addConsumers} for each queue, by connection. The next call for the same queue waits for it. */
+const latestAddCalls = new WeakMap<JetStream, Map<string, Promise<unknown>>>();
 
 /**
- * Adds what is missing of a queue's consumers. The members of a queue take turns, so that the second finds the consumer
- * of the first. Otherwise, NATS 2.9 would change its subject.
+ * Creates a queue's JetStream consumers if they are missing. Calls for the same queue run one after the other, so that
+ * the second call finds the consumer of the first. Otherwise, NATS 2.9 would change that consumer's subject.
  */
 export function addConsumers(jetstream: JetStream, options: ConsumersOptions): Promise<Consumers> {
-  const queues = adding.get(jetstream) ?? new Map<string, Promise<unknown>>();
-  adding.set(jetstream, queues);
+  const callsByQueue = latestAddCalls.get(jetstream) ?? new Map<string, Promise<unknown>>();
+  latestAddCalls.set(jetstream, callsByQueue);
   const key = `${options.stream} ${options.name}`;
-  const added = Promise.resolve(queues.get(key)).then(() => addInTurn(jetstream, options));
-  const turn: Promise<unknown> = added.catch(() => {}).then(() =>
-    queues.get(key) === turn && queues.delete(key)
+  const added = Promise.resolve(callsByQueue.get(key)).then(() => addMissingConsumers(jetstream, options));
+  const thisCall: Promise<unknown> = added.catch(() => {}).then(() =>
+    callsByQueue.get(key) === thisCall && callsByQueue.delete(key)
   );
-  queues.set(key, turn);
+  callsByQueue.set(key, thisCall);
   return added;
 }
 
-async function addInTurn(
+async function addMissingConsumers(
   { manager: { consumers }, layout: { prefix, redelivery } }: JetStream,
   { stream, name, topic, durable, from, lease, check }: ConsumersOptions,
 ): Promise<Consumers> {
   const ack_wait = Math.round(lease.ms) * NANOS;
   const existing = await consumers.info(stream, name).catch(nullIfMissing);
   if (existing !== null) check(existing);
-  const add = async (
+  const ensureConsumer = async (
     stream: string,
     config: Partial<ConsumerConfig> & { readonly name: string },
-    known: ConsumerInfo | null = null,
+    knownInfo: ConsumerInfo | null = null,
   ): Promise<Omit<Consumers, "copies">> => {
-    const found = known ?? await consumers.info(stream, config.name).catch(nullIfMissing);
+    const found = knownInfo ?? await consumers.info(stream, config.name).catch(nullIfMissing);
     if (found !== null) {
-      const stays = !lease.set || found.config.ack_wait === ack_wait;
+      const keepsLease = !lease.set || found.config.ack_wait === ack_wait;
       return {
-        info: stays ? found : await consumers.update(stream, config.name, { ack_wait }),
+        info: keepsLease ? found : await consumers.update(stream, config.name, { ack_wait }),
         added: false,
       };
     }
     const info = await addWithinLimits(consumers, stream, {
       ...config,
-      ...(durable ? { durable_name: config.name } : { inactive_threshold: NAMELESS * NANOS }),
+      ...(durable ? { durable_name: config.name } : { inactive_threshold: TEMPORARY_CONSUMER_TTL * NANOS }),
       ack_policy: "explicit",
       ack_wait,
       max_deliver: -1,
-      max_ack_pending: UNFINISHED,
+      max_ack_pending: MAX_ACK_PENDING,
     });
     return { info, added: true };
   };
-  const { info: copies } = await add(redelivery.name, {
+  const { info: redeliveryConsumer } = await ensureConsumer(redelivery.name, {
     name: `${stream}+${name}`,
     filter_subject: `${redelivery.prefix}${stream}.${name}`,
     deliver_policy: "all",
   });
-  const own = await add(stream, { name, filter_subject: prefix + topic, ...startOf(from) }, existing);
-  // Another process may have created it meanwhile.
-  if (existing === null && !own.added) check(own.info);
-  return { ...own, copies };
+  const topicConsumer = await ensureConsumer(stream, {
+    name,
+    filter_subject: prefix + topic,
+    ...startOf(from),
+  }, existing);
+  // Check a consumer that another process has created in the meantime.
+  if (existing === null && !topicConsumer.added) check(topicConsumer.info);
+  return { ...topicConsumer, copies: redeliveryConsumer };
 }
 
-/** Whether a consumer delivers other subjects than a topic's. Another program may have created it under a queue's name. */
+/**
+ * Whether a JetStream consumer delivers subjects other than the topic's subject. Another program may have created such
+ * a consumer under a queue's name.
+ */
 export function hasOtherSubjects(
   { config }: ConsumerInfo,
   stream: StreamInfo | undefined,
@@ -136,7 +151,7 @@ export function hasOtherSubjects(
   return subjects?.some((other) => other !== subject) ?? false;
 }
 
-/** Deletes a queue's consumers, and what waits for another delivery. */
+/** Deletes a queue's JetStream consumers, and its events that are waiting for redelivery. */
 export async function deleteConsumers(
   { manager, layout: { redelivery } }: JetStream,
   { stream, name }: Place,
@@ -148,46 +163,59 @@ export async function deleteConsumers(
   );
 }
 
-/** Returns when the oldest event that a consumer has not handled was stored, in ms since the epoch. */
+/** Returns when a consumer's oldest unhandled event was stored, in ms since the epoch. */
 export async function oldestOf({ manager }: JetStream, info: ConsumerInfo): Promise<number | undefined> {
   const { stream_name, config, num_pending, num_ack_pending, ack_floor, delivered } = info;
   if (num_pending + num_ack_pending === 0) return undefined;
-  // Until the first acknowledgement, NATS 2.9 reports a floor of 0, also for a queue that has begun later.
+  // Compute the acknowledgement floor if it is 0. NATS 2.9 reports 0 until the first acknowledgement, even for a queue
+  // that began later in the stream.
   const floor = ack_floor.stream_seq || Math.max(0, delivered.stream_seq - delivered.consumer_seq);
   const seq = (num_ack_pending > 0 ? floor : delivered.stream_seq) + 1;
   const next = { seq, next_by_subj: config.filter_subject ?? ">" };
   return (await manager.streams.getMessage(stream_name, next).catch(nullIfMissing))?.time.getTime();
 }
 
-/** Returns the queues with a name. Each member has one request open at the second consumer. */
+/**
+ * Returns the state of all named queues. Subscribers are counted by their open pull requests: each has exactly one at
+ * the queue's redelivery consumer.
+ */
 export async function queuesOf(jetstream: JetStream): Promise<QueueState[]> {
   const { manager: { consumers }, layout: { prefix, redelivery, isExternal } } = jetstream;
-  const all = await Array.fromAsync(consumers.list(redelivery.name)).catch(nullIfMissing) ?? [];
-  const states = await Promise.all(all.map(async (again): Promise<QueueState[]> => {
-    const [stream, name] = again.config.filter_subject?.slice(redelivery.prefix.length).split(".") ?? [];
-    if (!again.config.durable_name || name === undefined) return [];
-    const info = await consumers.info(stream!, name).catch(nullIfMissing);
-    if (info === null) return [];
-    const subject = isExternal
-      ? await subjectOf(jetstream, info)
-      : info.config.filter_subject ?? textOfName(stream!);
-    // The queue of an external topic is in no namespace.
-    if (!subject.startsWith(prefix)) return [];
-    const times = await Promise.all(
-      [info, again].map(async (one) => await oldestOf(jetstream, one) ?? Infinity),
-    );
-    return [{
-      topic: subject.slice(prefix.length),
-      queue: isExternal ? name : textOfName(name.split("+")[0]!),
-      members: again.num_waiting,
-      waiting: info.num_pending + info.num_ack_pending + again.num_pending + again.num_ack_pending,
-      oldest: times.some(Number.isFinite) ? Math.min(...times) : undefined,
-    }];
-  }));
+  const redeliveryConsumers = await Array.fromAsync(consumers.list(redelivery.name)).catch(nullIfMissing) ??
+    [];
+  const states = await Promise.all(
+    redeliveryConsumers.map(async (redeliveryConsumer): Promise<QueueState[]> => {
+      const [stream, name] =
+        redeliveryConsumer.config.filter_subject?.slice(redelivery.prefix.length).split(".") ?? [];
+      if (!redeliveryConsumer.config.durable_name || name === undefined) return [];
+      const info = await consumers.info(stream!, name).catch(nullIfMissing);
+      if (info === null) return [];
+      const subject = isExternal
+        ? await subjectOf(jetstream, info)
+        : info.config.filter_subject ?? textOfName(stream!);
+      // Skip the queues of other namespaces. For external topics the prefix is empty, because their queues are in no
+      // namespace.
+      if (!subject.startsWith(prefix)) return [];
+      const oldestTimes = await Promise.all(
+        [info, redeliveryConsumer].map(async (consumer) => await oldestOf(jetstream, consumer) ?? Infinity),
+      );
+      return [{
+        topic: subject.slice(prefix.length),
+        queue: isExternal ? name : textOfName(name.split("+")[0]!),
+        members: redeliveryConsumer.num_waiting,
+        waiting: info.num_pending + info.num_ack_pending + redeliveryConsumer.num_pending +
+          redeliveryConsumer.num_ack_pending,
+        oldest: oldestTimes.some(Number.isFinite) ? Math.min(...oldestTimes) : undefined,
+      }];
+    }),
+  );
   return states.flat();
 }
 
-/** Another program may have created a consumer without a filter. muon joins it only if it has a single subject. */
+/**
+ * Returns the subject that a JetStream consumer delivers. If another program has created the consumer without a filter,
+ * this is the stream's subject: muon joins such a consumer only if it has a single subject.
+ */
 async function subjectOf({ manager }: JetStream, { config, stream_name }: ConsumerInfo): Promise<string> {
   return config.filter_subject || config.filter_subjects?.[0] ||
     (await manager.streams.info(stream_name)).config.subjects?.[0] || "";

@@ -11,12 +11,12 @@ import type { Nats } from "../../client/nats.ts";
 import { PULL_BYTES } from "./limits.ts";
 import { type JetStream, NANOS } from "./streams.ts";
 
-/** How many messages the package requests together with a number of bytes. */
-const PACKAGE_BATCH = 100;
-/** After how long the server deletes the consumer of a reader that is gone, in ms. */
-const ABANDONED = 300_000;
+/** How many messages the package requests at a time when it is given a limit in bytes. */
+const PACKAGE_BATCH_SIZE = 100;
+/** How long after a reader has disappeared the server deletes its consumer, in ms. */
+const ABANDONED_READER_TTL = 300_000;
 
-/** Returns the messages of a stream, oldest first. `subject`: only those with this subject. */
+/** Yields the messages of a stream, oldest first. With `subject`, it yields only the messages that have that subject. */
 export async function* readStream(
   { nats, api, jetstream }: {
     readonly nats: Nats;
@@ -26,7 +26,7 @@ export async function* readStream(
   stream: string,
   { from = "first", follow = false, signal, subject }: ReadOptions & { readonly subject?: string },
 ): AsyncGenerator<JsMsg, void> {
-  const consumer = await addReader(jetstream, stream, { from, subject }).catch((error) => {
+  const consumer = await addReaderConsumer(jetstream, stream, { from, subject }).catch((error) => {
     throw api.explain(`read the stream "${stream}"`, error);
   });
   let messages: ConsumerMessages | undefined;
@@ -34,7 +34,7 @@ export async function* readStream(
   try {
     const { num_pending, config } = await consumer.info(true);
     if (signal?.aborted || (num_pending === 0 && !follow)) return;
-    messages = await consumer.consume(readAhead(config, nats));
+    messages = await consumer.consume(prefetchOptionsOf(config, nats));
     signal?.addEventListener("abort", stop, { once: true });
     for await (const message of messages) {
       if (signal?.aborted) return;
@@ -44,11 +44,11 @@ export async function* readStream(
   } finally {
     signal?.removeEventListener("abort", stop);
     await messages?.close();
-    await consumer.delete().catch(() => {}); // The server deletes it after a while.
+    await consumer.delete().catch(() => {}); // If this fails, the server deletes the consumer after a while.
   }
 }
 
-async function addReader(
+async function addReaderConsumer(
   { client, manager }: JetStream,
   stream: string,
   { from, subject }: { readonly from: ReadFrom; readonly subject: string | undefined },
@@ -57,26 +57,29 @@ async function addReader(
   return await client.consumers.get(stream, {
     ...startOf(from),
     ...(subject === undefined ? {} : { filter_subjects: subject }),
-    inactive_threshold: Math.min(ABANDONED, (consumer_limits?.inactive_threshold || Infinity) / NANOS),
+    inactive_threshold: Math.min(
+      ABANDONED_READER_TTL,
+      (consumer_limits?.inactive_threshold || Infinity) / NANOS,
+    ),
   });
 }
 
-/** Returns how much to fetch in advance. The package takes a number of bytes or of messages, but not both. */
-function readAhead({ max_batch }: ConsumerConfig, nats: Nats): ConsumeOptions {
-  const largest = nats.connection.info?.max_payload ?? PULL_BYTES;
-  if (!max_batch || max_batch >= PACKAGE_BATCH) return { max_bytes: PULL_BYTES + largest };
-  return { max_messages: Math.min(max_batch, Math.ceil(PULL_BYTES / largest)) };
+/** Returns the options that limit prefetching. The package accepts a limit in bytes or in messages, but not both. */
+function prefetchOptionsOf({ max_batch }: ConsumerConfig, nats: Nats): ConsumeOptions {
+  const maxPayloadBytes = nats.connection.info?.max_payload ?? PULL_BYTES;
+  if (!max_batch || max_batch >= PACKAGE_BATCH_SIZE) return { max_bytes: PULL_BYTES + maxPayloadBytes };
+  return { max_messages: Math.min(max_batch, Math.ceil(PULL_BYTES / maxPayloadBytes)) };
 }
 
 /**
- * Returns when a message was stored, in ms since the epoch. The package's own `time` comes from a float, and may be
- * rounded up: reading from that time would skip the message.
+ * Returns when a message was stored, in ms since the epoch. The package's own `time` is not used, because it comes from
+ * a float and may be rounded up: reading from that time would skip the message.
  */
 export function timeOf({ timestampNanos }: Pick<JsMsg, "timestampNanos">): number {
   return Number(timestampNanos / 1_000_000n);
 }
 
-/** Where a consumer starts. */
+/** Returns the consumer settings that make a JetStream consumer start at `from`. */
 export function startOf(
   from: ReadFrom = "new",
 ): Pick<ConsumerConfig, "deliver_policy" | "opt_start_seq" | "opt_start_time"> {

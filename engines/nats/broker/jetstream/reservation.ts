@@ -1,5 +1,5 @@
 /**
- * An event that JetStream has delivered, until it has a result.
+ * Represents an event from the time when JetStream delivers it until its handler has a result.
  *
  * @module
  */
@@ -18,38 +18,41 @@ import { readStored, readStoredExternal } from "./stored_message.ts";
 import { isRefusal, NANOS, type Streams } from "./streams.ts";
 
 /**
- * Delay before another subscriber gets an event whose handler was interrupted, in ms. When services are replaced, members
- * of a queue often leave one after the other.
+ * The delay before another subscriber gets an event whose handler was interrupted, in ms. The delay helps during a
+ * deploy, when the subscribers of a queue often stop one after the other.
  */
-const HANDOVER = 100;
+const HANDOVER_DELAY = 100;
 
 const ACK = utf8("+ACK");
-const WORKING = utf8("+WPI");
-const TERMINATE = utf8("+TERM");
+const IN_PROGRESS_ACK = utf8("+WPI");
+const TERMINATE_ACK = utf8("+TERM");
 
-/** The consumers that events come from. */
+/** The queue that events are delivered from, and the stores that are needed to settle them. */
 export interface Source extends Place {
   /** The topic or pattern. */
   readonly topic: string;
   /** Name of the queue. */
   readonly queue: string | undefined;
-  /** The connection. */
+  /** The NATS connection. */
   readonly nats: Nats;
-  /** Stores events that are delivered again. */
+  /** Writes to the stream of redelivered events. */
   readonly streams: Streams;
-  /** Stores attempts. */
+  /** Stores the attempt counts of events. */
   readonly notes: Notes;
   /** Stores dead letters. */
   readonly letters: JetStreamLetters;
-  /** Set when the consumers were created anew. A response would then apply to another event with the same position. */
+  /**
+   * Set when the JetStream consumers have been created again. No more acknowledgements are sent then, because they
+   * would apply to a different event with the same position.
+   */
   gone: boolean;
 }
 
-/** A delivery of JetStream. */
+/** One delivery of an event by JetStream. */
 export class Reservation implements Reserved {
   readonly topic: string;
   readonly position: string;
-  /** Its position in the topic's stream. `undefined`: it is a copy that is delivered again. */
+  /** The event's position in the topic's stream, or `undefined` if the event is a copy from the redelivery stream. */
   readonly sequence: number | undefined;
   message: Message;
   attempt: number;
@@ -58,78 +61,80 @@ export class Reservation implements Reserved {
   readonly #raw: Msg;
   readonly #source: Source;
   /** The server's number of this delivery. */
-  readonly #delivery: number;
-  /** Positions of its notes. */
-  #parts: readonly number[] | undefined;
-  #note: number | undefined;
-  #counted = true;
+  readonly #deliveryNumber: number;
+  /** The positions of the event's chunks in the metadata stream. */
+  #chunkPositions: readonly number[] | undefined;
+  #attemptRecordPosition: number | undefined;
+  #isAttemptCounted = true;
 
   constructor(raw: Msg, source: Source) {
-    // `$JS.ACK.<stream>.<consumer>.<delivery>.<position>.<number>.<time>…`, from newer servers with domain and account
-    // before the stream.
-    const parts = raw.reply!.split(".");
-    const at = parts.length > 9 ? 4 : 2;
+    // The reply subject is `$JS.ACK.<stream>.<consumer>.<delivery>.<position>.<number>.<time>…`. Newer servers insert
+    // the domain and the account before the stream.
+    const tokens = raw.reply!.split(".");
+    const streamTokenIndex = tokens.length > 9 ? 4 : 2;
     this.#raw = raw;
     this.#source = source;
-    this.#delivery = this.attempt = Number(parts[at + 2]);
-    this.position = `${parts[at + 3]}-${parts[at + 5]}`;
+    this.#deliveryNumber = this.attempt = Number(tokens[streamTokenIndex + 2]);
+    this.position = `${tokens[streamTokenIndex + 3]}-${tokens[streamTokenIndex + 5]}`;
     const { prefix, redelivery, isExternal } = source.streams.layout;
-    const isCopy = parts[at] === redelivery.name;
-    this.sequence = isCopy ? undefined : Number(parts[at + 3]);
+    const isCopy = tokens[streamTokenIndex] === redelivery.name;
+    this.sequence = isCopy ? undefined : Number(tokens[streamTokenIndex + 3]);
     this.topic = isCopy ? source.topic : raw.subject.slice(prefix.length);
-    const id = `${source.stream}:${parts[at + 3]}`;
+    const id = `${source.stream}:${tokens[streamTokenIndex + 3]}`;
     try {
-      const { message, before } = (isExternal && !isCopy ? readStoredExternal : readStored)(
-        raw,
-        id,
-        parts[at + 5]!,
-      );
+      const { message, before: earlierDeliveries } =
+        (isExternal && !isCopy ? readStoredExternal : readStored)(
+          raw,
+          id,
+          tokens[streamTokenIndex + 5]!,
+        );
       this.message = message;
       if (isCopy && isPattern(source.topic)) this.topic = message.header["Micro-Topic"]!;
-      this.attempt += before;
+      this.attempt += earlierDeliveries;
     } catch (error) {
       this.message = { id, header: { "Content-Type": "application/octet-stream" }, body: raw.data };
       this.unreadable = messageOf(error);
     }
   }
 
-  /** Whether it can be handled without {@link complete}. */
+  /** Whether the event can be handled without first loading its metadata with {@link complete}. */
   get isComplete(): boolean {
-    return this.#delivery === 1 &&
+    return this.#deliveryNumber === 1 &&
       (this.sequence !== undefined || !this.#source.notes.isPacked(this.message));
   }
 
-  /** Reads what the notes say about it. */
+  /** Loads the event's stored metadata: its chunks, and its attempt count. */
   async complete(): Promise<void> {
-    const { notes } = this.#source;
+    const { notes: metadataStore } = this.#source;
     if (this.sequence === undefined) {
-      ({ message: this.message, notes: this.#parts } = await notes.unpack(this.message));
+      ({ message: this.message, notes: this.#chunkPositions } = await metadataStore.unpack(this.message));
     }
-    if (this.#delivery === 1) return;
-    const found = await notes.attempts(this.#name);
-    if (found === undefined) return;
-    const last = found !== null && found.delivery < this.#delivery ? found : undefined;
-    this.#note = last?.note;
-    if (last?.open) this.attempt = last.counted + 1;
+    if (this.#deliveryNumber === 1) return;
+    const record = await metadataStore.attempts(this.#eventKey);
+    if (record === undefined) return;
+    const lastRecord = record !== null && record.delivery < this.#deliveryNumber ? record : undefined;
+    this.#attemptRecordPosition = lastRecord?.note;
+    if (lastRecord?.open) this.attempt = lastRecord.counted + 1;
     else {
-      const since = this.#delivery - (last?.delivery ?? 0);
-      const counted = last?.counted ?? this.attempt - since;
-      // If no note can be written, each delivery counts.
-      this.attempt = counted + since;
-      // Only the first of these deliveries can reach a handler without a note. The others were cut short by crashes.
-      if (since === 1 || !await this.#noteAttempts(counted + 1, true)) return;
-      this.attempt = counted + 2;
+      const deliveriesSinceRecord = this.#deliveryNumber - (lastRecord?.delivery ?? 0);
+      const countedAttempts = lastRecord?.counted ?? this.attempt - deliveriesSinceRecord;
+      // Start with a count of every delivery. That count stays if no attempt record can be written.
+      this.attempt = countedAttempts + deliveriesSinceRecord;
+      // Count only the first of the deliveries since the last record, because only that delivery can reach a handler
+      // without writing a record. Crashes interrupted the others before their handler began.
+      if (deliveriesSinceRecord === 1 || !await this.#recordAttempts(countedAttempts + 1, true)) return;
+      this.attempt = countedAttempts + 2;
     }
-    this.#counted = false;
+    this.#isAttemptCounted = false;
     this.begin = async () => {
-      await this.#noteAttempts(this.attempt, true);
-      this.#counted = true;
+      await this.#recordAttempts(this.attempt, true);
+      this.#isAttemptCounted = true;
     };
   }
 
-  /** Tells the server that it is still being handled. */
+  /** Notifies the server that the event is still being handled. */
   renew(): void {
-    this.#respond(WORKING);
+    this.#respond(IN_PROGRESS_ACK);
   }
 
   done(): void {
@@ -137,22 +142,23 @@ export class Reservation implements Reserved {
   }
 
   async retry(delay: number): Promise<void> {
-    await this.#noteAttempts(this.attempt, false);
-    this.#respond(again(delay));
+    await this.#recordAttempts(this.attempt, false);
+    this.#respond(encodeNak(delay));
   }
 
   async postpone(delay: number): Promise<void> {
-    await this.#noteAttempts(this.attempt - 1, false);
-    this.#respond(again(delay));
+    await this.#recordAttempts(this.attempt - 1, false);
+    this.#respond(encodeNak(delay));
   }
 
   async release({ begun }: { readonly begun: boolean }): Promise<void> {
-    if (!this.#counted) return this.#respond(again(HANDOVER));
-    if (begun) return await this.retry(HANDOVER);
-    // The server has counted this delivery. Without a handler it is none, so the event begins anew.
-    const { stream, name, streams, notes } = this.#source;
+    if (!this.#isAttemptCounted) return this.#respond(encodeNak(HANDOVER_DELAY));
+    if (begun) return await this.retry(HANDOVER_DELAY);
+    // The server has counted this delivery, but no handler has begun, so it must not count as an attempt. Store a copy
+    // of the event in the redelivery stream, where the server's count starts again.
+    const { stream, name, streams, notes: metadataStore } = this.#source;
     try {
-      const data = await notes.pack(this.topic, this.message, { before: this.attempt - 1 });
+      const data = await metadataStore.pack(this.topic, this.message, { before: this.attempt - 1 });
       await streams.send(streams.layout.redelivery, {
         subject: `${stream}.${name}`,
         data,
@@ -160,53 +166,56 @@ export class Reservation implements Reserved {
       });
     } catch (error) {
       if (!isRefusal(error)) throw error;
-      return await this.postpone(HANDOVER);
+      return await this.postpone(HANDOVER_DELAY);
     }
     this.#finish(ACK);
   }
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
-    const { queue, stream, name, letters } = this.#source;
-    const letter = { topic: this.topic, queue, message: this.message, attempts, reason };
-    await letters.add(letter, { stream, consumer: name, id: this.#raw.reply! });
-    this.#finish(TERMINATE);
+    const { queue, stream, name, letters: deadLetters } = this.#source;
+    const deadLetter = { topic: this.topic, queue, message: this.message, attempts, reason };
+    await deadLetters.add(deadLetter, { stream, consumer: name, id: this.#raw.reply! });
+    this.#finish(TERMINATE_ACK);
   }
 
-  get #name(): string {
+  get #eventKey(): string {
     return `${this.#source.stream}.${this.#source.name}.${this.position}`;
   }
 
-  async #noteAttempts(counted: number, open: boolean): Promise<boolean> {
-    this.#mustBeConnected();
-    const note = await this.#source.notes.noteAttempts(this.#name, {
-      delivery: this.#delivery,
-      counted,
-      open,
+  async #recordAttempts(countedAttempts: number, isUnfinished: boolean): Promise<boolean> {
+    this.#assertConnected();
+    const recordPosition = await this.#source.notes.noteAttempts(this.#eventKey, {
+      delivery: this.#deliveryNumber,
+      counted: countedAttempts,
+      open: isUnfinished,
     });
-    this.#note = note ?? this.#note;
-    return note !== undefined;
+    this.#attemptRecordPosition = recordPosition ?? this.#attemptRecordPosition;
+    return recordPosition !== undefined;
   }
 
   #finish(response: Uint8Array): void {
-    const { notes } = this.#source;
+    const { notes: metadataStore } = this.#source;
     this.#respond(response);
-    if (this.#note !== undefined) notes.forget(this.#note);
-    this.#parts?.forEach((part) => notes.forget(part));
+    if (this.#attemptRecordPosition !== undefined) metadataStore.forget(this.#attemptRecordPosition);
+    this.#chunkPositions?.forEach((position) => metadataStore.forget(position));
   }
 
   #respond(response: Uint8Array): void {
-    this.#mustBeConnected();
+    this.#assertConnected();
     if (!this.#source.gone) this.#raw.respond(response);
   }
 
-  /** The client drops what it cannot send. The error makes the caller repeat it. */
-  #mustBeConnected(): void {
+  /**
+   * Throws if the connection is lost, so that the caller retries. The NATS client would silently drop a message that it
+   * cannot send.
+   */
+  #assertConnected(): void {
     const { nats } = this.#source;
     if (!nats.connected) throw nats.error("be reached", "the connection is lost");
   }
 }
 
-/** Returns the response that makes the server deliver a message again. */
-function again(delay: number): Uint8Array {
+/** Returns the negative acknowledgement that makes the server redeliver a message after `delay` ms. */
+function encodeNak(delay: number): Uint8Array {
   return utf8(delay < 1 ? "-NAK" : `-NAK ${JSON.stringify({ delay: Math.round(delay) * NANOS })}`);
 }

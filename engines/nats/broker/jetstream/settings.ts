@@ -1,6 +1,6 @@
 /**
- * Finds the settings of streams and consumers with which JetStream drops or holds back events. muon leaves an operator's
- * settings as they are, and warns.
+ * Finds settings of streams and consumers that make JetStream drop or delay events. muon only warns about them, and
+ * never changes an operator's settings.
  *
  * @module
  */
@@ -9,10 +9,10 @@ import type { ConsumerInfo, StreamConfig } from "@nats-io/jetstream";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import { isMissing, isRefusal, type JetStream, NANOS, type OwnStream } from "./streams.ts";
 
-/** How long the subscriptions of a process share one look at the streams, in ms. */
-const FRESH = 30_000;
+/** How long the result of checking the streams' settings is cached for all subscriptions of a process, in ms. */
+const SETTINGS_CACHE_TTL = 30_000;
 
-/** Returns one sentence for each harmful setting of a queue's consumer. */
+/** Returns a warning for each harmful setting of a queue's JetStream consumer. */
 export function consumerWarnings(consumer: ConsumerInfo): string[] {
   const { stream_name, name, config, num_ack_pending, num_redelivered } = consumer;
   const { max_deliver = -1, max_ack_pending = -1, inactive_threshold = 0, ack_policy } = config;
@@ -30,12 +30,13 @@ export function consumerWarnings(consumer: ConsumerInfo): string[] {
   if (config.durable_name && inactive_threshold > 0) {
     problems.push(
       `has inactive_threshold ${
-        seconds(inactive_threshold)
+        formatSeconds(inactive_threshold)
       }, so NATS deletes the queue while it has no members: ` +
         "remove that setting, also from the consumer_limits of the stream",
     );
   }
-  // A limit that running handlers fill only slows the queue down. A limit of 1 is meant to keep events in order.
+  // Warn only if retries fill at least half of the limit. A limit that running handlers fill merely slows the queue
+  // down, and a limit of 1 is meant to keep events in order.
   if (max_ack_pending > 1 && num_ack_pending >= max_ack_pending && num_redelivered >= max_ack_pending / 2) {
     problems.push(
       `has reached max_ack_pending ${max_ack_pending} with retries, so other events wait: raise it, also in the account`,
@@ -44,63 +45,68 @@ export function consumerWarnings(consumer: ConsumerInfo): string[] {
   return problems.map((problem) => `the consumer "${name}" of the stream "${stream_name}" ${problem}`);
 }
 
-/** Returns the settings with which one of muon's own streams deletes messages sooner than muon would. */
-function harmfulSettings(found: StreamConfig, wanted: OwnStream["config"]): string[] {
+/** Returns the settings that make one of muon's internal streams delete messages sooner than muon intends. */
+function harmfulSettings(actual: StreamConfig, wanted: OwnStream["config"]): string[] {
   const settings: string[] = [];
-  if (found.max_age > 0 && found.max_age < (wanted.max_age ?? Infinity)) {
-    settings.push(`max_age ${seconds(found.max_age)}`);
+  if (actual.max_age > 0 && actual.max_age < (wanted.max_age ?? Infinity)) {
+    settings.push(`max_age ${formatSeconds(actual.max_age)}`);
   }
-  if (found.discard === "old" && (found.max_msgs > 0 || found.max_bytes > 0)) settings.push("discard old");
-  if (found.max_msgs_per_subject > 0 && !wanted.max_msgs_per_subject && !found.discard_new_per_subject) {
-    settings.push(`max_msgs_per_subject ${found.max_msgs_per_subject}`);
+  if (actual.discard === "old" && (actual.max_msgs > 0 || actual.max_bytes > 0)) settings.push("discard old");
+  if (actual.max_msgs_per_subject > 0 && !wanted.max_msgs_per_subject && !actual.discard_new_per_subject) {
+    settings.push(`max_msgs_per_subject ${actual.max_msgs_per_subject}`);
   }
-  if (found.retention === "interest") settings.push("retention interest");
-  if (found.storage === "memory") settings.push("storage memory");
+  if (actual.retention === "interest") settings.push("retention interest");
+  if (actual.storage === "memory") settings.push("storage memory");
   return settings;
 }
 
-function seconds(nanos: number): string {
+function formatSeconds(nanos: number): string {
   return `${nanos / NANOS / 1_000}s`;
 }
 
-/** Looks at muon's own streams, for all subscriptions of a broker. */
+/** Checks the settings of muon's internal streams, on behalf of all subscriptions of a broker. */
 export class StreamSettings {
   readonly #jetstream: JetStream;
   readonly #clock: Clock;
-  /** The streams that the account may look at, with their warnings. The server logs each request that it denies. */
-  readonly #streams: Map<OwnStream, readonly string[]>;
-  #looking: Promise<unknown> | undefined;
-  #lookedAt = -Infinity;
+  /**
+   * The warnings of each stream that the account may inspect. A stream is removed once access is denied, because the
+   * server logs each denied request.
+   */
+  readonly #warningsByStream: Map<OwnStream, readonly string[]>;
+  #latestCheck: Promise<unknown> | undefined;
+  #checkedAt = -Infinity;
 
   constructor(jetstream: JetStream, clock: Clock) {
     const { dead, redelivery, notes, later } = jetstream.layout;
     this.#jetstream = jetstream;
     this.#clock = clock;
-    this.#streams = new Map(
+    this.#warningsByStream = new Map(
       [dead, redelivery, notes, later].map((stream): [OwnStream, string[]] => [stream, []]),
     );
   }
 
-  /** Returns one sentence for each harmful setting. It never rejects. */
+  /** Returns a warning for each harmful setting. Never rejects. */
   async warnings(): Promise<string[]> {
-    if (this.#clock.now() - this.#lookedAt >= FRESH) {
-      this.#lookedAt = this.#clock.now();
-      this.#looking = Promise.all(Array.from(this.#streams.keys(), (stream) => this.#look(stream)));
+    if (this.#clock.now() - this.#checkedAt >= SETTINGS_CACHE_TTL) {
+      this.#checkedAt = this.#clock.now();
+      this.#latestCheck = Promise.all(
+        Array.from(this.#warningsByStream.keys(), (stream) => this.#checkStream(stream)),
+      );
     }
-    await this.#looking;
-    return [...this.#streams.values()].flat();
+    await this.#latestCheck;
+    return [...this.#warningsByStream.values()].flat();
   }
 
-  async #look(stream: OwnStream): Promise<void> {
+  async #checkStream(stream: OwnStream): Promise<void> {
     try {
       const { config } = await this.#jetstream.manager.streams.info(stream.name);
       const warnings = harmfulSettings(config, stream.config).map((setting) =>
         `the stream "${stream.name}" has ${setting}, so NATS may delete events that muon keeps there: change that setting`
       );
-      this.#streams.set(stream, warnings);
+      this.#warningsByStream.set(stream, warnings);
     } catch (error) {
-      if (isMissing(error)) this.#streams.set(stream, []);
-      else if (isRefusal(error)) this.#streams.delete(stream);
+      if (isMissing(error)) this.#warningsByStream.set(stream, []);
+      else if (isRefusal(error)) this.#warningsByStream.delete(stream);
     }
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Events as JetStream stores them: in Go Micro's JSON, so that its subscribers read them, too.
+ * Encodes and decodes events as JetStream stores them. The format is Go Micro's JSON, so that Go Micro's subscribers
+ * can read the events too.
  *
  * @module
  */
@@ -10,28 +11,29 @@ import { encodeMessage } from "../../../../runtime/broker/envelope.ts";
 import { occurrenceOf, withOccurrence } from "../../../../runtime/broker/event_identity.ts";
 import { readExternal, readMessage } from "../message.ts";
 
-/** Room for the headers of NATS, which count toward the size of a message, in bytes. */
+/** The bytes that are reserved for NATS headers, which count toward the size of a message. */
 export const HEADERS = 512;
 
 /** A stored event. */
 export interface StoredContent {
   /** The message. */
   readonly message: Message;
-  /** Number of deliveries before it was stored again. */
+  /** The number of deliveries that the event had before it was stored again for redelivery. */
   readonly before: number;
 }
 
-/** Encodes an event. `before`: number of deliveries that it has had. */
+/** Encodes an event for storage. `before` is the number of deliveries that the event has already had. */
 export function encodeStored(topic: string, { message, before }: StoredContent): Uint8Array {
   return encodeMessage(topic, message, { attempt: before + 1, tried: [] });
 }
 
 /**
- * Reads a stored event.
+ * Decodes a stored event.
  *
- * @param id Id of the event if its publisher gave it none.
- * @param nanos When the server stored it, in ns since the epoch. A stream that is created again repeats `id`.
- * @throws {MuonError} `invalid_argument`, if it cannot be read.
+ * @param id The id to use if the publisher gave the event none.
+ * @param nanos When the server stored the event, in ns since the epoch. It makes the event unique, because a stream
+ *   that is created again repeats `id`.
+ * @throws {MuonError} `invalid_argument`, if the event cannot be decoded.
  */
 export function readStored(
   stored: Pick<Msg, "subject" | "data" | "headers">,
@@ -41,24 +43,24 @@ export function readStored(
   const { message, history } = readMessage(stored);
   const before = history.attempt - 1;
   if (message.id !== "") return { message, before };
-  const named = { ...message, id };
-  if (nanos === undefined) return { message: named, before };
-  return { message: withOccurrence(named, occurrenceOf(msOf(nanos), String(nanos))), before };
+  const messageWithId = { ...message, id };
+  if (nanos === undefined) return { message: messageWithId, before };
+  return { message: withOccurrence(messageWithId, occurrenceOf(nanosToMs(nanos), String(nanos))), before };
 }
 
-/** As {@link readStored}, for a message in the stream of an external topic. It never throws. */
+/** Like {@link readStored}, but for a message in the stream of an external topic. Never throws. */
 export function readStoredExternal(
   stored: Pick<Msg, "subject" | "data" | "headers">,
   id: string,
   nanos: bigint | string,
 ): StoredContent {
-  const time = msOf(nanos);
+  const time = nanosToMs(nanos);
   return {
     message: readExternal(stored, { id, time, occurrence: occurrenceOf(time, String(nanos)) }),
     before: 0,
   };
 }
 
-function msOf(nanos: bigint | string): number {
+function nanosToMs(nanos: bigint | string): number {
   return Number(BigInt(nanos) / 1_000_000n);
 }

@@ -1,5 +1,5 @@
 /**
- * The streams that store events, and their names.
+ * Finds, creates and names the JetStream streams that store events.
  *
  * @module
  */
@@ -22,45 +22,54 @@ import { DISK_RETENTION } from "../../../../runtime/broker/retention.ts";
 /** Nanoseconds in a millisecond: JetStream counts in nanoseconds. */
 export const NANOS = 1_000_000;
 
-/** How long dead letters and what belongs to them are kept, in ns: 30 days. */
-const MONTH = 30 * 86_400_000 * NANOS;
+/** How long dead letters, redelivered events and event metadata are retained, in ns: 30 days. */
+const INTERNAL_STREAM_RETENTION = 30 * 86_400_000 * NANOS;
 
-/** The retentions that the server accepts, in ms. A longer one is none. */
-const [SHORTEST, LONGEST] = [100, 200 * 365 * 86_400_000];
-/** Most characters of the name of a stream or consumer. */
+/** The shortest and the longest retention that the server accepts, in ms. A longer retention is treated as unlimited. */
+const [MIN_RETENTION, MAX_RETENTION] = [100, 200 * 365 * 86_400_000];
+/** The maximum length of the name of a stream or consumer. */
 export const MAX_NAME = 255;
 
-/** One of muon's own streams. */
+/** One of muon's internal streams, such as the stream of dead letters. */
 export interface OwnStream {
-  /** Its name. */
+  /** The stream's name. */
   readonly name: string;
-  /** What its subjects begin with, up to the last dot. */
+  /** The common prefix of the stream's subjects, including the final dot. */
   readonly prefix: string;
-  /** Its settings. */
+  /** The stream's settings. */
   readonly config: Partial<StreamConfig> & { readonly subjects: [string] };
 }
 
-/** Where the events of one namespace are. */
+/** The subject prefix and the internal streams of one namespace. */
 export interface Layout {
-  /** What the subject of a topic begins with. */
+  /** The prefix that turns a topic into its NATS subject. */
   readonly prefix: string;
-  /** Whether the topics, their streams and their consumers belong to others. Only muon's own streams are in the namespace then. */
+  /**
+   * Whether the topics, their streams and their consumers belong to other programs. In that case, only muon's internal
+   * streams are in the namespace.
+   */
   readonly isExternal: boolean;
-  /** The subject of the stream whose name says that a later release has changed the format. */
+  /**
+   * The subject of the format marker: a stream whose name shows that a later release of muon has changed the storage
+   * format.
+   */
   readonly marker: string;
-  /** Stores the dead letters of all queues, each with its own subject. */
+  /** The stream that stores the dead letters of all queues, with one subject for each queue. */
   readonly dead: OwnStream;
-  /** Stores dead letters that are to be delivered again, until their queue has handled them. */
+  /** The stream that stores dead letters that are to be delivered again, until their queue has handled them. */
   readonly redelivery: OwnStream;
-  /** Stores the attempts of events that were delivered more than once, and the parts of letters that are too large. */
+  /**
+   * The stream that stores event metadata: the attempt counts of events that were delivered more than once, and the
+   * chunks of dead letters that are too large.
+   */
   readonly notes: OwnStream;
-  /** Stores events until they are due. */
+  /** The stream that stores delayed events until they are due. */
   readonly later: OwnStream;
 }
 
 function layoutOf(namespace: string | undefined, isExternal: boolean): Layout {
   const prefix = prefixOf(namespace);
-  const own = (name: string, pattern: string, config: Partial<StreamConfig>): OwnStream => ({
+  const internalStream = (name: string, pattern: string, config: Partial<StreamConfig>): OwnStream => ({
     name: nameOf(prefix) + name,
     prefix: prefix + pattern.replace(/[*>].*/, ""),
     config: { ...config, subjects: [prefix + pattern] },
@@ -69,34 +78,43 @@ function layoutOf(namespace: string | undefined, isExternal: boolean): Layout {
     prefix: isExternal ? "" : prefix,
     isExternal,
     marker: `${prefix}muon.format`,
-    dead: own("muon_dead_letters", "muon.dead.*.*", { max_age: MONTH }),
-    redelivery: own("muon_redelivery", "muon.redelivery.*.*", { max_age: MONTH, retention: "workqueue" }),
-    notes: own("muon_notes", "muon.notes.>", { max_age: MONTH, max_msgs_per_subject: 1 }),
-    later: own("muon_later", "muon.later.*.*", { retention: "workqueue", max_msgs_per_subject: 1 }),
+    dead: internalStream("muon_dead_letters", "muon.dead.*.*", { max_age: INTERNAL_STREAM_RETENTION }),
+    redelivery: internalStream("muon_redelivery", "muon.redelivery.*.*", {
+      max_age: INTERNAL_STREAM_RETENTION,
+      retention: "workqueue",
+    }),
+    notes: internalStream("muon_notes", "muon.notes.>", {
+      max_age: INTERNAL_STREAM_RETENTION,
+      max_msgs_per_subject: 1,
+    }),
+    later: internalStream("muon_later", "muon.later.*.*", {
+      retention: "workqueue",
+      max_msgs_per_subject: 1,
+    }),
   };
 }
 
-/** How new streams store events. */
+/** The settings with which new streams store events. */
 export interface Storage {
-  /** How long events are kept, in ms. `undefined`: 7 days. */
+  /** How long events are retained, in ms. If `undefined`, they are retained for 7 days. */
   readonly retention: number | undefined;
-  /** Logs if a stream has another retention. */
+  /** Logs a warning if an existing stream has a different retention. */
   readonly log: Logger;
-  /** Number of servers that store each event. `undefined`: three on a cluster. */
+  /** The number of servers that store each event. If `undefined`, a cluster uses three. */
   readonly replicas: number | undefined;
 }
 
-/** JetStream on a connection. */
+/** The JetStream clients of one NATS connection. */
 export interface JetStream {
-  /** Publishes and reads. */
+  /** The client that publishes and reads messages. */
   readonly client: JetStreamClient;
-  /** Creates streams and consumers. */
+  /** The client that manages streams and consumers. */
   readonly manager: JetStreamManager;
   /** Names of the streams and subjects. */
   readonly layout: Layout;
 }
 
-/** Loads the package of JetStream. */
+/** Loads the package `@nats-io/jetstream`. */
 export function loadJetStream(): Promise<typeof import("@nats-io/jetstream")> {
   return loadPackage<typeof import("@nats-io/jetstream")>("@nats-io/jetstream", {
     neededBy: "NATS",
@@ -122,7 +140,7 @@ export async function openJetStream(
 ): Promise<JetStream> {
   const library = await loadJetStream();
   try {
-    const manager = await patiently(() => library.jetstreamManager(nats.connection));
+    const manager = await retryIfNoResponse(() => library.jetstreamManager(nats.connection));
     return { layout: layoutOf(namespace, isExternal), client: library.jetstream(nats.connection), manager };
   } catch (cause) {
     if (!hasNoResponders(cause) && !/not enabled/i.test(messageOf(cause))) {
@@ -137,15 +155,18 @@ export async function openJetStream(
 }
 
 /**
- * Whether nobody serves a request. The package for JetStream does not recognize this error if it has another version of
- * `@nats-io/nats-core` than the connection.
+ * Whether a request has failed because no server responds on its subject. The JetStream package does not recognize this
+ * error itself if it uses another version of `@nats-io/nats-core` than the connection.
  */
 function hasNoResponders(error: unknown): boolean {
   return isError(error) && isError(error.cause) && error.cause.name === "NoResponders";
 }
 
-/** Repeats a request that got no response: the server may restart, or elect a leader, while a process starts. */
-async function patiently<T>(request: () => Promise<T>): Promise<T> {
+/**
+ * Sends a request, and retries it if it gets no response. The server may restart, or elect a leader, while a process
+ * starts.
+ */
+async function retryIfNoResponse<T>(request: () => Promise<T>): Promise<T> {
   for (let tries = 1;; tries++) {
     try {
       return await request();
@@ -156,12 +177,13 @@ async function patiently<T>(request: () => Promise<T>): Promise<T> {
 }
 
 /**
- * Checks the format of the events. Its marker is the name of a stream, because anyone who may publish may list names.
+ * Checks the storage format of the events. The format marker is the name of a stream, because every account that may
+ * publish may also list stream names.
  *
- * @throws {MuonError} `failed_precondition`, if it is a newer one.
+ * @throws {MuonError} `failed_precondition`, if the stored format is newer than this release supports.
  */
 export async function checkStreams({ manager, layout }: JetStream, nats: Nats): Promise<void> {
-  const names = await patiently(() => manager.streams.names(layout.marker).next()).catch(
+  const names = await retryIfNoResponse(() => manager.streams.names(layout.marker).next()).catch(
     (error): string[] => {
       if (/permissions violation/i.test(messageOf(error))) return [];
       throw nats.error("list the streams", error);
@@ -171,8 +193,9 @@ export async function checkStreams({ manager, layout }: JetStream, nats: Nats): 
 }
 
 /**
- * Returns when the stream of dead letters was created, in ns; `undefined` if this user may not create or read it. A
- * stream for an id would count against the account's limit, and a backup keeps this time, too.
+ * Returns an id for the stored data: the creation time of the dead-letter stream, in ns. Returns `undefined` if this
+ * user may not create or read that stream. A separate stream for an id would count against the account's limit, and a
+ * backup preserves the creation time too.
  */
 export async function storedIdOf(
   { manager, layout }: JetStream,
@@ -188,7 +211,7 @@ export async function storedIdOf(
 }
 
 /**
- * Returns a text as a name for a stream or consumer. Letters and digits stay as they are, and a dot becomes `_`.
+ * Encodes a text as a valid name of a stream or consumer. Letters and digits stay as they are, and a dot becomes `_`.
  *
  * @example
  * ```ts
@@ -203,7 +226,7 @@ export function nameOf(text: string): string {
   );
 }
 
-/** Returns the text of which {@link nameOf} made a name. */
+/** Decodes a name that {@link nameOf} has encoded. */
 export function textOfName(name: string): string {
   return name.replaceAll("_", ".").replace(
     /(?:=[0-9A-F]{2})+/g,
@@ -211,15 +234,15 @@ export function textOfName(name: string): string {
   );
 }
 
-/** A message for one of muon's own streams. */
+/** A message for one of muon's internal streams. */
 export interface OwnMessage {
-  /** Its subject, after the prefix of the stream. */
+  /** The message's subject, without the stream's prefix. */
   readonly subject: string;
-  /** Its bytes. */
+  /** The message's payload. */
   readonly data: Uint8Array;
-  /** The server stores one message for each id. @default {it stores each} */
+  /** A deduplication id: the server stores only one message for each id. @default {no deduplication} */
   readonly id?: string;
-  /** Store it only if the subject's last message has this position. @default {always} */
+  /** The message is stored only if the last message of its subject has this stream position. @default {always} */
   readonly after?: number;
 }
 
@@ -231,8 +254,8 @@ export class Streams {
   readonly #client: JetStreamClient;
   readonly #api: JetStreamApi;
   readonly #storage: Storage;
-  readonly #compared = new Set<string>();
-  readonly #names = new Map<string, Promise<string>>();
+  readonly #retentionCheckedStreams = new Set<string>();
+  readonly #streamNameCache = new Map<string, Promise<string>>();
 
   constructor({ manager, client, layout }: JetStream, api: JetStreamApi, storage: Storage) {
     this.layout = layout;
@@ -243,33 +266,36 @@ export class Streams {
   }
 
   /**
-   * Returns the name of the stream that stores a topic. That is the stream that somebody has created for the subject, or
-   * a new one with the topic's own name.
+   * Returns the name of the stream that stores a topic. This is an existing stream that has the topic's subject, or
+   * else a new stream that is named after the topic.
    *
    * @throws {MuonError} If an external topic has no stream, or no single stream has all subjects of a pattern.
    */
   of(topic: string): Promise<string> {
-    return this.#once(topic, async () => {
+    return this.#cachedStreamName(topic, async () => {
       const subject = this.layout.prefix + topic;
       const existing = await this.find(topic);
       const { retention = DISK_RETENTION } = this.#storage;
-      const max_age = retention > LONGEST ? 0 : Math.round(Math.max(SHORTEST, retention)) * NANOS;
+      const max_age = retention > MAX_RETENTION ? 0 : Math.round(Math.max(MIN_RETENTION, retention)) * NANOS;
       if (existing === undefined) {
-        return await this.#add({ name: nameOf(subject), subjects: [subject], max_age });
+        return await this.#createStream({ name: nameOf(subject), subjects: [subject], max_age });
       }
-      if (this.#storage.retention !== undefined) await this.#compare(existing, max_age);
+      if (this.#storage.retention !== undefined) await this.#warnIfRetentionDiffers(existing, max_age);
       return existing;
     });
   }
 
-  /** As {@link Streams.of}, but it creates no stream. */
+  /** Like {@link Streams.of}, but returns `undefined` instead of creating a missing stream. */
   async find(topic: string): Promise<string | undefined> {
     const subject = this.layout.prefix + topic;
     const [name, ...others] = await this.#manager.streams.names(subject).next();
-    if (isPattern(topic) && (name === undefined || others.length > 0 || !await this.#covers(name, subject))) {
+    if (
+      isPattern(topic) &&
+      (name === undefined || others.length > 0 || !await this.#coversPattern(name, subject))
+    ) {
       const reason =
         `no single stream has all subjects of the pattern "${subject}": create such a stream, or name each topic`;
-      // For its own topics, the broker refuses as each broker without `wildcard` does.
+      // For topics that are not external, throw the same error as every broker without the `wildcard` ability.
       throw this.layout.isExternal
         ? this.#api.error("refused", reason)
         : new MuonError("unimplemented", `on the jetstream broker, ${reason}`, { id: "muon.broker" });
@@ -281,24 +307,29 @@ export class Streams {
     );
   }
 
-  async #covers(stream: string, pattern: string): Promise<boolean> {
+  async #coversPattern(stream: string, pattern: string): Promise<boolean> {
     const { subjects = [] } = (await this.#manager.streams.info(stream)).config;
     return subjects.some((subject) => covers(subject, pattern));
   }
 
-  /** Returns the name of one of muon's own streams. */
+  /** Returns the name of one of muon's internal streams, and creates the stream if it is missing. */
   own({ name, config }: OwnStream): Promise<string> {
-    return this.#once(name, async () => {
-      // An operator may have created it for an account that may not, or that has no room for another stream.
+    return this.#cachedStreamName(name, async () => {
+      // Look for the stream before creating it. An operator may have created it for an account that may not create
+      // streams, or that has reached its limit of streams.
       const existing = await this.#manager.streams.names(config.subjects[0]).next();
-      return existing.includes(name) ? name : await this.#add({ ...config, name });
+      return existing.includes(name) ? name : await this.#createStream({ ...config, name });
     });
   }
 
-  /** Stores a message in one of muon's own streams, which it creates if that is missing. Returns its position. */
+  /**
+   * Stores a message in one of muon's internal streams, and creates the stream if it is missing. Returns the message's
+   * stream position.
+   */
   async send(stream: OwnStream, { subject, data, id, after }: OwnMessage): Promise<number> {
-    for (let first = true;; first = false) {
-      // An account may have few streams. Dead letters need theirs most.
+    for (let isFirstAttempt = true;; isFirstAttempt = false) {
+      // Create the dead-letter stream first, because an account may be limited to a few streams, and that stream is the
+      // most important.
       await this.own(this.layout.dead).catch(() => {});
       await this.own(stream);
       try {
@@ -310,38 +341,42 @@ export class Streams {
       } catch (error) {
         if (isRefusal(error)) throw error;
         this.forget(stream.name);
-        if (!first) throw error;
+        if (!isFirstAttempt) throw error;
       }
     }
   }
 
-  /** Looks streams up again next time, as they may have been deleted. `keys`: topics, or names of muon's own streams. */
+  /**
+   * Removes streams from the cache, because they may have been deleted. `keys` are topics, or names of muon's internal
+   * streams.
+   */
   forget(...keys: readonly string[]): void {
-    for (const key of keys) this.#names.delete(key);
+    for (const key of keys) this.#streamNameCache.delete(key);
   }
 
-  async #compare(stream: string, wanted: number): Promise<void> {
-    if (this.#compared.has(stream)) return;
-    this.#compared.add(stream);
+  async #warnIfRetentionDiffers(stream: string, wantedMaxAge: number): Promise<void> {
+    if (this.#retentionCheckedStreams.has(stream)) return;
+    this.#retentionCheckedStreams.add(stream);
     const info = await this.#manager.streams.info(stream).catch((): undefined => undefined);
-    if (info === undefined || info.config.max_age === wanted) return;
+    if (info === undefined || info.config.max_age === wantedMaxAge) return;
     this.#storage.log.warn(
       `--broker_retention applies to new topics only: change this one with "nats stream edit ${stream} --max-age"`,
       { stream, ms: info.config.max_age / NANOS },
     );
   }
 
-  #once(key: string, find: () => Promise<string>): Promise<string> {
-    let name = this.#names.get(key);
+  #cachedStreamName(key: string, find: () => Promise<string>): Promise<string> {
+    let name = this.#streamNameCache.get(key);
     if (name === undefined) {
-      this.#names.set(key, name = find());
-      name.catch(() => this.#names.delete(key));
+      this.#streamNameCache.set(key, name = find());
+      name.catch(() => this.#streamNameCache.delete(key));
     }
     return name;
   }
 
-  async #add(config: Partial<StreamConfig> & { readonly name: string }): Promise<string> {
-    // If the account limits its size, a full stream must refuse events, and not drop the oldest.
+  async #createStream(config: Partial<StreamConfig> & { readonly name: string }): Promise<string> {
+    // Use `discard: "new"`: if the account limits the stream's size, a full stream must refuse new events instead of
+    // dropping the oldest.
     const { replicas } = this.#storage;
     await this.#api.addStream({
       ...config,
@@ -353,18 +388,18 @@ export class Streams {
   }
 }
 
-/** Whether an error says that the stream, consumer or message does not exist. */
+/** Whether an error means that the stream, consumer or message does not exist. */
 export function isMissing(error: unknown): boolean {
-  // A deleted message is an error of its own on some servers.
+  // The list includes the separate error code that some servers return for a deleted message.
   return isCode(error, 10059, 10014, 10037, 10043, 10057);
 }
 
-/** Whether an error says that a message, or its header, is larger than its stream allows. */
+/** Whether an error means that a message, or its header, is larger than its stream allows. */
 export function isTooLarge(error: unknown): boolean {
   return isCode(error, 10054, 10097);
 }
 
-/** Whether JetStream has refused a request, such as an event for a full stream. Another attempt would fail, too. */
+/** Whether JetStream has refused a request, such as an event for a full stream. A retry would fail too. */
 export function isRefusal(error: unknown): boolean {
   const failure = failureOf(error);
   if (failure !== undefined) return failure !== "unreachable" && failure !== "unknown";
@@ -374,7 +409,7 @@ export function isRefusal(error: unknown): boolean {
     : /permissions violation/i.test(error.message);
 }
 
-/** Whether an error is JetStream's with one of these codes. */
+/** Whether an error is a JetStream error with one of the given codes. */
 export function isCode(error: unknown, ...codes: readonly number[]): boolean {
   return isError(error) && codes.includes((error as { readonly code?: unknown }).code as number);
 }

@@ -1,5 +1,5 @@
 /**
- * What an operator has to change for a subscription of the `jetstream` broker.
+ * Collects warnings about what an operator has to change for a subscription of the `jetstream` broker.
  *
  * @module
  */
@@ -12,112 +12,128 @@ import type { Source } from "./reservation.ts";
 import { consumerWarnings, type StreamSettings } from "./settings.ts";
 import { type JetStream, nameOf, NANOS } from "./streams.ts";
 
-/** How long a right counts as missing after the server has denied it, in ms. The server does not announce a grant. */
-const DENIED = 60_000;
-/** The subjects that a member sends to without waiting for a response, and what happens if the server denies them. */
-const UNCONFIRMED = {
+/**
+ * How long a permission is assumed to be missing after the server has denied it, in ms. The warning must expire,
+ * because the server does not announce when a permission is granted.
+ */
+const DENIAL_WARNING_TTL = 60_000;
+/**
+ * The subject prefixes to which a subscriber publishes without waiting for a response, each with the effect if the
+ * server denies that.
+ */
+const DENIAL_EFFECT_BY_SUBJECT = {
   "$JS.ACK.": "events that were handled come again",
   "$JS.API.CONSUMER.MSG.NEXT.": "events do not arrive",
 } as const;
 
 /** Options of {@link QueueWarnings}. */
 export interface QueueWarningsOptions extends Pick<Source, "topic" | "queue" | "nats"> {
-  /** JetStream on the connection. */
+  /** The JetStream clients of the connection. */
   readonly jetstream: JetStream;
-  /** Checks muon's own streams. */
+  /** Checks the settings of muon's internal streams. */
   readonly settings: StreamSettings;
-  /** Clock. */
+  /** The clock for the age of events and the expiry of warnings. */
   readonly clock: Clock;
   /** Logs lost events. */
   readonly log: Logger;
 }
 
-/** Collects the warnings of one member, until it is disposed. */
+/** Collects the warnings of one subscriber, until it is disposed. */
 export class QueueWarnings implements Disposable {
   readonly #options: QueueWarningsOptions;
   readonly #stopListening: () => void;
-  /** The warnings about rights, and when each of them ends. */
-  readonly #denied = new Map<string, number>();
+  /** The warnings about missing permissions, each with the time at which it expires. */
+  readonly #denialWarnings = new Map<string, number>();
   #consumers: readonly ConsumerInfo[] = [];
-  #ofSettings: readonly string[] = [];
+  #settingWarnings: readonly string[] = [];
 
   constructor(options: QueueWarningsOptions) {
     this.#options = options;
-    this.#stopListening = options.nats.onDenied((subject) => this.#noteDenial(subject));
+    this.#stopListening = options.nats.onDenied((subject) => this.#recordDenial(subject));
   }
 
-  /** One sentence for each thing to change. */
+  /** All current warnings, with one sentence for each thing that an operator has to change. */
   get all(): readonly string[] {
     const now = this.#options.clock.now();
     return [
-      ...this.#ofSettings,
-      ...this.#denied.keys().filter((warning) => this.#denied.get(warning)! > now),
+      ...this.#settingWarnings,
+      ...this.#denialWarnings.keys().filter((warning) => this.#denialWarnings.get(warning)! > now),
     ];
   }
 
   /**
    * Checks the settings on the server.
    *
-   * @param stream The topic's stream, if the account may look at it.
-   * @param consumers The queue's consumers. The first belongs to the topic's stream.
+   * @param stream The topic's stream, if the account may inspect it.
+   * @param consumers The queue's JetStream consumers. The first consumer belongs to the topic's stream.
    */
   async check(stream: StreamInfo | undefined, consumers: readonly ConsumerInfo[]): Promise<void> {
     this.#consumers = consumers;
-    this.#ofSettings = [
+    this.#settingWarnings = [
       ...consumers.flatMap(consumerWarnings),
       ...await this.#options.settings.warnings(),
-      ...stream === undefined ? [] : await this.#ofRetention(stream, consumers[0]!),
+      ...stream === undefined ? [] : await this.#retentionWarnings(stream, consumers[0]!),
     ];
   }
 
-  /** Logs the events that retention has deleted while the queue had no members. */
+  /** Logs how many events retention has deleted while the queue had no subscribers. */
   logDeleted({ config, state }: StreamInfo, { delivered }: ConsumerInfo): void {
     const { jetstream, topic, queue, log } = this.#options;
-    const events = state.first_seq - 1 - delivered.stream_seq;
-    // In a stream of several topics, the deleted events may be of others.
-    if (events <= 0 || config.name !== nameOf(jetstream.layout.prefix + topic)) return;
-    log.warn(`retention has deleted events that the queue had not handled: ${ageAdvice(config.name)}`, {
-      topic,
-      queue,
-      events,
-    });
+    const deletedCount = state.first_seq - 1 - delivered.stream_seq;
+    // Do not warn for a stream with several topics, because the deleted events may belong to other topics.
+    if (deletedCount <= 0 || config.name !== nameOf(jetstream.layout.prefix + topic)) return;
+    log.warn(
+      `retention has deleted events that the queue had not handled: ${retentionAdviceFor(config.name)}`,
+      {
+        topic,
+        queue,
+        events: deletedCount,
+      },
+    );
   }
 
   [Symbol.dispose](): void {
     this.#stopListening();
   }
 
-  /** JetStream deletes old events although a queue has not handled them. */
-  async #ofRetention({ config, state }: StreamInfo, consumer: ConsumerInfo): Promise<string[]> {
+  /**
+   * Returns a warning if the queue is close to losing events to retention. JetStream deletes old events even if a queue
+   * has not handled them.
+   */
+  async #retentionWarnings({ config, state }: StreamInfo, consumer: ConsumerInfo): Promise<string[]> {
     const { jetstream, clock } = this.#options;
     const oldest = await oldestOf(jetstream, consumer).catch((): undefined => undefined);
     if (oldest === undefined) return [];
-    const behind = "the queue is so far behind that retention deletes events that it has not handled";
+    const lagWarning = "the queue is so far behind that retention deletes events that it has not handled";
     const age = clock.wall() - oldest;
-    if (isNear(age, config.max_age / NANOS)) return [`${behind}: ${ageAdvice(config.name)}`];
-    const isFull = isNear(state.messages, config.max_msgs) || isNear(state.bytes, config.max_bytes);
-    const isNextToGo = isNear(age, clock.wall() - new Date(state.first_ts).getTime());
-    if (config.discard !== "old" || !isFull || !isNextToGo) return [];
-    return [`${behind}: raise max_msgs or max_bytes of the stream "${config.name}", or set discard to new`];
+    if (isNearLimit(age, config.max_age / NANOS)) {
+      return [`${lagWarning}: ${retentionAdviceFor(config.name)}`];
+    }
+    const isFull = isNearLimit(state.messages, config.max_msgs) || isNearLimit(state.bytes, config.max_bytes);
+    const isNextToBeDeleted = isNearLimit(age, clock.wall() - new Date(state.first_ts).getTime());
+    if (config.discard !== "old" || !isFull || !isNextToBeDeleted) return [];
+    return [
+      `${lagWarning}: raise max_msgs or max_bytes of the stream "${config.name}", or set discard to new`,
+    ];
   }
 
-  #noteDenial(subject: string): void {
+  #recordDenial(subject: string): void {
     const consumer = this.#consumers.find(({ stream_name, name }) =>
       `${subject}.`.includes(`.${stream_name}.${name}.`)
     );
-    for (const [prefix, effect] of Object.entries(UNCONFIRMED)) {
+    for (const [prefix, effect] of Object.entries(DENIAL_EFFECT_BY_SUBJECT)) {
       if (consumer === undefined || !subject.startsWith(prefix)) continue;
       const warning = `${effect}: allow the NATS user to publish to "${prefix}${consumer.stream_name}.>"`;
-      this.#denied.set(warning, this.#options.clock.now() + DENIED);
+      this.#denialWarnings.set(warning, this.#options.clock.now() + DENIAL_WARNING_TTL);
     }
   }
 }
 
-/** Whether a value has reached nine tenths of a limit. A limit that is not positive is none. */
-function isNear(value: number, limit: number): boolean {
+/** Whether a value has reached 90 % of a limit. A limit of 0 or less means that there is no limit. */
+function isNearLimit(value: number, limit: number): boolean {
   return limit > 0 && value >= 0.9 * limit;
 }
 
-function ageAdvice(stream: string): string {
+function retentionAdviceFor(stream: string): string {
   return `keep them longer with "nats stream edit ${stream} --max-age", and --broker_retention for new topics`;
 }
