@@ -12,10 +12,10 @@ import { messageOf, type MessageRow, type Server } from "./server.ts";
 import { msOf, STEP_BYTES } from "./tables.ts";
 
 /**
- * There is always one row, so that the events and what was deleted are of one moment.
- * `reached` is the time of the event at the position.
+ * The query for a page of events. It always returns at least one row, so that the events and the topic's last deleted
+ * position come from the same snapshot. `reached` is the time of the event at the given position.
  */
-const PAGE = `
+const PAGE_SQL = `
 SELECT deleted, ${msOf("reached")} AS reached, position, ${msOf("time")} AS time, id, key, header, body
 FROM (SELECT (SELECT deleted FROM muon_broker_topic WHERE name = $1) AS deleted, coalesce(
   (SELECT time FROM muon_broker_event WHERE topic = $1 AND position = $2::bigint),
@@ -33,9 +33,9 @@ interface Row extends MessageRow {
 }
 
 /**
- * Returns the last arguments of `muon_broker_start`.
+ * Converts a start position to the last two arguments of `muon_broker_start`.
  *
- * @throws {TypeError} If the position is none of this broker.
+ * @throws {TypeError} If the position is not a position of this broker.
  */
 export function startOf(from: ReadFrom): readonly [how: string, value: number] {
   checkSequence(from, "postgres");
@@ -43,7 +43,10 @@ export function startOf(from: ReadFrom): readonly [how: string, value: number] {
   return "after" in from ? ["after", Number(from.after)] : ["time", Number(from.time)];
 }
 
-/** Returns the position after which a topic's remaining events are from a time on, in ms since the epoch. */
+/**
+ * Returns the position after which to read in order to get a topic's remaining events since `time`, which is in ms
+ * since the epoch.
+ */
 export async function positionAt(
   database: Pick<Server, "query">,
   topic: string,
@@ -63,15 +66,17 @@ export async function deletedFrom(server: Server, topic: string, from: ReadFrom)
       (SELECT min(position) FROM muon_broker_event WHERE topic = $1) AS oldest`,
     [topic],
   );
-  const [how, value] = startOf(from);
-  const where = how === "time" ? `since ${new Date(value).toISOString()}` : `after position ${value}`;
-  return deletedError(topic, where, {
+  const [startKind, value] = startOf(from);
+  const rangeText = startKind === "time"
+    ? `since ${new Date(value).toISOString()}`
+    : `after position ${value}`;
+  return deletedError(topic, rangeText, {
     retention: found!.retention || DISK_RETENTION,
     oldest: found!.oldest ?? undefined,
   });
 }
 
-/** As `Broker.read`. */
+/** Implements `Broker.read` for the `postgres` broker. */
 export async function* readTopic(
   server: Server,
   topic: string,
@@ -85,32 +90,34 @@ export async function* readTopic(
     );
     if (start!.after === null) throw await deletedFrom(server, topic, from);
     const changes = follow ? server.changesOf(topic) : undefined;
-    let reached: number | null = null;
-    // "first" is the oldest event that is left at the first page. After that, deleted events are a gap.
-    for (let after = start!.after, isExact = from !== "first"; !signal.aborted;) {
+    let lastEventTime: number | null = null;
+    // With "first", reading starts at the oldest event that still exists when the first page is read. After the first
+    // page, deleted events are a gap, which is an error.
+    for (let after = start!.after, failsOnGap = from !== "first"; !signal.aborted;) {
       if (follow) await server.members.run((session) => server.listen(session), { signal });
-      const seen = changes?.count ?? 0;
-      const rows: Row[] = await server.query<Row>(PAGE, [topic, after], { signal });
+      const seenChanges = changes?.count ?? 0;
+      const rows: Row[] = await server.query<Row>(PAGE_SQL, [topic, after], { signal });
       if (Number(rows[0]!.deleted) > Number(after)) {
-        if (isExact) throw await deletedFrom(server, topic, { after });
+        if (failsOnGap) throw await deletedFrom(server, topic, { after });
         after = rows[0]!.deleted!;
         continue;
       }
-      isExact = true;
-      if (reached !== null && reached !== rows[0]!.reached) {
-        // The last event that was read is gone, so its position may be given again.
-        after = await positionAt(server, topic, reached);
-        reached = null;
+      failsOnGap = true;
+      if (lastEventTime !== null && lastEventTime !== rows[0]!.reached) {
+        // Find the position again by time. The last event that was read is gone, so its position may be assigned to
+        // another event.
+        after = await positionAt(server, topic, lastEventTime);
+        lastEventTime = null;
         continue;
       }
-      reached = rows[0]!.reached;
+      lastEventTime = rows[0]!.reached;
       if (rows[0]!.position !== null) {
-        reached = rows.at(-1)!.time;
+        lastEventTime = rows.at(-1)!.time;
         for (const row of rows) {
           yield { position: after = row.position!, time: row.time, message: messageOf(row) };
         }
       } else if (changes === undefined) return;
-      else await changes.after(seen, { signal });
+      else await changes.after(seenChanges, { signal });
     }
   } catch (error) {
     if (!signal.aborted) throw error;

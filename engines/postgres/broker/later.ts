@@ -1,5 +1,5 @@
 /**
- * Events for later in the `postgres` broker.
+ * Delayed events in the `postgres` broker.
  *
  * @module
  */
@@ -15,52 +15,55 @@ import { untilAborted } from "../../../runtime/util/async.ts";
 import { columnsOf, messageOf, type MessageRow, type Server } from "./server.ts";
 import { CHANNEL, languageOf, msOf, STEP, STEP_BYTES } from "./tables.ts";
 
-/** How often to look for events that other processes have added, in ms. */
-const LOOK = 1_000;
-/** Pause while another process moves events, in ms. */
-const BUSY = 100;
+/** How often to poll for delayed events that other processes have added, in ms. */
+const POLL_INTERVAL = 1_000;
+/** How long to wait while another process is moving due events to their topics, in ms. */
+const BUSY_RETRY_DELAY = 100;
 
-/** A condition that makes batches for the topics in $1 run one after the other: they lock their rows in any order. */
-const IN_TURN =
+/**
+ * An SQL condition that takes an advisory lock for each topic in $1, so that batches for the same topic run one after
+ * the other. This is needed because batches lock their rows in any order.
+ */
+const LOCK_TOPICS_SQL =
   `(SELECT count(pg_advisory_xact_lock(id)) FROM (SELECT DISTINCT muon_broker_lock_of('later ' || subject) AS id
   FROM json_array_elements_text($1::text::json) subject ORDER BY 1) locks) > 0`;
-const ADD = `
+const ADD_SQL = `
 INSERT INTO muon_broker_later(topic, id, at, key, header, body)
 SELECT topic, id, coalesce(${msOf("statement_timestamp()")} + delay, at), key, header, decode(body, 'base64')
 FROM json_to_recordset($2::text::json) AS event(topic text, id text, at float8, delay float8, key text, header text, body text)
-WHERE ${IN_TURN}
+WHERE ${LOCK_TOPICS_SQL}
 ON CONFLICT (topic, id) DO UPDATE
   SET number = DEFAULT, at = excluded.at, key = excluded.key, header = excluded.header, body = excluded.body`;
-const CANCEL = `
+const CANCEL_SQL = `
 DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS event(topic text, id text)
-WHERE ${IN_TURN} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
-/** Whether an event is due within $1 ms. */
-const IS_DUE_SOON = `((SELECT min(at) FROM muon_broker_later) <= ${
+WHERE ${LOCK_TOPICS_SQL} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
+/** SQL that tests whether a delayed event is due within $1 ms. */
+const IS_DUE_SOON_SQL = `((SELECT min(at) FROM muon_broker_later) <= ${
   msOf("clock_timestamp()")
 } + $1::int) IS TRUE`;
-const MATCHING = `FROM muon_broker_later
+const MATCHING_EVENTS_SQL = `FROM muon_broker_later
 WHERE ($1::text IS NULL OR topic = $1) AND ($2::text IS NULL OR id = $2) ORDER BY at, number LIMIT $3`;
-const SIZES = `SELECT length(body) AS size ${MATCHING}`;
-const FIND = `SELECT topic, at, id, key, header, body ${MATCHING}`;
-const DELIVER_NOW = `
+const BODY_SIZES_SQL = `SELECT length(body) AS size ${MATCHING_EVENTS_SQL}`;
+const FIND_SQL = `SELECT topic, at, id, key, header, body ${MATCHING_EVENTS_SQL}`;
+const DELIVER_NOW_SQL = `
 UPDATE muon_broker_later SET at = least(at, ${
   msOf("statement_timestamp()")
 }) WHERE topic = $1 AND id = $2 RETURNING id`;
 
-/** Identifies an event for later. */
-type Name = Readonly<Record<"topic" | "id", string>>;
-type Addition = Name & ReturnType<typeof columnsOf> & {
+/** Identifies a delayed event. */
+type DelayedEventId = Readonly<Record<"topic" | "id", string>>;
+type Addition = DelayedEventId & ReturnType<typeof columnsOf> & {
   readonly at: number;
   readonly delay: number | undefined;
 };
-/** A name alone cancels its event. */
-type Change = Addition | Name;
+/** A change to the schedule. A change that has only a topic and an id cancels that event. */
+type Change = Addition | DelayedEventId;
 
 /**
- * Returns the statement that creates `muon_broker_release`. That moves events that are due to their topics, and returns
- * the time until the next one in ms. One process does so at a time, so that they keep their order.
+ * Returns the statement that creates `muon_broker_release`. This function moves due events to their topics, and returns
+ * the time until the next event is due, in ms. Only one process runs it at a time, so that the events keep their order.
  *
- * @param schema The quoted name of its schema.
+ * @param schema The quoted name of the function's schema.
  */
 export function laterSql(schema: string): string {
   return `
@@ -70,13 +73,13 @@ DECLARE
   places tid[]; topics text[];
 BEGIN
   IF (soonest <= now) IS NOT TRUE THEN RETURN soonest - now; END IF;
-  IF NOT pg_try_advisory_xact_lock(muon_broker_lock_of('')) THEN RETURN ${BUSY}; END IF;
+  IF NOT pg_try_advisory_xact_lock(muon_broker_lock_of('')) THEN RETURN ${BUSY_RETRY_DELAY}; END IF;
   SELECT array_agg(ctid), array_agg(DISTINCT topic) INTO places, topics FROM (
     SELECT *, sum(bytes) OVER (ORDER BY at, number) - bytes AS before FROM (
       SELECT ctid, topic, at, number, octet_length(body) AS bytes FROM muon_broker_later
       WHERE at <= now ORDER BY at, number LIMIT ${STEP} FOR UPDATE SKIP LOCKED) due
   ) counted WHERE before < ${STEP_BYTES};
-  IF places IS NULL THEN RETURN ${BUSY}; END IF;
+  IF places IS NULL THEN RETURN ${BUSY_RETRY_DELAY}; END IF;
   PERFORM muon_broker_lock(topics);
   WITH moved AS (DELETE FROM muon_broker_later WHERE ctid = ANY (places) RETURNING *)
     INSERT INTO muon_broker_event(topic, id, key, header, body)
@@ -86,12 +89,12 @@ BEGIN
 END $$;`;
 }
 
-/** Keeps events in a table of their own until they are due by the server's clock. */
+/** Returns the store for delayed events. They stay in a table of their own until they are due by the server's clock. */
 export function postgresSchedule(
   server: Server,
   { clock, platform }: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
 ): ScheduleStore {
-  const look = idlePeriod(clock, LOOK);
+  const pollInterval = idlePeriod(clock, POLL_INTERVAL);
   let isIdle = false;
   const changes = new OrderedBatches<Change, boolean>({
     platform,
@@ -108,27 +111,32 @@ export function postgresSchedule(
     cancel: async (topic, id) => !id.includes("\0") && await changes.add({ topic, id: id.toWellFormed() }),
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
-      const sizes = await server.query<{ size: number }>(SIZES, [topic, id, limit]);
+      const sizes = await server.query<{ size: number }>(BODY_SIZES_SQL, [topic, id, limit]);
       const count = countUpTo(sizes.map(({ size }) => size), bytes);
-      const rows = await server.query<MessageRow & { topic: string; at: number }>(FIND, [topic, id, count]);
+      const rows = await server.query<MessageRow & { topic: string; at: number }>(FIND_SQL, [
+        topic,
+        id,
+        count,
+      ]);
       return rows.map((row) => ({ topic: row.topic, at: row.at, message: messageOf(row) }));
     },
 
-    deliverNow: async (topic, id) => (await server.query(DELIVER_NOW, [topic, id])).length > 0,
+    deliverNow: async (topic, id) => (await server.query(DELIVER_NOW_SQL, [topic, id])).length > 0,
 
     async release(signal) {
-      // The members' connections ask, as they do for the other polls.
+      // Poll on the connections for subscriptions, which also run the broker's other polls.
       if (
-        isIdle && !await server.members.run((session) => session.mayHold(IS_DUE_SOON, [look]), { signal })
+        isIdle &&
+        !await server.members.run((session) => session.mayHold(IS_DUE_SOON_SQL, [pollInterval]), { signal })
       ) {
-        return untilBeat(clock, look);
+        return untilBeat(clock, pollInterval);
       }
       const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {
         signal,
       });
       const wait = row!.wait ?? Infinity;
-      isIdle = wait > look;
-      return Math.min(untilBeat(clock, look), wait);
+      isIdle = wait > pollInterval;
+      return Math.min(untilBeat(clock, pollInterval), wait);
     },
 
     list: async () => [
@@ -140,34 +148,36 @@ export function postgresSchedule(
 }
 
 /**
- * Stores what remains of some changes if they are made in order. Returns a function that tells whether a cancellation has
+ * Stores the net effect of applying the changes in order. Returns a function that reports whether a cancellation has
  * found its event.
  */
 async function applyChanges(
   server: Server,
   changes: readonly Change[],
 ): Promise<(change: Change) => boolean> {
-  const keyOf = ({ topic, id }: Name): string => `${topic} ${id}`;
-  const write = async (statement: string, rows: readonly Change[]): Promise<Name[]> => {
+  const keyOf = ({ topic, id }: DelayedEventId): string => `${topic} ${id}`;
+  const write = async (statement: string, rows: readonly Change[]): Promise<DelayedEventId[]> => {
     if (rows.length === 0) return [];
     const parameters = [JSON.stringify([...new Set(rows.map(({ topic }) => topic))]), JSON.stringify(rows)];
-    // The best plan for a cancellation depends on the size of the table.
-    const method = statement === ADD ? "prepared" : "query";
-    return await server.publisher.run((session) => session[method]<Name>(statement, parameters), {
+    // Do not prepare the statement for cancellations, because its best plan depends on the size of the table.
+    const method = statement === ADD_SQL ? "prepared" : "query";
+    return await server.publisher.run((session) => session[method]<DelayedEventId>(statement, parameters), {
       writes: true,
       sends: parameters[1]!.length,
     });
   };
-  const deleted = new Set((await write(CANCEL, changes.filter((change) => !("at" in change)))).map(keyOf));
+  const deleted = new Set(
+    (await write(CANCEL_SQL, changes.filter((change) => !("at" in change)))).map(keyOf),
+  );
   const additions = new Map<string, Addition>();
-  const found = new Set<Change>();
+  const successfulCancellations = new Set<Change>();
   for (const change of changes) {
     const key = keyOf(change);
     const wasStored = deleted.delete(key);
     const wasAdded = additions.delete(key);
     if ("at" in change) additions.set(key, change);
-    else if (wasStored || wasAdded) found.add(change);
+    else if (wasStored || wasAdded) successfulCancellations.add(change);
   }
-  await write(ADD, [...additions.values()]);
-  return (change) => found.has(change);
+  await write(ADD_SQL, [...additions.values()]);
+  return (change) => successfulCancellations.has(change);
 }

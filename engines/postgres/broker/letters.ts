@@ -8,7 +8,7 @@ import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_l
 import { messageOf, type MessageRow, type Server } from "./server.ts";
 import { msOf, STEP_BYTES } from "./tables.ts";
 
-const PAGE = `
+const PAGE_SQL = `
 SELECT * FROM (
   SELECT d.id AS number, topic, name, attempts, reason, ${msOf("d.time")} AS time, e.id, key, header, body,
     sum(octet_length(body)) OVER (ORDER BY d.id) - octet_length(body) AS before
@@ -21,7 +21,7 @@ interface Row extends MessageRow, Readonly<Record<"number" | "topic" | "reason",
   readonly time: number;
 }
 
-/** Dead letters that are rows. Retention leaves their events alone. */
+/** Stores dead letters as rows that refer to their events. Retention does not delete an event that has a dead letter. */
 export class PostgresLetters implements LetterStore {
   size = 0;
   readonly #server: Server;
@@ -34,7 +34,10 @@ export class PostgresLetters implements LetterStore {
     return this.count();
   }
 
-  /** Counts the letters, as other processes change them, too. */
+  /**
+   * Counts the dead letters in the database and updates `size`, because other processes also add and remove dead
+   * letters.
+   */
   async count(): Promise<void> {
     const [row] = await this.#server.query<{ count: string }>("SELECT count(*) FROM muon_broker_dead");
     this.size = Number(row!.count);
@@ -42,12 +45,19 @@ export class PostgresLetters implements LetterStore {
 
   async *list(): AsyncGenerator<StoredLetter, void> {
     for (let after = "0";;) {
-      const rows = await this.#server.query<Row>(PAGE, [after]);
+      const rows = await this.#server.query<Row>(PAGE_SQL, [after]);
       if (rows.length === 0) return await this.count();
       for (const row of rows) {
         const { topic, name, attempts, reason, time } = row;
-        const letter = { topic, queue: name ?? undefined, message: messageOf(row), attempts, reason, time };
-        yield { id: after = row.number, letter };
+        const deadLetter = {
+          topic,
+          queue: name ?? undefined,
+          message: messageOf(row),
+          attempts,
+          reason,
+          time,
+        };
+        yield { id: after = row.number, letter: deadLetter };
       }
     }
   }

@@ -1,5 +1,5 @@
 /**
- * A subscription of the `postgres` broker.
+ * A subscription of the `postgres` broker: one consumer of a queue.
  *
  * @module
  */
@@ -20,32 +20,43 @@ import { type Result, storeResults } from "./results.ts";
 import { LOOK, messageOf, type MessageRow, type Origin, POLL, type Server } from "./server.ts";
 import { inMs, msOf, STEP } from "./tables.ts";
 
-/** How long the member that took the last events lets other idle ones go first, in ms. */
-const YIELD = 2;
-/** Most events that are counted when a subscription without a queue ends. */
-const COUNTED = 50_000;
-/** How long an idle subscription is counted if its process saves statements, in ms. */
-const SAVING_TTL = 180_000;
+/**
+ * How long the consumer that took the last events waits, so that other idle consumers can take the next events first,
+ * in ms.
+ */
+const YIELD_DELAY = 2;
+/** The maximum number of unhandled events that are counted when a subscription without a named queue ends. */
+const MAX_COUNTED_EVENTS = 50_000;
+/**
+ * How long an idle subscription counts as alive without a renewal, if its process minimizes SQL statements (see
+ * `savesStatements`), in ms.
+ */
+const LOW_TRAFFIC_CONSUMER_TTL = 180_000;
 
-/** Whether the queue $1 has new events, or events that are due within $2 ms. NULL if the queue is gone. */
-const HAS_WORK = `SELECT ${headOf("q.topic")} > q.next OR
+/**
+ * SQL that tests whether the queue $1 has new events, or events that are due within $2 ms. The result is NULL if the
+ * queue no longer exists.
+ */
+const HAS_WORK_SQL = `SELECT ${headOf("q.topic")} > q.next OR
   ((SELECT min(due) FROM muon_broker_work WHERE queue = q.id AND due IS NOT NULL) <= ${
   inMs("$2::int")
 }) IS TRUE
 FROM muon_broker_queue q WHERE q.id = $1`;
-const TAKE = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5, $6)";
-const TAKE_WITHOUT_SHARE = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5)";
-const RETIRE = `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${
-  headOf("$3")
-} AS last`;
-/** The sweeper deletes the rest of a queue's work, which may be much. */
-const LEAVE = `
+const TAKE_SQL = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5, $6)";
+const TAKE_WITHOUT_RETRY_SHARE_SQL = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5)";
+const STOP_CONSUMING_SQL =
+  `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${headOf("$3")} AS last`;
+/**
+ * Removes a consumer, and its queue if that has no name. It deletes only one batch of the queue's unfinished events,
+ * which may be many. The sweeper deletes the rest.
+ */
+const LEAVE_QUEUE_SQL = `
 WITH member AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2),
   queue AS (DELETE FROM muon_broker_queue WHERE id = $1 AND name IS NULL RETURNING *),
   work AS (DELETE FROM muon_broker_work WHERE queue = $1 AND position = ANY (ARRAY(
     SELECT position FROM muon_broker_work WHERE queue = (SELECT id FROM queue) LIMIT ${STEP})))
-SELECT (SELECT count(*) FROM (SELECT FROM muon_broker_work WHERE queue = $1 LIMIT ${COUNTED}) begun) + (SELECT count(*)
-  FROM (SELECT FROM muon_broker_event e WHERE e.topic = queue.topic AND position > next LIMIT ${COUNTED}) others) AS left
+SELECT (SELECT count(*) FROM (SELECT FROM muon_broker_work WHERE queue = $1 LIMIT ${MAX_COUNTED_EVENTS}) begun) + (SELECT count(*)
+  FROM (SELECT FROM muon_broker_event e WHERE e.topic = queue.topic AND position > next LIMIT ${MAX_COUNTED_EVENTS}) others) AS left
 FROM queue`;
 
 /** Options of {@link joinQueue}. */
@@ -54,69 +65,75 @@ export interface PostgresMemberOptions extends JoinOptions {
   readonly topic: string;
   /** How long an event stays reserved, in ms. */
   readonly lease: number;
-  /** Clock, random numbers, and the end of the turn. */
+  /** Provides the clock, random numbers, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random"> & { readonly platform: Pick<Platform, "endOfTurn"> };
-  /** Logs a queue that the server has lost. */
+  /** Receives an error if the server has lost the queue. */
   readonly log: Logger;
   /** Called with the number of new dead letters. */
   readonly buried: (letters: number) => void;
 }
 
-/** A row of `muon_broker_take`. The message is missing if it was too large to be sent along. */
-interface Taken extends Omit<MessageRow, "header"> {
+/** A row of `muon_broker_take`. Its message columns are empty if the message was too large to be returned inline. */
+interface TakenRow extends Omit<MessageRow, "header"> {
   readonly wait: number | null;
   readonly members: number;
   readonly position: string | null;
   readonly attempt: number;
   readonly interrupted: boolean;
   readonly header: string | null;
-  /** How many of all returned events are retries. */
+  /** How many of all the events in this result are retries. */
   readonly retries?: number | null;
 }
 
-/** The subscription's place on the server. It gets another if its queue is lost. */
-interface Place {
+/**
+ * The subscription's registration in a queue on the server. The subscription gets a new registration if its queue is
+ * lost.
+ */
+interface Membership {
   readonly id: number;
   readonly queue: string;
   readonly origin: Origin;
-  /** When it joined, in ms since the epoch by the server's clock. */
+  /** When the consumer joined the queue, in ms since the epoch by the server's clock. */
   readonly since: number;
-  /** Each result resolves with its error if the server refuses it. */
+  /** Sends the results of handlers in batches. Adding a result resolves with an error if the server refuses that result. */
   readonly results: OrderedBatches<Result, MuonError | undefined>;
-  /** The last event that the queue is known to have started on. */
+  /** The position of the last event that the queue is known to have started processing. */
   next: number;
 }
 
-interface Claimed extends Reserved {
-  readonly place: Place;
+interface ReservedEvent extends Reserved {
+  readonly place: Membership;
   readonly number: string;
 }
 
-/** Adds a subscription, and its queue if that is new. */
-export async function joinQueue(server: Server, options: PostgresMemberOptions): Promise<Member<Claimed>> {
+/** Adds a consumer to a queue, and creates the queue if it is new. */
+export async function joinQueue(
+  server: Server,
+  options: PostgresMemberOptions,
+): Promise<Member<ReservedEvent>> {
   const { topic, queue, lease, log, system: { clock, random, platform } } = options;
   const changes = server.changesOf(topic);
-  const call = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
+  const runPrepared = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
     server.members.run((session) => session.prepared<Row>(statement, parameters));
-  // The functions count a member for as long as its lease.
-  const idleLease = savesStatements(clock) ? Math.max(lease, SAVING_TTL) : lease;
-  const idleTtl = savesStatements(clock) ? SAVING_TTL : MEMBER_TTL;
-  const share = new RetryShare();
-  let place = await join(undefined);
+  // Pass a longer lease while idle, because the SQL functions count a consumer as alive for as long as its lease.
+  const idleLease = savesStatements(clock) ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
+  const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : MEMBER_TTL;
+  const retryShare = new RetryShare();
+  let membership = await join(undefined);
   let joining: Promise<void> | undefined;
   let renewAt = clock.now() + idleTtl / 3;
-  let yields = false;
-  let waited = false;
+  let shouldYield = false;
+  let hasWaitedForResults = false;
   let isPooled = false;
-  /** While draining, events after this position are not taken. */
-  let last: string | undefined;
+  /** Set while the subscription drains: events after this position are not taken. */
+  let drainLimit: string | undefined;
 
-  async function join(former: Place | undefined): Promise<Place> {
+  async function join(previous: Membership | undefined): Promise<Membership> {
     const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
     const start = startOf(options.from);
     const joined = await server.members.run(async (session, origin) => {
       await server.listen(session);
-      const from = former === undefined ? start : ["resume", await resumeAfter(session, former, origin)];
+      const from = previous === undefined ? start : ["resume", await resumeAfter(session, previous, origin)];
       const [row] = await session.query<{ id: string; next: string; since: number }>(
         `SELECT id, next, ${msOf("seen")} AS since FROM muon_broker_join($1, $2, $3, $4, $5, $6)`,
         [topic, queue ?? null, id, idleLease, ...from],
@@ -130,20 +147,25 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
     };
   }
 
-  /** Returns the position after which a queue that was lost goes on. */
-  async function resumeAfter(session: PostgresSession, former: Place, origin: Origin): Promise<number> {
-    // Everything in new tables was published since.
-    if (former.origin.id !== origin.id) return 0;
-    if (former.origin.file === origin.file) return former.next;
-    // After a restore, new events get positions that the queue had passed.
-    return Math.min(former.next, Number(await positionAt(session, topic, former.since)));
+  /** Returns the position after which a lost queue resumes when it is recreated. */
+  async function resumeAfter(
+    session: PostgresSession,
+    previous: Membership,
+    origin: Origin,
+  ): Promise<number> {
+    // If the tables are new, resume from the start: all their events were published after the loss.
+    if (previous.origin.id !== origin.id) return 0;
+    if (previous.origin.file === origin.file) return previous.next;
+    // After a restore, go back to the time of joining, because new events get positions that the queue had already
+    // passed.
+    return Math.min(previous.next, Number(await positionAt(session, topic, previous.since)));
   }
 
-  function rejoin(lost: Place): Promise<void> | undefined {
-    if (lost !== place) return undefined;
+  function rejoin(lost: Membership): Promise<void> | undefined {
+    if (lost !== membership) return undefined;
     server.members.forget();
     return joining ??= join(lost).then((joined) => {
-      place = joined;
+      membership = joined;
       log.error("the server has lost a queue, which is created again: events may be missing", {
         topic,
         queue,
@@ -152,45 +174,51 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
   }
 
   async function report(
-    { id, queue }: Pick<Place, "id" | "queue">,
+    { id, queue }: Pick<Membership, "id" | "queue">,
     results: readonly Result[],
   ): Promise<(result: Result) => MuonError | undefined> {
     const refused = await storeResults(server, { id, queue, buried: options.buried }, results);
     return (result) => refused.get(result);
   }
 
-  function reserve(at: Place, row: Taken & MessageRow): Claimed {
+  function reserve(takenUnder: Membership, row: TakenRow & MessageRow): ReservedEvent {
     const { attempt, interrupted } = row;
     const position = row.position!;
     const message = messageOf(row);
-    const tell = (result: Omit<Result, "position">): Promise<void> =>
-      at.results.add({ position, ...result }).then(throwRefusal);
-    /** Looks again afterwards, as this event or the next one with its key may be due. */
-    const settle = (result: Omit<Result, "position">): Promise<void> =>
-      tell(result).then(() => changes.wake());
-    let counted = !interrupted;
+    const sendResult = (result: Omit<Result, "position">): Promise<void> =>
+      takenUnder.results.add({ position, ...result }).then(throwRefusal);
+    /** Reports a result and then wakes the consumers, because this event or the next event with its key may now be due. */
+    const sendResultAndWake = (result: Omit<Result, "position">): Promise<void> =>
+      sendResult(result).then(() => changes.wake());
+    let isAttemptCounted = !interrupted;
     return {
       topic,
       message,
       attempt,
-      place: at,
+      place: takenUnder,
       number: position,
-      position: `${at.queue}:${position}`,
-      begin: interrupted ? () => tell({ attempt }).then((): void => void (counted = true)) : undefined,
-      done: () => (message.key === undefined ? tell : settle)({}),
-      retry: (delay) => settle({ attempt, delay }),
-      postpone: (delay) => settle({ attempt: attempt - 1, delay }),
+      position: `${takenUnder.queue}:${position}`,
+      begin: interrupted
+        ? () => sendResult({ attempt }).then((): void => void (isAttemptCounted = true))
+        : undefined,
+      done: () => (message.key === undefined ? sendResult : sendResultAndWake)({}),
+      retry: (delay) => sendResultAndWake({ attempt, delay }),
+      postpone: (delay) => sendResultAndWake({ attempt: attempt - 1, delay }),
       giveUp: (reason, attempts = attempt) =>
-        settle({ attempt: attempts, reason: reason.replaceAll("\0", "\ufffd") }),
+        sendResultAndWake({ attempt: attempts, reason: reason.replaceAll("\0", "\ufffd") }),
       release: ({ begun }) =>
-        settle({ attempt: counted && begun ? attempt : attempt - 1, delay: 0, interrupted: !counted }),
+        sendResultAndWake({
+          attempt: isAttemptCounted && begun ? attempt : attempt - 1,
+          delay: 0,
+          interrupted: !isAttemptCounted,
+        }),
     };
   }
 
-  /** Adds the messages that were too large to be sent along. */
-  async function completed(rows: readonly Taken[]): Promise<(Taken & MessageRow)[]> {
+  /** Loads the messages that were too large to be returned inline. */
+  async function loadLargeMessages(rows: readonly TakenRow[]): Promise<(TakenRow & MessageRow)[]> {
     const missing = rows.flatMap(({ position, header }): string | [] => header === null ? position! : []);
-    if (missing.length === 0) return rows as (Taken & MessageRow)[];
+    if (missing.length === 0) return rows as (TakenRow & MessageRow)[];
     const found = await server.members.run((session) =>
       session.query<MessageRow & { position: string }>(
         "SELECT position, id, key, header, body FROM muon_broker_event WHERE topic = $1 AND position = ANY ($2::text::bigint[])",
@@ -199,25 +227,32 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
     );
     const messages = new Map(found.map((row) => [row.position, row]));
     return rows.map((row) => ({ ...row, ...messages.get(row.position!) }))
-      .filter((row): row is Taken & MessageRow => row.header !== null);
+      .filter((row): row is TakenRow & MessageRow => row.header !== null);
   }
 
-  /** Waits for a change after `seen`, for `within` ms, or until a look finds work that nobody has announced. */
-  async function untilWork(seen: number, within: number, signal: AbortSignal): Promise<void> {
+  /**
+   * Waits until a change after `seen` is announced, `within` ms have passed, or a poll finds work that was not
+   * announced.
+   */
+  async function waitForWork(seen: number, within: number, signal: AbortSignal): Promise<void> {
     const due = clock.now() + within;
-    // Another member may give its event back, and a pooler does not pass that notification on.
-    const whileHeld = isPooled ? POLL : LOOK;
-    // A member may die with an event of which this member has not heard, so a lease must last until the next look.
-    const whileIdle = savesStatements(clock) && !isPooled && lease >= SLOW_BEAT ? SLOW_BEAT : LOOK;
-    const look = within <= lease ? whileHeld : whileIdle;
+    // Poll often behind a pooler: another consumer may give its event back, and a pooler does not forward that
+    // notification.
+    const pollIntervalWhileHeld = isPooled ? POLL : LOOK;
+    // Poll slowly only if a lease lasts until the next poll. Another consumer may die while it holds an event that this
+    // consumer does not know about.
+    const pollIntervalWhileIdle = savesStatements(clock) && !isPooled && lease >= SLOW_BEAT
+      ? SLOW_BEAT
+      : LOOK;
+    const pollInterval = within <= lease ? pollIntervalWhileHeld : pollIntervalWhileIdle;
     for (let mayHaveWork = false; !mayHaveWork;) {
-      const [untilDue, untilLook] = [due - clock.now(), untilBeat(clock, look)];
-      await changes.after(seen, { within: Math.min(untilDue, untilLook), signal });
-      if (untilDue <= untilLook || changes.count !== seen || signal.aborted) return;
-      // The next take reports a server that is away.
+      const [untilDue, untilPoll] = [due - clock.now(), untilBeat(clock, pollInterval)];
+      await changes.after(seen, { within: Math.min(untilDue, untilPoll), signal });
+      if (untilDue <= untilPoll || changes.count !== seen || signal.aborted) return;
+      // Treat an error as possible work, so that the next `take` reports the unreachable server.
       mayHaveWork = await server.members.run(async (session) => {
         await server.listen(session);
-        return await session.mayHold(HAS_WORK, [place.queue, whileIdle]);
+        return await session.mayHold(HAS_WORK_SQL, [membership.queue, pollIntervalWhileIdle]);
       }, { signal }).catch(() => true);
     }
   }
@@ -226,31 +261,40 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
     lease,
 
     async take(count, signal) {
-      // Results that are on their way make room for more events, and hold the queue's lock meanwhile.
-      const reported = waited || last !== undefined ? undefined : place.results.sent;
-      waited = reported !== undefined;
-      if (reported !== undefined) return await reported.then((): never[] => []);
+      // First wait for the results that are being sent. They free capacity for more events, and they hold the queue's
+      // lock in the meantime.
+      const resultsSent = hasWaitedForResults || drainLimit !== undefined
+        ? undefined
+        : membership.results.sent;
+      hasWaitedForResults = resultsSent !== undefined;
+      if (resultsSent !== undefined) return await resultsSent.then((): never[] => []);
       for (;;) {
-        const [at, seen] = [place, changes.count];
+        const [currentMembership, seen] = [membership, changes.count];
         const rows = await server.members.run(async (session, { sharesRetries }) => {
           await server.listen(session);
           isPooled = session.pooled;
-          const parameters = [at.queue, at.id, Math.min(count, STEP), lease, last ?? Number.MAX_SAFE_INTEGER];
+          const parameters = [
+            currentMembership.queue,
+            currentMembership.id,
+            Math.min(count, STEP),
+            lease,
+            drainLimit ?? Number.MAX_SAFE_INTEGER,
+          ];
           return await (sharesRetries
-            ? session.prepared<Taken>(TAKE, [...parameters, share.prefersNew])
-            : session.prepared<Taken>(TAKE_WITHOUT_SHARE, parameters));
+            ? session.prepared<TakenRow>(TAKE_SQL, [...parameters, retryShare.prefersNew])
+            : session.prepared<TakenRow>(TAKE_WITHOUT_RETRY_SHARE_SQL, parameters));
         });
         const [first] = rows;
-        if (first === undefined) await rejoin(at);
+        if (first === undefined) await rejoin(currentMembership);
         else if (first.position !== null) {
-          at.next = Math.max(at.next, Number(rows.at(-1)!.position));
-          share.record(first.retries ?? 0, rows.length);
-          yields = first.members > 1;
-          return (await completed(rows)).map((row) => reserve(at, row));
+          currentMembership.next = Math.max(currentMembership.next, Number(rows.at(-1)!.position));
+          retryShare.record(first.retries ?? 0, rows.length);
+          shouldYield = first.members > 1;
+          return (await loadLargeMessages(rows)).map((row) => reserve(currentMembership, row));
         } else if (first.wait !== 0) {
-          if (last === undefined) await untilWork(seen, first.wait ?? Infinity, signal);
-          if (yields) await sleep(clock, YIELD, { signal }).catch(() => {});
-          yields = false;
+          if (drainLimit === undefined) await waitForWork(seen, first.wait ?? Infinity, signal);
+          if (shouldYield) await sleep(clock, YIELD_DELAY, { signal }).catch(() => {});
+          shouldYield = false;
           return [];
         }
         if (signal.aborted) return [];
@@ -258,24 +302,35 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
     },
 
     async renew(held) {
-      const [at, now] = [place, clock.now()];
+      const [currentMembership, now] = [membership, clock.now()];
       if (held.length === 0 && now < renewAt) return;
-      const positions = held.flatMap((one): string | [] => one.place === at ? one.number : []);
-      const [row] = await call<{ found: boolean }>(
+      const positions = held.flatMap((event): string | [] =>
+        event.place === currentMembership ? event.number : []
+      );
+      const [row] = await runPrepared<{ found: boolean }>(
         "SELECT muon_broker_renew($1, $2, $3, $4::text::bigint[], $5) AS found",
-        [at.queue, at.id, held.length === 0 ? idleLease : lease, `{${positions}}`, last === undefined],
+        [
+          currentMembership.queue,
+          currentMembership.id,
+          held.length === 0 ? idleLease : lease,
+          `{${positions}}`,
+          drainLimit === undefined,
+        ],
       );
       if (row!.found) renewAt = now + (held.length === 0 ? idleTtl : MEMBER_TTL) / 3;
       else changes.wake();
     },
 
     async retire() {
-      last = (await call<{ last: string }>(RETIRE, [place.queue, place.id, topic]))[0]!.last;
+      drainLimit =
+        (await runPrepared<{ last: string }>(STOP_CONSUMING_SQL, [membership.queue, membership.id, topic]))[
+          0
+        ]!.last;
       changes.wake();
     },
 
     async leave() {
-      const [row] = await call<{ left: string }>(LEAVE, [place.queue, place.id]);
+      const [row] = await runPrepared<{ left: string }>(LEAVE_QUEUE_SQL, [membership.queue, membership.id]);
       return Number(row?.left ?? 0);
     },
   };

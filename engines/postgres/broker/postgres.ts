@@ -28,13 +28,13 @@ import { columnsOf, Server } from "./server.ts";
 import { Sweeper } from "./sweeper.ts";
 import { msOf, STEP } from "./tables.ts";
 
-/** Largest body, in bytes. */
-const MAX_MESSAGE = 64 * 2 ** 20;
-/** Longest name of a queue, in characters. It must fit into an index. */
-const MAX_QUEUE = 400;
+/** The maximum size of a message body, in bytes. */
+const MAX_MESSAGE_BYTES = 64 * 2 ** 20;
+/** The maximum length of a queue's name, in characters. The name must fit into an index entry. */
+const MAX_QUEUE_NAME_LENGTH = 400;
 
-const APPEND = "SELECT muon_broker_append($1::text::jsonb, $2::text::json) AS receivers";
-const QUEUES = `
+const APPEND_SQL = "SELECT muon_broker_append($1::text::jsonb, $2::text::json) AS receivers";
+const LIST_QUEUES_SQL = `
 SELECT q.topic, q.name AS queue, (begun.count + others.count)::float8 AS waiting,
   (SELECT count(*)::int FROM muon_broker_member WHERE queue = q.id AND until > now()) AS members,
   (SELECT ${
@@ -47,23 +47,27 @@ WHERE q.name IS NOT NULL ORDER BY q.topic, q.name`;
 
 /** Options of {@link createPostgresBroker}. */
 export interface PostgresBrokerOptions {
-  /** The database, as a URL for `psql`. @default {as `PGHOST` and the other variables of `psql` say} */
+  /**
+   * The address of the database, as a URL that `psql` accepts.
+   * @default {as `PGHOST` and the other variables of `psql` say}
+   */
   readonly address?: string | undefined;
-  /** Keeps its tables in the schema `muon_NAMESPACE`. @default {none} */
+  /** The namespace. The broker's tables are then in the schema `muon_NAMESPACE`. @default {none} */
   readonly namespace?: string | undefined;
-  /** Certificates, if the address names none. @default {the system's authorities, no client certificate} */
+  /** The TLS certificates to use if the address names none. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, random numbers and the platform. */
+  /** Provides the clock, random numbers and the platform. */
   readonly system: Pick<System, "clock" | "random" | "platform">;
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
   readonly log?: Logger;
   /**
-   * How long the events of its topics can be read, in ms. Events that a queue has not handled are kept.
+   * How long the events of a topic remain readable, in ms. Events that a queue has not handled yet are retained beyond
+   * that time.
    *
    * @default {as stored with the topic, or 7 days}
    */
   readonly retention?: number | undefined;
-  /** How long the events of a process that stands still stay reserved for it, in ms. @default {5000} */
+  /** How long events stay reserved for a process that has frozen or died, in ms. @default {5000} */
   readonly lease?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
@@ -73,11 +77,11 @@ export interface PostgresBrokerOptions {
 
 /** A broker that stores events in PostgreSQL. */
 export interface PostgresBroker extends Broker {
-  /** The dead letters of all processes. */
+  /** The dead letters of all processes that use this database. */
   readonly deadLetters: DeadLetters;
 }
 
-type Outgoing = ReturnType<typeof columnsOf> & { readonly topic: string };
+type OutgoingEvent = ReturnType<typeof columnsOf> & { readonly topic: string };
 
 /**
  * Connects to PostgreSQL, and creates the broker's tables if they are missing.
@@ -85,8 +89,8 @@ type Outgoing = ReturnType<typeof columnsOf> & { readonly topic: string };
  * `publish` resolves when the event is committed. A queue receives every event since its first subscription. Events with
  * the same key are handled one after the other.
  *
- * @throws {MuonError} `unavailable`, if the server cannot be reached; `failed_precondition`, if it refuses the login, or
- * cannot serve as a broker.
+ * @throws {MuonError} `unavailable` if the server cannot be reached. `failed_precondition` if the server refuses the
+ *   login, or cannot serve as a broker.
  *
  * @example
  * ```ts
@@ -100,7 +104,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     of: "createPostgresBroker",
     takesMore: true,
   });
-  const { system, namespace, tls, log = SILENT, retention, retry, maxMessage = MAX_MESSAGE } = options;
+  const { system, namespace, tls, log = SILENT, retention, retry, maxMessage = MAX_MESSAGE_BYTES } = options;
   const { clock, platform } = system;
   const lease = checkLease(options.lease);
   if (retention !== undefined) checkRetention(retention);
@@ -109,18 +113,19 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
   const tables = new BrokerSchema({ schema, servers: address.servers.length, log });
   const server = new Server({ postgres, address, prepare: (session) => tables.prepare(session), clock, log });
-  const letters = new PostgresLetters(server);
-  const sweeper = new Sweeper(server, { letters, retention, clock, log });
-  await letters.count().catch(async (error) => {
+  const deadLetters = new PostgresLetters(server);
+  const sweeper = new Sweeper(server, { letters: deadLetters, retention, clock, log });
+  await deadLetters.count().catch(async (error) => {
     await server[Symbol.asyncDispose]();
     throw error;
   });
   if (savesStatements(clock)) {
-    // The connection for notifications opens while the store is checked. A subscription reports if that fails.
+    // Open the connection for notifications early, while the store is being checked. Ignore a failure, because a
+    // subscription reports it later.
     server.members.run(async (session) => session.pooled || await server.listen(session)).catch(() => {});
   }
 
-  const outgoing = new OrderedBatches<Outgoing, number>({
+  const outgoing = new OrderedBatches<OutgoingEvent, number>({
     platform,
     most: STEP,
     sizeOf: ({ key, header, body }) => (key?.length ?? 0) + header.length + body.length,
@@ -131,7 +136,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
         events.map((event) => ({ ...event, topic: topics.indexOf(event.topic) + 1 })),
       );
       const rows = await server.publisher.run((session) => {
-        const appending = session.prepared<{ receivers: number }>(APPEND, [JSON.stringify(topics), json]);
+        const appending = session.prepared<{ receivers: number }>(APPEND_SQL, [JSON.stringify(topics), json]);
         server.announce(session, topics);
         return appending;
       }, { writes: true, sends: json.length });
@@ -144,7 +149,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     can: BROKER_ABILITIES.postgres!,
     namespace,
     address: `${address.servers.map(({ text }) => text).join()}/${address.database ?? ""}`,
-    letters,
+    letters: deadLetters,
     schedule: postgresSchedule(server, system),
     checkTopic(topic) {
       if (!topic.isWellFormed()) {
@@ -160,19 +165,24 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
 
     async join(topic, join) {
       const { queue = "" } = join;
-      if (queue.length > MAX_QUEUE || queue.includes("\0")) {
-        throw new TypeError(`The name of a queue must have at most ${MAX_QUEUE} characters, and no U+0000`);
+      if (queue.length > MAX_QUEUE_NAME_LENGTH || queue.includes("\0")) {
+        throw new TypeError(
+          `The name of a queue must have at most ${MAX_QUEUE_NAME_LENGTH} characters, and no U+0000`,
+        );
       }
       await sweeper.retain(topic, "subscriber");
-      const buried = (count: number): void => void (letters.size += count);
-      return await joinQueue(server, { ...join, topic, lease, system, log, buried });
+      const onDeadLetters = (count: number): void => void (deadLetters.size += count);
+      return await joinQueue(server, { ...join, topic, lease, system, log, buried: onDeadLetters });
     },
 
     storedId: async () =>
       (await server.query<{ origin: string }>("SELECT origin FROM muon_broker"))[0]?.origin,
     read: (topic, read) => readTopic(server, topic, read),
     queues: async () =>
-      (await server.query<QueueState>(QUEUES)).map((row) => ({ ...row, oldest: row.oldest ?? undefined })),
+      (await server.query<QueueState>(LIST_QUEUES_SQL)).map((row) => ({
+        ...row,
+        oldest: row.oldest ?? undefined,
+      })),
     async deleteQueue(topic, queue) {
       await server.query("DELETE FROM muon_broker_queue WHERE topic = $1 AND name = $2", [topic, queue]);
     },
@@ -181,10 +191,15 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       sweeper[Symbol.dispose]();
       await server[Symbol.asyncDispose]();
     },
-  }, { system, log, retry, limits: { maxMessage: Math.min(maxMessage, MAX_MESSAGE) } }) as PostgresBroker;
+  }, {
+    system,
+    log,
+    retry,
+    limits: { maxMessage: Math.min(maxMessage, MAX_MESSAGE_BYTES) },
+  }) as PostgresBroker;
 }
 
-/** The plugin for `--broker postgres`. The address is a URL for `psql`. */
+/** The plugin for `--broker postgres`. The address is a URL that `psql` accepts. */
 export default definePlugin({
   kind: "broker",
   name: "postgres",

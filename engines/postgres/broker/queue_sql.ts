@@ -1,9 +1,9 @@
 /**
- * The functions with which members of the `postgres` broker work on a queue.
+ * The SQL functions with which the consumers of the `postgres` broker work on a queue.
  *
- * Each first locks the queue's row, so that an event never waits for one of its key that is just being deleted. Each is
- * a transaction of its own: no lock is held while a handler runs. They do not wait for the disk, since what a crash can
- * undo is only delivered again.
+ * Each function first locks the queue's row, so that an event never waits for an event with the same key that is just
+ * being deleted. Each call is a transaction of its own, so no lock is held while a handler runs. The functions commit
+ * without waiting for the disk, because the worst result of a crash is that an event is delivered again.
  *
  * @module
  */
@@ -11,7 +11,10 @@
 import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
 import { CHANNEL, inMs, languageOf, msOf } from "./tables.ts";
 
-/** How long a subscription is counted, unless renewed, in ms: this long, or a lease if that is longer. */
+/**
+ * How long a subscription counts as alive unless it is renewed, in ms. If its lease is longer, the lease applies
+ * instead.
+ */
 export const MEMBER_TTL = 15_000;
 /** Lets the transaction commit without waiting for the disk. */
 export const WITHOUT_DISK = "PERFORM set_config('synchronous_commit', 'off', true)";
@@ -23,12 +26,13 @@ export function headOf(topic: string): string {
 }
 
 /**
- * Returns the statements that create the functions.
+ * Returns the statements that create the SQL functions for queues.
  *
- * - `muon_broker_start` returns the position after which to read, or NULL if events that are asked for were deleted.
- * - `muon_broker_report` stores results. `done` has the positions of successes, which count even if another member has the event now.
+ * - `muon_broker_start` returns the position after which to read, or NULL if some of the requested events were deleted.
+ * - `muon_broker_report` stores the results of handlers. `done` has the positions of the successes, which count even if
+ *   another consumer holds the event by now.
  *
- * @param schema The quoted name of their schema.
+ * @param schema The quoted name of the functions' schema.
  */
 export function queueSql(schema: string): string {
   const language = languageOf(schema);

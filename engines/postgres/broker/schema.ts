@@ -19,34 +19,46 @@ import { sweeperSql } from "./sweeper.ts";
 import { takeSql } from "./take_sql.ts";
 import { ADD_ORIGIN, emptiedSql, eventsSql, RELATIONS, tablesSql, VERSION } from "./tables.ts";
 
-/** Counts the changes of the functions within one format. Processes of every revision can use those of every other. */
-const REVISION = 3;
+/**
+ * The revision of the SQL functions, which increases with each change within one format. A process of any revision can
+ * use the functions of any other revision.
+ */
+const FUNCTIONS_REVISION = 3;
 /** The first revision that has `muon_broker_catch_up`. */
 const CATCH_UP_REVISION = 2;
-/** Only other programs use these relations, and no event is lost with them. */
-const FOR_OTHERS: readonly string[] = ["muon_broker_outgoing", "muon_events"];
-/** Statements wait behind a change that waits for its lock. Giving up early also spares them a deadlock. */
-const LOCK_TIMEOUT = "SET LOCAL lock_timeout = '200ms'";
-/** The errors that only postpone an update: a missing privilege, and a table that is in use. */
-const POSTPONING: readonly string[] = ["42501", "55P03", "40P01"];
-const SEQUENCES_MOVED = "the broker's sequences were behind its rows, and are advanced";
+/** The relations that only other programs use. Dropping them loses no event. */
+const EXTERNAL_USE_RELATIONS: readonly string[] = ["muon_broker_outgoing", "muon_events"];
+/**
+ * A short lock timeout for schema changes, because other statements queue behind a change that waits for its lock.
+ * Failing early also keeps those statements out of a deadlock.
+ */
+const SET_LOCK_TIMEOUT_SQL = "SET LOCAL lock_timeout = '200ms'";
+/** The error codes that only postpone an update of the functions: a missing privilege, and a table that is in use. */
+const POSTPONING_ERROR_CODES: readonly string[] = ["42501", "55P03", "40P01"];
+const SEQUENCES_ADVANCED_WARNING = "the broker's sequences were behind its rows, and are advanced";
 
-/** A column for {@link findPlace}: the broker's relations on the search path, and in the schema of the namespace. */
-const FOUND = `(SELECT coalesce(json_agg(relation), '[]') FROM (
+/**
+ * An extra column for the query of {@link findPlace}. It lists the broker's relations on the search path and in the
+ * namespace's schema.
+ */
+const RELATIONS_COLUMN_SQL = `(SELECT coalesce(json_agg(relation), '[]') FROM (
   SELECT relnamespace::regnamespace::text AS schema, relname AS name, relowner::regrole::text AS owner,
     substring(obj_description(oid, 'pg_class') FROM '^muon_revision_([0-9]+)$')::int AS revision
   FROM pg_class WHERE relname = ANY ('{${RELATIONS}}')
     AND relnamespace IN (SELECT oid FROM pg_namespace WHERE nspname = ANY (current_schemas(false)) OR nspname = $3::text)
 ) relation) AS relations`;
-const SETTINGS =
+const SETTINGS_COLUMNS_SQL =
   `current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
   current_setting('transaction_isolation') AS isolation`;
-const ORIGIN = `origin AS id, pg_relation_filenode('muon_broker_event'::regclass)::text AS file,
+const ORIGIN_COLUMNS_SQL = `origin AS id, pg_relation_filenode('muon_broker_event'::regclass)::text AS file,
   has_function_privilege(to_regprocedure('muon_broker_take(bigint, bigint, int, float8, bigint, bool)'), 'EXECUTE') IS TRUE
   AS "sharesRetries"`;
-const HEAD = `SELECT ${ORIGIN} FROM muon_broker`;
-/** All that is left to do if the tables are complete and have this format. Otherwise it has no row. */
-const USUAL = `SELECT ${ORIGIN}, muon_broker_catch_up(NULL) AS moved FROM muon_broker
+const SELECT_ORIGIN_SQL = `SELECT ${ORIGIN_COLUMNS_SQL} FROM muon_broker`;
+/**
+ * The only query that is needed if the tables are complete and have the current format. It returns no row for another
+ * format.
+ */
+const FAST_PATH_SQL = `SELECT ${ORIGIN_COLUMNS_SQL}, muon_broker_catch_up(NULL) AS moved FROM muon_broker
   WHERE (SELECT bool_and(version = ${VERSION}) FROM muon_broker)`;
 
 interface Catalog extends Readonly<Record<"version" | "encoding" | "isolation", string>> {
@@ -61,12 +73,13 @@ interface Relation {
 }
 
 /**
- * Returns the statements that create what is missing of the broker, and update its functions. They keep all rows.
+ * Returns the statements that create the broker's missing objects and update its functions. The statements keep all
+ * rows.
  *
  * @param schema The quoted name of the schema, which must be the first of the search path.
  */
 export function brokerSql(schema: string): string {
-  const parts = [
+  const sqlBuilders = [
     tablesSql,
     sequencesSql,
     eventsSql,
@@ -77,20 +90,20 @@ export function brokerSql(schema: string): string {
     laterSql,
     sweeperSql,
   ];
-  return `${parts.map((sql) => sql(schema)).join("\n")}
-COMMENT ON TABLE muon_broker IS 'muon_revision_${REVISION}';`;
+  return `${sqlBuilders.map((sql) => sql(schema)).join("\n")}
+COMMENT ON TABLE muon_broker IS 'muon_revision_${FUNCTIONS_REVISION}';`;
 }
 
 /** Options of {@link BrokerSchema}. */
 export interface BrokerSchemaOptions extends Pick<PlaceOptions, "schema" | "servers"> {
-  /** Logs what was lost, and warns once of each weakness of the set-up. */
+  /** Receives an error when data was lost, and one warning for each weakness in the server's configuration. */
   readonly log: Logger;
 }
 
 /** Prepares the database for each of a broker's connections. */
 export class BrokerSchema {
   readonly #options: BrokerSchemaOptions;
-  readonly #warned = new Set<string>();
+  readonly #loggedWarnings = new Set<string>();
   #originId: string | undefined;
 
   constructor(options: BrokerSchemaOptions) {
@@ -98,26 +111,29 @@ export class BrokerSchema {
   }
 
   /**
-   * Makes the tables usable. It needs no right to change the schema if they exist.
+   * Creates, updates or repairs the tables as needed, and returns their origin. If the tables exist, the role needs no
+   * permission to change the schema.
    *
-   * @throws {MuonError} `failed_precondition`, if the server cannot serve, or this role cannot repair the tables.
+   * @throws {MuonError} `failed_precondition` if the server is unsuitable for a broker, or this role cannot repair the
+   *   tables.
    */
   async prepare(session: PostgresSession): Promise<Origin> {
     if (session.readOnly) {
       throw refusal(session, "it takes no writes, and a broker needs them: name the primary");
     }
-    const { schema, found } = await this.#find(session);
-    const [usual] = found.length === RELATIONS.length && revisionOf(found) >= REVISION
-      // A newer format may lack a column or the function. The steps below say what is wrong.
-      ? await session.query<Origin & { moved: boolean }>(USUAL).catch(ifUndefined)
+    const { schema, found } = await this.#findRelations(session);
+    const [fastPathRow] = found.length === RELATIONS.length && revisionOf(found) >= FUNCTIONS_REVISION
+      // Ignore an undefined column or function, which a newer format may lack. The steps below then report what is
+      // wrong.
+      ? await session.query<Origin & { moved: boolean }>(FAST_PATH_SQL).catch(ignoreUndefinedObject)
       : [];
-    if (usual !== undefined) {
-      if (usual.moved) this.#warn(session, SEQUENCES_MOVED);
-      return this.#noteOrigin(session, usual, { isAdded: false });
+    if (fastPathRow !== undefined) {
+      if (fastPathRow.moved) this.#warn(session, SEQUENCES_ADVANCED_WARNING);
+      return this.#recordOrigin(session, fastPathRow, { isAdded: false });
     }
     if (await this.#update(session, schema, found) >= CATCH_UP_REVISION) {
       const [row] = await session.query<{ moved: boolean }>("SELECT muon_broker_catch_up(NULL) AS moved");
-      if (row!.moved) this.#warn(session, SEQUENCES_MOVED);
+      if (row!.moved) this.#warn(session, SEQUENCES_ADVANCED_WARNING);
     } else if (await isSequenceBehind(session)) {
       throw refusal(
         session,
@@ -126,23 +142,31 @@ export class BrokerSchema {
         }`,
       );
     }
-    return await this.#origin(session);
+    return await this.#readOrigin(session);
   }
 
   /** Checks the server, and returns the broker's schema with the relations that it has. */
-  async #find(session: PostgresSession): Promise<{ readonly schema: string; readonly found: Relation[] }> {
-    const { schema, warnings, more } = await findPlace<Catalog>(session, {
+  async #findRelations(
+    session: PostgresSession,
+  ): Promise<{ readonly schema: string; readonly found: Relation[] }> {
+    const { schema, warnings, more: catalog } = await findPlace<Catalog>(session, {
       ...this.#options,
       tables: ["muon_broker", "muon_broker_event"],
       what: "broker",
       holds: "events",
-      more: { columns: `${SETTINGS}, ${FOUND}`, check: (settings) => checkServer(session, settings) },
+      more: {
+        columns: `${SETTINGS_COLUMNS_SQL}, ${RELATIONS_COLUMN_SQL}`,
+        check: (settings) => checkServer(session, settings),
+      },
     });
     for (const warning of warnings) this.#warn(session, warning);
-    return { schema, found: more.relations.filter((relation) => relation.schema === schema) };
+    return { schema, found: catalog.relations.filter((relation) => relation.schema === schema) };
   }
 
-  /** Returns the revision that the functions have afterwards. */
+  /**
+   * Creates the missing relations and updates the functions, if necessary. Returns the revision that the functions have
+   * afterwards.
+   */
   async #update(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<number> {
     if (found.some(({ name }) => name === "muon_broker")) {
       for (const { version } of await session.query<{ version: number }>("SELECT version FROM muon_broker")) {
@@ -150,45 +174,51 @@ export class BrokerSchema {
       }
     }
     const missing = RELATIONS.filter((relation) => !found.some(({ name }) => name === relation));
-    if (revisionOf(found) >= REVISION && missing.length === 0) return REVISION;
+    if (revisionOf(found) >= FUNCTIONS_REVISION && missing.length === 0) return FUNCTIONS_REVISION;
 
-    const lost = missing.filter((name) => !FOR_OTHERS.includes(name));
-    // Some functions run as their owner, who must be the owner of the tables.
+    const lostTables = missing.filter((name) => !EXTERNAL_USE_RELATIONS.includes(name));
+    // Create the functions as the owner of the tables, because some functions run with the privileges of their owner.
     const asOwner = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
     try {
       await session.script(
-        `${asOwner} ${SCHEMA_LOCK}; ${LOCK_TIMEOUT}; SET LOCAL search_path = ${schema}; ${brokerSql(schema)}`,
+        `${asOwner} ${SCHEMA_LOCK}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; ${
+          brokerSql(schema)
+        }`,
       );
     } catch (error) {
-      // Another process was faster.
-      const now = await this.#find(session);
-      if (now.found.length > found.length) return await this.#update(session, now.schema, now.found);
-      if (lost.length > 0) throw explainDenial(session, error, { part: "broker", schema });
-      if (!POSTPONING.includes(Object(error).code)) throw error;
+      // Check whether another process has created the relations in the meantime.
+      const latest = await this.#findRelations(session);
+      if (latest.found.length > found.length) return await this.#update(session, latest.schema, latest.found);
+      if (lostTables.length > 0) throw explainDenial(session, error, { part: "broker", schema });
+      if (!POSTPONING_ERROR_CODES.includes(Object(error).code)) throw error;
       const advice = creationAdvice("broker", "postgres", schema);
       this.#warn(session, `the broker's functions could not be updated (${messageOf(error)}). ${advice}`);
       return revisionOf(found);
     }
-    if (lost.length > 0 && found.length > 0) {
+    if (lostTables.length > 0 && found.length > 0) {
       this.#options.log.error(
         "tables of the broker were dropped, and are created again: their rows are lost",
         {
-          tables: lost,
+          tables: lostTables,
           server: session.server,
         },
       );
     }
-    return REVISION;
+    return FUNCTIONS_REVISION;
   }
 
-  async #origin(session: PostgresSession): Promise<Origin> {
-    const [found] = await session.query<Origin>(HEAD);
+  async #readOrigin(session: PostgresSession): Promise<Origin> {
+    const [found] = await session.query<Origin>(SELECT_ORIGIN_SQL);
     if (found === undefined) await session.query(ADD_ORIGIN);
-    const origin = found ?? (await session.query<Origin>(HEAD))[0]!;
-    return this.#noteOrigin(session, origin, { isAdded: found === undefined });
+    const origin = found ?? (await session.query<Origin>(SELECT_ORIGIN_SQL))[0]!;
+    return this.#recordOrigin(session, origin, { isAdded: found === undefined });
   }
 
-  #noteOrigin(session: PostgresSession, origin: Origin, { isAdded }: { readonly isAdded: boolean }): Origin {
+  #recordOrigin(
+    session: PostgresSession,
+    origin: Origin,
+    { isAdded }: { readonly isAdded: boolean },
+  ): Origin {
     if (this.#originId === undefined ? isAdded : this.#originId !== origin.id) {
       this.#options.log.error(
         "the broker's tables were emptied or dropped: their events, queues and dead letters are lost",
@@ -200,8 +230,8 @@ export class BrokerSchema {
   }
 
   #warn({ server }: PostgresSession, warning: string): void {
-    if (this.#warned.has(warning)) return;
-    this.#warned.add(warning);
+    if (this.#loggedWarnings.has(warning)) return;
+    this.#loggedWarnings.add(warning);
     this.#options.log.warn(warning, { broker: "postgres", server });
   }
 }
@@ -210,8 +240,8 @@ function revisionOf(found: readonly Relation[]): number {
   return found.find(({ name }) => name === "muon_broker")?.revision ?? 1;
 }
 
-/** Returns no rows for the error of a missing column or function, and throws any other. */
-function ifUndefined(error: unknown): never[] {
+/** Returns an empty result if the error is about a missing column or function. Rethrows any other error. */
+function ignoreUndefinedObject(error: unknown): never[] {
   if (["42703", "42883"].includes(Object(error).code)) return [];
   throw error;
 }

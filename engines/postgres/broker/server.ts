@@ -1,5 +1,5 @@
 /**
- * The connections of the `postgres` broker, and the announcements of new events.
+ * The connections of the `postgres` broker, and the notifications that announce new events.
  *
  * @module
  */
@@ -18,31 +18,35 @@ import type { Postgres, PostgresLink, PostgresSession, RunOptions } from "../cli
 import { headOf } from "./queue_sql.ts";
 import { CHANNEL, EMPTIED } from "./tables.ts";
 
-/** How often subscriptions look for events if none is announced, in ms. A publisher may die before it announces one. */
+/**
+ * How often subscriptions poll for events when none is announced, in ms. Polling is needed because a publisher may die
+ * before it announces an event.
+ */
 export const LOOK = 1_000;
-/** How often a process without notifications asks which topics have grown, in ms. */
+/** How often a process that cannot receive notifications polls for topics with new events, in ms. */
 export const POLL = 100;
-/** Longest id of a message, in characters. It must fit into an index. */
-const MAX_ID = 400;
+/** The maximum length of a message id, in characters. The id must fit into an index entry. */
+const MAX_ID_LENGTH = 400;
 
-const NOTIFY = `SELECT pg_notify('${CHANNEL}', topic) FROM jsonb_array_elements_text($1::text::jsonb) topic`;
-const HEADS = `SELECT subject, ${
+const NOTIFY_SQL =
+  `SELECT pg_notify('${CHANNEL}', topic) FROM jsonb_array_elements_text($1::text::jsonb) topic`;
+const LAST_POSITIONS_SQL = `SELECT subject, ${
   headOf("subject")
 } AS head FROM jsonb_array_elements_text($1::text::jsonb) subject`;
-/** Whether a topic has another head than the object $1 says. */
-const HAS_GROWN = `SELECT bool_or(${
+/** SQL that tests whether any topic's last position differs from the position in the JSON object $1. */
+const HAS_GROWN_SQL = `SELECT bool_or(${
   headOf("subject")
 } <> head::bigint) FROM jsonb_each_text($1::text::jsonb) known(subject, head)`;
 
 /** The columns of a message. */
 export interface MessageRow {
-  /** Its id. */
+  /** The message's id. */
   readonly id: string;
-  /** Its key. */
+  /** The message's ordering key, or `null` if it has none. */
   readonly key: string | null;
-  /** Its headers, as JSON. */
+  /** The message's headers, as JSON. */
   readonly header: string;
-  /** Its body. */
+  /** The message's body. */
   readonly body: Uint8Array;
 }
 
@@ -54,14 +58,14 @@ export function messageOf({ id, key, header, body }: MessageRow): Message {
 /**
  * Returns the columns of a message, with the body in base64.
  *
- * @throws {RefusedMessage} If PostgreSQL cannot store its id or key.
+ * @throws {RefusedMessage} If PostgreSQL cannot store the message's id or key.
  */
 export function columnsOf(
   { id, key, header, body }: Message,
 ): Omit<MessageRow, "body"> & { readonly body: string } {
-  if (id.length > MAX_ID || id.includes("\0") || key?.includes("\0")) {
+  if (id.length > MAX_ID_LENGTH || id.includes("\0") || key?.includes("\0")) {
     throw new RefusedMessage(
-      `PostgreSQL cannot store an id or key with the character U+0000, or an id of over ${MAX_ID} characters`,
+      `PostgreSQL cannot store an id or key with the character U+0000, or an id of over ${MAX_ID_LENGTH} characters`,
     );
   }
   return {
@@ -72,67 +76,79 @@ export function columnsOf(
   };
 }
 
-/** Tells whether positions still mean the same events. */
+/**
+ * Identifies the current incarnation of the broker's tables. If it changes, a position may no longer refer to the same
+ * event.
+ */
 export interface Origin {
-  /** Differs if all tables were emptied, or created again. */
+  /** A random id, which changes if all tables are emptied or recreated. */
   readonly id: string;
-  /** The file of the events. It also differs after a restore, and if only the events were truncated. */
+  /** The file node of the events table. It also changes after a restore, and if only the events were truncated. */
   readonly file: string;
-  /** Whether `muon_broker_take` has the parameter `prefers_new`. A role may lack the right to update the function. */
+  /**
+   * Whether `muon_broker_take` has the parameter `prefers_new`. It may be missing if the role lacks the privilege to
+   * update the function.
+   */
   readonly sharesRetries: boolean;
 }
 
 /** Options of {@link Server}. */
 export interface ServerOptions {
-  /** The package. */
+  /** The loaded package `postgres`. */
   readonly postgres: Postgres;
-  /** The servers. */
+  /** The address of the servers. */
   readonly address: PostgresAddress;
-  /** Makes the tables usable, on each new connection. */
+  /** Runs on each new connection, and makes sure that the tables are usable. */
   readonly prepare: (session: PostgresSession) => Promise<Origin>;
-  /** Clock. */
+  /** The clock for timeouts and polling. */
   readonly clock: Clock;
-  /** Logs tables that are emptied. */
+  /** Receives an error when a table is truncated. */
   readonly log: Logger;
 }
 
-/** The database of a broker. The state of its links is the origin of the tables. */
+/** A broker's access to its database. Each of its clients has the tables' {@link Origin} as its connection state. */
 export class Server implements AsyncDisposable {
-  /** For subscriptions: a renewal must not wait behind a count, or behind a publisher that waits for the disk. */
+  /**
+   * The client for subscriptions. It is separate so that the renewal of a lease never waits behind a count, or behind a
+   * publisher that waits for the disk.
+   */
   readonly members: PostgresLink<Origin>;
-  /** For publishing. It has one connection, so that events keep their order. */
+  /** The client for publishing. It has one connection, so that events keep their order. */
   readonly publisher: PostgresLink<Origin>;
-  readonly #others: PostgresLink<Origin>;
-  readonly #links = new LinkGroup<Origin>();
+  readonly #generalClient: PostgresLink<Origin>;
+  readonly #clients = new LinkGroup<Origin>();
   readonly #options: ServerOptions;
   readonly #changes = new Map<string, Changes>();
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
-  readonly #closed = new AbortController();
-  #announced: Promise<unknown> | undefined;
+  readonly #closing = new AbortController();
+  #lastAnnouncement: Promise<unknown> | undefined;
   #polling: Promise<void> | undefined;
 
   /** Does not connect yet. */
   constructor(options: ServerOptions) {
     const { postgres, address, clock, prepare } = this.#options = options;
-    const shared = poolSizeOf(address, 2);
-    const link = (connections: number): PostgresLink<Origin> =>
-      this.#links.add({ postgres, address, clock, connections, shared, prepare });
-    this.members = link(address.max);
-    this.publisher = link(1);
-    this.#others = link(1);
+    const sharedPoolSize = poolSizeOf(address, 2);
+    const createClient = (connections: number): PostgresLink<Origin> =>
+      this.#clients.add({ postgres, address, clock, connections, shared: sharedPoolSize, prepare });
+    this.members = createClient(address.max);
+    this.publisher = createClient(1);
+    this.#generalClient = createClient(1);
   }
 
-  /** Runs a statement that is neither a member's nor a publisher's. */
+  /** Runs a statement on the connection for everything other than consuming and publishing. */
   query<Row>(statement: string, parameters: readonly unknown[] = [], options?: RunOptions): Promise<Row[]> {
-    return this.#others.run((session) => session.query<Row>(statement, parameters), options);
+    return this.#generalClient.run((session) => session.query<Row>(statement, parameters), options);
   }
 
   /** Makes the next {@link Server.query} check and repair the tables first. */
   checkAgain(): void {
-    this.#others.forget();
+    this.#generalClient.forget();
   }
 
-  /** Returns what wakes those who wait for events of a topic. They must call {@link Server.listen}, too. */
+  /**
+   * Returns the object that wakes the callers who wait for events of a topic. These callers must also call
+   * {@link Server.listen}.
+   */
   changesOf(topic: string): Changes {
     let changes = this.#changes.get(topic);
     const { clock } = this.#options;
@@ -142,34 +158,39 @@ export class Server implements AsyncDisposable {
     return changes;
   }
 
-  /** Follows the announcements, on a session of `members`. */
+  /** Starts listening for announcements of new events. `session` must be a session of `members`. */
   async listen(session: PostgresSession): Promise<void> {
     if (session.pooled) return void (this.#polling ??= this.#poll());
     if (!this.#listening.has(session)) {
-      const listening = session.listen(CHANNEL, (payload) => this.#notified(payload));
+      const listening = session.listen(CHANNEL, (payload) => this.#handleNotification(payload));
       this.#listening.set(session, listening);
       listening.catch(() => this.#listening.delete(session));
     }
     await this.#listening.get(session);
   }
 
-  /** Tells all processes of new events, after the statements that the session has got so far. */
+  /**
+   * Notifies all processes of new events. The notification runs after the statements that are already queued on the
+   * session.
+   */
   announce(session: PostgresSession, topics: readonly string[]): void {
-    // If it fails, members find the events when they next look.
-    if (!session.pooled) this.#announced = session.prepared(NOTIFY, [JSON.stringify(topics)]).catch(() => {});
+    // Ignore a failure: consumers then find the events at their next poll.
+    if (!session.pooled) {
+      this.#lastAnnouncement = session.prepared(NOTIFY_SQL, [JSON.stringify(topics)]).catch(() => {});
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed.abort();
-    this.#links.close();
+    this.#closing.abort();
+    this.#clients.close();
     for (const changes of this.#changes.values()) changes.close();
-    await waitAtMost(this.#options.clock, LOOK / 2, this.#announced);
+    await waitAtMost(this.#options.clock, LOOK / 2, this.#lastAnnouncement);
     await Promise.all(
-      [this.members, this.publisher, this.#others].map((link) => link[Symbol.asyncDispose]()),
+      [this.members, this.publisher, this.#generalClient].map((client) => client[Symbol.asyncDispose]()),
     );
   }
 
-  #notified(payload: string | undefined): void {
+  #handleNotification(payload: string | undefined): void {
     if (!payload?.startsWith(EMPTIED)) return this.#wake(payload);
     this.#options.log.error("a table of the broker was emptied: its rows are lost", {
       table: payload.slice(EMPTIED.length),
@@ -181,23 +202,26 @@ export class Server implements AsyncDisposable {
     else for (const changes of this.#changes.values()) changes.wake();
   }
 
-  /** Stands in for notifications, which a pooler does not pass on. */
+  /** Polls for new events as a substitute for notifications, which a pooler does not forward. */
   async #poll(): Promise<void> {
-    const { signal } = this.#closed;
-    const heads = new Map<string, string>();
+    const { signal } = this.#closing;
+    const lastPositions = new Map<string, string>();
     const { clock } = this.#options;
     for (let isIdle = false; !signal.aborted;) {
       const topics = [...this.#changes.keys()];
-      const known = isIdle && topics.length === heads.size && JSON.stringify(Object.fromEntries(heads));
-      // Members report a server that is away.
+      const knownPositionsJson = isIdle && topics.length === lastPositions.size &&
+        JSON.stringify(Object.fromEntries(lastPositions));
+      // Ignore errors here, because the consumers report an unreachable server.
       const rows = await this.members.run(async (session) => {
-        if (known && !await session.mayHold(HAS_GROWN, [known])) return [];
-        return await session.query<Record<"subject" | "head", string>>(HEADS, [JSON.stringify(topics)]);
+        if (knownPositionsJson && !await session.mayHold(HAS_GROWN_SQL, [knownPositionsJson])) return [];
+        return await session.query<Record<"subject" | "head", string>>(LAST_POSITIONS_SQL, [
+          JSON.stringify(topics),
+        ]);
       }).catch((): never[] => []);
-      const grown = rows.filter(({ subject, head }) => heads.get(subject) !== head);
+      const grown = rows.filter(({ subject, head }) => lastPositions.get(subject) !== head);
       for (const { subject, head } of grown) {
         this.#wake(subject);
-        heads.set(subject, head);
+        lastPositions.set(subject, head);
       }
       isIdle = grown.length === 0;
       await sleep(clock, untilBeat(clock, POLL), { signal, background: true }).catch(() => {});

@@ -1,32 +1,37 @@
 /**
  * The function `muon_publish`, with which other programs publish inside their own transactions.
  *
- * An event enters its topic under the topic's lock, which is held until the transaction ends. So the lock must be the last
- * thing that the transaction waits for. `muon_publish` therefore only notes the event in `muon_broker_outgoing`, and a
- * deferred trigger adds the noted events after all other deferred triggers and constraints have run.
+ * An event is added to its topic under the topic's lock, which is held until the transaction ends. So that lock must be
+ * the last thing that the transaction waits for. `muon_publish` therefore only records the event in
+ * `muon_broker_outgoing`. A deferred trigger adds the recorded events after all other deferred triggers and constraints
+ * have run.
  *
- * Rows are found only by `ctid`, because any other search would make serializable transactions conflict. Each row has the
- * `ctid` of the transaction's previous row, and a setting has the `ctid` of the last row.
+ * Rows of `muon_broker_outgoing` are looked up only by `ctid`, because any other search would make serializable
+ * transactions conflict. The rows of a transaction form a linked list: each row has the `ctid` of the previous row, and
+ * a session setting has the `ctid` of the last row.
  *
  * @module
  */
 
 import { CHANNEL, languageOf, triggerSql } from "./tables.ts";
 
-/** How often the trigger lets others go first. Without a limit, the triggers of two schemas would do so for ever. */
-const MAX_ROUNDS = 16;
-/** The name of the setting with the last row. Each schema has its own. */
-const LAST_ROW = "'muon.last_' || 'muon_broker_outgoing'::regclass::oid";
+/**
+ * The maximum number of times that the trigger defers itself to let other triggers run first. Without a limit, the
+ * triggers of two schemas would defer to each other for ever.
+ */
+const MAX_DEFERRALS = 16;
+/** SQL for the name of the setting that holds the `ctid` of the last row. Each schema has its own setting. */
+const LAST_ROW_SETTING_SQL = "'muon.last_' || 'muon_broker_outgoing'::regclass::oid";
 
 /**
- * Returns the statements that create the function and its trigger. The setting `muon.locks` collects the locks that a
- * transaction will need in all schemas: taken in order, they cannot deadlock.
+ * Returns the statements that create `muon_publish` and its trigger. The setting `muon.locks` collects the locks that a
+ * transaction will need in all schemas, so that they can be taken in sorted order, which prevents deadlocks.
  *
- * @param schema The quoted name of their schema.
+ * @param schema The quoted name of the schema of the function and the trigger.
  */
 export function publishSql(schema: string): string {
   const language = languageOf(schema);
-  // The rights are revoked only with a new trigger, so that an update keeps what an operator has granted.
+  // Revoke the privileges only when the trigger is first created, so that an update keeps what an operator has granted.
   const trigger = triggerSql(
     { schema, table: "muon_broker_outgoing", name: "muon_broker_commit" },
     `CREATE CONSTRAINT TRIGGER muon_broker_commit AFTER INSERT ON muon_broker_outgoing INITIALLY DEFERRED
@@ -42,7 +47,7 @@ DECLARE
   id text := gen_random_uuid();
   lock text := muon_broker_lock_of(topic) || ' ';
   locks text := coalesce(current_setting('muon.locks', true), '');
-  last_row tid := nullif(current_setting(${LAST_ROW}, true), '');
+  last_row tid := nullif(current_setting(${LAST_ROW_SETTING_SQL}, true), '');
 BEGIN
   IF topic IS NULL OR topic !~ '^[^[:space:][:cntrl:]]{1,255}$' OR topic ~ '[*]|(^|[./])[>+#]($|[./])' OR body IS NULL THEN
     RAISE invalid_parameter_value USING MESSAGE = 'muon_publish needs a body, and a topic of 1 to 255 characters without white space that is no pattern';
@@ -56,7 +61,7 @@ BEGIN
   -- The update gives the previous row another ctid, so that only the trigger of the last row finds its row.
   UPDATE muon_broker_outgoing SET rounds = 0 WHERE ctid = last_row RETURNING ctid INTO last_row;
   INSERT INTO muon_broker_outgoing VALUES (topic, id, key, body, last_row) RETURNING ctid INTO last_row;
-  PERFORM set_config(${LAST_ROW}, last_row::text, true);
+  PERFORM set_config(${LAST_ROW_SETTING_SQL}, last_row::text, true);
   RETURN id;
 END $$;
 
@@ -76,9 +81,9 @@ BEGIN
     SELECT topic, id, key, body, previous, CASE WHEN is_early THEN 0 ELSE rounds + 1 END FROM removed RETURNING ctid INTO place;
   SELECT cmin::text INTO new_command FROM muon_broker_outgoing WHERE ctid = place;
   IF NOT FOUND THEN RETURN NULL; END IF;
-  PERFORM set_config(${LAST_ROW}, place::text, true);
+  PERFORM set_config(${LAST_ROW_SETTING_SQL}, place::text, true);
   -- Each command that writes takes a number. If none has written for a whole round, no other trigger is left.
-  IF is_early OR NEW.rounds = 0 OR new_command > old_command + 1 AND NEW.rounds < ${MAX_ROUNDS} THEN RETURN NULL; END IF;
+  IF is_early OR NEW.rounds = 0 OR new_command > old_command + 1 AND NEW.rounds < ${MAX_DEFERRALS} THEN RETURN NULL; END IF;
 
   WITH RECURSIVE chain AS (
     SELECT ctid AS own, previous, topic, 0 AS age FROM muon_broker_outgoing WHERE ctid = place

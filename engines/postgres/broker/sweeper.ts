@@ -12,45 +12,48 @@ import type { PostgresLetters } from "./letters.ts";
 import type { Server } from "./server.ts";
 import { distinct, inMs, languageOf, msOf, STEP } from "./tables.ts";
 
-/** Shortest and longest time between two sweeps, in ms. */
-const PERIOD = { least: 200, most: 60_000 } as const;
-/** The longest time after the first sweep, if the process saves statements, in ms. */
-const SAVING_PERIOD = 600_000;
-/** How long the queue of a subscription without a name is kept after its process was last seen, in ms. */
-const NAMELESS_TTL = 7 * 86_400_000;
-/** How long a queue without subscribers, or a dead letter, is kept, in ms. */
+/** The minimum and maximum time between two sweeps, in ms. */
+const SWEEP_INTERVAL = { least: 200, most: 60_000 } as const;
+/**
+ * The maximum time between sweeps after the first, if the process minimizes SQL statements (see `savesStatements`), in
+ * ms.
+ */
+const LOW_TRAFFIC_SWEEP_INTERVAL = 600_000;
+/** How long an unnamed queue is retained after the process of its subscription was last seen, in ms. */
+const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
+/** How long a queue without subscribers, or a dead letter, is retained, in ms. */
 const ABANDONED_TTL = 30 * 86_400_000;
 
-const QUEUES = `
-WITH members AS (DELETE FROM muon_broker_member WHERE until < ${inMs(-NAMELESS_TTL)})
+const DELETE_OLD_QUEUES_SQL = `
+WITH members AS (DELETE FROM muon_broker_member WHERE until < ${inMs(-UNNAMED_QUEUE_TTL)})
 DELETE FROM muon_broker_queue
-WHERE seen < ${inMs(-NAMELESS_TTL)} AND (name IS NULL OR $1 AND seen < ${
+WHERE seen < ${inMs(-UNNAMED_QUEUE_TTL)} AND (name IS NULL OR $1 AND seen < ${
   inMs(-ABANDONED_TTL)
 }) RETURNING topic, name`;
-/** These two return a row if they should run again. */
-const WORK = `
+/** This statement and the next each delete one batch, and return a row if they should run again. */
+const DELETE_ORPHANED_WORK_SQL = `
 WITH RECURSIVE ${distinct("queue", "muon_broker_work")}, orphan AS (
   SELECT value FROM found WHERE value IS NOT NULL AND NOT EXISTS (SELECT FROM muon_broker_queue WHERE id = value) LIMIT 1
 ), deleted AS (
   DELETE FROM muon_broker_work WHERE queue = (TABLE orphan) AND position = ANY (ARRAY(
     SELECT position FROM muon_broker_work WHERE queue = (TABLE orphan) ORDER BY position LIMIT ${STEP}))
 ) TABLE orphan`;
-const DEAD = `
+const DELETE_OLD_DEAD_LETTERS_SQL = `
 WITH deleted AS (
   DELETE FROM muon_broker_dead WHERE time < ${inMs(-ABANDONED_TTL)} AND
     id = ANY (ARRAY(SELECT id FROM muon_broker_dead ORDER BY id LIMIT ${STEP})) RETURNING id
 ) SELECT FROM deleted LIMIT 1`;
-/** Also finds the topics to which only SQL has published. */
-const TOPICS = `WITH RECURSIVE ${
+/** Lists the topics from the events table, so that it also finds topics that were published to only through SQL. */
+const LIST_TOPICS_SQL = `WITH RECURSIVE ${
   distinct("topic", "muon_broker_event")
 } SELECT value FROM found WHERE value IS NOT NULL`;
 
 /**
- * Returns the statement that creates `muon_broker_expire`. That deletes old events of a topic after a position, except
- * those that a queue has not handled, and those of dead letters. It returns where to go on, or NULL. The lock on the topic
- * keeps a new queue from starting among them.
+ * Returns the statement that creates `muon_broker_expire`. This function deletes a batch of a topic's old events after
+ * a position, except events that a queue has not handled or that have a dead letter. It returns the position at which
+ * to continue, or NULL. It locks the topic, so that no new queue starts among the events that it deletes.
  *
- * @param schema The quoted name of its schema.
+ * @param schema The quoted name of the function's schema.
  */
 export function sweeperSql(schema: string): string {
   return `
@@ -82,22 +85,22 @@ END $$;`;
 
 /** Options of {@link Sweeper}. */
 export interface SweeperOptions {
-  /** The dead letters, which it counts. */
+  /** The dead letters, which each sweep counts again. */
   readonly letters: PostgresLetters;
   /** The retention that this process has set, in ms. */
   readonly retention: number | undefined;
-  /** Clock. */
+  /** The clock that schedules the sweeps. */
   readonly clock: Clock;
   /** Logs queues that are deleted, and failures. */
   readonly log: Logger;
 }
 
-/** Sweeps in each process that uses a topic, in short transactions. */
+/** Periodically deletes expired rows, in short transactions. It runs in each process that uses a topic. */
 export class Sweeper implements Disposable {
   readonly #server: Server;
   readonly #options: SweeperOptions;
   readonly #mayDeleteQueues: () => boolean;
-  readonly #retained = { publisher: new Set<string>(), subscriber: new Set<string>() };
+  readonly #topicsWithRetention = { publisher: new Set<string>(), subscriber: new Set<string>() };
   readonly #stopped = new AbortController();
   #running: Promise<void> | undefined;
 
@@ -107,31 +110,32 @@ export class Sweeper implements Disposable {
     this.#mayDeleteQueues = queueGrace(options.clock);
   }
 
-  /** Starts to sweep, and stores the retention of a topic, once. Never rejects. */
+  /** Starts the periodic sweeps, and stores this process's retention for a topic, once for each role. Never rejects. */
   async retain(topic: string, role: Role): Promise<void> {
-    const { retention: own, log } = this.#options;
-    const retained = this.#retained[role];
+    const { retention: ownRetention, log } = this.#options;
+    const topicsWithRetention = this.#topicsWithRetention[role];
     this.#running ??= this.#run();
-    if (own === undefined || retained.has(topic)) return;
-    retained.add(topic);
-    // A publish waits for these statements, so they must not wait behind a count or a list.
-    const link = role === "publisher" ? this.#server.publisher : this.#server.members;
+    if (ownRetention === undefined || topicsWithRetention.has(topic)) return;
+    topicsWithRetention.add(topic);
+    // Do not use the general connection: a publish waits for these statements, so they must not queue behind a count or
+    // a list.
+    const client = role === "publisher" ? this.#server.publisher : this.#server.members;
     const query = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
-      link.run((session) => session.query<Row>(statement, parameters));
+      client.run((session) => session.query<Row>(statement, parameters));
     try {
       const [found] = await query<{ retention: number | null }>(
         "SELECT retention FROM muon_broker_topic WHERE name = $1",
         [topic],
       );
       const stored = found?.retention ?? undefined;
-      const next = nextRetention(stored, { topic, role, own, usual: DISK_RETENTION, log });
+      const next = nextRetention(stored, { topic, role, own: ownRetention, usual: DISK_RETENTION, log });
       if (next === (stored ?? 0)) return;
       await query(
         "INSERT INTO muon_broker_topic VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET retention = excluded.retention",
         [topic, next],
       );
     } catch {
-      retained.delete(topic);
+      topicsWithRetention.delete(topic);
     }
   }
 
@@ -142,28 +146,33 @@ export class Sweeper implements Disposable {
   async #run(): Promise<void> {
     const { clock, log, retention = Infinity } = this.#options;
     const { signal } = this.#stopped;
-    let most: number = PERIOD.most;
-    for (let failing = false; !signal.aborted;) {
+    let maxInterval: number = SWEEP_INTERVAL.most;
+    for (let isFailing = false; !signal.aborted;) {
       try {
-        await sleep(clock, Math.max(PERIOD.least, Math.min(most, retention)), { signal, background: true });
-        if (savesStatements(clock)) most = SAVING_PERIOD;
+        await sleep(clock, Math.max(SWEEP_INTERVAL.least, Math.min(maxInterval, retention)), {
+          signal,
+          background: true,
+        });
+        if (savesStatements(clock)) maxInterval = LOW_TRAFFIC_SWEEP_INTERVAL;
         await this.#sweep(signal);
-        failing = false;
+        isFailing = false;
       } catch (error) {
-        if (!failing && !signal.aborted) {
+        if (!isFailing && !signal.aborted) {
           log.warn("old events cannot be deleted", { broker: "postgres", error });
         }
-        failing = true;
+        isFailing = true;
       }
     }
   }
 
   async #sweep(signal: AbortSignal): Promise<void> {
-    const { letters, log } = this.#options;
+    const { letters: deadLetters, log } = this.#options;
     const query = <Row>(statement: string, parameters: readonly unknown[] = []): Promise<Row[]> =>
       this.#server.query<Row>(statement, parameters, { signal });
     this.#server.checkAgain();
-    const deleted = await query<{ topic: string; name: string | null }>(QUEUES, [this.#mayDeleteQueues()]);
+    const deleted = await query<{ topic: string; name: string | null }>(DELETE_OLD_QUEUES_SQL, [
+      this.#mayDeleteQueues(),
+    ]);
     for (const { topic, name: queue } of deleted) {
       if (queue === null) continue;
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
@@ -171,9 +180,11 @@ export class Sweeper implements Disposable {
         queue,
       });
     }
-    for (const statement of [WORK, DEAD]) while ((await query(statement)).length > 0);
-    await letters.count();
-    for (const { value: topic } of await query<{ value: string }>(TOPICS)) {
+    for (const statement of [DELETE_ORPHANED_WORK_SQL, DELETE_OLD_DEAD_LETTERS_SQL]) {
+      while ((await query(statement)).length > 0);
+    }
+    await deadLetters.count();
+    for (const { value: topic } of await query<{ value: string }>(LIST_TOPICS_SQL)) {
       for (let after: string | null = "0"; after !== null;) {
         const rows: { after: string | null }[] = await query("SELECT muon_broker_expire($1, $2) AS after", [
           topic,

@@ -4,18 +4,21 @@
  * @module
  */
 
-/** The format of the tables and functions. */
+/** The version of the format of the tables and functions. */
 export const VERSION = 1;
-/** Channel on which new events are announced, with their topic. */
+/** The notification channel on which new events are announced. The payload is the topic. */
 export const CHANNEL = "muon_broker";
-/** Begins a notification that names a truncated table. No topic has a space. */
+/**
+ * The prefix of a notification that names a truncated table. It cannot be mistaken for a topic, because topics contain
+ * no spaces.
+ */
 export const EMPTIED = "emptied ";
-/** Most rows that one statement of a long task works on. */
+/** The maximum number of rows that one statement of a long task works on. */
 export const STEP = 1_024;
-/** Most bytes of bodies that one statement of a long task works on, besides those of its last row. */
+/** The maximum total size of the bodies that one statement of a long task works on, in bytes, not counting its last row. */
 export const STEP_BYTES = 16 * 2 ** 20;
 
-/** Returns SQL for a time in ms since the epoch. */
+/** Returns SQL that converts a timestamp to ms since the epoch. */
 export function msOf(time: string): string {
   return `round(extract(epoch FROM ${time}) * 1000)::float8`;
 }
@@ -25,14 +28,18 @@ export function inMs(ms: string | number): string {
   return `(clock_timestamp() + (${ms}) * interval '1 ms')`;
 }
 
-/** Returns the recursive query `found`: the values of an index's first column, with one look into it for each. */
+/**
+ * Returns the recursive query `found`, which lists the distinct values of an index's first column. It needs only one
+ * index lookup for each value.
+ */
 export function distinct(column: string, table: string): string {
   return `found(value) AS (SELECT min(${column}) FROM ${table} UNION ALL
     SELECT (SELECT min(${column}) FROM ${table} WHERE ${column} > value) FROM found WHERE value IS NOT NULL)`;
 }
 
 /**
- * Returns the end of a function's head. Its plans are kept, so it forbids those that suit only a small table.
+ * Returns the `LANGUAGE` and `SET` clauses of a function definition. A function's plans are cached, so the settings
+ * forbid plans that suit only a small table.
  *
  * @param schema The quoted name of the tables' schema.
  */
@@ -42,19 +49,26 @@ export function languageOf(schema: string): string {
 }
 
 /*
- * muon_broker: one row. `origin` differs if the tables were created again.
- * event: published events. They are added under the lock of their topic, so its positions commit in order.
- * topic: the retention in ms, and the last event that it has deleted.
- * queue: `next` is the last event that it has started on. One without a name belongs to one subscription.
- * member: the subscriptions. Each expires when its process stops renewing it.
- * work: events that a queue has started on but not handled. `lane`: the hash of the key. `due`: when to deliver it (again),
- * or when its reservation ends; NULL: it waits for an earlier event of its lane; before 1970: that wait is over. `owner`: the
- * member that has it, 0 after a result, -1 if it was interrupted and nobody has it. `tried`: the member that gave it back.
- * dead: dead letters.
- * later: events that are not due yet.
- * outgoing: events of `muon_publish`, until their transaction commits.
+ * The tables. Except for the first, their names are given here without the prefix `muon_broker_`.
+ *
+ * - muon_broker: a single row. Its `origin` changes if the tables are recreated.
+ * - event: the published events. They are added under the lock of their topic, so the positions of a topic commit in order.
+ * - topic: each topic's retention in ms, and the last event that retention has deleted.
+ * - queue: the queues. `next` is the last event that the queue has started processing. A queue without a name belongs to
+ *   a single subscription.
+ * - member: the subscriptions. A row expires when its process stops renewing it.
+ * - work: the events that a queue has started processing, but has not handled yet.
+ *   - `lane` is the hash of the event's key.
+ *   - `due` is the time of the next delivery, or the end of the event's reservation. It is NULL while the event waits for
+ *     an earlier event of its lane, and before 1970 once that wait is over.
+ *   - `owner` is the consumer that holds the event. It is 0 after a result, and -1 if the event was interrupted and no
+ *     consumer holds it.
+ *   - `tried` is the consumer that gave the event back.
+ * - dead: the dead letters.
+ * - later: the delayed events that are not due yet.
+ * - outgoing: the events of `muon_publish`, until their transaction commits.
  */
-const TABLES: Readonly<Record<string, string>> = {
+const CREATE_TABLE_SQL: Readonly<Record<string, string>> = {
   muon_broker: `
 CREATE TABLE muon_broker(version int PRIMARY KEY, origin uuid NOT NULL);`,
   muon_broker_event: `
@@ -89,17 +103,20 @@ CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL
 };
 
 /** The names of the tables and the view. */
-export const RELATIONS: readonly string[] = [...Object.keys(TABLES), "muon_events"];
+export const RELATIONS: readonly string[] = [...Object.keys(CREATE_TABLE_SQL), "muon_events"];
 /** Adds the row of `muon_broker`, if it is missing. */
 export const ADD_ORIGIN: string =
   `INSERT INTO muon_broker SELECT ${VERSION}, gen_random_uuid() WHERE NOT EXISTS (TABLE muon_broker) ON CONFLICT DO NOTHING`;
 
-/** Returns SQL for the id of a table or view, or NULL if the schema lacks it. */
+/** Returns SQL for the OID of a table or view, which is NULL if the schema lacks it. */
 function relationIn(schema: string, name: string): string {
   return `to_regclass('${schema.replaceAll("'", "''")}.${name}')`;
 }
 
-/** Returns a statement that runs others on a condition. `IF NOT EXISTS` would lock the table of an index that exists. */
+/**
+ * Returns a statement that runs `statements` only if a condition holds. It replaces `IF NOT EXISTS`, which would lock
+ * the table even if its index already exists.
+ */
 function onlyIf(condition: string, statements: string): string {
   return `DO $$ BEGIN IF ${condition} THEN\n${statements.trim()}\nEND IF; END $$;`;
 }
@@ -118,23 +135,23 @@ export function triggerSql(
 /**
  * Returns the statements that create the missing tables.
  *
- * @param schema The quoted name of their schema.
+ * @param schema The quoted name of the tables' schema.
  */
 export function tablesSql(schema: string): string {
-  const tables = Object.entries(TABLES).map(([name, create]) =>
+  const tables = Object.entries(CREATE_TABLE_SQL).map(([name, create]) =>
     onlyIf(`${relationIn(schema, name)} IS NULL`, create)
   );
   return `${tables.join("\n")}\n${ADD_ORIGIN};`;
 }
 
 /**
- * Returns the statements that make `TRUNCATE` tell the subscribers when it deletes events.
+ * Returns the statements that make `TRUNCATE` notify the subscribers when it deletes events.
  *
  * @param schema The quoted name of the tables' schema.
  */
 export function emptiedSql(schema: string): string {
   const name = "muon_broker_emptied";
-  // In the order in which the functions lock them.
+  // The tables are listed in the order in which the functions lock them.
   const triggers = ["muon_broker_later", "muon_broker_event", "muon_broker_work", "muon_broker_dead"].map((
     table,
   ) =>
@@ -157,10 +174,11 @@ ${triggers.join("\n")}`;
 /**
  * Returns the statements that create the functions that add events, and the view.
  *
- * `muon_broker_append` takes events as JSON, and returns the number of receivers for each topic. It does not notify:
- * `NOTIFY` takes a lock for the whole server, and keeps it until the commit is on the disk and the standby.
+ * `muon_broker_append` takes events as JSON, and returns the number of receivers for each topic. It does not send a
+ * notification, because `NOTIFY` takes a server-wide lock and holds it until the commit has reached the disk and the
+ * standby.
  *
- * @param schema The quoted name of their schema.
+ * @param schema The quoted name of the schema of the functions and the view.
  */
 export function eventsSql(schema: string): string {
   const language = languageOf(schema);

@@ -1,8 +1,9 @@
 /**
- * The function `muon_broker_take`, with which a member of the `postgres` broker reserves events.
+ * The SQL function `muon_broker_take`, with which a consumer of the `postgres` broker reserves events.
  *
- * It takes retries up to their share, then new events, and then further retries, and returns the reserved events. Without
- * any, it returns one row that says in how many ms some are due. It returns no row if the queue is gone.
+ * The function takes due retries for up to half of the batch, then new events, and then further retries, and returns
+ * the reserved events. If there are none, it returns one row that says in how many ms an event is due. It returns no
+ * row if the queue no longer exists.
  *
  * @module
  */
@@ -10,43 +11,53 @@
 import { WITHOUT_DISK } from "./queue_sql.ts";
 import { inMs, languageOf, STEP } from "./tables.ts";
 
-/** Least number of events that a member may take at once, however many members there are. */
-const SHARE = 8;
+/** The number of events that a consumer may always take at once, however many consumers share the queue. */
+const MIN_EVENTS_PER_TAKE = 8;
 /**
- * Most bytes of events that are returned under the queue's lock. The server sends a result before it commits, so a larger
- * one would keep the lock for as long as its process stands still.
+ * The maximum size of the events that are returned inline, under the queue's lock, in bytes. The server sends a result
+ * before it commits, so a larger result would hold the lock for as long as the receiving process is frozen.
  */
-const INLINE = 49_152;
+const MAX_INLINE_BYTES = 49_152;
 
-/** How long a member leaves an event that it has given back to the others, and how often it looks meanwhile, in ms. */
-const OTHERS_FIRST = { time: 200, look: 25 } as const;
+/**
+ * `time` is how long a consumer leaves an event that it has given back to the other consumers. `look` is how often it
+ * polls in the meantime. Both are in ms.
+ */
+const RETAKE_DELAY = { time: 200, look: 25 } as const;
 
 /** What differs between the overloads of the function, as pieces of SQL. */
 type Overload = Readonly<Record<"parameter" | "variable" | "column" | "value", string>>;
 
 /**
- * Released processes call the second overload, and do not say who gets the odd slot. That overload does not call the first,
- * because their role may lack the right to run a new function.
+ * Processes of earlier releases call the second overload, which chooses at random whether a retry or a new event gets
+ * the odd slot of a batch. That overload does not call the first, because the role of such a process may lack the
+ * privilege to run a new function.
  */
 const OVERLOADS: readonly Overload[] = [
   { parameter: ", prefers_new bool", variable: "", column: ", retries int", value: ", retried" },
   { parameter: "", variable: "prefers_new bool := random() < 0.5;", column: "", value: "" },
 ];
 
-/** Returns SQL that says whether the event `e` and those before it are within {@link INLINE}. */
-function fitsAfter(position: string): string {
+/** Returns SQL that tests whether the event `e` and the events before it together fit into {@link MAX_INLINE_BYTES}. */
+function fitsInlineSql(position: string): string {
   return `sum(octet_length(e.header) + coalesce(octet_length(e.key), 0) + 2 * octet_length(e.body))
-    OVER (ORDER BY ${position} ROWS UNBOUNDED PRECEDING) <= ${INLINE}`;
+    OVER (ORDER BY ${position} ROWS UNBOUNDED PRECEDING) <= ${MAX_INLINE_BYTES}`;
 }
 
-/** The values of `due` that retries have, and those of new events whose wait for their key is over. */
-const DUE = { retries: "due BETWEEN 'epoch' AND now", unblocked: "due < 'epoch'" } as const;
+/**
+ * The SQL conditions on `due` that select due retries, and new events that no longer wait for an earlier event with
+ * their key.
+ */
+const DUE_CONDITIONS = { retries: "due BETWEEN 'epoch' AND now", unblocked: "due < 'epoch'" } as const;
 
-/** Returns the statements of `muon_broker_take` that reserve up to `count` events of the queue's work, as `due_now`. */
-function takeDue(condition: string, count: string): string {
+/**
+ * Returns the statements of `muon_broker_take` that reserve up to `count` due events from `muon_broker_work`. They
+ * store the positions in the variable `due_now`.
+ */
+function takeDueSql(condition: string, count: string): string {
   return `SELECT array_agg(position), stalled || array_agg(position) FILTER (WHERE owner <> 0) INTO due_now, stalled
       FROM (SELECT * FROM muon_broker_work WHERE queue = q AND ${condition} ORDER BY due, position LIMIT ${count}) ready
-      WHERE tried <> me OR members < 2 OR due <= ${inMs(-OTHERS_FIRST.time)};
+      WHERE tried <> me OR members < 2 OR due <= ${inMs(-RETAKE_DELAY.time)};
     IF due_now IS NOT NULL THEN
       UPDATE muon_broker_work SET due = ${inMs("lease")}, owner = me, attempt = attempt + (owner = 0)::int
         WHERE queue = q AND position = ANY (due_now);
@@ -57,14 +68,14 @@ function takeDue(condition: string, count: string): string {
 /**
  * Returns the statements that create the function.
  *
- * @param schema The quoted name of its schema.
+ * @param schema The quoted name of the function's schema.
  */
 export function takeSql(schema: string): string {
   return OVERLOADS.map((overload) => overloadSql(schema, overload)).join("\n");
 }
 
 function overloadSql(schema: string, { parameter, variable, column, value }: Overload): string {
-  const room = "most - coalesce(cardinality(taken), 0)";
+  const remainingCapacitySql = "most - coalesce(cardinality(taken), 0)";
   return `
 CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint${parameter})
 RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interrupted bool, id text, key text, header text,
@@ -89,19 +100,19 @@ BEGIN
   IF NOT FOUND THEN RETURN; END IF;
   now := clock_timestamp();
   SELECT count(*) INTO members FROM muon_broker_member WHERE queue = q AND until > now;
-  most := least(most, ${STEP}, greatest(${SHARE}, most / greatest(members, 1)));
+  most := least(most, ${STEP}, greatest(${MIN_EVENTS_PER_TAKE}, most / greatest(members, 1)));
   IF soonest <= now THEN
-    ${takeDue(DUE.retries, "(most + 1 - prefers_new::int) / 2")}
+    ${takeDueSql(DUE_CONDITIONS.retries, "(most + 1 - prefers_new::int) / 2")}
     retried := coalesce(cardinality(due_now), 0);
   END IF;
   IF soonest < 'epoch' THEN
-    ${takeDue(DUE.unblocked, room)}
+    ${takeDueSql(DUE_CONDITIONS.unblocked, remainingCapacitySql)}
   END IF;
 
   -- Events without keys need no lanes, and are returned as they are read. That takes half the time.
   IF taken IS NULL THEN
     RETURN QUERY WITH events AS (
-      SELECT position, id, key, header, body, ${fitsAfter("position")} AS fits FROM muon_broker_event e
+      SELECT position, id, key, header, body, ${fitsInlineSql("position")} AS fits FROM muon_broker_event e
       WHERE topic = own.topic AND position > own.next AND position <= last ORDER BY position LIMIT most
     ), plain AS (
       SELECT max(position) AS reached FROM events HAVING count(*) > 0 AND count(key) = 0
@@ -128,7 +139,7 @@ BEGIN
       INSERT INTO muon_broker_work
       SELECT q, position, lane, CASE WHEN free THEN ${inMs("lease")} END, free::int, free::int * me
       FROM (SELECT *, sum(free::int) OVER (ORDER BY position) AS place FROM judged) counted
-      WHERE place <= ${room} ON CONFLICT DO NOTHING RETURNING position, due
+      WHERE place <= ${remainingCapacitySql} ON CONFLICT DO NOTHING RETURNING position, due
     )
     SELECT count(*), max(position), array_agg(position) FILTER (WHERE due IS NOT NULL) INTO seen, reached, fresh FROM added;
     taken := taken || fresh;
@@ -136,8 +147,8 @@ BEGIN
     EXIT WHEN seen < page;
   END LOOP;
   UPDATE muon_broker_queue SET next = own.next WHERE id = q AND next <> own.next;
-  IF soonest <= now AND ${room} > 0 THEN
-    ${takeDue(DUE.retries, room)}
+  IF soonest <= now AND ${remainingCapacitySql} > 0 THEN
+    ${takeDueSql(DUE_CONDITIONS.retries, remainingCapacitySql)}
     retried := retried + coalesce(cardinality(due_now), 0);
   END IF;
 
@@ -146,7 +157,7 @@ BEGIN
       CASE WHEN fits THEN key END, CASE WHEN fits THEN header END, CASE WHEN fits THEN body END${value}
     FROM (
       SELECT e.*, w.attempt, coalesce(t.position = ANY (stalled), false) AS interrupted,
-        ${fitsAfter("t.position")} AS fits
+        ${fitsInlineSql("t.position")} AS fits
       -- LIMIT makes these lookups. As joins, a plan from the time when the tables were empty would read the whole topic.
       FROM unnest(taken) t(position),
         LATERAL (SELECT * FROM muon_broker_work WHERE queue = q AND position = t.position LIMIT 1) w,
@@ -155,7 +166,7 @@ BEGIN
   IF NOT FOUND THEN
     -- Somebody has deleted the events.
     IF cardinality(taken) > 0 THEN PERFORM muon_broker_report(q, me, taken, '[]'); END IF;
-    wait := CASE WHEN seen > 0 THEN 0 ELSE ${OTHERS_FIRST.look} END;
+    wait := CASE WHEN seen > 0 THEN 0 ELSE ${RETAKE_DELAY.look} END;
     RETURN NEXT;
   END IF;
 END $$;`;

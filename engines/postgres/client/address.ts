@@ -1,6 +1,6 @@
 /**
- * Reads the address of PostgreSQL as libpq does, with its variables and files.
- * Source: {@link https://www.postgresql.org/docs/current/libpq-connect.html}.
+ * Parses the address of PostgreSQL as libpq does, including libpq's environment variables and files. Source:
+ * {@link https://www.postgresql.org/docs/current/libpq-connect.html}.
  *
  * @module
  */
@@ -21,33 +21,39 @@ import { StartError } from "../../../runtime/system/start_error.ts";
 export interface PostgresServer {
   /** `host:port`, for logs and errors. */
   readonly text: string;
-  /** The options of the package `postgres` with which to connect. The second ones are for a server that refuses the first. */
+  /**
+   * The sets of options for the package `postgres` with which to try to connect, in order. The second set is used if
+   * the server refuses the first.
+   */
   readonly attempts: readonly Readonly<Record<string, unknown>>[];
-  /** Reads the files again. That renews `pass` and the certificates in `ssl` of each attempt, in place. Never rejects. */
+  /**
+   * Reads the password file and the certificate files again, and updates `pass` and `ssl` of each attempt in place.
+   * Never rejects.
+   */
   readonly reload: () => Promise<unknown>;
 }
 
-/** What an address says. */
+/** A parsed address of PostgreSQL. */
 export interface PostgresAddress {
-  /** At least one server. */
+  /** The servers, of which there is at least one. */
   readonly servers: readonly PostgresServer[];
-  /** The database; `undefined`: the package chooses it. */
+  /** The name of the database, or `undefined` to let the package `postgres` choose. */
   readonly database: string | undefined;
-  /** The kind of server to use. `any`: a primary, unless there is only one server. */
+  /** The kind of server to use. `any` means a primary, unless the address has only one server. */
   readonly target: "any" | "primary" | "standby";
-  /** Whether it says that a pooler is in between. */
+  /** Whether the address declares that a connection pooler, such as PgBouncer, is in front of the server. */
   readonly pooled: boolean;
-  /** The schema of a namespace, unless the address has a search path of its own. */
+  /** The schema of the namespace, unless the address sets a search path of its own. */
   readonly schema?: string | undefined;
   /** Maximum number of connections for reads. */
   readonly max: number;
-  /** Whether the address has set that number. */
+  /** Whether the address sets `max` explicitly. */
   readonly hasMax: boolean;
   /** How long it may take to connect, in ms. */
   readonly timeout: number;
 }
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "PostgreSQL",
   usage: "postgres://user:password@host:port/database, with special characters percent-encoded",
   port: 5432,
@@ -56,24 +62,27 @@ const FORM: AddressForm = {
   options: "any",
 };
 
-const ANY = /^/;
+const ANY_VALUE = /^/;
 const NUMBER = /^\d{1,9}$/;
 const TLS_VERSION = /^TLSv1(\.[123])?$/;
-/** Parameters that demand what the package cannot do. */
-const NEVER = /(?!)/;
+/** A pattern that matches nothing, for parameters that demand a feature that the package `postgres` lacks. */
+const UNSUPPORTED = /(?!)/;
 
-/** The known parameters, each with its values and its variable. All others are settings of the server. */
+/**
+ * The known connection parameters, each with a pattern for its valid values and its environment variable. Any other
+ * parameter is sent to the server as a setting.
+ */
 const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: string]>> = {
-  host: [ANY, "PGHOST"],
-  hostaddr: [ANY, "PGHOSTADDR"],
+  host: [ANY_VALUE, "PGHOST"],
+  hostaddr: [ANY_VALUE, "PGHOSTADDR"],
   port: [/^\d{0,5}(,\d{0,5})*$/, "PGPORT"],
-  dbname: [ANY, "PGDATABASE"],
-  user: [ANY, "PGUSER"],
-  password: [ANY, "PGPASSWORD"],
-  passfile: [ANY, "PGPASSFILE"],
-  options: [ANY, "PGOPTIONS"],
-  application_name: [ANY, "PGAPPNAME"],
-  fallback_application_name: [ANY],
+  dbname: [ANY_VALUE, "PGDATABASE"],
+  user: [ANY_VALUE, "PGUSER"],
+  password: [ANY_VALUE, "PGPASSWORD"],
+  passfile: [ANY_VALUE, "PGPASSFILE"],
+  options: [ANY_VALUE, "PGOPTIONS"],
+  application_name: [ANY_VALUE, "PGAPPNAME"],
+  fallback_application_name: [ANY_VALUE],
   client_encoding: [/^(utf-?8|unicode|auto)$/i],
   connect_timeout: [NUMBER, "PGCONNECT_TIMEOUT"],
   target_session_attrs: [
@@ -82,17 +91,18 @@ const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: s
   ],
   sslmode: [/^(disable|allow|prefer|require|verify-ca|verify-full)$/, "PGSSLMODE"],
   requiressl: [/^[01]$/, "PGREQUIRESSL"],
-  sslrootcert: [ANY, "PGSSLROOTCERT"],
-  sslcert: [ANY, "PGSSLCERT"],
-  sslkey: [ANY, "PGSSLKEY"],
-  sslpassword: [ANY],
+  sslrootcert: [ANY_VALUE, "PGSSLROOTCERT"],
+  sslcert: [ANY_VALUE, "PGSSLCERT"],
+  sslkey: [ANY_VALUE, "PGSSLKEY"],
+  sslpassword: [ANY_VALUE],
   sslnegotiation: [/^(postgres|direct)$/, "PGSSLNEGOTIATION"],
   ssl_min_protocol_version: [TLS_VERSION, "PGSSLMINPROTOCOLVERSION"],
   ssl_max_protocol_version: [TLS_VERSION, "PGSSLMAXPROTOCOLVERSION"],
   channel_binding: [/^(disable|prefer|require)$/, "PGCHANNELBINDING"],
   keepalives: [/^[01]$/],
   keepalives_idle: [NUMBER],
-  // muon has its own limit for a silent server, and only one server of a list can be written to.
+  // These are accepted but ignored: muon has its own timeout for an unresponsive server, and only one server of a list
+  // accepts writes.
   keepalives_interval: [NUMBER],
   keepalives_count: [NUMBER],
   tcp_user_timeout: [NUMBER],
@@ -100,13 +110,13 @@ const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: s
   sslsni: [/^1$/],
   sslcompression: [/^0$/],
   gssencmode: [/^(disable|prefer)$/, "PGGSSENCMODE"],
-  sslcrl: [NEVER, "PGSSLCRL"],
-  sslcrldir: [NEVER, "PGSSLCRLDIR"],
-  require_auth: [NEVER, "PGREQUIREAUTH"],
-  requirepeer: [NEVER, "PGREQUIREPEER"],
-  service: [NEVER],
-  replication: [NEVER],
-  // Of the package.
+  sslcrl: [UNSUPPORTED, "PGSSLCRL"],
+  sslcrldir: [UNSUPPORTED, "PGSSLCRLDIR"],
+  require_auth: [UNSUPPORTED, "PGREQUIREAUTH"],
+  requirepeer: [UNSUPPORTED, "PGREQUIREPEER"],
+  service: [UNSUPPORTED],
+  replication: [UNSUPPORTED],
+  // Parameters of the package `postgres`.
   ssl: [/^(true|false|disable|allow|prefer|require|verify-full)$/, "PGSSL"],
   max: [/^[1-9]\d{0,3}$/],
   prepare: [/^(true|false|disable)$/],
@@ -115,7 +125,7 @@ const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: s
   max_pipeline: [NUMBER],
   keep_alive: [NUMBER],
   fetch_types: [/^(true|false)$/],
-  // Of Prisma, whose URLs providers hand out.
+  // Parameters of Prisma, because hosting providers hand out URLs in Prisma's format.
   pgbouncer: [/^(true|false)$/],
   schema: [/./],
   connection_limit: [/^[1-9]\d{0,3}$/],
@@ -125,19 +135,22 @@ type Parameters = Readonly<Record<string, string | undefined>>;
 
 /** Options of {@link readPostgresAddress}. */
 export interface PostgresAddressOptions {
-  /** The only schema of the search path. It is not sent to a pooler, which would refuse it. @default {as the address says} */
+  /**
+   * The schema to use as the whole search path. The setting is not sent to a pooler, which would refuse it.
+   * @default {as the address says}
+   */
   readonly schema?: string | undefined;
-  /** Has the variables and the files. */
+  /** Gives access to the environment variables and the files. */
   readonly platform: Environment | undefined;
   /** Certificates for `verify-ca` and `verify-full`, if the address names none. */
   readonly tls?: DialTlsOptions | undefined;
 }
 
 /**
- * Reads `user:password@host:port,host:port/database?parameters`. Each part may be missing.
+ * Parses an address of the form `user:password@host:port,host:port/database?parameters`. Each part may be missing.
  *
- * @throws {TypeError} If it is invalid, or demands what muon cannot do. The message has no secret.
- * @throws {StartError} If a file that it names cannot be read.
+ * @throws {TypeError} If the address is invalid, or demands a feature that muon lacks. The message contains no secret.
+ * @throws {StartError} If a file that the address names cannot be read.
  */
 export async function readPostgresAddress(
   address: string,
@@ -149,10 +162,12 @@ export async function readPostgresAddress(
     list?.split(",") ?? []
   );
   const count = Math.max(1, hosts!.length, addresses!.length);
-  if (ports!.length > 1 && ports!.length !== count) throw invalid("It needs one port, or one for each host");
+  if (ports!.length > 1 && ports!.length !== count) {
+    throw invalidAddressError("It needs one port, or one for each host");
+  }
   const user = given.user ?? platform?.env("PGUSERNAME") ?? platform?.env("USER");
   const database = given.dbname ?? user;
-  const secure = await tlsOf(given, options);
+  const encryption = await tlsOf(given, options);
   const connection = {
     application_name: given.application_name ?? given.fallback_application_name ?? "muon",
     options: given.options,
@@ -160,22 +175,22 @@ export async function readPostgresAddress(
     ...settings,
   };
   const pooled = given.pgbouncer === "true" || (given.prepare ?? "true") !== "true";
-  // A search path in the address stays, so that the store can refuse one that contradicts.
-  const hasPath = "search_path" in connection || /search[_-]path/i.test(given.options ?? "");
-  const schema = hasPath ? undefined : options.schema;
+  // Keep a search path that the address sets, so that the store can refuse it if it contradicts the namespace.
+  const hasSearchPath = "search_path" in connection || /search[_-]path/i.test(given.options ?? "");
+  const schema = hasSearchPath ? undefined : options.schema;
   if (schema !== undefined && !pooled) Object.assign(connection, { search_path: schema });
   const target = given.target_session_attrs ?? "any";
   const timeout = Number(given.connect_timeout) || 4;
-  const servers = Array.from({ length: count }, async (_, at): Promise<PostgresServer> => {
-    const host = hosts![at] || addresses![at] || "localhost";
-    const port = Number(ports![at] ?? ports![0]) || FORM.port;
-    const isSocket = host.startsWith("/") && !addresses![at];
+  const servers = Array.from({ length: count }, async (_, index): Promise<PostgresServer> => {
+    const host = hosts![index] || addresses![index] || "localhost";
+    const port = Number(ports![index] ?? ports![0]) || ADDRESS_FORMAT.port;
+    const isSocket = host.startsWith("/") && !addresses![index];
     const login = [isSocket ? "localhost" : host, `${port}`, database, user];
     const password = await rotating(async () =>
       given.password ?? passwordIn(await fileOf(given, "passfile", platform), login)
     );
-    const shared = {
-      host: [addresses![at] || host],
+    const commonOptions = {
+      host: [addresses![index] || host],
       port: [port],
       ...(isSocket ? { path: `${host}/.s.PGSQL.${port}` } : {}),
       user,
@@ -187,19 +202,19 @@ export async function readPostgresAddress(
       sslnegotiation: given.sslnegotiation,
       ...(given.max_lifetime === undefined ? {} : { max_lifetime: Number(given.max_lifetime) }),
       ...(given.max_pipeline === undefined ? {} : { max_pipeline: Number(given.max_pipeline) }),
-      // The package reads this variable itself, and refuses "any".
+      // Override the variable, because the package `postgres` reads it by itself, and refuses the value "any".
       ...(platform?.env("PGTARGETSESSIONATTRS")
         ? { target_session_attrs: /only|^standby/.test(target) ? "read-only" : "read-write" }
         : {}),
     };
-    const attempts = (isSocket ? [false] : secure.attemptsFor(host)).map((ssl) => ({
-      ...shared,
+    const attempts = (isSocket ? [false] : encryption.attemptsFor(host)).map((ssl) => ({
+      ...commonOptions,
       ssl,
       get pass() {
         return password.current;
       },
     }));
-    const reload = () => Promise.all([password.reload(), secure.reload?.()]);
+    const reload = () => Promise.all([password.reload(), encryption.reload?.()]);
     return { text: hostAndPort({ host, port }), attempts, reload };
   });
   return {
@@ -214,7 +229,10 @@ export async function readPostgresAddress(
   };
 }
 
-/** Returns the known parameters, from the query, the rest of the URL and the variables, and the other ones. */
+/**
+ * Returns the known parameters as `given`, taken from the query string, the rest of the URL, and the environment
+ * variables. Returns all other query parameters as `settings`.
+ */
 function parametersOf(
   address: string,
   platform: Environment | undefined,
@@ -222,33 +240,39 @@ function parametersOf(
   const [, login = "", list = "", rest = ""] = /^(?:postgres(?:ql)?:\/\/)?([^/?#]*@)?([^/?#]*)(.*)$/s.exec(
     address,
   )!;
-  // A host may be empty, or the folder of a socket, and its port may come from a variable.
-  const written = list.split(",").map((server) => /^(.*?)(?::(\d*))?$/s.exec(server)!);
-  const named = written.map(([, host, port]) =>
+  // Split the hosts here, because a host may be empty or the directory of a socket, and its port may come from an
+  // environment variable.
+  const hostsInUrl = list.split(",").map((server) => /^(.*?)(?::(\d*))?$/s.exec(server)!);
+  const normalizedHosts = hostsInUrl.map(([, host, port]) =>
     `${/^(%2f|$)/i.test(host!) ? "localhost" : host}:${port ?? ""}`
   );
-  const { user, password, path, options } = parseAddress(login + named.join() + rest, FORM);
+  const { user, password, path, options } = parseAddress(
+    login + normalizedHosts.join() + rest,
+    ADDRESS_FORMAT,
+  );
   const inUrl: Parameters = {
-    host: written.map(([, host]) => decodeURIComponent(host!).replace(/^\[|\]$/g, "")).join(),
-    port: written.some(([, , port]) => port) ? written.map(([, , port]) => port).join() : "",
+    host: hostsInUrl.map(([, host]) => decodeURIComponent(host!).replace(/^\[|\]$/g, "")).join(),
+    port: hostsInUrl.some(([, , port]) => port) ? hostsInUrl.map(([, , port]) => port).join() : "",
     dbname: path,
     user,
     password,
   };
   const given: Record<string, string> = {};
   for (const [name, [values, variable]] of Object.entries(PARAMETERS)) {
-    const own = options.get(name) || inUrl[name];
-    const value = own || (variable && platform?.env(variable));
+    const valueInUrl = options.get(name) || inUrl[name];
+    const value = valueInUrl || (variable && platform?.env(variable));
     if (!value) continue;
     if (!values.test(value)) {
-      throw invalid(
-        `muon ${values === NEVER ? "does not support" : "cannot use this value of"} ${own ? name : variable}`,
+      throw invalidAddressError(
+        `muon ${values === UNSUPPORTED ? "does not support" : "cannot use this value of"} ${
+          valueInUrl ? name : variable
+        }`,
       );
     }
-    // Libraries that build URLs write a space as "+".
-    given[name] = name === "options" && own ? value.replaceAll(/(?<=-c)\+|\+(?=-)/g, " ") : value;
+    // Turn "+" back into a space between options, because libraries that build URLs write a space as "+".
+    given[name] = name === "options" && valueInUrl ? value.replaceAll(/(?<=-c)\+|\+(?=-)/g, " ") : value;
   }
-  // Of the ways to demand TLS, one in the URL goes before a variable.
+  // There are several ways to demand TLS. A parameter in the URL takes precedence over an environment variable.
   const ssl = { true: "verify-full", false: "disable" }[given.ssl!] ?? given.ssl;
   const mode = options.get("sslmode") || options.has("ssl") && ssl ||
     options.get("requiressl") === "1" && "require" ||
@@ -258,16 +282,17 @@ function parametersOf(
 }
 
 interface Encryption {
-  /** Returns the package's option `ssl` for a host: one value for each attempt. */
+  /** Returns the values of the `ssl` option of `postgres` for a host, one for each connection attempt. */
   attemptsFor(host: string): unknown[];
   /** Reads the certificates again. */
   readonly reload?: () => Promise<unknown>;
 }
 
 async function tlsOf(given: Parameters, { platform, tls }: PostgresAddressOptions): Promise<Encryption> {
-  // The package cannot bind a login to the channel. A verified certificate keeps out a server in between, too.
-  const full = given.channel_binding === "require" || given.sslrootcert === "system";
-  const mode = full
+  // Use "verify-full" in place of channel binding, which the package `postgres` does not support. A verified
+  // certificate also prevents a man-in-the-middle attack.
+  const needsFullVerification = given.channel_binding === "require" || given.sslrootcert === "system";
+  const mode = needsFullVerification
     ? "verify-full"
     : given.sslmode ?? (given.sslnegotiation === "direct" ? "require" : "prefer");
   if (mode === "disable") return { attemptsFor: () => [false] };
@@ -285,26 +310,36 @@ async function tlsOf(given: Parameters, { platform, tls }: PostgresAddressOption
   };
   const hasCa = certificate("ca") !== undefined;
   const versions = { minVersion: given.ssl_min_protocol_version, maxVersion: given.ssl_max_protocol_version };
-  const checks = verifies || hasCa
-    // Anybody gets a certificate from a public authority, so with those, the name is always checked.
+  const verification = verifies || hasCa
+    // Always check the host name when the system's authorities are trusted, because anybody can get a certificate from
+    // a public authority.
     ? mode === "verify-full" || !hasCa ? {} : { checkServerIdentity: (): undefined => undefined }
     : { rejectUnauthorized: false };
   const attemptsFor = (host: string): unknown[] => {
     const name = /^[\d.]+$|:/.test(host) ? { host } : { host, servername: host };
-    const fixed = Object.entries({ ...name, passphrase: given.sslpassword, ...versions, ...checks });
+    const staticOptions = Object.entries({
+      ...name,
+      passphrase: given.sslpassword,
+      ...versions,
+      ...verification,
+    });
     const ssl = withCertificates(
-      Object.fromEntries(fixed.filter(([, value]) => value !== undefined)),
+      Object.fromEntries(staticOptions.filter(([, value]) => value !== undefined)),
       certificate,
     );
     if (!mayBePlain) return [ssl];
-    // With "prefer", the package goes on without TLS if the server has none, but it takes no certificate.
+    // With "prefer", the package `postgres` continues without TLS if the server has none, but it cannot send a client
+    // certificate. So a client certificate needs a second attempt.
     return mode === "allow" ? [false, ssl] : ["prefer", hasCert ? ssl : false];
   };
   return { attemptsFor, reload };
 }
 
-/** Where libpq looks for a file that no parameter names, by the variable that has the folder. Windows has `APPDATA`. */
-const FILES = {
+/**
+ * The default files of libpq, relative to the directory that an environment variable names: `HOME`, or `APPDATA` on
+ * Windows.
+ */
+const DEFAULT_FILES = {
   passfile: { HOME: ".pgpass", APPDATA: "postgresql/pgpass.conf" },
   sslrootcert: { HOME: ".postgresql/root.crt", APPDATA: "postgresql/root.crt" },
   sslcert: { HOME: ".postgresql/postgresql.crt", APPDATA: "postgresql/postgresql.crt" },
@@ -313,47 +348,59 @@ const FILES = {
 
 async function fileOf(
   given: Parameters,
-  setting: keyof typeof FILES,
+  setting: keyof typeof DEFAULT_FILES,
   platform: Environment | undefined,
 ): Promise<string | undefined> {
-  const named = given[setting];
-  if (named !== undefined && setting !== "passfile") return await readNamedFile(named, { setting, platform });
+  const configuredPath = given[setting];
+  if (configuredPath !== undefined && setting !== "passfile") {
+    return await readNamedFile(configuredPath, { setting, platform });
+  }
   const files = platform?.files;
   if (files === undefined) return undefined;
-  for (const path of named === undefined ? defaultPaths(setting, platform!) : [named]) {
+  for (const path of configuredPath === undefined ? defaultPaths(setting, platform!) : [configuredPath]) {
     const bytes = await files.read(path).catch(async (cause): Promise<undefined> => {
-      // Without a login's file, the server refuses. Without the root certificate, nobody would check the server.
+      // Ignore a file with credentials that may not be read, because the server then refuses the login. Do not ignore
+      // the root certificate, because the server would then go unverified.
       if (isDenied(cause) && setting !== "sslrootcert") return;
-      // As for libpq, a home that this user cannot enter has no files.
+      // As in libpq, treat a home directory that this user cannot enter as having no files.
       const found = await files.stat(path).catch((): undefined => undefined);
       if (found === undefined || found.kind === "directory") return;
       const reason = withCure(cause, `let this user read the file, or name another with ${setting}`);
       throw new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`, { cause });
     });
     if (bytes === undefined) continue;
-    return settingsText(bytes, (why) => new StartError(`Cannot read PostgreSQL's file ${path}: ${why}`));
+    return settingsText(
+      bytes,
+      (reason) => new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`),
+    );
   }
 }
 
-function defaultPaths(setting: keyof typeof FILES, platform: Environment): readonly string[] {
-  return Object.entries(FILES[setting]).flatMap(([variable, path]): string[] => {
+function defaultPaths(setting: keyof typeof DEFAULT_FILES, platform: Environment): readonly string[] {
+  return Object.entries(DEFAULT_FILES[setting]).flatMap(([variable, path]): string[] => {
     const folder = platform.env(variable);
     return folder ? [`${folder}/${path}`] : [];
   });
 }
 
-/** Returns the password of the first line `host:port:database:user:password` that fits. */
+/**
+ * Returns the password from the first matching line of a password file, whose lines are
+ * `host:port:database:user:password`.
+ */
 function passwordIn(file: string | undefined, wanted: readonly (string | undefined)[]): string | undefined {
   for (const line of file?.split("\n") ?? []) {
     const fields = [...`${line}:`.matchAll(/((?:\\.|[^:\\])*):/g)].map(([, field]) => field!);
-    const plain = fields.map((field) => field.replaceAll(/\\(.)/g, "$1"));
-    if (fields.length > 4 && wanted.every((value, at) => fields[at] === "*" || plain[at] === value)) {
-      return plain[4];
+    const unescapedFields = fields.map((field) => field.replaceAll(/\\(.)/g, "$1"));
+    if (
+      fields.length > 4 &&
+      wanted.every((value, index) => fields[index] === "*" || unescapedFields[index] === value)
+    ) {
+      return unescapedFields[4];
     }
   }
   return undefined;
 }
 
-function invalid(problem: string): TypeError {
-  return new TypeError(`Address of PostgreSQL must be ${FORM.usage}. ${problem}`);
+function invalidAddressError(problem: string): TypeError {
+  return new TypeError(`Address of PostgreSQL must be ${ADDRESS_FORMAT.usage}. ${problem}`);
 }

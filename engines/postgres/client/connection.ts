@@ -1,5 +1,6 @@
 /**
- * One connection of the package `postgres`. The package's own pool cannot keep kinds of statements apart.
+ * One connection of the package `postgres`. muon does not use the package's own pool, because that cannot keep
+ * different kinds of statements apart.
  *
  * @module
  */
@@ -8,62 +9,72 @@ import type { Sql } from "postgres";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { PostgresSockets } from "./sockets.ts";
 
-/** The function that the package exports. */
+/** The factory function that the package `postgres` exports. */
 export type Postgres = (options: object) => Sql;
 
-/** Pause before the package's next attempt to connect, in s. */
-const BACKOFF = 0.2;
+/** The pause before the package `postgres` tries to connect again, in seconds. */
+const RECONNECT_DELAY_SECONDS = 0.2;
 /**
- * The number of prepared statements after which the server plans them again. It would keep a plan until the table is next
- * analyzed, and a plan that was made for a small table scans all rows, however large the table has become.
+ * The number of uses of prepared statements after which the server is made to plan them again. Otherwise, it would keep
+ * a plan until the table is next analyzed, and a plan that was made for a small table scans all rows, however large the
+ * table has become.
  */
-const PLAN_USES = 500;
-/** The type `unknown`. The server infers such a parameter's type, and the package needs no round trip to ask for it. */
-const UNKNOWN = 705;
-const BYTEA = 17;
+const MAX_PLAN_USES = 500;
+/**
+ * The OID of the type `unknown`. The server infers the type of such a parameter, so the driver needs no round trip to
+ * query the type.
+ */
+const UNKNOWN_OID = 705;
+const BYTEA_OID = 17;
 
-/** How to reach a server. */
+/** The settings for connecting to one server. */
 export interface Login {
-  /** The package. */
+  /** The loaded package `postgres`. */
   readonly postgres: Postgres;
   /** The server, as `host:port`. */
   readonly server: string;
-  /** The options of the package with which to connect. */
+  /** The connection options for the package `postgres`. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** Renews the password and the certificates in the settings. Each new connection waits for it. @default {nothing} */
+  /**
+   * Refreshes the password and the certificates in `settings`. Each new connection waits for this function.
+   * @default {nothing}
+   */
   readonly reload?: () => Promise<unknown>;
-  /** Also tells which connections belong to one process. */
+  /** The clock. It also identifies the process: connections with the same clock belong to the same process. */
   readonly clock: Clock;
 }
 
 /** A statement to run. */
 export interface Statement {
-  /** Its text. */
+  /** The SQL text. */
   readonly sql: string;
   /** The values of `$1`, `$2` and so on. */
   readonly parameters: readonly unknown[];
-  /** Whether the server keeps its plan. */
+  /** Whether to prepare the statement, so that the server caches its plan. */
   readonly prepare: boolean;
-  /** How many lookups its plan makes. Each would scan the table with a stale plan. @default {1} */
+  /** How many index lookups the statement makes. With a stale plan, each of them would scan the table. @default {1} */
   readonly lookups?: number | undefined;
-  /** After this signal, the statement is no longer sent. @default {none} */
+  /** If this signal aborts before the statement is sent, the statement is not sent. @default {none} */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The rows of a statement, with the id that the server has given its connection. */
+/** The rows of a statement, with the process id that the server announced when the connection was opened. */
 export type Result<Row> = Row[] & { readonly state: { readonly pid: number } };
 
 /** The row of {@link IDENTIFY}. */
 export interface Identity {
-  /** The id of the server's process. */
+  /** The id of the server's backend process. */
   readonly pid: number;
-  /** `on`, if the server takes no writes. */
+  /** The setting `transaction_read_only`: `on` if the server accepts no writes. */
   readonly only: string;
   /** The search path. */
   readonly path: string;
 }
 
-/** Asks what a connection leads to. It is the first statement of each connection. */
+/**
+ * The first statement on each connection. It finds out the server's process id, whether the server is read-only, and
+ * the search path.
+ */
 export const IDENTIFY: Statement = {
   sql:
     "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only, current_setting('search_path') AS path",
@@ -77,15 +88,15 @@ export interface Listening {
   unlisten(): Promise<void>;
 }
 
-/** Connects with its first statement. */
+/** A single connection to a server. It connects when its first statement is sent. */
 export class PostgresConnection {
-  /** The number of statements without a response. The pool counts them. */
+  /** The number of statements that await a response. The pool maintains this count. */
   running = 0;
-  /** When the pool has last given it a statement, on the steady clock. */
+  /** When the pool last sent a statement on this connection, by the monotonic clock. */
   sentAt = 0;
-  /** Whether it must close once those have ended. */
+  /** Whether the connection must be closed once its running statements have ended. */
   isRetired = false;
-  /** Resolves when its last statement has ended. */
+  /** Resolves when the most recently sent statement has ended. */
   drained: Promise<void> | undefined;
   readonly #sql: Sql;
   readonly #sockets: PostgresSockets;
@@ -93,7 +104,7 @@ export class PostgresConnection {
   /** Whether a statement has ended since the last call of {@link PostgresConnection.hasReceived}. */
   #hasCompleted = false;
 
-  /** @param events `refused`: a login has failed, and the package will repeat it. */
+  /** @param events `refused` is called when a login has failed and the driver is about to retry it. */
   constructor(
     { postgres, settings, reload }: Login,
     { closed, refused }: Readonly<Record<"closed" | "refused", () => void>>,
@@ -106,10 +117,11 @@ export class PostgresConnection {
       fetch_types: false,
       onnotice: () => {},
       onclose: closed,
-      // Version 4 of the package repeats a refused login for seconds, and shows that only by this call.
+      // Report a refused login from here. Version 4 of the driver retries the login for seconds, and this callback is
+      // the only sign of that.
       backoff: (failures: number): number => {
         if (failures > 0) refused();
-        return BACKOFF;
+        return RECONNECT_DELAY_SECONDS;
       },
     });
   }
@@ -119,29 +131,32 @@ export class PostgresConnection {
     return this.send(IDENTIFY);
   }
 
-  /** Sends a statement, behind those that are running. */
+  /** Sends a statement, pipelined behind the statements that are running. */
   send({ sql, parameters, prepare, lookups = 1 }: Statement): Promise<Result<unknown>> {
-    if (prepare && (this.#planUses += lookups) >= PLAN_USES) {
+    if (prepare && (this.#planUses += lookups) >= MAX_PLAN_USES) {
       this.#planUses = 0;
       this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
     }
-    // A program may pass in a wrapper of the package that lacks this function.
-    const typed = parameters.map((value) =>
-      this.#sql.typed?.(value, value instanceof Uint8Array ? BYTEA : UNKNOWN) ?? value
+    // `typed` may be missing, because a program may pass in a wrapper of the driver that lacks it.
+    const typedParameters = parameters.map((value) =>
+      this.#sql.typed?.(value, value instanceof Uint8Array ? BYTEA_OID : UNKNOWN_OID) ?? value
     );
-    const query = this.#sql.unsafe(sql, typed as never[], { prepare }).execute();
-    this.drained = query.then(this.#completed, this.#completed);
+    const query = this.#sql.unsafe(sql, typedParameters as never[], { prepare }).execute();
+    this.drained = query.then(this.#markCompleted, this.#markCompleted);
     return query as Promise<unknown> as Promise<Result<unknown>>;
   }
 
-  /** Calls back with each notification, and without one if some may have been missed. */
+  /**
+   * Listens to a channel. Calls `notified` with the payload of each notification, and without a payload if
+   * notifications may have been missed.
+   */
   listen(channel: string, notified: (payload?: string) => void): Promise<Listening> {
     return this.#sql.listen(channel, notified, () => notified());
   }
 
   /**
-   * Returns whether a part of a long response has arrived since the last call. Whole responses do not count, as they would
-   * hide another connection that is silent.
+   * Returns whether part of a long response has arrived since the last call. Complete responses do not count, because
+   * they would hide that another connection has stopped responding.
    */
   hasReceived(): boolean {
     const isReceiving = this.#sockets.countReceiving() > 0 && !this.#hasCompleted;
@@ -149,12 +164,12 @@ export class PostgresConnection {
     return isReceiving;
   }
 
-  /** Closes the connection, and fails its statements. */
+  /** Closes the connection, and rejects its running statements. */
   async close(): Promise<void> {
     await this.#sql.end({ timeout: 0 });
-    // The package does not know the sockets that are still connecting.
+    // Destroy the sockets too, because the driver does not know about sockets that are still connecting.
     this.#sockets.destroy();
   }
 
-  readonly #completed = (): void => void (this.#hasCompleted = true);
+  readonly #markCompleted = (): void => void (this.#hasCompleted = true);
 }

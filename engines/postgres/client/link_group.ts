@@ -1,6 +1,6 @@
 /**
- * Keeps the links of a store or a broker on the primary. After a switchover, the old primary may go on answering reads, so a
- * link that only reads would never leave it.
+ * Keeps all clients of a store or a broker connected to the primary. After a switchover, the old primary may go on
+ * serving reads, so a client that only reads would never move to the new primary by itself.
  *
  * @module
  */
@@ -9,57 +9,75 @@ import { savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { type Checked, IS_READ_ONLY, isReadOnly, PostgresLink, type PostgresOptions } from "./postgres.ts";
 
-/** How often a group with several servers asks whether its server still takes writes, in ms. */
-const CHECK = 5_000;
-/** In a process that saves statements, one link's check of the tables also serves the links that begin within this many ms. */
-const INHERITED = 15_000;
+/** How often a group with several servers checks whether its server still accepts writes, in ms. */
+const PRIMARY_CHECK_INTERVAL = 5_000;
+/**
+ * How long a new client may reuse another client's check of the tables, in ms. This applies only if the process
+ * minimizes SQL statements (see `savesStatements`).
+ */
+const CHECK_REUSE_TIME = 15_000;
 
-/** Links that all move once one of them has found a new primary. While there is no primary, they keep their server. */
+/**
+ * A group of clients that all move to a new primary as soon as one of them has found it. While there is no primary,
+ * they stay with their server.
+ */
 export class LinkGroup<State> {
-  readonly #links: Pick<PostgresLink<State>, "follow">[] = [];
+  readonly #clients: Pick<PostgresLink<State>, "follow">[] = [];
   readonly #closing = new AbortController();
-  /** A store that is never used must not connect, which would create its tables. */
+  /**
+   * Whether any client has connected. The periodic check waits for that, because connecting would create the tables of
+   * a store that is never used.
+   */
   #hasConnected = false;
-  #last: { readonly checked: Checked<State>; readonly until: number } | undefined;
+  #lastCheck: { readonly checked: Checked<State>; readonly until: number } | undefined;
 
-  /** Creates a link, which the caller must close. The first link also checks its server, as the process may never write. */
+  /**
+   * Creates a client, which the caller must close. The first client also checks periodically that its server is still
+   * the primary, because the process may never write.
+   */
   add(options: PostgresOptions<State>): PostgresLink<State> {
     const { clock, address: { servers, target } } = options;
-    const inherits = savesStatements(clock) && servers.length === 1;
-    const link = new PostgresLink({
+    const mayReuseCheck = savesStatements(clock) && servers.length === 1;
+    const client = new PostgresLink({
       ...options,
-      foundPrimary: this.#foundPrimary,
-      prepared: (checked) => this.#last = { checked, until: clock.now() + INHERITED },
+      foundPrimary: this.#onPrimaryFound,
+      prepared: (checked) => this.#lastCheck = { checked, until: clock.now() + CHECK_REUSE_TIME },
       inherited: () =>
-        inherits && this.#last && clock.now() < this.#last.until ? this.#last.checked : undefined,
+        mayReuseCheck && this.#lastCheck && clock.now() < this.#lastCheck.until
+          ? this.#lastCheck.checked
+          : undefined,
     });
-    if (this.#links.length === 0 && servers.length > 1 && target !== "standby") {
-      void this.#check(link, options);
+    if (this.#clients.length === 0 && servers.length > 1 && target !== "standby") {
+      void this.#watchForDemotion(client, options);
     }
-    this.#links.push(link);
-    return link;
+    this.#clients.push(client);
+    return client;
   }
 
-  /** Ends the checks. */
+  /** Stops the periodic checks. */
   close(): void {
     this.#closing.abort();
   }
 
-  readonly #foundPrimary = (server: string): void => {
+  readonly #onPrimaryFound = (server: string): void => {
     this.#hasConnected = true;
-    for (const link of this.#links) link.follow(server);
+    for (const client of this.#clients) client.follow(server);
   };
 
-  async #check(
-    link: PostgresLink<State>,
+  async #watchForDemotion(
+    client: PostgresLink<State>,
     { postgres, address, clock }: PostgresOptions<State>,
   ): Promise<void> {
     const { signal } = this.#closing;
-    const nothing = (): Promise<void> => Promise.resolve();
+    const doNothing = (): Promise<void> => Promise.resolve();
     while (!signal.aborted) {
       try {
-        await sleep(clock, untilBeat(clock, CHECK), { signal, background: true, routine: true });
-        const isDemoted = this.#hasConnected && await link.run(
+        await sleep(clock, untilBeat(clock, PRIMARY_CHECK_INTERVAL), {
+          signal,
+          background: true,
+          routine: true,
+        });
+        const isDemoted = this.#hasConnected && await client.run(
           async (session) => await session.mayHold(IS_READ_ONLY, []) && await isReadOnly(session),
           { signal },
         );
@@ -69,12 +87,12 @@ export class LinkGroup<State> {
           address,
           clock,
           connections: 1,
-          prepare: nothing,
-          foundPrimary: this.#foundPrimary,
+          prepare: doNothing,
+          foundPrimary: this.#onPrimaryFound,
         });
-        await probe.run(nothing, { signal, patience: 0 });
+        await probe.run(doNothing, { signal, patience: 0 });
       } catch {
-        // There is no primary yet. The users of the links report that, and the next check looks again.
+        // There is no primary yet. The callers of the clients report that, and the next check tries again.
       }
     }
   }

@@ -7,20 +7,20 @@
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { Listening, PostgresConnection } from "./connection.ts";
 
-/** Pause before the remaining channels get a new connection, in ms. */
-const RETRY = 200;
+/** The pause before the remaining channels are subscribed on a new connection, in ms. */
+const RETRY_DELAY = 200;
 
-/** A channel, and who listens to it. */
+/** A channel, and the callback that listens to it. */
 export interface Subscription {
-  /** Identifies the subscriptions that end together. */
+  /** The owner of the subscription. All subscriptions of an owner end together. */
   readonly owner: object;
-  /** The name for `LISTEN`. */
+  /** The channel name for `LISTEN`. */
   readonly channel: string;
-  /** Called with each notification, and without one if some may have been missed. */
+  /** Called with the payload of each notification, and without a payload if notifications may have been missed. */
   readonly notified: (payload?: string) => void;
 }
 
-/** Listens for several owners. */
+/** Listens to the channels of several owners, on one shared connection. */
 export class PostgresListener {
   readonly #connect: () => PostgresConnection;
   readonly #clock: Clock;
@@ -30,14 +30,14 @@ export class PostgresListener {
     { readonly connection: PostgresConnection; readonly listening: Promise<Listening> }
   >();
   #connection: PostgresConnection | undefined;
-  #retry: Timer | undefined;
+  #retryTimer: Timer | undefined;
 
   constructor(connect: () => PostgresConnection, clock: Clock) {
     this.#connect = connect;
     this.#clock = clock;
   }
 
-  /** Resolves once the server sends the notifications. */
+  /** Adds a subscription. Resolves once the server has confirmed it, and will send its notifications. */
   async add(subscription: Subscription): Promise<void> {
     try {
       await this.#listen(subscription);
@@ -47,14 +47,21 @@ export class PostgresListener {
     }
   }
 
-  /** Ends the subscriptions of an owner. If the owner has failed, the server may be silent, so the others get a new connection. */
+  /**
+   * Ends the subscriptions of an owner. If the owner has failed, the server may have stopped responding, so the other
+   * subscriptions move to a new connection.
+   */
   async remove(owner: object, { hasFailed }: { readonly hasFailed: boolean }): Promise<void> {
-    const own = [...this.#subscriptions].filter(([subscription]) => subscription.owner === owner);
-    if (own.length === 0) return;
-    for (const [subscription] of own) this.#subscriptions.delete(subscription);
-    if (hasFailed || this.#subscriptions.size === 0) return await this.#replace();
-    // This fails only if the connection is lost, and the subscription with it.
-    for (const [, { listening }] of own) listening.then(({ unlisten }) => unlisten()).catch(() => {});
+    const ownedSubscriptions = [...this.#subscriptions].filter(([subscription]) =>
+      subscription.owner === owner
+    );
+    if (ownedSubscriptions.length === 0) return;
+    for (const [subscription] of ownedSubscriptions) this.#subscriptions.delete(subscription);
+    if (hasFailed || this.#subscriptions.size === 0) return await this.#replaceConnection();
+    // Ignore errors: `unlisten` fails only if the connection is lost, which ends the subscription too.
+    for (const [, { listening }] of ownedSubscriptions) {
+      listening.then(({ unlisten }) => unlisten()).catch(() => {});
+    }
   }
 
   async #listen(subscription: Subscription): Promise<void> {
@@ -64,21 +71,21 @@ export class PostgresListener {
     try {
       await listening;
     } catch (error) {
-      // Version 3 of the package would return this error for ever.
-      if (this.#connection === connection) void this.#replace();
+      // Replace the connection, because version 3 of the driver would keep returning this error.
+      if (this.#connection === connection) void this.#replaceConnection();
       throw error;
     }
   }
 
-  async #replace(): Promise<void> {
-    const old = this.#connection;
+  async #replaceConnection(): Promise<void> {
+    const oldConnection = this.#connection;
     this.#connection = undefined;
-    this.#retry?.cancel();
+    this.#retryTimer?.cancel();
     // Like the connection, this timer keeps the process alive.
     if (this.#subscriptions.size > 0) {
-      this.#retry = this.#clock.after(RETRY, this.#listenAgain, { background: false });
+      this.#retryTimer = this.#clock.after(RETRY_DELAY, this.#listenAgain, { background: false });
     }
-    await old?.close();
+    await oldConnection?.close();
   }
 
   readonly #listenAgain = (): void => {

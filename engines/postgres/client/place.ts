@@ -1,5 +1,5 @@
 /**
- * Finds the schema in which muon keeps its tables in PostgreSQL.
+ * Finds the schema in which muon stores its tables in PostgreSQL.
  *
  * @module
  */
@@ -8,47 +8,52 @@ import { creationAdvice, EngineError, MissingTablesError } from "../../../runtim
 import type { PostgresSession } from "./postgres.ts";
 
 /**
- * Makes processes change the schema one after another: `IF NOT EXISTS` alone fails in a race. The number is "muon".
+ * Takes a lock, so that processes change the schema one after another. `IF NOT EXISTS` alone fails in a race. The
+ * lock's number is "muon" in ASCII.
  *
- * A session remembers which names it has not found, and learns of new objects only when it locks a table. An advisory lock does
- * not count, so the second statement locks a table of the catalog.
+ * The second statement locks a catalog table, to refresh the session's catalog cache. A session caches the names that
+ * it has not found, and sees new objects only after it locks a table. An advisory lock does not have that effect.
  */
 export const SCHEMA_LOCK =
   "SELECT pg_advisory_xact_lock(1836412782); SELECT FROM pg_catalog.pg_class LIMIT 0";
 
 /** Options of {@link findPlace}. */
-export interface PlaceOptions<More = unknown> {
-  /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
+export interface PlaceOptions<ExtraColumns = unknown> {
+  /** The schema of a namespace. The schema is created if it is missing. @default {the first of the search path} */
   readonly schema?: string | undefined;
-  /** Two tables that must both exist. A role that uses them may read the first. */
+  /** Two tables that must both exist. Any role that uses them is allowed to read the first. */
   readonly tables: readonly [string, string];
   /** The number of servers in the address. */
   readonly servers: number;
-  /** What the tables are, as `muon sql` names it: `store`. */
+  /** The component that the tables belong to, by its name in `muon sql`, such as `store`. */
   readonly what: string;
-  /** For warnings: what they hold, such as `writes and locks`. */
+  /** A description of the tables' data for warnings, such as `writes and locks`. */
   readonly holds: string;
-  /** Further columns for the same statement, and their check. It runs before anything is created. @default {none} */
-  readonly more?: { readonly columns: string; readonly check: (row: More) => void };
+  /**
+   * Extra columns to select in the same statement, and a function that checks them before anything is created.
+   * @default {none}
+   */
+  readonly more?: { readonly columns: string; readonly check: (row: ExtraColumns) => void };
 }
 
-/** Where tables are, or belong. */
-export interface Place<More = unknown> {
+/** The schema in which the tables are, or in which they should be created. */
+export interface Place<ExtraColumns = unknown> {
   /** The quoted name of the schema. */
   readonly schema: string;
-  /** Whether it has the tables. */
+  /** Whether the tables exist in the schema. */
   readonly exists: boolean;
-  /** What the operator should know of the set-up. */
+  /** Warnings for the operator about the server's configuration. */
   readonly warnings: readonly string[];
-  /** The further columns. */
-  readonly more: More;
+  /** The values of the extra columns. */
+  readonly more: ExtraColumns;
 }
 
 /**
- * Returns the query for the tables $1 and $2, and the schema $3 of a namespace. `found` is the schema of the tables that the
- * session's queries find. The server refuses to look into a schema that the role may not use.
+ * Returns the query that locates the tables $1 and $2, and the schema $3 of a namespace. Its column `found` is the
+ * schema in which the session's queries find the tables. The query tests the `USAGE` privilege first, because the
+ * server refuses to look into a schema that the role may not use.
  */
-function placeSql({ qualifier }: PostgresSession, columns = "NULL"): string {
+function locationSql({ qualifier }: PostgresSession, columns = "NULL"): string {
   const [name, prefix] = qualifier === undefined ? ["current_schema()", "''"] : [
     "(SELECT nspname FROM pg_namespace WHERE nspname = $3::text AND has_schema_privilege(oid, 'USAGE'))",
     "name || '.'",
@@ -62,7 +67,7 @@ SELECT quote_ident(name) AS first, name, current_setting('search_path') AS path,
 FROM (SELECT ${name} AS name) own, to_regclass(${prefix} || $1::text) one, to_regclass(${prefix} || $2::text) other`;
 }
 
-interface Found
+interface LocationRow
   extends
     Readonly<Record<"first" | "found" | "name", string | null>>,
     Readonly<Record<"missing" | "readable" | "volatile" | "alone", boolean>> {
@@ -75,56 +80,69 @@ export function schemaOf(namespace: string | undefined): string | undefined {
 }
 
 /**
- * Looks for tables in the schema of the namespace, or else in the first schema of the search path. If they exist, it needs one
- * statement, and no right to create anything.
+ * Looks for the tables in the schema of the namespace, or else in the first schema of the search path. If they exist,
+ * this takes one statement, and needs no privilege to create anything.
  *
- * @throws {MuonError} `failed_precondition`, if that schema is missing, or is not that of the namespace.
+ * @throws {MuonError} `failed_precondition` if the first schema of the search path is missing, or is not the schema of
+ *   the namespace.
  */
-export async function findPlace<More>(
+export async function findPlace<ExtraColumns>(
   session: PostgresSession,
-  options: PlaceOptions<More>,
-): Promise<Place<More>> {
-  const { tables, servers, what, holds, more } = options;
-  const look = async (): Promise<Found & More> => {
+  options: PlaceOptions<ExtraColumns>,
+): Promise<Place<ExtraColumns>> {
+  const { tables, servers, what: component, holds: contentDescription, more: extra } = options;
+  const queryLocation = async (): Promise<LocationRow & ExtraColumns> => {
     const parameters = [...tables, options.schema ?? null];
-    return (await session.query<Found & More>(placeSql(session, more?.columns), parameters))[0]!;
+    return (await session.query<LocationRow & ExtraColumns>(
+      locationSql(session, extra?.columns),
+      parameters,
+    ))[0]!;
   };
-  let place = await look();
-  more?.check(place);
-  const path = session.qualifier ?? place.path;
-  const wanted = firstOf(path);
-  if (options.schema !== undefined && wanted !== options.schema) {
+  let location = await queryLocation();
+  extra?.check(location);
+  const path = session.qualifier ?? location.path;
+  const wantedSchema = firstSchemaOf(path);
+  if (options.schema !== undefined && wantedSchema !== options.schema) {
     const reason = `the namespace needs the schema ${options.schema}, and the search path is ${path}`;
     throw refusal(session, `${reason}. Leave it out of the URL`);
   }
-  if (options.schema !== undefined && place.missing) {
-    await createSchema(session, options.schema, what);
-    place = await look();
+  if (options.schema !== undefined && location.missing) {
+    await createSchema(session, options.schema, component);
+    location = await queryLocation();
   }
-  const { first, found, name, readable, volatile, alone } = place;
-  if (first === null || wanted !== "$user" && wanted !== name) {
-    // PostgreSQL would go on to the next schema, which may belong to another environment.
+  const {
+    first: firstSchema,
+    found: schemaOfTables,
+    name,
+    readable,
+    volatile: isNotDurable,
+    alone: hasNoSyncStandby,
+  } = location;
+  if (firstSchema === null || wantedSchema !== "$user" && wantedSchema !== name) {
+    // Refuse this, because PostgreSQL would fall back to the next schema, which may belong to another environment.
     const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
-    const advice = creationAdvice(what, "postgres", wanted === "$user" ? "public" : wanted);
+    const advice = creationAdvice(component, "postgres", wantedSchema === "$user" ? "public" : wantedSchema);
     throw refusal(session, `${reason}. ${advice}. The role also needs USAGE on the schema`);
   }
-  // By default, a role's own schema comes first. That is no wish to leave the tables that it was given rights on.
-  const schema = wanted === "$user" && readable ? found ?? first : first;
+  // With the default search path, prefer existing tables that the role may read. The role's own schema comes first only
+  // by default, which does not mean that the operator wants new tables there.
+  const schema = wantedSchema === "$user" && readable ? schemaOfTables ?? firstSchema : firstSchema;
   const warnings = [
-    found !== null && schema !== found &&
-    `the schema ${schema} gets a ${what} of its own; that in ${found} is not used`,
-    volatile && `fsync or synchronous_commit is off: a crash can lose confirmed ${holds}`,
-    servers > 1 && alone && `no standby is synchronous: a failover can lose confirmed ${holds}`,
+    schemaOfTables !== null && schema !== schemaOfTables &&
+    `the schema ${schema} gets a ${component} of its own; that in ${schemaOfTables} is not used`,
+    isNotDurable && `fsync or synchronous_commit is off: a crash can lose confirmed ${contentDescription}`,
+    servers > 1 && hasNoSyncStandby &&
+    `no standby is synchronous: a failover can lose confirmed ${contentDescription}`,
   ];
   return {
     schema,
-    exists: schema === found,
+    exists: schema === schemaOfTables,
     warnings: warnings.filter((warning) => typeof warning === "string"),
-    more: place,
+    more: location,
   };
 }
 
-/** Returns the error for a server whose set-up does not do. */
+/** Returns the error for a server whose configuration is unsuitable. */
 export function refusal({ server }: PostgresSession, reason: string): EngineError {
   return new EngineError("refused", reason, { engine: "PostgreSQL", servers: server });
 }
@@ -153,7 +171,7 @@ async function createSchema(session: PostgresSession, schema: string, part: stri
   });
 }
 
-function firstOf(searchPath: string): string {
+function firstSchemaOf(searchPath: string): string {
   const [, quoted, bare = ""] = /^\s*(?:"((?:[^"]|"")*)"|([^,\s]*))/.exec(searchPath)!;
   return quoted?.replaceAll('""', '"') ?? bare.toLowerCase();
 }

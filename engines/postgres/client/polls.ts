@@ -1,9 +1,9 @@
 /**
  * Merges the polls of an idle process into one statement.
  *
- * A poll nearly always finds nothing. So it first asks whether it would find something, and the questions of one moment
- * become the columns of one `SELECT`. If that statement fails or is slow, each poll runs its own statement, and so meets
- * only its own errors and locks.
+ * A poll nearly always finds nothing. So it first tests a condition that says whether it would find something.
+ * Conditions that are tested at about the same time become the columns of one `SELECT`. If that statement fails or is
+ * slow, each poll runs its own statement, so that it is affected only by its own errors and locks.
  *
  * @module
  */
@@ -11,10 +11,16 @@
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 
-/** How long a question waits for others, in ms. Timers for the same moment do not fire quite together. */
-const GATHER = 4;
-/** How long questions wait for their statement, in ms. A database that bills each statement may be far away. */
-const SLOW = { usual: 100, billed: 500 } as const;
+/**
+ * How long a condition waits for other conditions to merge with, in ms. Timers for the same moment do not fire exactly
+ * together.
+ */
+const GATHER_DELAY = 4;
+/**
+ * How long the polls wait for the merged statement, in ms. `billed` applies to a database that bills each statement,
+ * which may be far away.
+ */
+const MERGED_QUERY_TIMEOUT = { usual: 100, billed: 500 } as const;
 
 /** Runs a statement. */
 export type Query = (statement: string, parameters: readonly unknown[]) => Promise<Record<string, unknown>[]>;
@@ -22,69 +28,77 @@ export type Query = (statement: string, parameters: readonly unknown[]) => Promi
 /** An SQL expression without side effects, and the values of its `$1`, `$2` and so on. */
 export type Condition = readonly [sql: string, parameters: readonly unknown[]];
 
-interface Question {
+interface PendingCondition {
   readonly condition: Condition;
   readonly answer: (mayHold: boolean) => void;
 }
 
-/** The polls that each process shares among its sessions, by login. */
-const SHARED = new WeakMap<Clock, Map<string, PostgresPolls>>();
+/** The poll mergers that the sessions of a process share, by the process's clock and then by login. */
+const SHARED_POLLS = new WeakMap<Clock, Map<string, PostgresPolls>>();
 
-/** Collects questions, and asks them together. */
+/** Collects the conditions of polls, and evaluates them together in one statement. */
 export class PostgresPolls {
   readonly #clock: Clock;
-  #questions: Question[] = [];
-  /** Whether a statement is overdue. No other is sent meanwhile, so that a locked table blocks only one connection. */
+  #pendingConditions: PendingCondition[] = [];
+  /**
+   * Whether a merged statement is overdue. No further merged statement is sent in the meantime, so that a locked table
+   * blocks only one connection.
+   */
   #isStuck = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Returns the polls for all sessions of a process in which the same names mean the same tables. */
+  /** Returns the instance that all sessions of a process share if their table names refer to the same tables. */
   static shared(clock: Clock, login: string): PostgresPolls {
-    const all = SHARED.get(clock) ?? new Map<string, PostgresPolls>();
-    if (!all.has(login)) SHARED.set(clock, all.set(login, new PostgresPolls(clock)));
-    return all.get(login)!;
+    const pollsByLogin = SHARED_POLLS.get(clock) ?? new Map<string, PostgresPolls>();
+    if (!pollsByLogin.has(login)) SHARED_POLLS.set(clock, pollsByLogin.set(login, new PostgresPolls(clock)));
+    return pollsByLogin.get(login)!;
   }
 
   /**
-   * Resolves with `false` only if the server has said that a condition is false. Never rejects.
+   * Resolves with `false` only if the server has confirmed that the condition is false. Never rejects.
    *
-   * @param query Sends the statement, if this is its first question.
+   * @param query Sends the merged statement, if this condition is the first of its batch.
    */
   mayHold(condition: Condition, query: Query): Promise<boolean> {
-    // A virtual clock stands still while a test waits for the answer.
+    // Do not merge on a virtual clock, which stands still while a test waits for the result.
     if (this.#isStuck || this.#clock.virtual) return Promise.resolve(true);
-    return new Promise((answer) => {
-      if (this.#questions.push({ condition, answer }) > 1) return;
-      this.#clock.after(GATHER, () => void this.#ask(query), { background: false });
+    return new Promise((resolve) => {
+      if (this.#pendingConditions.push({ condition, answer: resolve }) > 1) return;
+      this.#clock.after(GATHER_DELAY, () => void this.#evaluatePending(query), { background: false });
     });
   }
 
-  async #ask(query: Query): Promise<void> {
-    const questions = this.#questions;
-    this.#questions = [];
+  async #evaluatePending(query: Query): Promise<void> {
+    const pendingConditions = this.#pendingConditions;
+    this.#pendingConditions = [];
     let isOverdue = false;
-    const timer = this.#clock.after(savesStatements(this.#clock) ? SLOW.billed : SLOW.usual, () => {
-      this.#isStuck = isOverdue = true;
-      for (const { answer } of questions) answer(true);
-    });
-    const [row] = await query(...selectOf(questions.map(({ condition }) => condition))).catch(
+    const timer = this.#clock.after(
+      savesStatements(this.#clock) ? MERGED_QUERY_TIMEOUT.billed : MERGED_QUERY_TIMEOUT.usual,
+      () => {
+        this.#isStuck = isOverdue = true;
+        for (const { answer: resolve } of pendingConditions) resolve(true);
+      },
+    );
+    const [row] = await query(...selectOf(pendingConditions.map(({ condition }) => condition))).catch(
       (): never[] => [],
     );
     timer.cancel();
     if (isOverdue) this.#isStuck = false;
-    for (const [at, { answer }] of questions.entries()) answer(row?.[`holds${at}`] !== false);
+    for (const [index, { answer: resolve }] of pendingConditions.entries()) {
+      resolve(row?.[`holds${index}`] !== false);
+    }
   }
 }
 
 function selectOf(conditions: readonly Condition[]): Parameters<Query> {
-  const all: unknown[] = [];
-  const columns = conditions.map(([sql, parameters], at) => {
-    const renumbered = sql.replaceAll(/\$(\d+)/g, (_, number) => `$${Number(number) + all.length}`);
-    all.push(...parameters);
-    return `(${renumbered}) AS holds${at}`;
+  const allParameters: unknown[] = [];
+  const columns = conditions.map(([sql, parameters], index) => {
+    const renumbered = sql.replaceAll(/\$(\d+)/g, (_, number) => `$${Number(number) + allParameters.length}`);
+    allParameters.push(...parameters);
+    return `(${renumbered}) AS holds${index}`;
   });
-  return [`SELECT ${columns.join(",\n")}`, all];
+  return [`SELECT ${columns.join(",\n")}`, allParameters];
 }

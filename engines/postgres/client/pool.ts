@@ -1,9 +1,9 @@
 /**
  * The connections of one login, which the store and the broker of a process share.
  *
- * Each kind of work, such as reads, writes or searches, is a borrower. A connection belongs to one borrower for as long as it has
- * statements without a response. So no read waits behind a search or behind the disk, and a borrower with one connection keeps
- * the order of its statements.
+ * Each kind of work, such as reads, writes or searches, is a borrower. A connection belongs to one borrower for as long
+ * as it has statements that await a response. So no read waits behind a search or behind a write to the disk, and a
+ * borrower with one connection keeps the order of its statements.
  *
  * @module
  */
@@ -15,83 +15,92 @@ import { PostgresListener } from "./listener.ts";
 import { type PoolSize, PoolSizing } from "./pool_sizing.ts";
 import { ROOM } from "./server_room.ts";
 
-/** The error of a login if the server, the database or the role has as many connections as it may. */
+/** The error code of a login when the server, the database or the role has reached its connection limit. */
 export const TOO_MANY_CONNECTIONS = "53300";
-/** The error of a statement that has not left this process. */
+/** The error code of a statement that was never sent to the server. */
 export const NOT_SENT = "NOT_SENT";
 /** If no connection has become free for this many ms, the pool opens another. */
-const STALL = 250;
-/** A process that saves statements keeps only one of the connections that have been unused for this many ms. */
-const SPARE = 1_000;
+const STALL_TIMEOUT = 250;
+/**
+ * The idle time after which all connections but one are closed, in ms. This applies only if the process minimizes SQL
+ * statements (see `savesStatements`).
+ */
+const SPARE_IDLE_TIMEOUT = 1_000;
 
 /** Options of {@link PostgresPool}. */
 export interface PoolOptions {
-  /** Where and as whom its connections log in. */
+  /** The server and the credentials for the pool's connections. */
   readonly login: Login;
-  /** How many connections it may have. */
+  /** How many connections the pool may have. */
   readonly size: PoolSize;
   /** Called if the server refuses a connection that the pool cannot do without. */
   readonly needsRoom: () => void;
-  /** Called when the last borrower has left. */
+  /** Called when the last borrower has left the pool. */
   readonly unused: () => void;
 }
 
 /** A statement that waits for a connection. */
-interface Queued {
+interface QueuedStatement {
   readonly statement: Statement;
   readonly resolve: (result: Result<never>) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** One kind of work. */
+/** One kind of work that borrows connections from a pool, such as reads or writes. */
 export interface Borrower {
-  /** The most connections that it has at a time. */
+  /** The maximum number of connections that the borrower may hold at a time. */
   readonly max: number;
-  /** Whether its statements may run for long, so that it must leave a connection to the others. @default {false} */
+  /**
+   * Whether the borrower's statements may run for a long time. If so, it must leave a connection for the other
+   * borrowers. @default {false}
+   */
   readonly isSlow?: boolean | undefined;
-  /** Whether a statement may be sent behind another. */
+  /** Whether a statement may be sent on a connection that is still running another statement. */
   pipelines: boolean;
-  /** Called when a connection of the pool is lost, so that the next may lead to another server. */
+  /** Called when a connection of the pool is lost, because the next connection may lead to another server. */
   readonly onLoss: () => void;
-  /** The connections that run its statements. Only the pool changes this set. */
+  /** The connections that are running the borrower's statements. Only the pool changes this set. */
   readonly held: Set<PostgresConnection>;
-  /** Its statements that wait, oldest first. Only the pool changes this set. */
-  readonly queue: Set<Queued>;
+  /** The borrower's statements that wait for a connection, oldest first. Only the pool changes this set. */
+  readonly queue: Set<QueuedStatement>;
 }
 
-/** Lends connections. */
+/** A pool that lends its connections to borrowers. */
 export class PostgresPool {
   readonly options: PoolOptions;
   readonly listener: PostgresListener;
   readonly #borrowers = new Set<Borrower>();
-  /** The borrowers with a queue, in the order of their turns. */
+  /** The borrowers with waiting statements, in the order in which they are served. */
   readonly #waiting = new Set<Borrower>();
-  readonly #open = new Set<PostgresConnection>();
-  /** The last one is lent first, so that the package closes those that are not needed. */
+  readonly #openConnections = new Set<PostgresConnection>();
+  /**
+   * The idle connections. The most recently used is lent first, so that surplus connections stay idle and the driver
+   * closes them.
+   */
   #idle: PostgresConnection[] = [];
   #opening: PostgresConnection | undefined;
   readonly #sizing: PoolSizing;
-  readonly #roomCheck: Borrower = {
+  readonly #capacityCheckBorrower: Borrower = {
     max: 1,
     pipelines: false,
     onLoss() {},
     held: new Set(),
     queue: new Set(),
   };
-  #stall: Timer | undefined;
-  #spare: Timer | undefined;
-  #loans = 0;
+  #stallTimer: Timer | undefined;
+  #spareTimer: Timer | undefined;
+  #borrowCount = 0;
 
   constructor(options: PoolOptions) {
-    const { login, needsRoom } = this.options = options;
+    const { login, needsRoom: onConnectionLimit } = this.options = options;
     const connect = (): PostgresConnection =>
-      new PostgresConnection(login, { closed() {}, refused: needsRoom });
+      new PostgresConnection(login, { closed() {}, refused: onConnectionLimit });
     this.listener = new PostgresListener(connect, login.clock);
     this.#sizing = new PoolSizing(options.size, {
       clock: login.clock,
-      open: this.#open,
+      open: this.#openConnections,
       wanted: () => [...this.#borrowers].reduce((sum, { isSlow, max }) => isSlow ? sum : sum + max, 0),
-      askForRoom: () => this.run(this.#roomCheck, ROOM),
+      askForRoom: () => this.run(this.#capacityCheckBorrower, ROOM),
       resized: () => this.#dispatch(),
     });
   }
@@ -111,16 +120,20 @@ export class PostgresPool {
   }
 
   /**
-   * Removes a borrower that is done. The other borrowers keep the connections, except those on which its statements do not end
-   * soon.
+   * Removes a borrower that has finished its work. The other borrowers keep the connections, except any on which this
+   * borrower's statements do not end soon.
    */
   async release(borrower: Borrower): Promise<void> {
     if (this.#borrowers.size === 1) return await this.leave(borrower);
     const { held } = borrower;
     this.#borrowers.delete(borrower);
-    this.#reject(borrower, notSent());
+    this.#rejectQueued(borrower, notSent());
     if (held.size > 0 && !borrower.isSlow) {
-      await waitAtMost(this.options.login.clock, STALL, Promise.all([...held].map(({ drained }) => drained)));
+      await waitAtMost(
+        this.options.login.clock,
+        STALL_TIMEOUT,
+        Promise.all([...held].map(({ drained }) => drained)),
+      );
     }
     for (const connection of held) connection.isRetired = true;
     const closing = [...held].map((connection) => this.#remove(connection));
@@ -129,101 +142,115 @@ export class PostgresPool {
   }
 
   /**
-   * Removes a borrower, and fails its statements. It may have found the server silent or read-only, so the other borrowers get
-   * new connections, after their running statements.
+   * Removes a borrower after a failure, and rejects its statements. The server may be unresponsive or read-only, so the
+   * other borrowers get new connections once their running statements have ended.
    */
   async leave(borrower: Borrower): Promise<void> {
     this.#borrowers.delete(borrower);
-    this.#reject(borrower, notSent());
+    this.#rejectQueued(borrower, notSent());
     if (this.#borrowers.size === 0) {
-      this.#stall?.cancel();
-      this.#spare?.cancel();
+      this.#stallTimer?.cancel();
+      this.#spareTimer?.cancel();
       this.#sizing.close();
-      this.#reject(this.#roomCheck, notSent());
+      this.#rejectQueued(this.#capacityCheckBorrower, notSent());
       this.options.unused();
     }
     const opening = this.#opening;
     this.#opening = undefined;
-    for (const connection of this.#open) connection.isRetired = true;
-    const closing = [...borrower.held, ...this.#roomCheck.held, ...this.#idle].map((connection) =>
+    for (const connection of this.#openConnections) connection.isRetired = true;
+    const closing = [...borrower.held, ...this.#capacityCheckBorrower.held, ...this.#idle].map((connection) =>
       this.#remove(connection)
     );
     this.#dispatch();
     await Promise.all([...closing, opening?.close(), this.listener.remove(borrower, { hasFailed: true })]);
   }
 
-  /** Does with one connection for a while. A role's `CONNECTION LIMIT` also counts those of other pools, and of `LISTEN`. */
+  /**
+   * Shrinks the pool to one connection for a while. This frees capacity, because a role's `CONNECTION LIMIT` also
+   * counts the connections of other pools and of `LISTEN`.
+   */
   makeRoom(): void {
-    if (this.#open.size > 1) this.#sizing.limit(1, "forOthers");
+    if (this.#openConnections.size > 1) this.#sizing.limit(1, "forOthers");
   }
 
-  /** The number of connections that slow borrowers have. */
-  get #slow(): number {
+  /** The number of connections that slow borrowers hold. */
+  get #slowConnectionCount(): number {
     let count = 0;
     for (const { isSlow, held } of this.#borrowers) if (isSlow) count += held.size;
     return count;
   }
 
-  /** The number of connections that may not become free soon. */
-  get #blocked(): number {
-    const stalled = this.options.login.clock.now() - STALL;
+  /** The number of connections that are unlikely to become free soon. */
+  get #blockedConnectionCount(): number {
+    const stalledBefore = this.options.login.clock.now() - STALL_TIMEOUT;
     return [...this.#borrowers].flatMap(({ isSlow, held }) =>
-      [...held].filter(({ sentAt }) => isSlow || sentAt <= stalled)
+      [...held].filter(({ sentAt }) => isSlow || sentAt <= stalledBefore)
     ).length;
   }
 
-  /** Whether a borrower waits that could take a further connection. */
-  get #isShort(): boolean {
+  /** Whether any waiting borrower could use an additional connection. */
+  get #needsMoreConnections(): boolean {
     for (const { held, max } of this.#waiting) if (held.size < max) return true;
     return false;
   }
 
   /** Whether a borrower may take a connection that is free. */
   readonly #mayTake = ({ held, max, isSlow }: Borrower): boolean =>
-    held.size < max && (!isSlow || this.#slow < Math.max(1, this.#open.size - 1));
+    held.size < max && (!isSlow || this.#slowConnectionCount < Math.max(1, this.#openConnections.size - 1));
 
   #dispatch(): void {
     const { size } = this.#sizing;
-    while (this.#idle.length > 0 && this.#open.size > size && this.#open.size > this.#blocked + 1) {
+    while (
+      this.#idle.length > 0 && this.#openConnections.size > size &&
+      this.#openConnections.size > this.#blockedConnectionCount + 1
+    ) {
       void this.#remove(this.#idle[0]!);
     }
     if (this.#waiting.size === 0) return;
     for (const borrower of [...this.#waiting]) this.#serve(borrower);
     if (this.#opening !== undefined) return;
-    const isShort = this.#isShort;
-    if (isShort && this.#open.size < size) return void this.#connect();
-    if (isShort) this.#stall ??= this.#growIfStalled();
-    if (isShort || this.#open.size - this.#idle.length > this.options.size.usual) this.#sizing.busy();
+    const needsMoreConnections = this.#needsMoreConnections;
+    if (needsMoreConnections && this.#openConnections.size < size) return void this.#connect();
+    if (needsMoreConnections) this.#stallTimer ??= this.#growIfStalled();
+    if (needsMoreConnections || this.#openConnections.size - this.#idle.length > this.options.size.usual) {
+      this.#sizing.busy();
+    }
   }
 
   #serve(borrower: Borrower): void {
     const { held, queue, max } = borrower;
-    const before = held.size;
-    // A process that saves statements mostly has one connection, and another would take several round trips to open.
-    const staysOnOne = this.#open.size === 1 && savesStatements(this.options.login.clock) &&
-      [...held].every(({ sentAt }) => sentAt > this.options.login.clock.now() - STALL);
-    const hasTooMany = staysOnOne || held.size + queue.size > max;
-    const wantsOne = (other: Borrower): boolean =>
-      !(staysOnOne && other === borrower) && this.#mayTake(other);
+    const heldBefore = held.size;
+    // If the process minimizes SQL statements, pipeline on its single connection, because opening another would take
+    // several round trips.
+    const keepsSingleConnection = this.#openConnections.size === 1 &&
+      savesStatements(this.options.login.clock) &&
+      [...held].every(({ sentAt }) => sentAt > this.options.login.clock.now() - STALL_TIMEOUT);
+    const exceedsConnections = keepsSingleConnection || held.size + queue.size > max;
+    const wantsConnection = (other: Borrower): boolean =>
+      !(keepsSingleConnection && other === borrower) && this.#mayTake(other);
     for (const queued of queue) {
       if (queued.statement.signal?.aborted) queued.reject(notSent());
       else if (this.#idle.length > 0 && this.#mayTake(borrower)) {
         this.#send(borrower, queued, this.#idle.pop()!);
-      } // A connection that keeps getting statements never becomes free for the others.
+      } // Do not pipeline on a connection from an earlier round while other borrowers wait: a connection that keeps getting statements never becomes free for them.
       else if (
-        borrower.pipelines && hasTooMany &&
-        (held.size > before || held.size > 0 && !this.#waiting.values().some(wantsOne))
+        borrower.pipelines && exceedsConnections &&
+        (held.size > heldBefore || held.size > 0 && !this.#waiting.values().some(wantsConnection))
       ) {
         this.#send(borrower, queued, [...held].reduce((a, b) => b.running < a.running ? b : a));
       } else break;
       queue.delete(queued);
     }
-    this.#loans += held.size - before;
-    if (queue.size === 0 || held.size > before) this.#waiting.delete(borrower);
+    this.#borrowCount += held.size - heldBefore;
+    if (queue.size === 0 || held.size > heldBefore) this.#waiting.delete(borrower);
     if (queue.size > 0) this.#waiting.add(borrower);
   }
 
-  #send({ held }: Borrower, { statement, resolve, reject }: Queued, connection: PostgresConnection): void {
+  #send(
+    { held }: Borrower,
+    { statement, resolve, reject }: QueuedStatement,
+    connection: PostgresConnection,
+  ): void {
     held.add(connection);
     connection.running++;
     connection.sentAt = this.options.login.clock.now();
@@ -239,41 +266,47 @@ export class PostgresPool {
   }
 
   #growIfStalled(): Timer {
-    const loans = this.#loans;
-    return this.options.login.clock.after(STALL, () => {
-      this.#stall = undefined;
-      if (this.#loans !== loans || !this.#isShort) return this.#dispatch();
+    const borrowCountBefore = this.#borrowCount;
+    return this.options.login.clock.after(STALL_TIMEOUT, () => {
+      this.#stallTimer = undefined;
+      if (this.#borrowCount !== borrowCountBefore || !this.#needsMoreConnections) return this.#dispatch();
       this.#sizing.stalled();
     });
   }
 
   #closeSpareLater(): void {
     const { clock } = this.options.login;
-    if (this.#open.size < 2 || !savesStatements(clock)) return;
-    this.#spare ??= clock.after(SPARE, () => {
-      this.#spare = undefined;
+    if (this.#openConnections.size < 2 || !savesStatements(clock)) return;
+    this.#spareTimer ??= clock.after(SPARE_IDLE_TIMEOUT, () => {
+      this.#spareTimer = undefined;
       for (const connection of this.#idle) {
-        if (this.#open.size > 1 && connection.sentAt <= clock.now() - SPARE) void this.#remove(connection);
+        if (this.#openConnections.size > 1 && connection.sentAt <= clock.now() - SPARE_IDLE_TIMEOUT) {
+          void this.#remove(connection);
+        }
       }
       this.#closeSpareLater();
     });
   }
 
-  /** The package would keep a statement while it connects, and might send a write long after its caller has given up. */
+  /**
+   * Opens a connection, and lends it only once it is ready. The driver would queue a statement while it connects, and
+   * might send a write long after its caller has timed out.
+   */
   async #connect(): Promise<void> {
-    const refused = (): void => void (this.#open.size === 0 && this.options.needsRoom());
+    const refused = (): void => void (this.#openConnections.size === 0 && this.options.needsRoom());
     const connection: PostgresConnection = this.#opening = new PostgresConnection(this.options.login, {
-      closed: () => this.#lost(connection),
+      closed: () => this.#handleLostConnection(connection),
       refused,
     });
     const outcome = await connection.open().then((identity) => ({ identity }), (error) => ({ error }));
     if (this.#opening !== connection) return;
     this.#opening = undefined;
     if ("identity" in outcome) {
-      this.#open.add(connection);
+      this.#openConnections.add(connection);
       this.#idle.push(connection);
       this.#closeSpareLater();
-      // The connection has just answered this question.
+      // Resolve queued {@link IDENTIFY} statements without sending them: the new connection has just run that
+      // statement.
       for (const { queue } of this.#waiting) {
         for (const queued of queue) {
           if (queued.statement === IDENTIFY && queue.delete(queued)) {
@@ -284,30 +317,31 @@ export class PostgresPool {
       return this.#dispatch();
     }
     void connection.close();
-    if (this.#open.size > 0) return this.#sizing.limit(this.#open.size, "briefly");
+    if (this.#openConnections.size > 0) return this.#sizing.limit(this.#openConnections.size, "briefly");
     if (Object(outcome.error).code === TOO_MANY_CONNECTIONS) refused();
-    for (const borrower of this.#waiting) this.#reject(borrower, outcome.error);
+    for (const borrower of this.#waiting) this.#rejectQueued(borrower, outcome.error);
   }
 
-  #lost(connection: PostgresConnection): void {
-    if (!this.#open.has(connection)) return;
+  #handleLostConnection(connection: PostgresConnection): void {
+    if (!this.#openConnections.has(connection)) return;
     connection.isRetired = true;
     for (const { onLoss } of this.#borrowers) onLoss();
     if (connection.running === 0) void this.#remove(connection);
   }
 
   async #remove(connection: PostgresConnection): Promise<void> {
-    if (!this.#open.delete(connection)) return;
+    if (!this.#openConnections.delete(connection)) return;
     this.#idle = this.#idle.filter((other) => other !== connection);
-    // The server may be away for long. The borrowers check it first, and then decide what is still wanted.
-    for (const borrower of this.#open.size === 0 ? this.#borrowers : []) {
+    // If no connection is left, reject all waiting statements, because the server may be unreachable for long. The
+    // borrowers then check the server first, and decide which statements are still needed.
+    for (const borrower of this.#openConnections.size === 0 ? this.#borrowers : []) {
       borrower.onLoss();
-      this.#reject(borrower, notSent());
+      this.#rejectQueued(borrower, notSent());
     }
     await connection.close();
   }
 
-  #reject(borrower: Borrower, error: unknown): void {
+  #rejectQueued(borrower: Borrower, error: unknown): void {
     for (const { reject } of borrower.queue) reject(error);
     borrower.queue.clear();
     this.#waiting.delete(borrower);

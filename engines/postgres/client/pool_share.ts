@@ -1,5 +1,5 @@
 /**
- * Finds the pool for a kind of work, among the pools of its process.
+ * Finds or creates the pool for a kind of work, among the pools of its process.
  *
  * @module
  */
@@ -10,28 +10,35 @@ import type { Login, Result, Statement } from "./connection.ts";
 import { type Borrower, notSent, PostgresPool, TOO_MANY_CONNECTIONS } from "./pool.ts";
 import type { PoolSize } from "./pool_sizing.ts";
 
-/** With the connection for `LISTEN`, 24 processes fit into the 97 connections that a server has for ordinary roles. */
+/**
+ * The default size of a pool. With three connections plus one for `LISTEN`, 24 processes fit into the 97 connections
+ * that a server allows ordinary roles by default.
+ */
 const DEFAULT_SIZE: PoolSize = { usual: 3, most: Infinity };
 
-/** The pools of each process, with all that decides where and as whom they log in. */
+/** The pools of each process, by the process's clock. Each pool maps to its serialized connection settings. */
 const POOLS = new WeakMap<Clock, Map<PostgresPool, string>>();
 
 /**
- * Returns the size of the pool for a store or a broker. With `max` in its address, it has a pool of its own.
+ * Returns the size of the pool for a store or a broker. If the address sets `max`, the store or broker gets a pool of
+ * its own.
  *
- * @param beside How many connections it then has beside those of `max`.
+ * @param extraConnections How many connections that pool has in addition to `max`.
  */
-export function poolSizeOf({ max, hasMax }: PostgresAddress, beside: number): PoolSize {
-  return hasMax ? { usual: max + beside, most: max + beside } : DEFAULT_SIZE;
+export function poolSizeOf({ max, hasMax }: PostgresAddress, extraConnections: number): PoolSize {
+  return hasMax ? { usual: max + extraConnections, most: max + extraConnections } : DEFAULT_SIZE;
 }
 
 /** Options of {@link PoolShare}. */
 export interface PoolShareOptions extends Pick<Borrower, "max" | "isSlow" | "onLoss"> {
-  /** Shares with the same object and the same login have the same pool. @default {a pool of `max` connections for it alone} */
+  /**
+   * The size of the pool. Shares use the same pool if they have the same `size` object and the same login.
+   * @default {a pool of `max` connections for it alone}
+   */
   readonly size?: PoolSize | undefined;
 }
 
-/** What one kind of work has of a pool. */
+/** The handle through which one kind of work uses a pool. */
 export class PoolShare implements Borrower {
   readonly max: number;
   readonly isSlow: boolean | undefined;
@@ -55,7 +62,10 @@ export class PoolShare implements Borrower {
     return this.#pool?.run<Row>(this, statement) ?? Promise.reject(notSent());
   }
 
-  /** Calls back with each notification, and without one if some may have been missed. */
+  /**
+   * Listens to a channel. Calls `notified` with the payload of each notification, and without a payload if
+   * notifications may have been missed.
+   */
   async listen(channel: string, notified: (payload?: string) => void): Promise<void> {
     if (this.#pool === undefined) throw notSent();
     await this.#pool.listener.add({ owner: this, channel, notified }).catch((error) => {
@@ -64,19 +74,19 @@ export class PoolShare implements Borrower {
     });
   }
 
-  /** Returns whether one of its connections has received a part of a long response since the last call. */
+  /** Returns whether a connection that this share holds has received part of a long response since the last call. */
   hasReceived(): boolean {
     return [...this.held].filter((connection) => connection.hasReceived()).length > 0;
   }
 
-  /** Leaves the pool at the end of its work. The other shares keep their connections. */
+  /** Leaves the pool when the share's work has ended. The other shares keep their connections. */
   async release(): Promise<void> {
     const pool = this.#pool;
     this.#pool = undefined;
     await pool?.release(this);
   }
 
-  /** Leaves the pool after a failure, and fails its statements. The other shares get new connections. */
+  /** Leaves the pool after a failure, and rejects this share's statements. The other shares get new connections. */
   async close(): Promise<void> {
     const pool = this.#pool;
     this.#pool = undefined;
@@ -87,19 +97,22 @@ export class PoolShare implements Borrower {
 function poolOf(login: Login, size: PoolSize): PostgresPool {
   const pools = POOLS.get(login.clock) ?? new Map<PostgresPool, string>();
   POOLS.set(login.clock, pools);
-  // The password is a function, and so is the setting that turns off the check of the server's name.
+  // Serialize functions too, because two settings are functions: the password, and the option that turns off the check
+  // of the server's name.
   const identity = JSON.stringify(
     login.settings,
     (name, value) => typeof value !== "function" ? value : name === "pass" ? value() : true,
   );
-  for (const [pool, known] of pools) if (pool.options.size === size && known === identity) return pool;
-  const needsRoom = (): void => {
+  for (const [pool, poolIdentity] of pools) {
+    if (pool.options.size === size && poolIdentity === identity) return pool;
+  }
+  const onConnectionLimit = (): void => {
     for (const other of pools.keys()) if (other.options.login.server === login.server) other.makeRoom();
   };
   const pool: PostgresPool = new PostgresPool({
     login,
     size,
-    needsRoom,
+    needsRoom: onConnectionLimit,
     unused: () => void pools.delete(pool),
   });
   pools.set(pool, identity);

@@ -1,5 +1,5 @@
 /**
- * Decides how many connections a pool may have: its usual number, and for a while more or fewer.
+ * Decides how many connections a pool may have: normally its usual number, but temporarily more or fewer.
  *
  * @module
  */
@@ -8,16 +8,19 @@ import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { Result } from "./connection.ts";
 import { type Room, sizeWithin } from "./server_room.ts";
 
-/** How often a busy pool asks whether the server has room, in ms. */
-const ASK_EVERY = 2_000;
-/** How long a pool keeps another size, in ms: as a rule, and after it has made room for others. */
-const RESIZED = { briefly: 5_000, forOthers: 60_000 } as const;
+/** How often a busy pool checks whether the server has capacity for more connections, in ms. */
+const CAPACITY_CHECK_INTERVAL = 2_000;
+/**
+ * How long a pool keeps a temporary size, in ms. `forOthers` applies after the pool has shrunk to free connections for
+ * others, and `briefly` in all other cases.
+ */
+const RESIZE_DURATION = { briefly: 5_000, forOthers: 60_000 } as const;
 
-/** How many connections a pool has, without that for `LISTEN`. */
+/** How many connections a pool may have, not counting the connection for `LISTEN`. */
 export interface PoolSize {
-  /** The most on a crowded server, while statements keep ending. */
+  /** The maximum on a server with few free connections, as long as statements keep completing. */
   readonly usual: number;
-  /** The most while the server has room, or all its connections are stalled. */
+  /** The maximum while the server has free capacity, or while all connections of the pool are stalled. */
   readonly most: number;
 }
 
@@ -25,19 +28,19 @@ export interface PoolSize {
 interface SizedPool {
   readonly clock: Clock;
   readonly open: ReadonlySet<unknown>;
-  /** Returns how many statements its quick borrowers may run at once. */
+  /** Returns how many statements the pool's borrowers may run at once, not counting slow borrowers. */
   readonly wanted: () => number;
   readonly askForRoom: () => Promise<Result<Room>>;
   readonly resized: () => void;
 }
 
-/** The size of one pool. */
+/** Tracks and adjusts the allowed size of one pool. */
 export class PoolSizing {
   readonly #bounds: PoolSize;
   readonly #pool: SizedPool;
-  #resized: { readonly size: number; readonly end: Timer } | undefined;
-  /** When the pool may next ask for room, on the steady clock. */
-  #askAt = -Infinity;
+  #temporarySize: { readonly size: number; readonly end: Timer } | undefined;
+  /** The earliest time of the next check of the server's capacity, by the monotonic clock. */
+  #nextCapacityCheckAt = -Infinity;
 
   constructor(bounds: PoolSize, pool: SizedPool) {
     this.#bounds = bounds;
@@ -46,50 +49,51 @@ export class PoolSizing {
 
   /** How many connections the pool may have now. */
   get size(): number {
-    return this.#resized?.size ?? this.#bounds.usual;
+    return this.#temporarySize?.size ?? this.#bounds.usual;
   }
 
-  /** Call it while the pool needs more than its usual connections. */
+  /** Reports that the pool needs more than its usual number of connections. */
   busy(): void {
     const { usual, most } = this.#bounds;
-    if (usual < most && this.#pool.clock.now() >= this.#askAt) void this.#askForRoom();
+    if (usual < most && this.#pool.clock.now() >= this.#nextCapacityCheckAt) void this.#checkCapacity();
   }
 
-  /** Allows a further connection, because none becomes free. */
+  /** Allows one more connection, because no connection is becoming free. */
   stalled(): void {
-    this.#resize(Math.min(this.#pool.open.size + 1, this.#bounds.most), RESIZED.briefly);
+    this.#resize(Math.min(this.#pool.open.size + 1, this.#bounds.most), RESIZE_DURATION.briefly);
   }
 
   /** Resizes the pool because the server has refused a connection. */
-  limit(size: number, time: keyof typeof RESIZED): void {
-    this.#askAt = this.#pool.clock.now() + RESIZED[time];
-    this.#resize(size, RESIZED[time]);
+  limit(size: number, time: keyof typeof RESIZE_DURATION): void {
+    this.#nextCapacityCheckAt = this.#pool.clock.now() + RESIZE_DURATION[time];
+    this.#resize(size, RESIZE_DURATION[time]);
   }
 
-  /** Cancels its timer. */
+  /** Cancels the timer that ends a temporary size. */
   close(): void {
-    this.#resized?.end.cancel();
+    this.#temporarySize?.end.cancel();
   }
 
-  async #askForRoom(): Promise<void> {
-    const { clock, open, wanted, askForRoom } = this.#pool;
-    this.#askAt = Infinity;
-    // Without an answer, the pool keeps its size. The borrowers report what is wrong with the server.
-    const room = await askForRoom().catch((): undefined => undefined);
-    // The server has refused a connection meanwhile.
-    if (this.#askAt !== Infinity) return;
-    const size = room && sizeWithin(room, { open: open.size, usual: this.#bounds.usual, wanted: wanted() });
-    this.#askAt = clock.now() + (size !== undefined && size > this.size ? 0 : ASK_EVERY);
-    if (size !== undefined) this.#resize(size, RESIZED.briefly);
+  async #checkCapacity(): Promise<void> {
+    const { clock, open, wanted, askForRoom: queryUsage } = this.#pool;
+    this.#nextCapacityCheckAt = Infinity;
+    // If the query fails, the pool keeps its size. The borrowers report what is wrong with the server.
+    const usage = await queryUsage().catch((): undefined => undefined);
+    // Discard the result if the server has refused a connection in the meantime.
+    if (this.#nextCapacityCheckAt !== Infinity) return;
+    const size = usage && sizeWithin(usage, { open: open.size, usual: this.#bounds.usual, wanted: wanted() });
+    this.#nextCapacityCheckAt = clock.now() +
+      (size !== undefined && size > this.size ? 0 : CAPACITY_CHECK_INTERVAL);
+    if (size !== undefined) this.#resize(size, RESIZE_DURATION.briefly);
   }
 
   #resize(size: number, ms: number): void {
-    this.#resized?.end.cancel();
+    this.#temporarySize?.end.cancel();
     const end = this.#pool.clock.after(ms, () => {
-      this.#resized = undefined;
+      this.#temporarySize = undefined;
       this.#pool.resized();
     });
-    this.#resized = { size, end };
+    this.#temporarySize = { size, end };
     this.#pool.resized();
   }
 }

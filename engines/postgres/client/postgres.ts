@@ -1,5 +1,6 @@
 /**
- * Connections to PostgreSQL, with the package `postgres`: to the primary among several servers, or through a pooler.
+ * Connects to PostgreSQL with the package `postgres`. It finds the primary among several servers, and also works
+ * through a pooler.
  *
  * @module
  */
@@ -21,87 +22,108 @@ import { type Contact, createSession, type PostgresSession } from "./session.ts"
 
 export type { Postgres, PostgresSession };
 
-/** How long a query waits for a connection, in ms. Less than an operation does, so that its error has the cause. */
-const PATIENCE = 4_000;
-/** Pause before the next attempt to connect, and before the next server is tried beside a silent one, in ms. */
-const RETRY = 200;
-/** How long the server may be silent before the connections count as lost, in ms. */
-const SILENCE = 10_000;
-/** How much longer than the package muon waits for a connection, in ms. The package's error has the cause. */
-const GRACE = 500;
+/**
+ * How long a query is retried while there is no connection, in ms. This is shorter than the timeout of a whole
+ * operation, so that the operation's error names the real cause.
+ */
+const RETRY_TIMEOUT = 4_000;
+/**
+ * The pause before the next attempt to connect, in ms. It is also how long a server may take to respond before the next
+ * server is tried in parallel.
+ */
+const RETRY_DELAY = 200;
+/** How long the server may send nothing before the connections are treated as lost, in ms. */
+const SILENCE_TIMEOUT = 10_000;
+/**
+ * How much longer than the driver's connect timeout muon waits for a connection, in ms. The driver should time out
+ * first, because its error names the cause.
+ */
+const CONNECT_TIMEOUT_MARGIN = 500;
 
-/** The condition that the server takes no writes. */
+/** The SQL condition that the server accepts no writes. */
 export const IS_READ_ONLY = "current_setting('transaction_read_only') = 'on'";
 
 /** The servers that have refused a login with the search path of a namespace, as PgBouncer does. */
-const TAKES_NO_PATH = new WeakSet<PostgresServer>();
+const SERVERS_REFUSING_SEARCH_PATH = new WeakSet<PostgresServer>();
 
-/** A contact, with the result of `prepare`. */
+/** A server that has accepted a login, with the result of `prepare` on that server. */
 export type Checked<State> = Contact & { readonly state: State };
 
 /** Options of {@link PostgresLink}. */
 export interface PostgresOptions<State> {
-  /** The package. */
+  /** The loaded package `postgres`. */
   readonly postgres: Postgres;
-  /** The servers. */
+  /** The address of the servers. */
   readonly address: PostgresAddress;
   /** Maximum number of connections. */
   readonly connections: number;
-  /** Links with the same object take their connections from one pool. @default {its connections are its own} */
+  /**
+   * The size of a shared pool. Clients with the same object take their connections from the same pool.
+   * @default {its connections are its own}
+   */
   readonly shared?: PoolSize;
-  /** Whether its statements must leave a connection of the pool to the other links. @default {false} */
+  /**
+   * Whether the client's statements may run for a long time, so that it must leave a connection of the pool for the
+   * other clients. @default {false}
+   */
   readonly isSlow?: boolean;
-  /** Options of the package that replace those of the address. @default {none} */
+  /** Options for the package `postgres` that override those from the address. @default {none} */
   readonly settings?: Readonly<Record<string, unknown>>;
-  /** Clock. */
+  /** The clock for timeouts and retries. */
   readonly clock: Clock;
   /** Runs before the first work, and again after a connection has closed. Its result is passed to the work. */
   readonly prepare: (session: PostgresSession) => Promise<State>;
   /** Called after the connections were dropped. @default {nothing} */
   readonly dropped?: () => void;
-  /** Called when the link has connected to a server that takes writes, before any work. @default {nothing} */
+  /** Called when the client has connected to a server that accepts writes, before any work runs. @default {nothing} */
   readonly foundPrimary?: (server: string) => void;
   /** Called with each result of `prepare`. @default {nothing} */
   readonly prepared?: (checked: Checked<State>) => void;
-  /** May return what another link has just found out. The first work then begins without a check. @default {nothing} */
+  /**
+   * May return the result of a recent `prepare` by another client. The first work then starts without running `prepare`
+   * itself. @default {nothing}
+   */
   readonly inherited?: () => Checked<State> | undefined;
 }
 
 /** Options of {@link PostgresLink.run}. */
 export interface RunOptions extends TransferOptions {
-  /** Ends the wait. */
+  /** Cancels waiting for the result. */
   readonly signal?: AbortSignal | undefined;
-  /** Whether the work must not be repeated if the server may have performed it. @default {false} */
+  /**
+   * Whether the work changes data. If so, it is not retried when the server may already have performed it.
+   * @default {false}
+   */
   readonly writes?: boolean;
-  /** How long the server may be silent after earlier work has ended, in ms. @default {10_000} */
+  /** How long the server may send nothing, counted from the end of earlier work, in ms. @default {10_000} */
   readonly timeout?: number;
-  /** How long failed attempts are repeated, in ms. @default {4_000} */
+  /** For how long failed attempts are retried, in ms. @default {4_000} */
   readonly patience?: number;
 }
 
-interface Opened {
+interface OpenedSession {
   readonly client: PoolShare;
   readonly session: PostgresSession;
   readonly contact: Contact;
 }
 
-interface Pool<State> {
-  /** Every client that was created for it. */
+interface ConnectionSet<State> {
+  /** Every pool share that was created for this set of connections. */
   readonly opened: Set<PoolShare>;
-  /** Its work that has not ended. */
+  /** The work on these connections that has not ended yet. */
   readonly pending: PendingWork;
   session?: Promise<PostgresSession>;
   state?: Promise<State> | undefined;
-  /** The server of its session, once it has a session. */
+  /** The server that the session uses, once there is a session. */
   contact?: Contact;
-  /** Whether another server has been found to take writes since its own server was checked. */
+  /** Whether another server was found to accept writes since this server was last checked. */
   mayBeDemoted?: boolean;
 }
 
 /**
- * Loads the package.
+ * Loads the package `postgres`.
  *
- * @throws {StartError} If it is not installed.
+ * @throws {StartError} If the package is not installed.
  */
 export async function loadPostgres(): Promise<Postgres> {
   const load = async () => {
@@ -114,13 +136,16 @@ export async function loadPostgres(): Promise<Postgres> {
   return (await loadPackage<{ default: Postgres }>("postgres", { neededBy: "PostgreSQL", load })).default;
 }
 
-/** A pool of connections. It is replaced after a connection fails, so that no query waits in it for the server. */
+/**
+ * Runs one kind of work on a set of connections. After a connection fails, the whole set is replaced, so that no query
+ * stays queued for an unreachable server.
+ */
 export class PostgresLink<State> implements AsyncDisposable {
   readonly #options: PostgresOptions<State>;
   readonly #servers: string;
-  #pool: Pool<State> | undefined;
+  #pool: ConnectionSet<State> | undefined;
   #isNew = true;
-  #closed = false;
+  #isClosed = false;
 
   /** Does not connect yet. */
   constructor(options: PostgresOptions<State>) {
@@ -129,56 +154,68 @@ export class PostgresLink<State> implements AsyncDisposable {
   }
 
   /**
-   * Runs queries. Waits for a connection.
+   * Runs queries, after waiting for a connection if necessary.
    *
-   * @throws {MuonError} `unavailable`, if there is no connection. Errors of the server with a status that fits.
+   * @throws {MuonError} `unavailable` if no connection can be made. An error from the server gets a matching status.
    */
   async run<T>(
     work: (session: PostgresSession, state: State) => Promise<T>,
-    { signal, writes = false, timeout = SILENCE, patience = PATIENCE, sends, progressed }: RunOptions = {},
+    {
+      signal,
+      writes = false,
+      timeout = SILENCE_TIMEOUT,
+      patience: retryTimeout = RETRY_TIMEOUT,
+      sends,
+      progressed,
+    }: RunOptions = {},
   ): Promise<T> {
     const { clock, address } = this.#options;
-    const until = clock.now() + patience;
-    for (;; await sleep(clock, RETRY, { signal })) {
-      if (this.#closed) {
+    const retryUntil = clock.now() + retryTimeout;
+    for (;; await sleep(clock, RETRY_DELAY, { signal })) {
+      if (this.#isClosed) {
         throw new MuonError("canceled", `The connection to PostgreSQL at ${this.#servers} is closed`, {
           id: "muon.postgresql",
         });
       }
       const pool = this.#pool ??= this.#createPool();
-      let sent = false;
+      let wasSent = false;
       try {
-        pool.session ??= this.#guard(
+        pool.session ??= this.#dropOnFailure(
           pool,
           this.#connect(pool),
-          { timeout: address.timeout + GRACE + RETRY * (address.servers.length - 1) },
+          { timeout: address.timeout + CONNECT_TIMEOUT_MARGIN + RETRY_DELAY * (address.servers.length - 1) },
         );
         pool.state ??= pool.session.then((session) =>
-          this.#guard(pool, this.#prepare(pool, session), { timeout: address.timeout + GRACE })
+          this.#dropOnFailure(pool, this.#prepare(pool, session), {
+            timeout: address.timeout + CONNECT_TIMEOUT_MARGIN,
+          })
         );
         const state = await untilAborted(pool.state, signal);
         const session = await pool.session;
-        sent = true;
+        wasSent = true;
         return await untilAborted(
-          this.#guard(pool, work(session, state), { timeout, sends, progressed }),
+          this.#dropOnFailure(pool, work(session, state), { timeout, sends, progressed }),
           signal,
         );
       } catch (cause) {
         signal?.throwIfAborted();
-        if (!sent) {
+        if (!wasSent) {
           pool.state = undefined;
-          if (pool.opened.size === 0 || !KEEPS_CONNECTIONS.includes(codeOf(cause))) void this.#drop(pool);
+          if (pool.opened.size === 0 || !CODES_THAT_KEEP_CONNECTIONS.includes(codeOf(cause))) {
+            void this.#drop(pool);
+          }
         }
         if (cause instanceof MuonError) throw cause;
         const failure = failureOf(cause);
-        const unknown = writes && sent && failure === "unreachable" && !NOT_PERFORMED.test(codeOf(cause));
-        if (failure === "unreachable" && !unknown && clock.now() < until) continue;
-        throw this.error(unknown ? "unknown" : failure, reasonOf(cause), cause);
+        const isOutcomeUnknown = writes && wasSent && failure === "unreachable" &&
+          !NOT_PERFORMED_CODES.test(codeOf(cause));
+        if (failure === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
+        throw this.error(isOutcomeUnknown ? "unknown" : failure, reasonOf(cause), cause);
       }
     }
   }
 
-  /** Returns an error that names the servers. Without a failure, its status is `internal`. */
+  /** Returns an error that names the servers. If `failure` is `undefined`, the error's status is `internal`. */
   error(failure: Failure | undefined, reason: string, cause?: unknown): MuonError {
     return failure === undefined
       ? new MuonError("internal", `PostgreSQL at ${this.#servers}: ${reason}`, {
@@ -188,12 +225,15 @@ export class PostgresLink<State> implements AsyncDisposable {
       : new EngineError(failure, reason, { engine: "PostgreSQL", servers: this.#servers, cause });
   }
 
-  /** Makes the next work prepare again. */
+  /** Discards the result of `prepare`, so that it runs again before the next work. */
   forget(): void {
     if (this.#pool !== undefined) this.#pool.state = undefined;
   }
 
-  /** Takes note of a primary. If the link has another server that no longer takes writes, its next work connects anew. */
+  /**
+   * Records that a primary was found. If this client uses another server that no longer accepts writes, it reconnects
+   * before its next work.
+   */
   follow(primary: string): void {
     if (this.#pool?.contact === undefined || this.#pool.contact.server.text === primary) return;
     this.#pool.mayBeDemoted = true;
@@ -201,19 +241,19 @@ export class PostgresLink<State> implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     if (this.#pool !== undefined) await this.#drop(this.#pool);
   }
 
-  #createPool(): Pool<State> {
+  #createPool(): ConnectionSet<State> {
     const { clock, address, inherited } = this.#options;
     const opened = new Set<PoolShare>();
     const pending = new PendingWork(clock, () => [...opened].some((client) => client.hasReceived()));
-    const pool: Pool<State> = { opened, pending };
+    const pool: ConnectionSet<State> = { opened, pending };
     const checked = this.#isNew ? inherited?.() : undefined;
     this.#isNew = false;
     if (checked === undefined) return pool;
-    const session = createSession(this.#share(pool, checked), { ...checked, address, clock });
+    const session = createSession(this.#createShare(pool, checked), { ...checked, address, clock });
     return Object.assign(pool, {
       contact: checked,
       session: Promise.resolve(session),
@@ -221,9 +261,10 @@ export class PostgresLink<State> implements AsyncDisposable {
     });
   }
 
-  async #prepare(pool: Pool<State>, session: PostgresSession): Promise<State> {
+  async #prepare(pool: ConnectionSet<State>, session: PostgresSession): Promise<State> {
     if (pool.mayBeDemoted) {
-      // Two servers of an address may both take writes, such as two poolers of one database.
+      // Check the server before leaving it, because two servers of an address may both accept writes, such as two
+      // poolers of one database.
       if (await isReadOnly(session)) throw new Error(`${session.server} is not a primary`);
       pool.mayBeDemoted = false;
     }
@@ -232,20 +273,20 @@ export class PostgresLink<State> implements AsyncDisposable {
     return state;
   }
 
-  /** Tries the servers in order. One that is silent delays the next only briefly. */
-  async #connect(pool: Pool<State>): Promise<PostgresSession> {
+  /** Tries the servers in order. A server that does not respond delays the attempt on the next server only briefly. */
+  async #connect(pool: ConnectionSet<State>): Promise<PostgresSession> {
     const { address: { servers }, clock } = this.#options;
-    const attempts: Promise<Opened>[] = [];
-    let found = false;
+    const attempts: Promise<OpenedSession>[] = [];
+    let hasConnected = false;
     for (const server of servers) {
-      if (found || this.#pool !== pool) break;
+      if (hasConnected || this.#pool !== pool) break;
       const attempt = this.#open(pool, server);
       attempts.push(attempt);
       if (attempts.length === servers.length) break;
-      await Promise.race([attempt.then(() => found = true, () => {}), sleep(clock, RETRY)]);
+      await Promise.race([attempt.then(() => hasConnected = true, () => {}), sleep(clock, RETRY_DELAY)]);
     }
     const { client, session, contact } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
-      // A refused login says more than that another server is down.
+      // Prefer an error such as a refused login, which is more informative than that another server is down.
       throw errors.find((error) => failureOf(error) !== "unreachable") ?? errors[0];
     });
     for (const other of pool.opened) {
@@ -256,34 +297,38 @@ export class PostgresLink<State> implements AsyncDisposable {
     return session;
   }
 
-  /** Joins the connections of a login. */
-  #share(pool: Pool<State>, { server, login }: Omit<Contact, "identity">): PoolShare {
+  /** Creates a share of the pool for a login. */
+  #createShare(pool: ConnectionSet<State>, { server, login }: Omit<Contact, "identity">): PoolShare {
     const { postgres, connections, clock, settings, shared: size, isSlow } = this.#options;
-    const [renewed] = server.attempts;
+    const [firstAttempt] = server.attempts;
     const client: PoolShare = new PoolShare({
       postgres,
       server: server.text,
-      settings: { ...login, pass: renewed!.pass && (() => renewed!.pass), ...settings },
+      settings: { ...login, pass: firstAttempt!.pass && (() => firstAttempt!.pass), ...settings },
       reload: server.reload,
       clock,
     }, {
       max: connections,
       size,
       isSlow,
-      // What waits for a new connection must be the check, not a write that may time out.
+      // Run `prepare` again after a loss, so that it is what waits for the new connection, and not a write that may
+      // time out.
       onLoss: (): unknown => pool.opened.has(client) && (pool.state = undefined),
     });
     pool.opened.add(client);
     return client;
   }
 
-  async #open(pool: Pool<State>, server: PostgresServer, attempt = 0): Promise<Opened> {
+  async #open(pool: ConnectionSet<State>, server: PostgresServer, attempt = 0): Promise<OpenedSession> {
     const { address, clock } = this.#options;
-    const given = server.attempts[attempt]!;
-    const { search_path: _, ...withoutPath } = given.connection as Record<string, unknown>;
-    const sendsPath = address.schema !== undefined && !address.pooled && !TAKES_NO_PATH.has(server);
-    const login = sendsPath || address.schema === undefined ? given : { ...given, connection: withoutPath };
-    const client = this.#share(pool, { server, login });
+    const attemptOptions = server.attempts[attempt]!;
+    const { search_path: _, ...withoutPath } = attemptOptions.connection as Record<string, unknown>;
+    const sendsPath = address.schema !== undefined && !address.pooled &&
+      !SERVERS_REFUSING_SEARCH_PATH.has(server);
+    const login = sendsPath || address.schema === undefined
+      ? attemptOptions
+      : { ...attemptOptions, connection: withoutPath };
+    const client = this.#createShare(pool, { server, login });
     try {
       const contact = { server, login, identity: await client.query<Identity>(IDENTIFY) };
       const session = createSession(client, { ...contact, address, clock });
@@ -295,11 +340,12 @@ export class PostgresLink<State> implements AsyncDisposable {
     } catch (error) {
       const isWanted = pool.opened.delete(client);
       void client.close();
-      if (isWanted && sendsPath && codeOf(error) === POOLER_ERROR) {
-        TAKES_NO_PATH.add(server);
+      if (isWanted && sendsPath && codeOf(error) === POOLER_ERROR_CODE) {
+        SERVERS_REFUSING_SEARCH_PATH.add(server);
         return await this.#open(pool, server, attempt);
       }
-      // pg_hba.conf can allow a user only with TLS, or only without.
+      // After a refused authorization, try the next TLS setting, because pg_hba.conf may allow a user only with TLS, or
+      // only without.
       if (!isWanted || codeOf(error) !== "28000" || attempt + 1 === server.attempts.length) throw error;
       return await this.#open(pool, server, attempt + 1).catch((second) => {
         throw failureOf(second) === "unreachable" ? error : second;
@@ -307,9 +353,12 @@ export class PostgresLink<State> implements AsyncDisposable {
     }
   }
 
-  /** Drops the pool if a connection fails or stays silent, even if the caller no longer waits. */
-  #guard<T>(
-    pool: Pool<State>,
+  /**
+   * Waits for a response, and drops the connections if one of them fails or stops responding. This happens even if the
+   * caller no longer waits.
+   */
+  #dropOnFailure<T>(
+    pool: ConnectionSet<State>,
     response: Promise<T>,
     { timeout, sends, progressed }: TransferOptions & { readonly timeout: number },
   ): Promise<T> {
@@ -317,7 +366,7 @@ export class PostgresLink<State> implements AsyncDisposable {
       const fail = (error: unknown): void => {
         pool.pending.delete(work);
         const isLost = !(error instanceof MuonError) && failureOf(error) === "unreachable";
-        if (isLost && !KEEPS_CONNECTIONS.includes(codeOf(error))) void this.#drop(pool);
+        if (isLost && !CODES_THAT_KEEP_CONNECTIONS.includes(codeOf(error))) void this.#drop(pool);
         reject(error);
       };
       const work = { timeout, sends, progressed, fail };
@@ -329,35 +378,53 @@ export class PostgresLink<State> implements AsyncDisposable {
     });
   }
 
-  async #drop(pool: Pool<State>): Promise<void> {
+  async #drop(pool: ConnectionSet<State>): Promise<void> {
     if (this.#pool !== pool) return;
     this.#pool = undefined;
     this.#options.dropped?.();
     const opened = [...pool.opened];
     pool.opened.clear();
-    await Promise.all(opened.map((client) => this.#closed ? client.release() : client.close()));
+    await Promise.all(opened.map((client) => this.#isClosed ? client.release() : client.close()));
   }
 }
 
-/** Asks whether the server of a session takes no writes now. */
+/** Queries whether the server of a session is currently read-only. */
 export async function isReadOnly(session: PostgresSession): Promise<boolean> {
   return (await session.query(`SELECT 1 WHERE ${IS_READ_ONLY}`)).length > 0;
 }
 
-/** PgBouncer has one code for all its errors. */
-const POOLER_ERROR = "08P01";
-/** The server has ended a session while it was idle, so a statement that was on its way has not run. */
-const IDLE_SESSION = "57P05";
-/** Codes that leave the other statements of a pool alone. The last two are `statement_timeout` and `lock_timeout`. */
-const KEEPS_CONNECTIONS: readonly string[] = [TOO_MANY_CONNECTIONS, NOT_SENT, IDLE_SESSION, "57014", "55P03"];
+/** The single error code that PgBouncer uses for all its errors. */
+const POOLER_ERROR_CODE = "08P01";
+/**
+ * The error code for a session that the server has ended while it was idle. A statement that was in transit has not
+ * run.
+ */
+const IDLE_SESSION_TIMEOUT_CODE = "57P05";
+/**
+ * The error codes after which the connections stay open, so that other statements are not affected. The last two are
+ * `statement_timeout` and `lock_timeout`.
+ */
+const CODES_THAT_KEEP_CONNECTIONS: readonly string[] = [
+  TOO_MANY_CONNECTIONS,
+  NOT_SENT,
+  IDLE_SESSION_TIMEOUT_CODE,
+  "57014",
+  "55P03",
+];
 
-/** Codes after which a write is certainly not committed: no connection, no tables, a replica, a conflict, a timeout. */
-const NOT_PERFORMED =
+/**
+ * Matches the error codes after which a write was certainly not committed: no connection, missing tables, a replica, a
+ * conflict, or a timeout.
+ */
+const NOT_PERFORMED_CODES =
   /^(NOT_SENT|ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03|57014|57P05)$/;
 
-/** Source: {@link https://www.postgresql.org/docs/current/errcodes-appendix.html | PostgreSQL's error codes}. */
-const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
-  [NOT_PERFORMED, "unreachable"],
+/**
+ * Maps error codes to kinds of failure. The first match wins. Source:
+ * {@link https://www.postgresql.org/docs/current/errcodes-appendix.html | PostgreSQL's error codes}.
+ */
+const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure | undefined])[] = [
+  [NOT_PERFORMED_CODES, "unreachable"],
   [/^(08|57)...$/, "unreachable"],
   [/^5[34]...$/, "full"],
   [/^28...$/, "login"],
@@ -368,12 +435,12 @@ const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
 
 function failureOf(error: unknown): Failure | undefined {
   if (
-    codeOf(error) === POOLER_ERROR &&
+    codeOf(error) === POOLER_ERROR_CODE &&
     /authentication failed|no such (user|database)|unsupported startup|SSL required/i.test(messageOf(error))
   ) {
     return "refused";
   }
-  const found = FAILURES.find(([pattern]) => pattern.test(codeOf(error)));
+  const found = FAILURE_PATTERNS.find(([pattern]) => pattern.test(codeOf(error)));
   return found === undefined ? "unreachable" : found[1];
 }
 
@@ -388,5 +455,5 @@ function reasonOf(error: unknown): string {
 
 function codeOf(error: unknown): string {
   const { code, cause } = Object(error);
-  return cause?.code === IDLE_SESSION ? IDLE_SESSION : String(code ?? "");
+  return cause?.code === IDLE_SESSION_TIMEOUT_CODE ? IDLE_SESSION_TIMEOUT_CODE : String(code ?? "");
 }

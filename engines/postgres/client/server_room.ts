@@ -1,23 +1,33 @@
 /**
- * Finds out how many connections a busy pool may have. A few processes then run at full speed, and many still fit.
+ * Finds out how many connections a busy pool may have. The goal is that a few processes run at full speed, while many
+ * processes still fit into the server's connection limit.
  *
  * @module
  */
 
 import type { Result, Statement } from "./connection.ts";
 
-/** The parts of the allowed connections below which a pool grows, and above which it shrinks. */
-const USED = { low: 0.5, high: 0.7 };
+/**
+ * The fractions of the server's connection limit in use below which a pool grows (`low`), and above which it shrinks
+ * (`high`).
+ */
+const USAGE_THRESHOLDS = { low: 0.5, high: 0.7 };
 
 /** The row of {@link ROOM}. */
 export interface Room {
-  /** The id of the server's process. */
+  /** The id of the server's backend process. */
   readonly pid: number;
-  /** The largest part that is in use of the limits of the server, the database and the role. */
+  /**
+   * The fraction of the allowed connections that is in use: the highest of those for the server, the database and the
+   * role.
+   */
   readonly used: number;
 }
 
-/** Every role may read these columns. A limit of -1 means none, and gives a negative part. */
+/**
+ * The statement that measures how many of the allowed connections are in use. Every role may read these columns. A
+ * limit of -1 means no limit, and gives a negative fraction.
+ */
 export const ROOM: Statement = {
   sql: `SELECT pg_backend_pid() AS pid, greatest(
     count(datid) / current_setting('max_connections')::float8,
@@ -30,13 +40,17 @@ export const ROOM: Statement = {
   prepare: false,
 };
 
-/** Returns the size for a busy pool with `open` connections. It grows by only one, as other processes see the same room. */
+/**
+ * Returns the size for a busy pool with `open` connections. The pool grows by only one connection at a time, because
+ * other processes see the same free capacity.
+ */
 export function sizeWithin(
-  room: Result<Room>,
+  usage: Result<Room>,
   { open, usual, wanted }: Readonly<Record<"open" | "usual" | "wanted", number>>,
 ): number {
-  const { pid, used } = room[0]!;
-  // A pooler guards the server itself, and carries only one statement at a time on each connection.
-  if (pid !== room.state.pid) return Math.max(usual, wanted);
-  return Math.max(usual, used < USED.low ? open + 1 : used < USED.high ? open : 0);
+  const { pid, used } = usage[0]!;
+  // Behind a pooler, allow all wanted connections. The pooler protects the server itself, and runs only one statement
+  // at a time on each connection.
+  if (pid !== usage.state.pid) return Math.max(usual, wanted);
+  return Math.max(usual, used < USAGE_THRESHOLDS.low ? open + 1 : used < USAGE_THRESHOLDS.high ? open : 0);
 }

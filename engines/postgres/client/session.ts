@@ -1,5 +1,5 @@
 /**
- * The statements of one kind of work on one server, which may be behind a pooler.
+ * Runs the statements of one kind of work on one server, which may be behind a pooler.
  *
  * @module
  */
@@ -12,40 +12,54 @@ import { type Condition, PostgresPolls } from "./polls.ts";
 import type { PoolShare } from "./pool_share.ts";
 import { qualifyNames } from "./qualified_names.ts";
 
-/** Connections to one server. */
+/** Runs statements on the connections to one server. */
 export interface PostgresSession {
-  /** Its server, as `host:port`. */
+  /** The server, as `host:port`. */
   readonly server: string;
-  /** Whether statements may run in different sessions, as behind PgBouncer. */
+  /** Whether statements may run in different server sessions, as they do behind PgBouncer. */
   readonly pooled: boolean;
-  /** Whether the server takes no writes. */
+  /** Whether the server accepts no writes. */
   readonly readOnly: boolean;
-  /** The schema of a namespace, if the search path does not lead there. Queries get it before muon's names. */
+  /**
+   * The schema of the namespace, if the search path does not select it. muon's names in queries are then qualified with
+   * this schema.
+   */
   readonly qualifier: string | undefined;
   /**
-   * Runs a statement. Without parameters, it may be several, which are one transaction.
+   * Runs a statement. If there are no parameters, the text may contain several statements, which run as one
+   * transaction.
    *
-   * @param how After `signal`, a statement that waits for a connection is no longer sent.
+   * @param options If `signal` aborts while the statement waits for a connection, the statement is not sent.
    */
   query<Row>(
     statement: string,
     parameters?: readonly unknown[],
-    how?: Pick<Statement, "signal">,
+    options?: Pick<Statement, "signal">,
   ): Promise<Row[]>;
-  /** As `query`, for a statement that is used often, and whose best plan is the same for all parameters. */
+  /**
+   * Like `query`, but prepares the statement. Use it for a frequent statement whose best plan is the same for all
+   * parameters.
+   */
   prepared<Row>(
     statement: string,
     parameters: readonly unknown[],
-    how?: Pick<Statement, "lookups">,
+    options?: Pick<Statement, "lookups">,
   ): Promise<Row[]>;
-  /** Runs statements as they are written, in one transaction. They must name their schema, or use `SET LOCAL search_path`. */
+  /**
+   * Runs statements in one transaction, without qualifying any names. The statements must name their schema, or use
+   * `SET LOCAL search_path`.
+   */
   script(statements: string): Promise<unknown>;
   /**
-   * For a poll: resolves with `false` if a condition is false, so that the poll's own statement would find nothing. It waits
-   * some ms for other polls, and asks for all in one statement. Never rejects.
+   * Tests the condition of a poll. Resolves with `false` if the condition is false, which means that the poll's own
+   * statement would find nothing. Waits a few ms for other polls, and tests all conditions in one statement. Never
+   * rejects.
    */
   mayHold(...condition: Condition): Promise<boolean>;
-  /** Calls back with each notification, and without one if some may have been missed. Not if it is `pooled` or `readOnly`. */
+  /**
+   * Listens to a channel. Calls `notified` with the payload of each notification, and without a payload if
+   * notifications may have been missed. Not available if the session is `pooled` or `readOnly`.
+   */
   listen(channel: string, notified: (payload?: string) => void): Promise<unknown>;
 }
 
@@ -53,9 +67,9 @@ export interface PostgresSession {
 export interface Contact {
   /** The server. */
   readonly server: PostgresServer;
-  /** The options of the package with which the connections log in. */
+  /** The options of the package `postgres` with which the connections log in. */
   readonly login: Readonly<Record<string, unknown>>;
-  /** What the server has said about a connection. */
+  /** The server's response to the first statement of a connection. */
   readonly identity: Result<Identity>;
 }
 
@@ -63,7 +77,7 @@ export interface Contact {
 export interface SessionOptions extends Contact {
   /** The address that names the server. */
   readonly address: Pick<PostgresAddress, "pooled" | "schema">;
-  /** Clock. */
+  /** The clock that times the merging of polls. */
   readonly clock: Clock;
 }
 
@@ -73,31 +87,32 @@ export function createSession(
   { server: { text: server }, address, login: { user, database, connection }, identity, clock }:
     SessionOptions,
 ): PostgresSession {
-  const { pid, only, path } = identity[0]!;
-  // A pooler makes up the process id that it tells a client.
+  const { pid, only: readOnlySetting, path } = identity[0]!;
+  // Detect a pooler by its process id: the id that a pooler announces to a client is made up, and differs from the
+  // backend's.
   const pooled = address.pooled || pid !== identity.state.pid;
-  // PgBouncer loses the response to a statement that is sent behind another on one connection.
+  // Do not pipeline through a pooler, because PgBouncer loses the response to a pipelined statement.
   client.pipelines = !pooled;
   const qualifier = pooled || path !== address.schema ? address.schema : undefined;
   const run = (prepare: boolean) =>
   <Row>(
     statement: string,
     parameters: readonly unknown[] = [],
-    how?: Pick<Statement, "signal" | "lookups">,
+    options?: Pick<Statement, "signal" | "lookups">,
   ): Promise<Row[]> => {
     const sql = qualifier === undefined ? statement : qualifyNames(statement, qualifier);
-    return client.query({ sql, parameters, prepare, signal: how?.signal, lookups: how?.lookups });
+    return client.query({ sql, parameters, prepare, signal: options?.signal, lookups: options?.lookups });
   };
   const query = run(false);
-  // The store and the broker share their polls where those are frequent or billed. The other's table may be locked, which
-  // must not block the only connection.
+  // The store and the broker merge their polls if polls are frequent or billed. A client with a single connection does
+  // not take part, because a lock on the other component's table would block that connection.
   const polls = (pooled || savesStatements(clock)) && client.max > 1
     ? PostgresPolls.shared(clock, JSON.stringify([server, user, database, connection, qualifier]))
     : new PostgresPolls(clock);
   return {
     server,
     pooled,
-    readOnly: only === "on",
+    readOnly: readOnlySetting === "on",
     qualifier,
     query,
     prepared: run(!pooled),

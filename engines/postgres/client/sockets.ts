@@ -1,10 +1,11 @@
 /**
- * The sockets of the package `postgres`. muon opens them, because the package does not tell that a response is arriving.
+ * The sockets for the package `postgres`. muon opens them itself, because the package does not report that a response
+ * is still arriving.
  *
  * @module
  */
 
-/** The options of the package that say where the server is. */
+/** The options of the package `postgres` that give the server's location. */
 interface Target {
   readonly host: readonly string[];
   readonly port: readonly number[];
@@ -17,18 +18,24 @@ interface Socket {
   destroy(): void;
 }
 
-/** Opens sockets, and counts what they receive, with or without TLS. */
+/** Opens sockets, and counts the bytes that they receive, with or without TLS. */
 export class PostgresSockets {
-  /** Each socket with the bytes that it had received at the last look. */
-  readonly #received = new Map<Socket, number>();
+  /** Each socket, with the number of bytes that it had received at the last check. */
+  readonly #bytesReadBySocket = new Map<Socket, number>();
   readonly #reload: () => Promise<unknown>;
 
-  /** @param reload Reads the files of the login again. The package gets a socket only afterwards. */
+  /**
+   * @param reload Reads the password and certificate files again. The driver gets a socket only after this has
+   *   finished.
+   */
   constructor(reload: () => Promise<unknown> = () => Promise.resolve()) {
     this.#reload = reload;
   }
 
-  /** The package's option `socket`. On Cloudflare Workers, the package needs its own sockets. */
+  /**
+   * The `socket` option for the package `postgres`. It is left out on Cloudflare Workers, where the package must use
+   * its own sockets.
+   */
   get option(): { readonly socket?: (target: Target) => Promise<Socket> } {
     return globalThis.navigator?.userAgent === "Cloudflare-Workers" ? {} : { socket: (to) => this.#open(to) };
   }
@@ -36,14 +43,14 @@ export class PostgresSockets {
   /** Returns the number of sockets that have received bytes since the last call. */
   countReceiving(): number {
     this.#forgetClosed();
-    const receiving = [...this.#received].filter(([socket, before]) => socket.bytesRead > before);
-    for (const [socket] of receiving) this.#received.set(socket, socket.bytesRead);
+    const receiving = [...this.#bytesReadBySocket].filter(([socket, before]) => socket.bytesRead > before);
+    for (const [socket] of receiving) this.#bytesReadBySocket.set(socket, socket.bytesRead);
     return receiving.length;
   }
 
   /** Closes all sockets at once. */
   destroy(): void {
-    for (const socket of this.#received.keys()) socket.destroy();
+    for (const socket of this.#bytesReadBySocket.keys()) socket.destroy();
   }
 
   #open({ host: [host], port: [port], path }: Target): Promise<Socket> {
@@ -51,18 +58,23 @@ export class PostgresSockets {
     const { connect } = process.getBuiltinModule("node:net");
     const socket = path ? connect(path) : connect(port!, host);
     this.#forgetClosed();
-    this.#received.set(socket, 0);
+    this.#bytesReadBySocket.set(socket, 0);
     return new Promise((resolve, reject) => {
       socket.on("error", reject);
       socket.once("close", () => reject(new Error("the connection was closed")));
-      // Version 3 of the package takes the name for TLS from the socket.
+      // Set `host` on the socket, because version 3 of the driver takes the server name for TLS from there.
       const handOver = () => resolve(Object.assign(socket.setNoDelay(true), { host, port }));
       socket.once("connect", () => void this.#reload().then(handOver));
     });
   }
 
-  /** A listener would not do: version 3 of the package removes all listeners. */
+  /**
+   * Removes the closed sockets from the map. A `close` listener would not work, because version 3 of the driver removes
+   * all listeners.
+   */
   #forgetClosed(): void {
-    for (const socket of this.#received.keys()) if (socket.destroyed) this.#received.delete(socket);
+    for (const socket of this.#bytesReadBySocket.keys()) {
+      if (socket.destroyed) this.#bytesReadBySocket.delete(socket);
+    }
   }
 }

@@ -1,9 +1,9 @@
 /**
- * The indexes of several fields in the store `postgres`: their definition, and the statements that read their ranges.
+ * The compound indexes of the `postgres` store: their definition, and the statements that read their ranges.
  *
- * A field is one expression, because the server computes the expressions of `ORDER BY` for each row that it returns. An entry
- * of an index must fit into a third of a page, so the end of a long text is replaced by the text's hash. Equal texts are still
- * found, but texts that agree in their first bytes are in no order.
+ * Each field is indexed as a single expression, because the server computes the expressions of `ORDER BY` for each row
+ * that it returns. An index entry must fit into a third of a page, so the end of a long text is replaced by the text's
+ * hash. Equal texts are still found, but long texts with the same beginning are not sorted correctly.
  *
  * @module
  */
@@ -20,14 +20,20 @@ import { sha256 } from "../../../runtime/util/sha256.ts";
 import type { Source } from "./index_walk.ts";
 import { ALIVE, withinBytes } from "./sql.ts";
 
-/** How many bytes of a text an index keeps: of a field that is only compared for equality, and of the last field. */
-const KEPT = { equal: 256, last: MAX_INDEXED } as const;
-/** Sorts after all values. */
-const HIGHEST = utf8("t");
+/**
+ * How many bytes of a text an index stores. `equal` applies to the fields that are only compared for equality, and
+ * `last` to the last field.
+ */
+const INDEXED_BYTES = { equal: 256, last: MAX_INDEXED } as const;
+/** An upper bound that sorts after all encoded values. */
+const AFTER_ALL_VALUES = utf8("t");
 
 type RunStatement<Row> = (sql: string, parameters: readonly unknown[]) => Promise<readonly Row[]>;
 
-/** Returns the statement that creates the function of these indexes. It gives the bytes of {@link sortable}. `schema` is quoted. */
+/**
+ * Returns the statement that creates the SQL function that compound indexes use. The function returns the same bytes as
+ * {@link toSortableBytes}. `schema` must be quoted.
+ */
 export function sortableFunctionSql(schema: string): string {
   return [
     `CREATE OR REPLACE FUNCTION ${schema}.muon_kv_sortable(value bytea, field text, kept int) RETURNS bytea`,
@@ -43,29 +49,35 @@ export function sortableFunctionSql(schema: string): string {
   ].join(" ");
 }
 
-/** Returns what follows the name of the table in `CREATE INDEX`. `schema` is quoted. */
+/** Returns the part of `CREATE INDEX` that follows the table's name. `schema` must be quoted. */
 export function compoundDefinition(table: string, fields: readonly string[], schema: string): string {
   const columns = expressionsOf(fields).map((expression) => `${schema}.${expression}`);
   return `(${columns.join()}, key) WHERE value IS NOT NULL AND ${predicateOf(table, fields)}`;
 }
 
-/** Whether an index has the whole value of its last field, and so has that value in order. */
+/** Whether a value of an index's last field is short enough to be stored whole, so that the index sorts it correctly. */
 export function isWhole(value: DbValue): boolean {
-  // UTF-8 has at most 3 bytes for each character of JavaScript.
-  return typeof value !== "string" || 3 * value.length <= KEPT.last || utf8(value).length <= KEPT.last;
-}
-
-/** Whether a page that was read in the order of an index is in the order of its query. */
-export function isInOrder(page: readonly KvEntry[], { order }: DbQuery): boolean {
-  return order === undefined ||
-    page.every((entry) => entry.value.length <= KEPT.last || isWhole(fieldOf(entry, order.field)));
+  // UTF-8 needs at most 3 bytes for each UTF-16 code unit.
+  return typeof value !== "string" || 3 * value.length <= INDEXED_BYTES.last ||
+    utf8(value).length <= INDEXED_BYTES.last;
 }
 
 /**
- * Returns a page of an exact plan. The texts of its statements depend on no value, so they can be prepared.
+ * Whether a page that was read in index order is certain to be in the query's order, because none of its sort values
+ * was truncated.
+ */
+export function isInOrder(page: readonly KvEntry[], { order }: DbQuery): boolean {
+  return order === undefined ||
+    page.every((entry) => entry.value.length <= INDEXED_BYTES.last || isWhole(fieldOf(entry, order.field)));
+}
+
+/**
+ * Reads a page with a plan whose index decides all conditions. The SQL text does not depend on any value, so the
+ * statements can be prepared.
  *
- * A running sum of bytes costs the server a tenth more. So the first statement leaves out the values that are larger than their
- * share of the page, and only then does a second statement read as many rows as fit.
+ * The first statement omits each value that is larger than its share of the page. Only if there is such a value, a
+ * second statement reads as many rows as fit. That statement needs a running sum of bytes, which costs the server a
+ * tenth more.
  */
 export async function readPage<Row extends { readonly value: Uint8Array | null }>(
   run: RunStatement<Row>,
@@ -74,78 +86,95 @@ export async function readPage<Row extends { readonly value: Uint8Array | null }
 ): Promise<readonly Row[]> {
   const { offset = 0, limit, bytes = Number.MAX_SAFE_INTEGER } = query;
   const source = sourceOf(plan, query);
-  const next = source.parameters.length + 1;
-  const size = `$${next + 2}::bigint` as const;
-  // If the planner expected fewer rows than a limit, it would collect and sort them all.
-  const walk = source.select((select) => `${select} LIMIT (SELECT $${next}::bigint)`);
-  const from = `FROM (${walk}) walk OFFSET $${next + 1}::bigint`;
+  const nextParameter = source.parameters.length + 1;
+  const size = `$${nextParameter + 2}::bigint` as const;
+  // Hide the limit in a subquery. If the planner expected fewer rows than the limit, it would collect and sort them
+  // all.
+  const walk = source.select((select) => `${select} LIMIT (SELECT $${nextParameter}::bigint)`);
+  const from = `FROM (${walk}) walk OFFSET $${nextParameter + 1}::bigint`;
   const parameters = [...source.parameters, Math.min(offset + limit, Number.MAX_SAFE_INTEGER), offset];
-  const small = await run(
+  const rowsWithSmallValues = await run(
     `SELECT key, CASE WHEN octet_length(value) <= ${size} THEN value END AS value, revision ${from}`,
     [...parameters, Math.floor(bytes / Math.max(1, limit))],
   );
-  if (small.every(({ value }) => value !== null)) return small;
+  if (rowsWithSmallValues.every(({ value }) => value !== null)) return rowsWithSmallValues;
   return await run(withinBytes(`SELECT key, value, revision ${from}`, size), [...parameters, bytes]);
 }
 
-/** Returns the rows of a plan's ranges that are alive: in the order of the query, if the plan is ordered. */
+/**
+ * Returns the source that reads the live rows in a plan's ranges. If the plan is ordered, the rows are in the order of
+ * the query.
+ */
 export function sourceOf(
   { fields, ranges, isOrdered, descending }: IndexPlan,
   { table, order }: DbFilter & Partial<DbQuery>,
 ): Source {
   const expressions = expressionsOf(fields);
   const last = expressions.pop()!;
-  const [beyond, upTo, direction] = descending ? ["<", ">=", " DESC"] : [">", "<=", ""];
-  const [start, end] = descending ? [HIGHEST, utf8("")] : [utf8(""), HIGHEST];
+  const [beyondOperator, upToOperator, direction] = descending ? ["<", ">=", " DESC"] : [">", "<=", ""];
+  const [start, end] = descending ? [AFTER_ALL_VALUES, utf8("")] : [utf8(""), AFTER_ALL_VALUES];
   const bounds = ranges.map((range) => [
     range.afterKey ?? (descending ? `${table}0` : ""),
-    range.first === undefined ? start : sortable(range.first, KEPT.last),
-    range.last === undefined ? end : sortable(range.last, KEPT.last),
-    ...range.equal.map((value) => sortable(value, KEPT.equal)),
+    range.first === undefined ? start : toSortableBytes(range.first, INDEXED_BYTES.last),
+    range.last === undefined ? end : toSortableBytes(range.last, INDEXED_BYTES.last),
+    ...range.equal.map((value) => toSortableBytes(value, INDEXED_BYTES.equal)),
   ]);
-  /** `bound` returns the SQL for an item of `bounds`. */
-  const walk = (bound: (at: number, type: string) => string): string =>
+  /** Returns the `SELECT` for one range. `bound` returns the SQL for an item of that range's `bounds`. */
+  const walk = (bound: (index: number, type: string) => string): string =>
     `SELECT muon_kv.*${isOrdered ? `, ${last} AS sorted` : ""} FROM muon_kv WHERE ${ALIVE} AND ${
       predicateOf(table, fields)
     }
-      AND ${expressions.map((expression, at) => `${expression} = ${bound(3 + at, "bytea")}`).join(" AND ")}
-      AND (${last}, key) ${beyond} (${bound(1, "bytea")}, ${bound(0, "text")}) AND ${last} ${upTo} ${
-      bound(2, "bytea")
+      AND ${
+      expressions.map((expression, index) => `${expression} = ${bound(3 + index, "bytea")}`).join(" AND ")
     }
+      AND (${last}, key) ${beyondOperator} (${bound(1, "bytea")}, ${
+      bound(0, "text")
+    }) AND ${last} ${upToOperator} ${bound(2, "bytea")}
       ${isOrdered ? `ORDER BY sorted${direction}, key${direction}` : ""}`;
   if (bounds.length === 1) {
-    return { select: (limit) => limit(walk((at, type) => `$${at + 1}::${type}`)), parameters: bounds[0]! };
+    return {
+      select: (limit) => limit(walk((index, type) => `$${index + 1}::${type}`)),
+      parameters: bounds[0]!,
+    };
   }
   const merge = order === undefined ? "ORDER BY key" : `ORDER BY sorted${direction}, key${direction}`;
-  const listed = bounds.map((all) => all.map((one) => typeof one === "string" ? one : `\\x${toHex(one)}`));
+  const listed = bounds.map((rangeBounds) =>
+    rangeBounds.map((item) => typeof item === "string" ? item : `\\x${toHex(item)}`)
+  );
   return {
-    // `OFFSET 0` keeps the planner from turning the join around.
+    // `OFFSET 0` keeps the planner from reversing the order of the join.
     select: (limit) =>
       limit(`SELECT one.* FROM json_array_elements($1::text::json) AS listed(bounds),
-        LATERAL (${limit(walk((at, type) => `(listed.bounds ->> ${at})::${type}`))} OFFSET 0) one
+        LATERAL (${limit(walk((index, type) => `(listed.bounds ->> ${index})::${type}`))} OFFSET 0) one
         ${isOrdered ? merge : ""}`),
     parameters: [JSON.stringify(listed)],
   };
 }
 
 function expressionsOf(fields: readonly string[]): string[] {
-  return fields.map((field, at) =>
-    `muon_kv_sortable(value, '${field}', ${at === fields.length - 1 ? KEPT.last : KEPT.equal})`
+  return fields.map((field, index) =>
+    `muon_kv_sortable(value, '${field}', ${
+      index === fields.length - 1 ? INDEXED_BYTES.last : INDEXED_BYTES.equal
+    })`
   );
 }
 
 /**
- * Returns the condition for the rows of a table, in a form that only this index has. The planner has no statistics for these
- * indexes. With a range of keys, it might choose the primary key or another index of the table, and keep that plan.
+ * Returns the condition that selects the rows of a table, written so that it matches only this partial index. The
+ * planner has no statistics for these indexes. Given a range of keys instead, it might choose the primary key or
+ * another index of the table, and cache that plan.
  */
 function predicateOf(table: string, fields: readonly string[]): string {
   if (!isName(table)) throw new TypeError(`Invalid name of a table: ${JSON.stringify(table)}`);
   return `left(key, ${table.length + 1}) || '${fields.join()}' = '${table}/${fields.join()}'`;
 }
 
-/** Returns what an index has for a value. */
-function sortable(value: DbValue, kept: number): Uint8Array {
+/**
+ * Returns the bytes that an index stores for a value. A text longer than `maxBytes` is truncated, and its hash is
+ * appended.
+ */
+function toSortableBytes(value: DbValue, maxBytes: number): Uint8Array {
   const bytes = utf8(sortableText(value));
-  if (bytes.length <= 1 + kept) return bytes;
-  return Uint8Array.of(...bytes.subarray(0, 1 + kept), ...sha256(bytes.subarray(1)));
+  if (bytes.length <= 1 + maxBytes) return bytes;
+  return Uint8Array.of(...bytes.subarray(0, 1 + maxBytes), ...sha256(bytes.subarray(1)));
 }

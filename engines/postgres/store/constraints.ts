@@ -1,5 +1,5 @@
 /**
- * The unique fields of the store `postgres`: each has a unique index over the rows of its table.
+ * The unique fields of the `postgres` store. Each has a unique index over the rows of its table.
  *
  * @module
  */
@@ -18,14 +18,14 @@ import {
 } from "./schema.ts";
 import { ALIVE, DIALECT, dialectIn } from "./sql.ts";
 
-/** The name of an index is a hash, so its table and field are read from its definition. */
-const LIST = `SELECT relname AS name, indisvalid AS complete,
+/** Lists the unique indexes. An index's name is a hash, so its table and field are extracted from its definition. */
+const LIST_UNIQUE_INDEXES_SQL = `SELECT relname AS name, indisvalid AS complete,
     substring(pg_get_expr(indpred, indrelid) FROM '''([^'']+)/''') AS "table",
     substring(pg_get_expr(indexprs, indrelid) FROM '''([^'']+)''') AS field
   FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
   WHERE indrelid = 'muon_kv'::regclass AND indisunique AND relname ~ '^muon_kv_[0-9a-f]{32}$'`;
 
-/** The constraints of one store. */
+/** Creates, lists and drops the unique constraints of one store. */
 export class PostgresConstraints implements Constraints {
   readonly #reader: Link;
   readonly #maintenance: Maintenance;
@@ -36,7 +36,7 @@ export class PostgresConstraints implements Constraints {
   }
 
   list(): Promise<Constraint[]> {
-    return this.#reader.run((session) => session.query<Constraint>(LIST));
+    return this.#reader.run((session) => session.query<Constraint>(LIST_UNIQUE_INDEXES_SQL));
   }
 
   async create({ table, field }: DbField): Promise<boolean> {
@@ -53,20 +53,22 @@ export class PostgresConstraints implements Constraints {
       if (!this.isViolation(error)) {
         throw await explainLongTexts(this.#maintenance, error, { name, table, field });
       }
-      // A concurrent build that fails leaves its index, which may go on refusing writes.
-      const left = (await this.list()).find((one) => one.name === name && !one.complete);
-      if (left !== undefined) await this.drop(left);
+      // Drop the invalid index that a failed concurrent build leaves behind, because it may go on refusing writes.
+      const leftover = (await this.list()).find((constraint) =>
+        constraint.name === name && !constraint.complete
+      );
+      if (leftover !== undefined) await this.drop(leftover);
       return false;
     }
   }
 
   async drop({ name }: Constraint): Promise<void> {
-    const { link } = this.#maintenance;
-    const schema = await link.run((_, { schema }) => Promise.resolve(schema));
+    const { link: client } = this.#maintenance;
+    const schema = await client.run((_, { schema }) => Promise.resolve(schema));
     const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
-    await link.run((session) => session.query(drop), { timeout: INDEXING }).catch((error) => {
+    await client.run((session) => session.query(drop), { timeout: INDEXING }).catch((error) => {
       if (failureOf(error) !== "denied") throw error;
-      throw link.error("denied", `only the owner of muon_kv can drop an index. Run as the owner: ${drop}`);
+      throw client.error("denied", `only the owner of muon_kv can drop an index. Run as the owner: ${drop}`);
     });
   }
 

@@ -1,5 +1,5 @@
 /**
- * The store `postgres`: the table `muon_kv` in PostgreSQL. It can search, too.
+ * The `postgres` store, which uses the table `muon_kv` in PostgreSQL. It also supports searches.
  *
  * @module
  */
@@ -68,31 +68,40 @@ import { endOfRange, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
 import { type Writes, type WritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
-const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
-/** A limit that the planner cannot read makes it prefer an index scan. A bitmap scan would visit removed rows again and again. */
-const LIST = withinBytes(
-  `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`,
+const SELECT_ALIVE_SQL = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
+/**
+ * Lists a range of keys. The limit is hidden from the planner in a subquery, which makes it prefer an index scan. A
+ * bitmap scan would visit removed rows again and again.
+ */
+const LIST_SQL = withinBytes(
+  `${SELECT_ALIVE_SQL} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`,
   PAGE_BYTES,
 );
-const HAS_KEY = `EXISTS (${SELECT} AND key = $1)`;
-/** With EXISTS, the planner might read the table instead of the index. */
-const HAS_RANGE =
+const HAS_KEY_SQL = `EXISTS (${SELECT_ALIVE_SQL} AND key = $1)`;
+/**
+ * Tests whether a range has any entry. It avoids `EXISTS`, with which the planner might scan the table instead of the
+ * index.
+ */
+const HAS_RANGE_SQL =
   `(SELECT key FROM muon_kv WHERE ${ALIVE} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT 1) IS NOT NULL`;
-const HAS_OTHER_ORIGIN = "SELECT revision <> $1::text::bigint FROM muon_kv WHERE key = ''";
-/** A query along one index counts as a read if it needs no more than this many rows. */
-const FEW_ROWS = 1_000;
+const HAS_OTHER_ORIGIN_SQL = "SELECT revision <> $1::text::bigint FROM muon_kv WHERE key = ''";
+/**
+ * A query that uses one index and needs at most this many rows runs on the connections for ordinary reads, instead of
+ * those for searches.
+ */
+const MAX_ROWS_OF_SMALL_QUERY = 1_000;
 
 /** Options of {@link PostgresKv}. */
 export interface PostgresKvOptions {
-  /** The package. */
+  /** The loaded package `postgres`. */
   readonly postgres: Postgres;
-  /** The servers. */
+  /** The address of the servers. */
   readonly address: PostgresAddress;
-  /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
+  /** The schema of a namespace. The schema is created if it is missing. @default {the first of the search path} */
   readonly schema?: string | undefined;
-  /** Clock, random numbers and the turns of the event loop. */
+  /** Provides the clock, random numbers, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random" | "entropy" | "platform">;
-  /** Told once of each weakness of the set-up. */
+  /** Receives one warning for each weakness in the server's configuration. */
   readonly log: Logger;
 }
 
@@ -110,33 +119,33 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
   readonly #options: PostgresKvOptions;
-  readonly #links = new LinkGroup<Tables>();
+  readonly #clients = new LinkGroup<Tables>();
   readonly #reader: Link;
   readonly #gets: SharedGets;
-  /** For the queries that may be slow. */
+  /** Runs the queries that may be slow. */
   readonly #searches: RunningSearches;
   readonly #writer: PostgresWriter;
-  /** Builds indexes, which may take minutes. Its connection closes soon afterwards. */
-  readonly #builder: Link;
+  /** The client that builds indexes, which may take minutes. Its connection closes soon after a build. */
+  readonly #indexBuilder: Link;
   readonly #unique: SqlUnique;
   readonly #watches: Watches;
   readonly #changes: PostgresWatches;
-  readonly #indexing = new SharedWork<void>();
+  readonly #indexCreations = new SharedWork<void>();
   /** The fields that are known to have an index, as `table/field`. */
-  readonly #indexed = new Set<string>();
-  /** By table and by `customer,at`, the fields of each index that has several. */
-  readonly #compound = new Map<string, Map<string, readonly string[]>>();
-  readonly #warned = new Set<string>();
-  /** The origin that was last read. */
+  readonly #indexedFields = new Set<string>();
+  /** The fields of each compound index, by table and then by the index's name, such as `customer,at`. */
+  readonly #compoundIndexes = new Map<string, Map<string, readonly string[]>>();
+  readonly #loggedWarnings = new Set<string>();
+  /** The store's origin, as it was last read. */
   #origin: number | undefined;
 
   constructor(options: PostgresKvOptions) {
     const { clock } = options.system;
     this.#options = options;
-    const shared = poolSizeOf(options.address, 1);
-    this.#reader = this.#links.add({
-      ...this.#linkOptions(options.address.max),
-      shared,
+    const sharedPoolSize = poolSizeOf(options.address, 1);
+    this.#reader = this.#clients.add({
+      ...this.#clientOptions(options.address.max),
+      shared: sharedPoolSize,
       dropped: () => this.#changes.wake(),
     });
     this.#gets = new SharedGets(
@@ -146,13 +155,20 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     );
     this.#searches = new RunningSearches({
       ...options,
-      link: this.#links.add({ ...this.#linkOptions(options.address.max), shared, isSlow: true }),
+      link: this.#clients.add({
+        ...this.#clientOptions(options.address.max),
+        shared: sharedPoolSize,
+        isSlow: true,
+      }),
       reader: this.#reader,
     });
-    this.#writer = new PostgresWriter(this.#links.add({ ...this.#linkOptions(1), shared }), clock);
-    this.#builder = this.#links.add({ ...this.#linkOptions(1), settings: { idle_timeout: 1 } });
+    this.#writer = new PostgresWriter(
+      this.#clients.add({ ...this.#clientOptions(1), shared: sharedPoolSize }),
+      clock,
+    );
+    this.#indexBuilder = this.#clients.add({ ...this.#clientOptions(1), settings: { idle_timeout: 1 } });
     const constraints = new PostgresConstraints(this.#reader, {
-      link: this.#builder,
+      link: this.#indexBuilder,
       system: options.system,
     });
     this.#unique = new SqlUnique(constraints, {
@@ -169,7 +185,10 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async #getAlone(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
-    const [row] = await this.#read(`${SELECT} AND key = $1`, [key], { options, ifFound: [HAS_KEY, [key]] });
+    const [row] = await this.#read(`${SELECT_ALIVE_SQL} AND key = $1`, [key], {
+      options,
+      ifFound: [HAS_KEY_SQL, [key]],
+    });
     return row && entryOf(row);
   }
 
@@ -182,9 +201,10 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const { before } = options;
     return inPages(options, async (after, size) => {
-      // PostgreSQL's texts have no U+0000, so the same keys follow the text before it.
+      // Cut the cursor at its first U+0000, which PostgreSQL's texts cannot contain. The same keys follow the shortened
+      // cursor.
       const range = [after.split("\0", 1)[0], prefix, endOfRange(prefix, before)];
-      const rows = await this.#read(LIST, [...range, size], { options, ifFound: [HAS_RANGE, range] });
+      const rows = await this.#read(LIST_SQL, [...range, size], { options, ifFound: [HAS_RANGE_SQL, range] });
       return rows.map(entryOf);
     });
   }
@@ -203,7 +223,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   async isCreated(options?: KvOptions): Promise<boolean> {
     const { postgres, address, schema, system: { clock } } = this.#options;
-    await using link = new PostgresLink({
+    await using client = new PostgresLink({
       postgres,
       address,
       connections: 1,
@@ -212,32 +232,34 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     });
     const sql =
       "SELECT 1 FROM pg_tables WHERE tablename = 'muon_kv' AND (schemaname = $1 OR $1 = '' AND schemaname = ANY(current_schemas(false)))";
-    return (await link.run((session) => session.query(sql, [schema ?? ""]), options)).length > 0;
+    return (await client.run((session) => session.query(sql, [schema ?? ""]), options)).length > 0;
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    await using link = new PostgresLink({
-      ...this.#linkOptions(1),
+    await using client = new PostgresLink({
+      ...this.#clientOptions(1),
       settings: { idle_timeout: 0, max_lifetime: null },
     });
-    yield* dumpEntries(link, options);
+    yield* dumpEntries(client, options);
   }
 
   [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
     return this.#reader.run(async (session) => {
-      const known = this.#origin;
-      if (known !== undefined && !await session.mayHold(HAS_OTHER_ORIGIN, [String(known)])) return known;
+      const knownOrigin = this.#origin;
+      if (knownOrigin !== undefined && !await session.mayHold(HAS_OTHER_ORIGIN_SQL, [String(knownOrigin)])) {
+        return knownOrigin;
+      }
       return this.#origin = await readOrigin(session, create);
     });
   }
 
   async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
-    await using link = new PostgresLink(this.#linkOptions(1));
-    return await migrate({ link, system: this.#options.system }, options);
+    await using client = new PostgresLink(this.#clientOptions(1));
+    return await migrate({ link: client, system: this.#options.system }, options);
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
-    if (this.#scansLists(query)) return await findAmong(this.#candidates(options), query);
+    if (this.#scansLists(query)) return await findAmong(this.#candidateFinder(options), query);
     const plans = this.#plans(query);
     const page = await this.#find({ ...query, plans }, options);
     if (!plans[0]?.isOrdered || isInOrder(page, query)) return page;
@@ -250,23 +272,24 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   ): Promise<KvEntry[]> {
     const { plans: [best], offset = 0, limit } = query;
     if (isExact(best, query)) {
-      const isRead = best.ranges.length * (offset + limit) <= FEW_ROWS;
+      const isSmallQuery = best.ranges.length * (offset + limit) <= MAX_ROWS_OF_SMALL_QUERY;
       const run = (sql: string, parameters: readonly unknown[]): Promise<Row[]> =>
-        isRead
+        isSmallQuery
           ? this.#reader.run((session) => session.prepared<Row>(sql, parameters), options)
           : this.#searches.query<Row>(sql, parameters, options);
       return (await readPage(run, best, query)).map(entryOf);
     }
     const hasIndex = this.#hasIndex(query.table);
-    // Readiness checks and writes with unique fields make such queries, and must not wait behind searches.
-    const isRead = isInOneIndex(query, hasIndex) && offset + limit <= FEW_ROWS;
-    const rows = await findRows(this.#searcher(options, isRead), query, hasIndex);
+    // Run small indexed queries as ordinary reads. Readiness checks and writes with unique fields make such queries,
+    // and must not wait behind searches.
+    const isSmallQuery = isInOneIndex(query, hasIndex) && offset + limit <= MAX_ROWS_OF_SMALL_QUERY;
+    const rows = await findRows(this.#searcher(options, isSmallQuery), query, hasIndex);
     return withRowsRead(rows.map(entryOf), rowsReadFor(rows));
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
     const filter = { table, where, has };
-    if (this.#scansLists(filter)) return await countAmong(this.#candidates(options), filter);
+    if (this.#scansLists(filter)) return await countAmong(this.#candidateFinder(options), filter);
     return await countRows(
       this.#searcher(options),
       { ...filter, plans: this.#plans(filter) },
@@ -288,19 +311,19 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   index(table: string, field: string): Promise<void> {
-    return this.#indexing.run(`${table}/${field}`, () => this.#index(table, field));
+    return this.#indexCreations.run(`${table}/${field}`, () => this.#ensureIndex(table, field));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    this.#links.close();
-    // The reader ends the searches.
-    for (const part of [this.#writer, this.#searches, this.#reader, this.#builder]) {
+    this.#clients.close();
+    // Dispose of the searches before the reader, because the reader is needed to cancel them.
+    for (const part of [this.#writer, this.#searches, this.#reader, this.#indexBuilder]) {
       await part[Symbol.asyncDispose]();
     }
   }
 
-  /** Reads rows. A poll first asks `ifFound`, which is false if there are none. */
+  /** Reads rows. A poll first tests the condition `ifFound`, and skips the read if that is false. */
   #read(
     statement: string,
     parameters: readonly unknown[],
@@ -312,12 +335,12 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     }, options);
   }
 
-  /** Whether a query searches lists, of which none is known to have an index. */
+  /** Whether a query has `has` conditions, and none of their list fields is known to have an index. */
   #scansLists({ table, has = [] }: DbFilter): boolean {
-    return has.length > 0 && !has.some(({ field }) => this.#indexed.has(`${table}/${field}[]`));
+    return has.length > 0 && !has.some(({ field }) => this.#indexedFields.has(`${table}/${field}[]`));
   }
 
-  #candidates(options?: KvOptions): FindCandidates {
+  #candidateFinder(options?: KvOptions): FindCandidates {
     return async (query) =>
       this.#plans(query).length > 0
         ? await this.find({ ...query, has: undefined }, options)
@@ -328,43 +351,46 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     search: DbFilter & Partial<DbQuery>,
     { mayOrder = true }: { readonly mayOrder?: boolean } = {},
   ): IndexPlan[] {
-    return plansFor(this.#compound.get(search.table)?.values() ?? [], search, { isWhole, mayOrder });
+    return plansFor(this.#compoundIndexes.get(search.table)?.values() ?? [], search, { isWhole, mayOrder });
   }
 
-  /** Runs each statement of a search by itself, so that none runs after the caller has given up. */
-  #searcher(options?: KvOptions, isRead = false): Pick<PostgresSession, "query"> {
+  /**
+   * Returns an object that runs each statement of a search separately, so that no further statement runs after the
+   * caller has canceled.
+   */
+  #searcher(options?: KvOptions, isSmallQuery = false): Pick<PostgresSession, "query"> {
     return {
       query: <Result>(statement: string, parameters?: readonly unknown[]) =>
-        isRead
+        isSmallQuery
           ? this.#reader.run((session) => session.query<Result>(statement, parameters), options)
           : this.#searches.query<Result>(statement, parameters, options),
     };
   }
 
   #hasIndex(table: string): (field: string) => boolean {
-    return (field) => this.#indexed.has(`${table}/${field}`);
+    return (field) => this.#indexedFields.has(`${table}/${field}`);
   }
 
-  async #index(table: string, field: string): Promise<void> {
+  async #ensureIndex(table: string, field: string): Promise<void> {
     const name = await missingIndex(this.#reader, table, field);
     if (name !== undefined) {
-      this.#indexed.delete(`${table}/${field}`);
-      this.#compound.get(table)?.delete(field);
-      await indexField({ link: this.#builder, system: this.#options.system }, { name, table, field });
+      this.#indexedFields.delete(`${table}/${field}`);
+      this.#compoundIndexes.get(table)?.delete(field);
+      await indexField({ link: this.#indexBuilder, system: this.#options.system }, { name, table, field });
     }
     const fields = compoundOf(field);
-    if (fields === undefined) this.#indexed.add(`${table}/${field}`);
-    else this.#compound.set(table, new Map(this.#compound.get(table)).set(field, fields));
+    if (fields === undefined) this.#indexedFields.add(`${table}/${field}`);
+    else this.#compoundIndexes.set(table, new Map(this.#compoundIndexes.get(table)).set(field, fields));
   }
 
-  #linkOptions(connections: number): PostgresOptions<Tables> {
+  #clientOptions(connections: number): PostgresOptions<Tables> {
     const { postgres, address, schema, system: { clock }, log } = this.#options;
     return {
       ...{ postgres, address, connections, clock },
       prepare: async (session) => {
         const tables = await prepareTables(session, { schema, servers: address.servers.length });
-        for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {
-          this.#warned.add(warning);
+        for (const warning of tables.warnings.filter((warning) => !this.#loggedWarnings.has(warning))) {
+          this.#loggedWarnings.add(warning);
           log.warn(warning, { store: "postgres", server: session.server });
         }
         return tables;
@@ -379,10 +405,10 @@ export default definePlugin({
   namespaces: true,
   async create({ address = "", namespace, tls, system, log }) {
     const schema = schemaOf(namespace);
-    const [postgres, read] = [
+    const [postgres, parsedAddress] = [
       await loadPostgres(),
       await readPostgresAddress(address, { platform: system.platform, tls, schema }),
     ];
-    return new PostgresKv({ postgres, address: read, schema, system, log });
+    return new PostgresKv({ postgres, address: parsedAddress, schema, system, log });
   },
 });

@@ -1,8 +1,9 @@
 /**
- * Runs the statements of searches, and ends those that nobody waits for.
+ * Runs the statements of searches, and cancels a statement when no caller waits for it any longer.
  *
- * A statement begins with a comment, by which `pg_cancel_backend` finds it also behind a pooler. The protocol's own request to
- * cancel is no choice: PgBouncer 1.18 crashes if the connection of such a request closes early.
+ * Each statement begins with an SQL comment as a tag, by which a `pg_cancel_backend` query finds it even behind a
+ * pooler. The protocol's own cancel request is not an option: PgBouncer 1.18 crashes if the connection of such a
+ * request closes early.
  *
  * @module
  */
@@ -15,45 +16,51 @@ import type { System } from "../../../runtime/system/platform.ts";
 import { toHex } from "../../../runtime/util/bytes.ts";
 import type { Link } from "./schema.ts";
 
-/** The time between two attempts to end a statement, and how long closing waits for an attempt, in ms. */
-const CANCELING = 500;
-/** How long the server gets to begin the statement behind one that was ended, in ms. */
-const NEXT_STATEMENT = 10;
-/** The error of a statement that was ended. */
+/**
+ * The time between two attempts to cancel a statement, in ms. It is also how long closing the store waits for the
+ * cancellations.
+ */
+const CANCEL_RETRY_DELAY = 500;
+/** The pause after a statement was canceled, in which the server can start the next pipelined statement, in ms. */
+const NEXT_STATEMENT_DELAY = 10;
+/** The error code of a canceled statement. */
 const QUERY_CANCELED = "57014";
 /**
- * How many comments are in use. They repeat, because the package needs a further round trip for each new text. If more searches
- * run, those share the last comment, and are ended together.
+ * The maximum number of distinct tags in use. Tags are reused, because the driver needs an extra round trip for each
+ * new SQL text. If more searches run at once, the additional searches share the last tag, and are canceled together.
  */
-const COMMENTS = 16;
-const CANCEL = `SELECT pg_cancel_backend(pid) FROM pg_stat_activity
+const MAX_TAGS = 16;
+const CANCEL_SQL = `SELECT pg_cancel_backend(pid) FROM pg_stat_activity
   WHERE state = 'active' AND backend_type = 'client backend' AND $1::text::jsonb ? split_part(query, ' ', 1)`;
 
 /** Options of {@link RunningSearches}. */
 export interface RunningSearchesOptions {
-  /** Runs the searches. */
+  /** The client that runs the searches. */
   readonly link: Link;
-  /** Ends them. */
+  /** The client that sends the cancellations. */
   readonly reader: Link;
-  /** The clock, and the randomness of the comments. */
+  /** Provides the clock, and the randomness for the tags. */
   readonly system: Pick<System, "clock" | "entropy">;
-  /** Gets the failed attempts to end a search. */
+  /** Receives a message when an attempt to cancel a search fails. */
   readonly log: Logger;
 }
 
-/** A comment, with the numbers of its statements without a response, and of their callers that still wait. */
-interface Comment {
+/**
+ * An SQL comment that tags statements. `running` counts its statements that await a response, and `callers` counts the
+ * callers that still wait for them.
+ */
+interface StatementTag {
   readonly text: string;
   running: number;
   callers: number;
 }
 
-/** The searches of one store. */
+/** Runs and cancels the searches of one store. */
 export class RunningSearches implements AsyncDisposable {
   readonly #options: RunningSearchesOptions;
-  /** The comments for new statements, and those with a statement whose caller has failed. */
-  readonly #comments: Comment[] = [];
-  readonly #retired = new Set<Comment>();
+  /** The tags for new statements. `#retiredTags` has the tags with a running statement whose caller has failed. */
+  readonly #tags: StatementTag[] = [];
+  readonly #retiredTags = new Set<StatementTag>();
   #canceling: Promise<void> | undefined;
 
   constructor(options: RunningSearchesOptions) {
@@ -62,73 +69,80 @@ export class RunningSearches implements AsyncDisposable {
 
   /** Runs a statement. */
   async query<Row>(statement: string, parameters?: readonly unknown[], options?: KvOptions): Promise<Row[]> {
-    const comment = this.#nextComment();
+    const tag = this.#nextTag();
     let isWaiting = true;
-    comment.callers++;
+    tag.callers++;
     try {
       return await this.#options.link.run(async (session) => {
         const send = (): Promise<Row[]> =>
-          session.query<Row>(`${comment.text} ${statement}`, parameters, options);
-        comment.running++;
+          session.query<Row>(`${tag.text} ${statement}`, parameters, options);
+        tag.running++;
         try {
           return await send();
         } catch (error) {
-          // If a statement ends by itself just before the server's signal, that signal hits the next statement.
-          const mayBeMistaken = isWaiting && this.#canceling !== undefined;
-          if (mayBeMistaken && Object(error).code === QUERY_CANCELED) return await send();
+          // Retry if a cancellation may have hit the wrong statement. If a statement ends by itself just before the
+          // cancel signal arrives, the signal hits the next statement.
+          const mayBeCanceledByMistake = isWaiting && this.#canceling !== undefined;
+          if (mayBeCanceledByMistake && Object(error).code === QUERY_CANCELED) return await send();
           throw error;
         } finally {
-          comment.running--;
+          tag.running--;
         }
       }, options);
     } catch (error) {
-      if (comment.running > 0) this.#retired.add(comment);
+      if (tag.running > 0) this.#retiredTags.add(tag);
       throw error;
     } finally {
       isWaiting = false;
-      if (--comment.callers === 0 && this.#retired.has(comment)) this.#canceling ??= this.#cancelAbandoned();
+      if (--tag.callers === 0 && this.#retiredTags.has(tag)) this.#canceling ??= this.#cancelAbandoned();
     }
   }
 
-  /** The server would not notice during a search that its connection has closed. */
+  /**
+   * Closes the connections and cancels the running searches, because the server would not notice during a search that
+   * its connection has closed.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
-    const { link, system: { clock } } = this.#options;
-    const running = [...this.#comments, ...this.#retired].filter(({ running }) => running > 0);
-    await link[Symbol.asyncDispose]();
+    const { link: client, system: { clock } } = this.#options;
+    const running = [...this.#tags, ...this.#retiredTags].filter(({ running }) => running > 0);
+    await client[Symbol.asyncDispose]();
     if (running.length === 0) return;
-    using deadline = deadlineIn(clock, CANCELING);
-    while (await this.#cancel(running, deadline.signal)) await sleep(clock, NEXT_STATEMENT);
+    using deadline = deadlineIn(clock, CANCEL_RETRY_DELAY);
+    while (await this.#cancel(running, deadline.signal)) await sleep(clock, NEXT_STATEMENT_DELAY);
   }
 
-  #nextComment(): Comment {
-    const comments = this.#comments;
-    const free = comments.findIndex(({ callers }) => callers === 0);
-    const at = free >= 0 ? free : Math.min(comments.length, COMMENTS - 1);
-    if (at === comments.length || this.#retired.has(comments[at]!)) {
+  #nextTag(): StatementTag {
+    const tags = this.#tags;
+    const freeIndex = tags.findIndex(({ callers }) => callers === 0);
+    const index = freeIndex >= 0 ? freeIndex : Math.min(tags.length, MAX_TAGS - 1);
+    if (index === tags.length || this.#retiredTags.has(tags[index]!)) {
       const id = toHex(this.#options.system.entropy.fill(new Uint8Array(8)));
-      comments[at] = { text: `/*muon:${id}*/`, running: 0, callers: 0 };
+      tags[index] = { text: `/*muon:${id}*/`, running: 0, callers: 0 };
     }
-    return comments[at]!;
+    return tags[index]!;
   }
 
-  /** A statement may not have reached the server at the first attempt. */
+  /**
+   * Cancels the statements that no caller waits for, until they have ended. It must retry, because a statement may not
+   * have reached the server at the first attempt.
+   */
   async #cancelAbandoned(): Promise<void> {
     for (;;) {
-      const abandoned = [...this.#retired].filter(({ callers }) => callers === 0);
+      const abandoned = [...this.#retiredTags].filter(({ callers }) => callers === 0);
       if (abandoned.length === 0) break;
-      const pause = await this.#cancel(abandoned) ? NEXT_STATEMENT : CANCELING;
+      const pause = await this.#cancel(abandoned) ? NEXT_STATEMENT_DELAY : CANCEL_RETRY_DELAY;
       await sleep(this.#options.system.clock, pause, { background: true });
-      for (const comment of abandoned) if (comment.running === 0) this.#retired.delete(comment);
+      for (const tag of abandoned) if (tag.running === 0) this.#retiredTags.delete(tag);
     }
     this.#canceling = undefined;
   }
 
-  /** Returns whether the server was running one of the statements. */
-  async #cancel(comments: readonly Comment[], signal?: AbortSignal): Promise<boolean> {
+  /** Cancels the statements with these tags. Returns whether the server was running any of them. */
+  async #cancel(tags: readonly StatementTag[], signal?: AbortSignal): Promise<boolean> {
     const { reader, log } = this.#options;
-    const texts = JSON.stringify(comments.map(({ text }) => text));
-    const ended = await reader.run((session) => session.query(CANCEL, [texts]), { signal })
+    const texts = JSON.stringify(tags.map(({ text }) => text));
+    const canceledRows = await reader.run((session) => session.query(CANCEL_SQL, [texts]), { signal })
       .catch((error) => log.debug("a search that nobody waits for could not be ended", { error }));
-    return Boolean(ended?.length);
+    return Boolean(canceledRows?.length);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Creates, checks and migrates the tables of the store `postgres`, and builds their indexes.
+ * Creates, checks and migrates the tables of the `postgres` store, and builds their indexes.
  *
  * @module
  */
@@ -34,24 +34,27 @@ import {
 
 /** How long the creation of an index may take, in ms. */
 export const INDEXING = 3_600_000;
-/** Size of `muon_kv` up to which an index is built at once, while writes wait, in bytes. */
-const SMALL = 2 ** 19;
-/** Longest pause between two looks at an index that another process builds, in ms. */
-const BUILDING = 500;
-/** A change of a table that waits for its lock makes all later statements wait, too. */
-const LOCK_TIMEOUT = "SET LOCAL lock_timeout = '1s'";
-/** A concurrent build waits for older transactions, and delays nobody. A timeout would leave an invalid index each time. */
-const NO_TIMEOUTS = `SELECT set_config(name, '0', false) FROM pg_settings
+/** The size of `muon_kv` up to which an index is built without `CONCURRENTLY`, which blocks writes meanwhile, in bytes. */
+const SMALL_TABLE_BYTES = 2 ** 19;
+/** The maximum pause between two checks of an index that another process is building, in ms. */
+const MAX_BUILD_POLL_DELAY = 500;
+/** A short lock timeout for schema changes, because all later statements queue behind a change that waits for its lock. */
+const SET_LOCK_TIMEOUT_SQL = "SET LOCAL lock_timeout = '1s'";
+/**
+ * Turns off the timeouts for a concurrent index build, which waits for older transactions but blocks no other
+ * statement. A timeout would leave an invalid index behind at each attempt.
+ */
+const DISABLE_TIMEOUTS_SQL = `SELECT set_config(name, '0', false) FROM pg_settings
   WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout')`;
-/** The errors of `lock_timeout` and `statement_timeout`. */
-const TIMEOUTS: readonly string[] = ["55P03", "57014"];
+/** The error codes of `lock_timeout` and `statement_timeout`. */
+const TIMEOUT_CODES: readonly string[] = ["55P03", "57014"];
 
-/** The error for an entry that is too large for an index. */
+/** The error code for an entry that is too large for an index. */
 const PROGRAM_LIMIT_EXCEEDED = "54000";
-/** The longest key that fits into an entry of an index without compression, in bytes. */
-const MAX_KEY = 2_692;
+/** The maximum size of a key that fits into an index entry without compression, in bytes. */
+const MAX_KEY_BYTES = 2_692;
 
-const HEAD =
+const STORE_STATE_SQL =
   `SELECT version, to_regclass('muon_kv_revisions') IS NOT NULL AND to_regproc('muon_kv_next') IS NOT NULL AND
   to_regproc('muon_kv_write') IS NOT NULL AS writable, to_regproc('muon_kv_apply') IS NOT NULL AS current,
   has_function_privilege(to_regproc('muon_kv_apply'), 'EXECUTE') IS TRUE AS "canApply",
@@ -60,13 +63,13 @@ const HEAD =
     AND pg_has_role(relowner, 'MEMBER') AND has_schema_privilege(relowner, relnamespace, 'CREATE')) AS owner
   FROM muon_kv_head`;
 
-interface Head {
+interface StoreState {
   readonly version: number;
   /** Whether the sequence and the functions of format 2 exist. */
   readonly writable: boolean;
-  /** Whether the functions are those of this release. */
+  /** Whether the SQL functions are those of this release of muon. */
   readonly current: boolean;
-  /** As in {@link Tables}. */
+  /** Whether this role may execute `muon_kv_apply`. */
   readonly canApply: boolean;
   /** Whether this role may write entries. */
   readonly writes: boolean;
@@ -74,24 +77,24 @@ interface Head {
   readonly owner: string | null;
 }
 
-/** What a process knows of the tables. */
+/** What a process has found out about the store's tables. */
 export interface Tables {
-  /** Their format. */
+  /** The version of the tables' format. */
   readonly version: number;
-  /** The quoted name of their schema. */
+  /** The quoted name of the tables' schema. */
   readonly schema: string;
   /** Whether this role can write with `muon_kv_apply`. */
   readonly canApply: boolean;
-  /** What the operator should know of the set-up. */
+  /** Warnings for the operator about the server's configuration. */
   readonly warnings: readonly string[];
 }
 
-/** Connections to the store. */
+/** A client for the store's database. */
 export type Link = PostgresLink<Tables>;
 
 /**
- * Checks the tables, and creates them in the first schema of the search path if it has none. It checks first, so that a
- * user who may not create tables can use existing ones.
+ * Checks the tables, and creates them in the first schema of the search path if they are missing. Checking first means
+ * that a role that may not create tables can use existing ones.
  */
 export async function prepareTables(
   session: PostgresSession,
@@ -110,49 +113,61 @@ export async function prepareTables(
       },
     );
   if (!exists) await create();
-  let [head] = await session.query<Head>(HEAD);
-  if (head === undefined) {
+  let [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
+  if (storeState === undefined) {
     await session.query(`${SCHEMA_LOCK}; ${ADD_HEAD}`);
-    [head] = await session.query<Head>(HEAD);
+    [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
   }
-  checkFormat("the table muon_kv", String(head?.version), VERSION);
-  const { version, writable, current, owner } = head!;
+  checkFormat("the table muon_kv", String(storeState?.version), VERSION);
+  const { version, writable, current, owner } = storeState!;
   if (version === 1) return { version, schema, canApply: false, warnings };
   if (!writable) await create();
   else if (!current && owner !== null && !session.readOnly) await updateFunctions(session, { schema, owner });
-  if (!writable || !current && owner !== null) [head] = await session.query<Head>(HEAD);
+  if (!writable || !current && owner !== null) {
+    [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
+  }
   return {
     version,
     schema,
-    canApply: head!.canApply,
-    warnings: [...warnings, ...adviceFor(session, head!, schema)],
+    canApply: storeState!.canApply,
+    warnings: [...warnings, ...adviceFor(session, storeState!, schema)],
   };
 }
 
-/** The functions must belong to the owner of the table, or that owner could not run the output of `muon sql` again. */
+/**
+ * Updates the SQL functions, acting as the owner of the table. If the functions belonged to another role, the owner
+ * could not run the output of `muon sql` again.
+ */
 async function updateFunctions(
   session: PostgresSession,
   { schema, owner }: Readonly<Record<"schema" | "owner", string>>,
 ): Promise<void> {
   await session.script(
-    `SET LOCAL ROLE ${owner}; ${LOCK_TIMEOUT}; ${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${APPLY}`,
+    `SET LOCAL ROLE ${owner}; ${SET_LOCK_TIMEOUT_SQL}; ${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${APPLY}`,
   )
-    // The store works without the update. The caller looks at the functions again, and warns.
+    // Ignore a failure, because the store works without the update. The caller checks the functions again, and warns.
     .catch(() => {});
 }
 
 /** Returns the warning for a role that must write with the functions of an earlier release. */
-function adviceFor(session: PostgresSession, { current, canApply, writes }: Head, schema: string): string[] {
+function adviceFor(
+  session: PostgresSession,
+  { current, canApply, writes }: StoreState,
+  schema: string,
+): string[] {
   if (current && canApply || !writes || session.readOnly) return [];
-  const cure = current
+  const advice = current
     ? `Run as the owner: GRANT EXECUTE ON FUNCTION ${schema}.muon_kv_apply TO role`
     : creationAdvice("store", "postgres", schema);
   return [
-    `this role cannot use the store's newest functions, so writes get slower between two vacuums. ${cure}`,
+    `this role cannot use the store's newest functions, so writes get slower between two vacuums. ${advice}`,
   ];
 }
 
-/** Returns the store's origin. Its row is a deleted entry that is never removed, since it does not expire. */
+/**
+ * Returns the store's origin: a random number that identifies this store. It is the revision of a deleted entry with an
+ * empty key, which is never removed because it does not expire.
+ */
 export async function readOrigin(session: PostgresSession, create: boolean): Promise<number | undefined> {
   const [found] = await session.query<{ origin: string | null; allowed: boolean }>(
     "SELECT (SELECT revision FROM muon_kv WHERE key = '') AS origin, has_table_privilege('muon_kv'::regclass, 'INSERT') AS allowed",
@@ -165,30 +180,32 @@ export async function readOrigin(session: PostgresSession, create: boolean): Pro
   return await readOrigin(session, false);
 }
 
-/** What the functions below need. The link has one connection, which nothing else uses. */
+/** The dependencies of the functions that migrate the tables and build indexes. */
 export interface Maintenance {
-  /** The connection. */
+  /** A client with one connection, which nothing else uses. */
   readonly link: Link;
-  /** Clock and random numbers. */
+  /** Provides the clock and random numbers. */
   readonly system: Pick<System, "clock" | "random">;
 }
 
-/** Converts format 1 to 2. Writes wait only for two short transactions. */
+/** Migrates the tables from format 1 to format 2. Writes are blocked only during two short transactions. */
 export async function migrate(
   maintenance: Maintenance,
   { signal, dryRun, progress }: KvMigrateOptions,
 ): Promise<KvMigration> {
-  const { link } = maintenance;
-  const { version, schema } = await link.run((_, tables) => Promise.resolve(tables), { signal });
+  const { link: client } = maintenance;
+  const { version, schema } = await client.run((_, tables) => Promise.resolve(tables), { signal });
   if (dryRun) return { from: version, to: VERSION };
-  const run = (sql: string) => link.run((session) => session.script(sql), { signal, timeout: INDEXING });
+  const run = (sql: string) => client.run((session) => session.script(sql), { signal, timeout: INDEXING });
   if (version < VERSION) {
     progress?.("adding a column and its index");
-    await run(`${LOCK_TIMEOUT}; ALTER TABLE ${schema}.muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN.column}`);
+    await run(
+      `${SET_LOCK_TIMEOUT_SQL}; ALTER TABLE ${schema}.muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN.column}`,
+    );
     await buildIndex(maintenance, { name: "muon_kv_written", definition: () => WRITTEN.index, signal });
     progress?.("replacing the function that writes");
     await run(
-      `${SCHEMA_LOCK}; ${LOCK_TIMEOUT}; SET LOCAL search_path = ${schema}; LOCK muon_kv_head;
+      `${SCHEMA_LOCK}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; LOCK muon_kv_head;
       ${writingSql(schema)} ${END_OF_FORMAT_1}`,
     );
   }
@@ -196,12 +213,14 @@ export async function migrate(
   return { from: version, to: VERSION };
 }
 
-/** Returns the name of a field's index, or `undefined` if it is complete. */
-export async function missingIndex(link: Link, table: string, field: string): Promise<string | undefined> {
-  // A name may have only 63 bytes.
-  const [missing] = await link.run((session) =>
+/** Returns the name for a field's index if that index still has to be built, or `undefined` if it is complete. */
+export async function missingIndex(client: Link, table: string, field: string): Promise<string | undefined> {
+  // Name the index by a hash, because a name may have only 63 bytes.
+  const [missing] = await client.run((session) =>
     session.query<{ name: string }>(
-      `SELECT name FROM concat('muon_kv_', md5($1::text)) AS name WHERE (${validity("name")}) IS NOT TRUE`,
+      `SELECT name FROM concat('muon_kv_', md5($1::text)) AS name WHERE (${
+        indexValiditySql("name")
+      }) IS NOT TRUE`,
       [`${table}/${field}`],
     )
   );
@@ -209,9 +228,10 @@ export async function missingIndex(link: Link, table: string, field: string): Pr
 }
 
 /**
- * Creates the index of a field, of a list or of several fields.
+ * Creates the index for a field, for a list field, or for a combination of fields.
  *
- * @throws {MuonError} `failed_precondition`, with the SQL for the owner, if this role may not create the index.
+ * @throws {MuonError} `failed_precondition` if this role may not create the index. The message has the SQL for the
+ *   owner to run.
  */
 export async function indexField(
   maintenance: Maintenance,
@@ -224,7 +244,7 @@ export async function indexField(
     return await buildIndex(maintenance, {
       name,
       definition: (schema) => compoundDefinition(table, fields, schema),
-      needs: await ifMissing(maintenance, "muon_kv_sortable", sortableFunctionSql),
+      needs: await createFunctionSqlIfMissing(maintenance, "muon_kv_sortable", sortableFunctionSql),
     });
   }
   const definition = (schema: string): string =>
@@ -234,17 +254,20 @@ export async function indexField(
   });
 }
 
-/** Returns the error of a failed build. If texts are too long for the index, it has their keys, and the index is removed. */
+/**
+ * Returns the error to report for a failed index build. If the cause is texts that are too long for the index, the
+ * error lists their keys, and the invalid index is dropped.
+ */
 export async function explainLongTexts(
-  { link }: Maintenance,
+  { link: client }: Maintenance,
   error: unknown,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<unknown> {
   if (Object(error).cause?.code !== PROGRAM_LIMIT_EXCEEDED) return error;
   const [, text] = columnsOf(DIALECT, field);
-  const rows = await link.run(async (session, { schema }) => {
-    // A concurrent build that fails leaves its index, which may go on refusing writes.
-    const [state] = await session.query<IndexState>(INDEX_STATE, [name]);
+  const rows = await client.run(async (session, { schema }) => {
+    // Drop the invalid index that a failed concurrent build leaves behind, because it may go on refusing writes.
+    const [state] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
     if (state!.valid === false && !state!.busy) {
       await session.query(`DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`);
     }
@@ -256,15 +279,21 @@ export async function explainLongTexts(
   return rows.length === 0 ? error : longTextsError({ table, field }, rows.map(({ key }) => key));
 }
 
-/** Returns the error of a failed commit. Only a caller of the service `muon.kv` can send a key that is too long. */
+/**
+ * Returns the error to report for a failed commit, which is clearer if a key was too long. Only a caller of the service
+ * `muon.kv` can send such a key.
+ */
 export function explainLongKey(error: unknown, steps: readonly KvStep[]): unknown {
   if (Object(error).cause?.code !== PROGRAM_LIMIT_EXCEEDED) return error;
-  if (steps.every(({ key }) => utf8(key).length <= MAX_KEY)) return error;
-  const message = `A key in PostgreSQL may have at most ${MAX_KEY} bytes`;
+  if (steps.every(({ key }) => utf8(key).length <= MAX_KEY_BYTES)) return error;
+  const message = `A key in PostgreSQL may have at most ${MAX_KEY_BYTES} bytes`;
   return new MuonError("invalid_argument", message, { id: "muon.kv", cause: error });
 }
 
-/** `jsonb_path_ops` keeps hashes, so an item may have any length. With `fastupdate`, each search would read a backlog. */
+/**
+ * Creates the GIN index of a list field. `jsonb_path_ops` stores hashes, so an item may have any length. `fastupdate`
+ * is off, because each search would have to read its list of pending entries.
+ */
 async function indexList(
   maintenance: Maintenance,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
@@ -273,32 +302,32 @@ async function indexList(
     ` USING gin (${schema}.muon_kv_list(value, '${field}') jsonb_path_ops) WITH (fastupdate = off) WHERE ${
       inTable(table)
     }`;
-  const needs = await ifMissing(maintenance, "muon_kv_list", listFunctionSql);
-  await buildIndex(maintenance, { name, definition, needs });
+  const prerequisiteSql = await createFunctionSqlIfMissing(maintenance, "muon_kv_list", listFunctionSql);
+  await buildIndex(maintenance, { name, definition, needs: prerequisiteSql });
 }
 
 /** Returns the statement that creates a function, or `undefined` if the function exists. */
-function ifMissing(
-  { link }: Maintenance,
+function createFunctionSqlIfMissing(
+  { link: client }: Maintenance,
   name: string,
   creation: (schema: string) => string,
 ): Promise<string | undefined> {
-  return link.run(async (session, { schema }) => {
+  return client.run(async (session, { schema }) => {
     const found = await session.query("SELECT WHERE to_regproc($1) IS NOT NULL", [`${schema}.${name}`]);
     return found.length === 0 ? creation(schema) : undefined;
   });
 }
 
-/** Returns a query: whether an index is complete; no row if it does not exist. */
-function validity(name: string): string {
+/** Returns a query for whether an index is complete. The query returns no row if the index does not exist. */
+function indexValiditySql(name: string): string {
   return `SELECT indisvalid FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
     WHERE indrelid = 'muon_kv'::regclass AND relname = ${name}`;
 }
 
-const INDEX_STATE = `
+const INDEX_STATE_SQL = `
 SELECT (${
-  validity("$1")
-}) AS valid, pg_has_role(relowner, 'USAGE') AS owns, pg_relation_size(oid) < ${SMALL} AS small,
+  indexValiditySql("$1")
+}) AS valid, pg_has_role(relowner, 'USAGE') AS owns, pg_relation_size(oid) < ${SMALL_TABLE_BYTES} AS small,
   relowner::regrole::text AS owner, has_schema_privilege(relnamespace, 'CREATE') AS creates,
   has_schema_privilege(relowner, relnamespace, 'CREATE') AS "ownerCreates",
   EXISTS (SELECT FROM pg_stat_progress_create_index
@@ -312,63 +341,80 @@ interface IndexState
   readonly owner: string;
 }
 
-/** Builds an index while writes go on. Two such builds in one table would deadlock, so it waits for any other. */
+/**
+ * Builds an index without blocking writes for long. It first waits for any other build on the table, because two
+ * concurrent builds would deadlock.
+ */
 export async function buildIndex(
-  { link, system: { clock, random } }: Maintenance,
-  { name, kind = "INDEX", needs, definition, signal }: {
+  { link: client, system: { clock, random } }: Maintenance,
+  { name, kind = "INDEX", needs: prerequisiteSql, definition, signal }: {
     readonly name: string;
     readonly kind?: "INDEX" | "UNIQUE INDEX";
-    /** A statement that must run first. */
+    /** A statement that must run before the index is created. */
     readonly needs?: string | undefined;
-    /** Returns what follows the name of the table in `CREATE INDEX`. */
+    /** Returns the part of `CREATE INDEX` that follows the table's name. */
     readonly definition: (schema: string) => string;
     readonly signal?: AbortSignal | undefined;
   },
 ): Promise<void> {
-  const step = async (session: PostgresSession, { schema }: Tables): Promise<boolean> => {
-    // Errors show this statement to an operator, whose search path may lack the schema.
+  const tryBuild = async (session: PostgresSession, { schema }: Tables): Promise<boolean> => {
+    // Name the schema explicitly, because errors show this statement to an operator, whose search path may lack the
+    // schema.
     const index = `IF NOT EXISTS ${name} ON ${schema}.muon_kv${definition(schema)}`;
     const create = `CREATE ${kind} CONCURRENTLY ${index}`;
-    const atOnce = `${SCHEMA_LOCK}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${index}`;
-    const [state] = await session.query<IndexState>(INDEX_STATE, [name]);
-    const { valid, owns, creates, owner, ownerCreates, small, busy } = state!;
+    const blockingCreate = `${SCHEMA_LOCK}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${index}`;
+    const [state] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
+    const {
+      valid,
+      owns: isOwner,
+      creates: mayCreate,
+      owner,
+      ownerCreates,
+      small: isSmall,
+      busy: isBuildRunning,
+    } = state!;
     if (valid) return true;
-    if (!owns || !creates) {
+    if (!isOwner || !mayCreate) {
       const grant = ownerCreates ? "" : `, and first needs: GRANT CREATE ON SCHEMA ${schema} TO ${owner}`;
-      const statements = needs === undefined ? create : `${needs}; ${create}`;
-      throw link.error(
+      const statements = prerequisiteSql === undefined ? create : `${prerequisiteSql}; ${create}`;
+      throw client.error(
         "denied",
         `only the owner of muon_kv can create an index${grant}. Run as the owner: ${statements}`,
       );
     }
-    if (needs !== undefined && !busy) await session.script(`${SCHEMA_LOCK}; ${needs}`);
-    if (small && valid === null && !busy && await finishes(session, atOnce)) return false;
-    if (busy) {
-      await sleep(clock, BUILDING * random.next(), { signal });
+    if (prerequisiteSql !== undefined && !isBuildRunning) {
+      await session.script(`${SCHEMA_LOCK}; ${prerequisiteSql}`);
+    }
+    if (isSmall && valid === null && !isBuildRunning && await runUnlessTimedOut(session, blockingCreate)) {
       return false;
     }
-    // `busy` is newer than `valid`. If another process has finished in between, it relies on the index already.
-    if (valid === false && (await session.query<IndexState>(INDEX_STATE, [name]))[0]!.valid) return true;
-    // Behind a pooler, the settings would stay in a session that other programs get.
-    if (!session.pooled) await session.query(NO_TIMEOUTS);
-    // A build that was interrupted leaves an index that is not used.
+    if (isBuildRunning) {
+      await sleep(clock, MAX_BUILD_POLL_DELAY * random.next(), { signal });
+      return false;
+    }
+    // Check again before dropping the index, because `busy` is read later than `valid`. If another process has finished
+    // the build in between, it already relies on the index.
+    if (valid === false && (await session.query<IndexState>(INDEX_STATE_SQL, [name]))[0]!.valid) return true;
+    // Keep the timeouts behind a pooler, where the changed settings would stay in a session that other programs get.
+    if (!session.pooled) await session.query(DISABLE_TIMEOUTS_SQL);
+    // An interrupted build leaves an invalid index behind, which is not used and must be dropped first.
     const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
-    if (await finishes(session, valid === null ? create : drop)) return false;
-    throw link.error(
+    if (await runUnlessTimedOut(session, valid === null ? create : drop)) return false;
+    throw client.error(
       "refused",
       `the server has canceled the build of an index. Run without timeouts: ${drop}; ${create}`,
     );
   };
-  while (!await link.run(step, { signal, timeout: INDEXING }));
+  while (!await client.run(tryBuild, { signal, timeout: INDEXING }));
 }
 
-/** Runs statements. Returns `false` if a timeout of the server has ended them. */
-async function finishes(session: PostgresSession, statements: string): Promise<boolean> {
+/** Runs statements. Returns `false` if a timeout of the server has canceled them. */
+async function runUnlessTimedOut(session: PostgresSession, statements: string): Promise<boolean> {
   try {
     await session.script(statements);
     return true;
   } catch (error) {
-    if (TIMEOUTS.includes(Object(error).code)) return false;
+    if (TIMEOUT_CODES.includes(Object(error).code)) return false;
     throw error;
   }
 }

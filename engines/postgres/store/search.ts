@@ -1,9 +1,10 @@
 /**
- * Finds and counts rows in the store `postgres`.
+ * Finds and counts rows in the `postgres` store.
  *
- * PostgreSQL's planner does not use the statistics of partial indexes, so it may read a whole table for a narrow range, or
- * sort a large part of it for a few rows. So a search with several useful indexes tries each of them up to a number of rows,
- * and raises that number until one has the result. `contributing/decisions.md` says why `CREATE STATISTICS` is no substitute.
+ * PostgreSQL's planner does not use the statistics of partial indexes. It may therefore read a whole table for a narrow
+ * range, or sort a large part of the table for a few rows. So a search with several useful indexes probes each index up
+ * to a limit of rows, and raises the limit until one probe has the complete result. `contributing/decisions.md` says
+ * why `CREATE STATISTICS` is no substitute.
  *
  * @module
  */
@@ -26,32 +27,41 @@ import { limitOf, type Source, walkOf } from "./index_walk.ts";
 import { ALIVE, DIALECT, NARROW_RANGES, NOT_DELETED, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
 
-/** How many rows the tries of the first round parse at most, and the factor from one round to the next. */
-const TRY = { first: 256, growth: 4 } as const;
-/** How many times more rows a try may read if it parses none of them before it knows that they are few. */
-const UNPARSED = 2;
+/**
+ * The maximum number of rows that each probe parses in the first round, and the factor by which that limit grows in
+ * each round.
+ */
+const PROBE_ROW_LIMIT = { first: 256, growth: 4 } as const;
+/** The factor by which a probe's row limit is raised if the probe parses no row until it knows that there are few. */
+const UNPARSED_ROWS_FACTOR = 2;
 const COLUMNS = "key, value, revision";
 
 type Session = Pick<PostgresSession, "query">;
-/** A query or a count, with the ways through its table's indexes of several fields. */
+/** A query or a count, with the plans for using the compound indexes of its table. */
 type Search = DbFilter & Partial<DbQuery> & { readonly plans?: readonly IndexPlan[] };
 /** Whether a field of the table is known to have an index. */
 type HasIndex = (field: string) => boolean;
 
-/** Returns a statement that reads along one index, up to about `most` rows. Its column `complete` says if that was enough. */
-type Try = (
-  most: number,
+/**
+ * A probe of one index. It returns a statement that reads up to about `maxRows` rows through that index. The
+ * statement's column `complete` says whether that was enough for the whole result.
+ */
+type IndexProbe = (
+  maxRows: number,
 ) => { readonly sql: string; readonly parameters: readonly unknown[]; readonly rows: number };
 
-/** Whether one index has just the rows of a query, in their order. The rows with one value are in the order of their keys. */
+/**
+ * Whether a scan of a single index yields exactly the rows of a query, in the right order. In an index, rows with the
+ * same value are ordered by key.
+ */
 export function isInOneIndex({ where, has = [], order }: DbQuery, hasIndex: HasIndex): boolean {
   if (has.length > 0 || where.length > 1) return false;
   return order === undefined
-    ? where.every((condition) => isLookup(condition, hasIndex))
+    ? where.every((condition) => isSingleValueLookup(condition, hasIndex))
     : hasIndex(order.field) && where.every(({ field }) => field === order.field);
 }
 
-function isLookup(condition: DbCondition, hasIndex: HasIndex): boolean {
+function isSingleValueLookup(condition: DbCondition, hasIndex: HasIndex): boolean {
   return hasIndex(condition.field) && "in" in condition && condition.in.length === 1;
 }
 
@@ -67,57 +77,64 @@ export async function findRows(
     const page = `SELECT ${COLUMNS} FROM (${select(limitOf(offset + limit))}) walk OFFSET ${Number(offset)}`;
     return await session.query<Row>(withinBytes(page, bytes), parameters);
   }
-  const tries = conditionTries(query, hasIndex, COLUMNS);
+  const probes = conditionProbes(query, hasIndex, COLUMNS);
   const isOrdered = order === undefined || hasIndex(order.field);
-  const [best] = plans;
-  if (best?.isOrdered) {
+  const [bestPlan] = plans;
+  if (bestPlan?.isOrdered) {
     const ordered = plans.filter((plan) => plan.isOrdered)
-      .map((plan) => inOrder(sourceOf(plan, query), { ...query, where: plan.rest }));
-    return await pageOf(session, [...ordered, ...tries]);
+      .map((plan) => probeInOrder(sourceOf(plan, query), { ...query, where: plan.rest }));
+    return await pageOf(session, [...ordered, ...probes]);
   }
-  if (best !== undefined) return await pageOf(session, isOrdered ? [...tries, alongOrder(query)] : tries);
-  const isObvious = order === undefined && tries.length === 1 &&
-    where.some((condition) => isLookup(condition, hasIndex));
-  // The planner takes a condition without an index for rare, and would read and sort the whole table.
+  if (bestPlan !== undefined) {
+    return await pageOf(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
+  }
+  const isSingleLookup = order === undefined && probes.length === 1 &&
+    where.some((condition) => isSingleValueLookup(condition, hasIndex));
+  // This case needs a probe in index order. The planner assumes that a condition without an index rarely matches, and
+  // would read and sort the whole table.
   const filtersInOrder = order !== undefined && isOrdered && where.some(({ field }) => field !== order.field);
-  if (where.length > 0 && (isOrdered ? order === undefined && tries.length === 0 : tries.length <= 1)) {
-    // There is only one way. A try still tells whether that way is long.
+  if (where.length > 0 && (isOrdered ? order === undefined && probes.length === 0 : probes.length <= 1)) {
+    // There is only one way to run this query. Probe it anyway, to find out whether it reads many rows.
     const [
-      attempt = isOrdered ? alongOrder(query) : amongFew(matching({ table, where: [] }), query, COLUMNS),
-    ] = tries;
-    const { sql, parameters, rows } = attempt(MANY_ROWS + offset + limit);
-    const few = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
-    if (few[0]!.complete) return few.filter(({ key }) => key !== null);
+      probe = isOrdered
+        ? probeSortIndex(query)
+        : probeAmongFew(sourceMatching({ table, where: [] }), query, COLUMNS),
+    ] = probes;
+    const { sql, parameters, rows } = probe(MANY_ROWS + offset + limit);
+    const probedRows = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
+    if (probedRows[0]!.complete) return probedRows.filter(({ key }) => key !== null);
     return withRowsRead(
-      await selectRows(session, query, tries.length === 0 ? DIALECT : NARROW_RANGES, hasIndex),
+      await selectRows(session, query, probes.length === 0 ? DIALECT : NARROW_RANGES, hasIndex),
       rows,
     );
   }
-  if ((tries.length === 0 && !filtersInOrder) || isObvious) return await selectRows(session, query, DIALECT);
-  if (tries.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES, hasIndex);
-  return await pageOf(session, isOrdered ? [...tries, alongOrder(query)] : tries);
+  if ((probes.length === 0 && !filtersInOrder) || isSingleLookup) {
+    return await selectRows(session, query, DIALECT);
+  }
+  if (probes.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES, hasIndex);
+  return await pageOf(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
 }
 
-async function pageOf(session: Session, tries: readonly Try[]): Promise<readonly Row[]> {
-  const { results, read } = await firstComplete<Row>(session, tries);
-  return withRowsRead(results.filter(({ key }) => key !== null), read);
+async function pageOf(session: Session, probes: readonly IndexProbe[]): Promise<readonly Row[]> {
+  const { results, read: rowsRead } = await runUntilComplete<Row>(session, probes);
+  return withRowsRead(results.filter(({ key }) => key !== null), rowsRead);
 }
 
 /** Returns the number of rows that match. */
 export async function countRows(session: Session, filter: Search, hasIndex: HasIndex): Promise<number> {
-  const [best] = filter.plans ?? [];
-  if (isExact(best, filter)) {
-    const { select, parameters } = sourceOf(best, filter);
+  const [bestPlan] = filter.plans ?? [];
+  if (isExact(bestPlan, filter)) {
+    const { select, parameters } = sourceOf(bestPlan, filter);
     const [row] = await session.query<{ count: string }>(
       `SELECT count(*) FROM (${select((all) => all)}) found`,
       parameters,
     );
     return Number(row!.count);
   }
-  const tries = conditionTries(filter, hasIndex, "count(*)");
-  const { from, sql, parameters } = lookUp(NARROW_RANGES, filter, hasIndex);
-  const [row] = tries.length > 1 || best !== undefined
-    ? (await firstComplete<{ count: string }>(session, tries)).results
+  const probes = conditionProbes(filter, hasIndex, "count(*)");
+  const { from, sql, parameters } = searchSqlWithSource(NARROW_RANGES, filter, hasIndex);
+  const [row] = probes.length > 1 || bestPlan !== undefined
+    ? (await runUntilComplete<{ count: string }>(session, probes)).results
     : await session.query<{ count: string }>(
       `SELECT count(*) FROM ${from} WHERE ${ALIVE} AND ${sql}`,
       parameters,
@@ -125,23 +142,24 @@ export async function countRows(session: Session, filter: Search, hasIndex: HasI
   return Number(row!.count);
 }
 
-/** Returns the rows of a query in the way that the planner chooses. */
+/** Returns the rows of a query, and leaves the choice of the plan to the planner. */
 export async function selectRows(
   session: Session,
   query: DbQuery,
   dialect: Dialect,
   hasIndex: HasIndex = () => false,
 ): Promise<readonly Row[]> {
-  const { from, sql, parameters } = lookUp(dialect, query, hasIndex);
+  const { from, sql, parameters } = searchSqlWithSource(dialect, query, hasIndex);
   const select = `SELECT ${COLUMNS} FROM ${from} WHERE ${ALIVE} AND ${sql}`;
   return await session.query<Row>(withinBytes(select, query.bytes), parameters);
 }
 
 /**
- * As {@link searchSql}, with what follows `FROM`. A list with an index becomes a join that looks up each value. As a condition, it
- * would make the planner read a whole table that it takes for small, such as one that has grown since the last `ANALYZE`.
+ * Like {@link searchSql}, but also returns the `FROM` source. An `in` list on an indexed field becomes a join that
+ * looks up each value. As a plain condition, the list would make the planner scan a whole table that it believes to be
+ * small, such as a table that has grown since the last `ANALYZE`.
  */
-function lookUp(
+function searchSqlWithSource(
   dialect: Dialect,
   search: Search,
   hasIndex: HasIndex,
@@ -149,14 +167,14 @@ function lookUp(
   const list = search.where.filter(isList).find(({ field }) => hasIndex(field));
   const { sql, parameters } = searchSql(dialect, {
     ...search,
-    where: search.where.filter((one) => one !== list),
+    where: search.where.filter((candidate) => candidate !== list),
   });
   if (list === undefined) return { from: "muon_kv", sql, parameters };
   const pairs = [...new Set(list.in)].map((value) => ({
     rank: String(rankOf(value)),
     text: typeof value === "string" ? value : "",
   }));
-  // `OFFSET 0` keeps the planner from turning the join around.
+  // `OFFSET 0` keeps the planner from reversing the order of the join.
   const from = `(SELECT one.* FROM json_to_recordset($${
     parameters.length + 1
   }::text::json) AS listed(rank float8, text text),
@@ -165,61 +183,73 @@ function lookUp(
   return { from, sql, parameters: [...parameters, JSON.stringify(pairs)] };
 }
 
-/** Returns the result of the first try that is complete, and the rows that the others have read. An empty result is one row of nulls. */
-async function firstComplete<Result>(
+/**
+ * Runs the probes with growing limits. Returns the result of the first complete probe, and the number of rows that the
+ * other probes have read. An empty result is one row of nulls.
+ */
+async function runUntilComplete<Result>(
   session: Session,
-  tries: readonly Try[],
+  probes: readonly IndexProbe[],
 ): Promise<{ readonly results: Result[]; readonly read: number }> {
-  for (let most: number = TRY.first, read = 0;; most *= TRY.growth) {
-    for (const attempt of tries) {
-      const { sql, parameters, rows } = attempt(most);
+  for (let maxRows: number = PROBE_ROW_LIMIT.first, rowsRead = 0;; maxRows *= PROBE_ROW_LIMIT.growth) {
+    for (const probe of probes) {
+      const { sql, parameters, rows } = probe(maxRows);
       const results = await session.query<Result & { readonly complete: boolean }>(sql, parameters);
-      if (results[0]!.complete) return { results, read };
-      read += rows;
+      if (results[0]!.complete) return { results, read: rowsRead };
+      rowsRead += rows;
     }
   }
 }
 
-/** Whether the index of the order has the rows that meet a condition side by side. Those of a list may be far apart. */
+/**
+ * Whether the rows that meet a condition are contiguous in the index of the sort field. The rows for a list of values
+ * may be far apart.
+ */
 function narrowsOrder(condition: DbCondition, order: Search["order"]): boolean {
   return condition.field === order?.field && !isList(condition);
 }
 
-/** Returns a try for each condition with an index, except for those that belong to {@link inOrder}. */
-function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Try[] {
+/** Returns a probe for each condition with an index, except for the conditions that {@link probeInOrder} handles. */
+function conditionProbes(search: Search, hasIndex: HasIndex, columns: string): IndexProbe[] {
   const { table, where, has = [], order, plans = [] } = search;
-  const ofPlans = plans.filter((plan) => !plan.isOrdered).map((plan) => {
-    const attempt = amongFew(sourceOf(plan, search), { ...search, where: plan.rest }, columns);
-    return (most: number) => attempt(UNPARSED * most);
+  const planProbes = plans.filter((plan) => !plan.isOrdered).map((plan) => {
+    const probe = probeAmongFew(sourceOf(plan, search), { ...search, where: plan.rest }, columns);
+    return (maxRows: number) => probe(UNPARSED_ROWS_FACTOR * maxRows);
   });
   const conditions = undecidedBy(plans, where).filter((condition) =>
     hasIndex(condition.field) && !narrowsOrder(condition, order)
   );
   const items = has.filter(({ field }) => hasIndex(`${field}[]`));
-  const ofFields = conditions.map((condition) => {
+  const fieldProbes = conditions.map((condition) => {
     const rest = { ...search, where: where.filter((other) => other !== condition) };
-    const attempt = amongFew(matching({ table, where: [condition] }), rest, columns);
+    const probe = probeAmongFew(sourceMatching({ table, where: [condition] }), rest, columns);
     const headStart = conditions.length + items.length === 1 ? headStartOf(condition, search) : 0;
-    return (most: number) => attempt(UNPARSED * most + headStart);
+    return (maxRows: number) => probe(UNPARSED_ROWS_FACTOR * maxRows + headStart);
   });
-  // The server parses each row that the index of a list returns.
-  const ofItems = items.map((item) => {
+  // These probes get no higher limit, because the server parses each row that the index of a list field returns.
+  const listItemProbes = items.map((item) => {
     const rest = { ...search, has: has.filter((other) => other !== item) };
-    return amongFew(matching({ table, where: [], has: [item] }), rest, columns);
+    return probeAmongFew(sourceMatching({ table, where: [], has: [item] }), rest, columns);
   });
-  return [...ofPlans, ...ofFields, ...ofItems];
+  return [...planProbes, ...fieldProbes, ...listItemProbes];
 }
 
-/** Returns the rows that meet a condition with an index. */
-function matching(filter: DbFilter): Source {
-  const { from, sql, parameters } = lookUp(NARROW_RANGES, filter, () => true);
+/** Returns the source of the rows that meet a condition on an indexed field. */
+function sourceMatching(filter: DbFilter): Source {
+  const { from, sql, parameters } = searchSqlWithSource(NARROW_RANGES, filter, () => true);
   return { select: (limit) => limit(`SELECT * FROM ${from} WHERE ${NOT_DELETED} AND ${sql}`), parameters };
 }
 
-/** Searches among the rows that meet some of the conditions. It is complete if those are few. */
-function amongFew(source: Source, rest: Search, columns: string): Try {
-  const { sql: outer, parameters } = filterOf(source, rest);
-  const page = withinBytes(`SELECT ${columns} FROM met WHERE complete AND ${ALIVE} AND ${outer}`, rest.bytes);
+/**
+ * Returns a probe that reads the rows of `source`, and applies the remaining conditions to them. The probe is complete
+ * if `source` has fewer rows than the limit.
+ */
+function probeAmongFew(source: Source, rest: Search, columns: string): IndexProbe {
+  const { sql: filterSql, parameters } = filterOf(source, rest);
+  const page = withinBytes(
+    `SELECT ${columns} FROM met WHERE complete AND ${ALIVE} AND ${filterSql}`,
+    rest.bytes,
+  );
   return (rows) => ({
     sql: `WITH met AS MATERIALIZED (${source.select(limitOf(rows))})
       SELECT complete, page.* FROM (SELECT count(*) < ${rows} AS complete FROM met) counted
@@ -229,25 +259,30 @@ function amongFew(source: Source, rest: Search, columns: string): Try {
   });
 }
 
-/** Reads along the index of the query's order, or along that of the keys. */
-function alongOrder(query: DbQuery): Try {
-  const condition = query.where.find((one) => narrowsOrder(one, query.order));
+/** Returns a probe that scans the index of the query's sort field, or the primary key if the query has no order. */
+function probeSortIndex(query: DbQuery): IndexProbe {
+  const condition = query.where.find((candidate) => narrowsOrder(candidate, query.order));
   const where = query.where.filter((other) => other !== condition);
-  return inOrder(walkOf({ ...query, condition }), { ...query, where });
+  return probeInOrder(walkOf({ ...query, condition }), { ...query, where });
 }
 
-/** Reads the next rows of a source that is in the order of the query. It is complete if they fill the page, or are the last. */
-function inOrder(source: Source, { table, where, has, offset = 0, limit, bytes }: DbQuery): Try {
-  const { sql: outer, parameters } = filterOf(source, { table, where, has });
+/**
+ * Returns a probe that reads the next rows of a source that is already in the query's order. The probe is complete if
+ * the matching rows fill the page, or the source has no more rows.
+ */
+function probeInOrder(source: Source, { table, where, has, offset = 0, limit, bytes }: DbQuery): IndexProbe {
+  const { sql: filterSql, parameters } = filterOf(source, { table, where, has });
   const page = withinBytes(
-    `SELECT ${COLUMNS} FROM next WHERE ${ALIVE} AND ${outer} LIMIT ${Number(limit)} OFFSET ${Number(offset)}`,
+    `SELECT ${COLUMNS} FROM next WHERE ${ALIVE} AND ${filterSql} LIMIT ${Number(limit)} OFFSET ${
+      Number(offset)
+    }`,
     bytes,
   );
   const hasBytes = bytes === undefined ? "false" : `sum(octet_length(value)) >= ${Number(bytes)}`;
-  return (most) => {
-    // If half of the rows match, the first try is enough.
-    const rows = most + 2 * (offset + limit);
-    // The server reads only as much of `next` as is asked for.
+  return (maxRows) => {
+    // Read enough rows that the first round succeeds if half of them match.
+    const rows = maxRows + 2 * (offset + limit);
+    // The server evaluates `next` lazily, and reads only as many of its rows as are needed.
     const sql = `WITH next AS MATERIALIZED (
         ${source.select(limitOf(rows))}
       ), page AS MATERIALIZED (${page})
@@ -259,7 +294,10 @@ function inOrder(source: Source, { table, where, has, offset = 0, limit, bytes }
   };
 }
 
-/** As {@link searchSql}, for the rows of a source. The parameters begin with those of the source. */
+/**
+ * Like {@link searchSql}, but for filtering the rows of a source. The returned parameters begin with the source's
+ * parameters.
+ */
 function filterOf(source: Source, search: Search): { readonly sql: string; readonly parameters: unknown[] } {
   const placeholder = (position: number) => `$${source.parameters.length + position}`;
   const { sql, parameters } = searchSql({ ...DIALECT, placeholder }, search);

@@ -1,6 +1,6 @@
 /**
- * Reads the keys that several callers ask for in one turn of the event loop with one statement. Most of what a small read costs
- * the server and this process is the statement itself.
+ * Batches the reads of single keys that callers request in the same tick of the event loop into one statement. Most of
+ * the cost of a small read, for the server and for this process, is the statement itself.
  *
  * @module
  */
@@ -12,55 +12,67 @@ import type { Link } from "./schema.ts";
 import { ALIVE } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";
 
-/** Limits of a statement: its keys, and the bytes of each value. A larger value would delay the others, and is read alone. */
-const SHARED = { keys: 64, bytes: 16_384 } as const;
-/** `OFFSET 0` keeps the planner from turning the join around. */
-const GET_EACH =
-  `SELECT at::int, CASE WHEN octet_length(value) <= ${SHARED.bytes} THEN value END AS value, revision
+/**
+ * The limits of a batched statement: the number of keys, and the size of each value in bytes. A larger value is read
+ * separately, because it would delay the other reads.
+ */
+const BATCH_LIMITS = { keys: 64, bytes: 16_384 } as const;
+/** Reads several keys. `OFFSET 0` keeps the planner from reversing the order of the join. */
+const GET_MANY_SQL =
+  `SELECT at::int, CASE WHEN octet_length(value) <= ${BATCH_LIMITS.bytes} THEN value END AS value, revision
   FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS wanted(key, at),
   LATERAL (SELECT value, revision FROM muon_kv WHERE ${ALIVE} AND key = wanted.key OFFSET 0) found`;
 
 /** Reads one key with a statement of its own. */
 type GetAlone = (key: string, options: KvOptions | undefined) => Promise<KvEntry | undefined>;
 
-interface Get {
+interface PendingGet {
   readonly key: string;
   readonly options: KvOptions | undefined;
   readonly resolve: (entry: KvEntry | undefined | Promise<KvEntry | undefined>) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** The reads of single keys in one store. A read never joins a statement that was sent, as that might miss a finished write. */
+/**
+ * Batches the reads of single keys in one store. A read never joins a statement that was already sent, because it might
+ * then miss a completed write.
+ */
 export class SharedGets {
-  readonly #link: Link;
+  readonly #client: Link;
   readonly #platform: Pick<Platform, "endOfTurn">;
   readonly #getAlone: GetAlone;
-  /** The buckets whose last value was too large to share a statement. Their reads need no second round trip. */
-  readonly #large = new Set<string>();
-  #waiting: Get[] = [];
-  /** The number of reads without a result. */
+  /**
+   * The buckets whose last value was too large for a batch. Their keys are read separately from the start, which saves
+   * a second round trip.
+   */
+  readonly #bucketsWithLargeValues = new Set<string>();
+  #waiting: PendingGet[] = [];
+  /** The number of reads that are in progress. */
   #running = 0;
 
-  constructor(link: Link, platform: Pick<Platform, "endOfTurn">, getAlone: GetAlone) {
-    this.#link = link;
+  constructor(client: Link, platform: Pick<Platform, "endOfTurn">, getAlone: GetAlone) {
+    this.#client = client;
     this.#platform = platform;
     this.#getAlone = getAlone;
   }
 
-  /** As `Kv.get`. While no other read runs, it waits for none. */
+  /** Implements `Kv.get`. If no other read is in progress, the read is sent at once, without waiting for a batch. */
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const isAlone = this.#running++ === 0 || this.#large.has(bucketOf(key));
+    const skipsBatch = this.#running++ === 0 || this.#bucketsWithLargeValues.has(bucketOf(key));
     try {
-      const entry = await (isAlone ? this.#getAlone(key, options) : this.#share(key, options));
-      if (entry !== undefined && entry.value.length > SHARED.bytes) this.#large.add(bucketOf(key));
-      else if (entry !== undefined && this.#large.size > 0) this.#large.delete(bucketOf(key));
+      const entry = await (skipsBatch ? this.#getAlone(key, options) : this.#getInBatch(key, options));
+      if (entry !== undefined && entry.value.length > BATCH_LIMITS.bytes) {
+        this.#bucketsWithLargeValues.add(bucketOf(key));
+      } else if (entry !== undefined && this.#bucketsWithLargeValues.size > 0) {
+        this.#bucketsWithLargeValues.delete(bucketOf(key));
+      }
       return entry;
     } finally {
       this.#running--;
     }
   }
 
-  #share(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
+  #getInBatch(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
     const entry = new Promise<KvEntry | undefined>((resolve, reject) => {
       if (this.#waiting.push({ key, options, resolve, reject }) === 1) this.#platform.endOfTurn(this.#flush);
     });
@@ -70,34 +82,35 @@ export class SharedGets {
   readonly #flush = (): void => {
     const waiting = this.#waiting;
     this.#waiting = [];
-    for (let at = 0; at < waiting.length; at += SHARED.keys) {
-      void this.#send(waiting.slice(at, at + SHARED.keys));
+    for (let at = 0; at < waiting.length; at += BATCH_LIMITS.keys) {
+      void this.#send(waiting.slice(at, at + BATCH_LIMITS.keys));
     }
   };
 
-  async #send(gets: readonly Get[]): Promise<void> {
-    const alone = ({ key, options, resolve }: Get): void => resolve(this.#getAlone(key, options));
-    if (gets.length === 1) return alone(gets[0]!);
+  async #send(gets: readonly PendingGet[]): Promise<void> {
+    const readSeparately = ({ key, options, resolve }: PendingGet): void =>
+      resolve(this.#getAlone(key, options));
+    if (gets.length === 1) return readSeparately(gets[0]!);
     const keys = JSON.stringify(gets.map(({ key }) => key));
     const progressed = (): void => gets.forEach(({ options }) => options?.progressed?.());
     try {
-      const rows = await this.#link.run(
+      const rows = await this.#client.run(
         (session) =>
-          session.prepared<Omit<Row, "key"> & { readonly at: number }>(GET_EACH, [keys], {
+          session.prepared<Omit<Row, "key"> & { readonly at: number }>(GET_MANY_SQL, [keys], {
             lookups: gets.length,
           }),
         { progressed },
       );
       for (const { at, value, revision } of rows) {
         const get = gets[at - 1]!;
-        if (value === null) alone(get);
+        if (value === null) readSeparately(get);
         else get.resolve(entryOf({ key: get.key, value, revision }));
       }
-      // The other keys have no entry.
+      // Resolve the remaining reads with `undefined`: their keys have no entry.
       for (const { resolve } of gets) resolve(undefined);
     } catch (error) {
-      // A key that the server refuses must not fail the others.
-      for (const get of gets) isUnavailable(error) ? get.reject(error) : alone(get);
+      // Retry each read separately, so that a key that the server refuses does not fail the other reads.
+      for (const get of gets) isUnavailable(error) ? get.reject(error) : readSeparately(get);
     }
   }
 }

@@ -1,9 +1,9 @@
 /**
- * The tables, functions and queries of the store `postgres`.
+ * The tables, functions and queries of the `postgres` store.
  *
- * A deleted entry has no value until it is removed at `expires`. In format 1, each commit locks the row of
+ * A deleted entry is a row without a value, until it is removed at `expires`. In format 1, each commit locks the row of
  * `muon_kv_head`, and watches follow the revisions. In format 2, a commit locks only the rows of its keys, so revisions
- * become visible in any order. Watches follow the ids of transactions instead.
+ * become visible in any order. Watches therefore follow the ids of transactions instead.
  *
  * @module
  */
@@ -13,49 +13,61 @@ import { rankOf } from "../../../os/store/memory_search.ts";
 import type { Dialect } from "../../../os/store/sql_search.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 
-/** The newest format of the tables and functions. */
+/** The newest version of the format of the tables and functions. */
 export const VERSION = 2;
-/** Channel on which each change is announced, with the name of its bucket. */
+/** The notification channel on which each change is announced. The payload is the name of the bucket. */
 export const CHANNEL = "muon_kv";
-/** How long a deleted entry is kept for watches, in ms. */
+/** How long a deleted entry is retained for watches, in ms. */
 export const REMEMBERED = 600_000;
-/** The most rows that one sweep removes or marks as deleted. */
+/** The maximum number of rows that one sweep removes or marks as deleted. */
 export const SWEPT = 1_000;
-/** The condition of a field's index. The planner uses such an index only for a statement that repeats this condition. */
+/**
+ * The predicate of each field's partial index. The planner uses such an index only for a statement that repeats this
+ * condition.
+ */
 export const NOT_DELETED = "value IS NOT NULL";
-/** The condition for entries that are neither deleted nor expired. */
+/** The SQL condition for entries that are neither deleted nor expired. */
 export const ALIVE = "value IS NOT NULL AND (expires IS NULL OR expires > statement_timestamp())";
-/** The column of format 2 with the transaction that wrote a row, and its index. */
+/**
+ * The definitions of the column `written` and of its index. In format 2, this column holds the id of the transaction
+ * that wrote the row.
+ */
 export const WRITTEN = {
   column: "written bigint",
   index: "(written) WHERE written IS NOT NULL",
 } as const;
 
-/** The size of the values in the rows before this row. The server knows a size without reading the value. */
+/**
+ * SQL for the total size of the values in all preceding rows of a result. The server knows a value's size without
+ * reading the value.
+ */
 export const BYTES_BEFORE =
   "coalesce(sum(octet_length(value)) OVER (ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0)";
 
-/** Returns a query that ends with the row of `select` with which the values reach a number of bytes, or a parameter. */
+/**
+ * Wraps a query so that it ends with the row at which the values add up to `bytes`, which is a number or an SQL
+ * parameter.
+ */
 export function withinBytes(select: string, bytes: number | `$${number}::bigint` | undefined): string {
   if (bytes === undefined) return select;
   return `SELECT * FROM (SELECT *, ${BYTES_BEFORE} < ${bytes} AS fits FROM (${select}) found) sized WHERE fits`;
 }
 
-/** The wall clock in µs. */
-const MICROS = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
+/** SQL for the wall clock, in µs since the epoch. */
+const NOW_MICROS_SQL = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
 /** How far revisions may lag behind the wall clock, in µs. */
-const LAG = 100_000;
+const MAX_REVISION_LAG = 100_000;
 
-/** Adds the row of `muon_kv_head`, if it is missing. The functions tell the format. */
+/** Adds the row of `muon_kv_head`, if it is missing. The format's version is inferred from which functions exist. */
 export const ADD_HEAD: string = `INSERT INTO muon_kv_head
   SELECT CASE WHEN to_regproc('muon_kv_write') IS NULL THEN 1 ELSE ${VERSION} END, (SELECT greatest(max(revision), 0) FROM muon_kv)
   WHERE NOT EXISTS (TABLE muon_kv_head)`;
 
 /**
- * The tables of a new store, and the functions for queries. Never change what these functions return, also for a deleted row:
- * existing indexes would no longer agree with their rows.
+ * Creates the tables of a new store, and the functions for queries. Never change what these functions return, not even
+ * for a deleted row: existing indexes would no longer agree with their rows.
  */
-const TABLES = `
+const CREATE_TABLES_SQL = `
 CREATE TABLE IF NOT EXISTS muon_kv_head AS SELECT ${VERSION} AS version, 0::bigint AS revision;
 ALTER TABLE muon_kv_head REPLICA IDENTITY FULL;
 CREATE TABLE IF NOT EXISTS muon_kv(
@@ -81,13 +93,14 @@ EXCEPTION WHEN data_exception THEN RETURN '';
 END $$;`;
 
 /**
- * The beginning of both functions that write. It returns a revision for each commit, or NULL if a condition does not hold.
+ * The shared beginning of `muon_kv_write` and `muon_kv_apply`. It returns a revision for each commit, or NULL if a
+ * condition of the commit does not hold.
  *
- * It first locks the rows of all keys, in order. For a missing key it adds a deleted entry. It does not notify: `NOTIFY` takes
- * a lock for the whole server, and keeps it until the commit is on the disk and the standby. Its plans are kept, so it forbids
- * those that suit only a small table.
+ * The code first locks the rows of all keys, in sorted order, and inserts a deleted entry for each missing key. It does
+ * not send a notification, because `NOTIFY` takes a server-wide lock and holds it until the commit has reached the disk
+ * and the standby. A function's plans are cached, so the settings forbid plans that suit only a small table.
  */
-const COMMITS = `SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+const APPLY_COMMITS_SQL = `SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
   own bigint := txid_current(); forget timestamptz := clock_timestamp() + interval '${REMEMBERED} ms';
   latest bigint; moment timestamptz; steps jsonb; step record;
@@ -125,27 +138,29 @@ BEGIN
   END LOOP;`;
 
 /** Removes a deleted entry, or marks an expired entry as deleted. */
-const SWEEP_ROW = `IF step.deleted THEN DELETE FROM muon_kv WHERE key = step.key;
+const SWEEP_ROW_SQL = `IF step.deleted THEN DELETE FROM muon_kv WHERE key = step.key;
     ELSE UPDATE muon_kv SET value = NULL, written = own, expires = forget WHERE key = step.key;
     END IF;`;
 
 /**
- * Creates `muon_kv_apply`, which is like `muon_kv_write`, but sweeps only if `sweep_from` is a time, in ms since 1970. The
- * index of `expires` begins with the entries of all rows that were swept since the last vacuum, and this sweep skips them.
- * Two further rows then tell the number of swept rows, and the time up to which the sweep has come.
+ * Creates `muon_kv_apply`. It is like `muon_kv_write`, but sweeps only if `sweep_from` is not NULL, and starts at that
+ * time, in ms since the epoch. This skips the start of the index on `expires`, which has dead entries for all rows
+ * swept since the last vacuum. After a sweep, two extra result rows give the number of swept rows, and the time that
+ * the sweep has reached.
  *
- * Earlier releases do not know this function, so they never replace it. It is no overload: they look `muon_kv_write` up by name.
+ * Earlier releases do not know this function, so they never replace it. It is not an overload of `muon_kv_write`,
+ * because earlier releases look that function up by its name alone.
  */
 export const APPLY = `
 CREATE OR REPLACE FUNCTION muon_kv_apply(commits jsonb, sweep_from float8) RETURNS SETOF bigint LANGUAGE plpgsql
-${COMMITS}
+${APPLY_COMMITS_SQL}
   IF sweep_from IS NULL THEN RETURN; END IF;
   DECLARE swept int := 0; reached timestamptz := moment;
   BEGIN
     FOR step IN SELECT key, value IS NULL AS deleted, expires FROM muon_kv
         WHERE expires BETWEEN to_timestamp(sweep_from / 1000) AND moment
         ORDER BY expires LIMIT ${SWEPT} FOR UPDATE SKIP LOCKED LOOP
-      ${SWEEP_ROW.replaceAll("\n", "\n  ")}
+      ${SWEEP_ROW_SQL.replaceAll("\n", "\n  ")}
       swept := swept + 1;
       IF swept = ${SWEPT} THEN reached := step.expires; END IF;
     END LOOP;
@@ -155,22 +170,24 @@ ${COMMITS}
 END $$;`;
 
 /**
- * Returns the statements that create what is missing of a store. They keep all rows.
+ * Returns the statements that create the missing objects of a store. The statements keep all rows.
  *
  * @param schema The quoted name of the schema, which must be the first of the search path.
  */
 export function storeSql(schema: string): string {
-  return `${TABLES}\n${writingSql(schema)}`;
+  return `${CREATE_TABLES_SQL}\n${writingSql(schema)}`;
 }
 
 /**
- * Returns what writes in format 2.
+ * Returns the statements that create the sequence and the functions for writing in format 2.
  *
- * `muon_kv_next` keeps up with the wall clock, so that a server that has lost writes does not use their revisions again.
- * It runs as its owner, so that rights on the tables are all that a role needs. Its lock keeps two jumps from crossing; the
- * error releases it at once, and leaves the sequence as it is.
+ * `muon_kv_next` keeps revisions close to the wall clock, so that a server that has lost writes does not reuse their
+ * revisions. It runs as its owner, so that a role needs privileges only on the tables. Its advisory lock keeps two
+ * forward jumps of the sequence from overlapping. The exception that it raises releases that lock at once, and does not
+ * undo the jump.
  *
- * `muon_kv_write` sweeps in each call. Earlier releases rely on that, and their roles may lack the right to call {@link APPLY}.
+ * `muon_kv_write` sweeps in each call. Earlier releases rely on that, and their roles may lack the privilege to call
+ * `muon_kv_apply` (see {@link APPLY}).
  *
  * @param schema The quoted name of the tables' schema.
  */
@@ -184,28 +201,28 @@ CREATE OR REPLACE FUNCTION muon_kv_next() RETURNS bigint LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $muon$
 DECLARE revision bigint := nextval(${sequence});
 BEGIN
-  IF revision >= ${MICROS} - ${LAG} THEN RETURN revision; END IF;
+  IF revision >= ${NOW_MICROS_SQL} - ${MAX_REVISION_LAG} THEN RETURN revision; END IF;
   BEGIN
     PERFORM pg_advisory_xact_lock(1836412782, 2);
-    IF nextval(${sequence}) < ${MICROS} - ${LAG} THEN PERFORM setval(${sequence}, ${MICROS}); END IF;
+    IF nextval(${sequence}) < ${NOW_MICROS_SQL} - ${MAX_REVISION_LAG} THEN PERFORM setval(${sequence}, ${NOW_MICROS_SQL}); END IF;
     RAISE EXCEPTION 'unlock';
   EXCEPTION WHEN raise_exception THEN RETURN nextval(${sequence});
   END;
 END $muon$;
 
 CREATE OR REPLACE FUNCTION muon_kv_write(commits jsonb) RETURNS SETOF bigint LANGUAGE plpgsql
-${COMMITS}
+${APPLY_COMMITS_SQL}
   FOR step IN SELECT key, value IS NULL AS deleted FROM muon_kv WHERE expires <= moment
       ORDER BY expires LIMIT ${SWEPT} FOR UPDATE SKIP LOCKED LOOP
-    ${SWEEP_ROW}
+    ${SWEEP_ROW_SQL}
   END LOOP;
 END $$;
 ${APPLY}`;
 }
 
 /**
- * Ends format 1. A process that misses its function connects again, and then finds the new version. The trigger gives the
- * same error to a call that has already begun.
+ * The statements that switch a store away from format 1. A process that no longer finds its write function reconnects,
+ * and then finds the new version. The trigger raises the same error in a call that has already begun.
  */
 export const END_OF_FORMAT_1: string = `
 UPDATE muon_kv_head SET version = ${VERSION} WHERE version = 1;
@@ -215,37 +232,40 @@ BEGIN RAISE undefined_function USING MESSAGE = 'the store has a newer format: up
 DROP TRIGGER IF EXISTS muon_kv_refuse ON muon_kv_head;
 CREATE TRIGGER muon_kv_refuse BEFORE UPDATE OF revision ON muon_kv_head FOR EACH ROW EXECUTE FUNCTION muon_kv_refuse();`;
 
-const LIVES =
+const EXISTING_ROW_IS_ALIVE_SQL =
   "muon_kv.value IS NOT NULL AND (muon_kv.expires IS NULL OR muon_kv.expires > clock_timestamp())";
-const UNTIL = "clock_timestamp() + $3::float8 * interval '1 ms'";
-/** The revision for a new row is taken before the old one is locked, so a faster write may have a higher one. */
-const UPSERT = `INSERT INTO muon_kv VALUES ($1, muon_kv_next(), ${UNTIL}, $2, txid_current())
+const EXPIRY_SQL = "clock_timestamp() + $3::float8 * interval '1 ms'";
+/**
+ * Inserts or replaces one entry. The revision for the new row is taken before the old row is locked, so a faster write
+ * may have stored a higher revision. In that case, the update takes a fresh revision.
+ */
+const UPSERT_SQL = `INSERT INTO muon_kv VALUES ($1, muon_kv_next(), ${EXPIRY_SQL}, $2, txid_current())
   ON CONFLICT (key) DO UPDATE SET value = excluded.value, expires = excluded.expires, written = excluded.written,
     revision = CASE WHEN excluded.revision > muon_kv.revision THEN excluded.revision ELSE muon_kv_next() END`;
 
 /**
- * Write one value in format 2, in half of the server's time that `muon_kv_write` takes: the key $1, the value $2, and
- * the ttl $3. They return no row if the condition does not hold.
+ * The statements that write a single value in format 2, in half of the server time that `muon_kv_write` takes. The
+ * parameters are the key $1, the value $2, and the TTL $3. They return no row if their condition does not hold.
  */
 export const WRITE_ONE = {
-  always: `${UPSERT} RETURNING revision`,
-  ifMissing: `${UPSERT} WHERE NOT (${LIVES}) RETURNING revision`,
+  always: `${UPSERT_SQL} RETURNING revision`,
+  ifMissing: `${UPSERT_SQL} WHERE NOT (${EXISTING_ROW_IS_ALIVE_SQL}) RETURNING revision`,
   ifRevision:
-    `UPDATE muon_kv SET value = $2, expires = ${UNTIL}, written = txid_current(), revision = muon_kv_next()
-    WHERE key = $1 AND revision = $4 AND ${LIVES} RETURNING revision`,
+    `UPDATE muon_kv SET value = $2, expires = ${EXPIRY_SQL}, written = txid_current(), revision = muon_kv_next()
+    WHERE key = $1 AND revision = $4 AND ${EXISTING_ROW_IS_ALIVE_SQL} RETURNING revision`,
 } as const;
 
 /** The SQL that differs between the formats. */
 export interface Format {
-  /** Performs the commits of the JSON in $1. */
+  /** The statement that performs the commits, which it gets as JSON in $1. */
   readonly write: string;
-  /** The position of the statement's snapshot, as a text. It may use `head`. */
+  /** SQL for the position of the statement's snapshot, as a text. It may refer to `muon_kv_head` as `head`. */
   readonly position: string;
-  /** The condition for rows of `kv` that have changed since the position $1. */
+  /** The SQL condition for the rows of `kv` that have changed since the position $1. */
   readonly changed: string;
 }
 
-/** By version. */
+/** The SQL for each format, by the format's version. */
 export const FORMATS: Readonly<Record<number, Format>> = {
   1: {
     write: "SELECT muon_kv_commit($1::text::jsonb) AS revision",
@@ -255,7 +275,7 @@ export const FORMATS: Readonly<Record<number, Format>> = {
   2: {
     write: "SELECT muon_kv_write($1::text::jsonb) AS revision",
     position: "txid_current_snapshot()::text",
-    // The upper bound leaves out the ids that pg_dump has brought from another server.
+    // The upper bound excludes transaction ids that pg_dump has copied from another server.
     changed:
       `(kv.written >= txid_snapshot_xmax($1::text::txid_snapshot) AND kv.written < txid_snapshot_xmax(txid_current_snapshot())
       OR kv.written = ANY(string_to_array(split_part($1::text, ':', 3), ',')::bigint[]))`,
@@ -263,46 +283,48 @@ export const FORMATS: Readonly<Record<number, Format>> = {
 };
 
 /**
- * A field is a pair of a number and a text, because `jsonb` sorts texts by the locale of the database.
+ * Returns the two SQL expressions by which a field is compared: a numeric rank and a text. `jsonb` itself is
+ * unsuitable, because it sorts texts by the locale of the database.
  *
- * @param prefix The schema and a dot, for the name of each function.
+ * @param prefix The schema and a dot, to put before the name of each function.
  */
 function fieldSql(name: string, prefix: string = ""): string[] {
   return [`${prefix}muon_kv_rank(value, '${name}')`, `${prefix}muon_kv_text(value, '${name}') COLLATE "C"`];
 }
 
-/** Returns the statement that creates the function for the indexes of lists. `schema` is quoted. */
+/** Returns the statement that creates the function for the indexes of list fields. `schema` must be quoted. */
 export function listFunctionSql(schema: string): string {
   return `CREATE OR REPLACE FUNCTION ${schema}.muon_kv_list(value bytea, field text) RETURNS jsonb LANGUAGE plpgsql ` +
     "IMMUTABLE AS $$ BEGIN RETURN convert_from(value, 'UTF8')::jsonb -> field; " +
     "EXCEPTION WHEN data_exception THEN RETURN NULL; END $$";
 }
 
-/** The SQL of searches, for a session whose search path has the store's schema. */
+/** The SQL dialect for searches, for a session whose search path includes the store's schema. */
 export const DIALECT: Dialect = {
   field: fieldSql,
   value: (value) => [rankOf(value), typeof value === "string" ? value : ""],
   has: ({ field, item }, bind) =>
     (item === 0 || item === 1 ? [item, item === 1] : [item])
-      .map((form) => `muon_kv_list(value, '${field}') @> ${bind(JSON.stringify([form]))}::text::jsonb`).join(
+      .map((variant) => `muon_kv_list(value, '${field}') @> ${bind(JSON.stringify([variant]))}::text::jsonb`)
+      .join(
         " OR ",
       ),
   placeholder: (position) => `$${position}`,
-  // `IN` with pairs would parse each row once for each value. Without the `OR`, or if it saw the length of the arrays, the
-  // planner might use only the rank in an index, and read all texts.
+  // Compare with arrays, because `IN` with pairs would parse each row once for each value. Keep the `OR`, and hide the
+  // length of the arrays: otherwise, the planner might use only the rank in an index, and read all texts.
   among([rank, text], values, bind) {
-    const any = (list: readonly string[], type: string): string =>
+    const anyOfSql = (list: readonly string[], type: string): string =>
       `ANY(ARRAY(SELECT json_array_elements_text(${bind(JSON.stringify(list))}::text::json)::${type}))`;
     const texts = values.filter((value) => typeof value === "string");
     const ranks = values.filter((value) => typeof value !== "string").map((value) => String(rankOf(value)));
-    const ofTexts = `${rank} = 'Infinity' AND ${text} = ${any(texts, "text")}`;
-    return `(${ofTexts} OR ${rank} = ${any(ranks, "float8")} AND ${text} = '')`;
+    const matchesTextSql = `${rank} = 'Infinity' AND ${text} = ${anyOfSql(texts, "text")}`;
+    return `(${matchesTextSql} OR ${rank} = ${anyOfSql(ranks, "float8")} AND ${text} = '')`;
   },
 };
 
 /**
- * As {@link DIALECT}, but the planner takes each range for narrow, and so chooses its index. That suits no search that
- * continues after a position in that index: the server might begin at the start of the range.
+ * Like {@link DIALECT}, but the planner assumes that each range is narrow, and so chooses its index. Do not use it for
+ * a search that continues after a position in that index: the server might begin at the start of the range.
  */
 export const NARROW_RANGES: Dialect = {
   ...DIALECT,
@@ -313,7 +335,10 @@ export const NARROW_RANGES: Dialect = {
   },
 };
 
-/** As {@link DIALECT}, but `has` finds only candidates. `muon_kv_list` exists only once a list has an index. */
+/**
+ * Like {@link DIALECT}, but `has` finds only candidates, which the caller must check. It avoids `muon_kv_list`, which
+ * exists only once a list field has an index.
+ */
 export const CANDIDATES: Dialect = {
   ...DIALECT,
   has: ({ item }, bind) =>
@@ -321,7 +346,7 @@ export const CANDIDATES: Dialect = {
       .join(" OR "),
 };
 
-/** As {@link DIALECT}, for a session with any search path. `schema` is quoted. */
+/** Like {@link DIALECT}, but for a session with any search path. `schema` must be quoted. */
 export function dialectIn(schema: string): Dialect {
   return { ...DIALECT, field: (name) => fieldSql(name, `${schema}.`) };
 }

@@ -1,8 +1,8 @@
 /**
- * Decides which writes of the store `postgres` also sweep, and where each sweep begins.
+ * Decides which writes of the `postgres` store also sweep, and where each sweep begins.
  *
- * A sweep marks expired entries as deleted, and removes the deleted entries that watches no longer need. Its rows stay in the
- * index of `expires` until the next vacuum, so a sweep continues where the last sweep has ended.
+ * A sweep marks expired entries as deleted, and removes the deleted entries that watches no longer need. Swept rows
+ * stay in the index on `expires` until the next vacuum, so each sweep continues where the previous sweep ended.
  *
  * @module
  */
@@ -11,23 +11,29 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import { SWEPT } from "./sql.ts";
 
 /**
- * A write sweeps after this many ms, or after this many steps that may leave a row to sweep. An expired entry needs two sweeps:
- * the first marks it as deleted, and the second removes it.
+ * A write also sweeps once `every` ms have passed, or after `steps` steps that may each leave a row to sweep. An
+ * expired entry needs two sweeps: the first marks it as deleted, and the second removes it.
  */
-const SWEEP = { every: 1_000, steps: SWEPT / 4 } as const;
-/** How far a sweep reaches back before the end of the last sweep, in ms. A commit may become visible after its rows have expired. */
-const OVERLAP = 1_000;
-/** Time between two sweeps from the start of the index, in ms. They find the rows that were locked, restored or committed late. */
-const RESTART = 60_000;
+const SWEEP_THRESHOLDS = { every: 1_000, steps: SWEPT / 4 } as const;
+/**
+ * How far before the end of the previous sweep a sweep begins, in ms. The overlap is needed because a commit may become
+ * visible after its rows have expired.
+ */
+const SWEEP_OVERLAP = 1_000;
+/**
+ * The time between two sweeps that begin at the start of the index, in ms. These sweeps find the rows that were locked,
+ * restored or committed late.
+ */
+const FULL_SWEEP_INTERVAL = 60_000;
 
-/** The sweeps of one writer. */
+/** Schedules the sweeps of one writer. */
 export class Sweeps {
   readonly #clock: Clock;
   #dueAt = -Infinity;
-  #restartAt = -Infinity;
-  #steps = 0;
-  /** Where the next sweep begins, in ms since 1970 on the server's clock. */
-  #from = 0;
+  #nextFullSweepAt = -Infinity;
+  #stepsSinceSweep = 0;
+  /** The expiry time at which the next sweep begins, in ms since the epoch on the server's clock. */
+  #sweepFrom = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -35,36 +41,36 @@ export class Sweeps {
 
   /** Whether the next write must sweep. */
   get isDue(): boolean {
-    return this.#clock.now() >= this.#dueAt || this.#steps >= SWEEP.steps;
+    return this.#clock.now() >= this.#dueAt || this.#stepsSinceSweep >= SWEEP_THRESHOLDS.steps;
   }
 
-  /** Counts the steps of a write without a sweep that may leave a row to sweep. */
+  /** Counts steps that may leave a row to sweep, for a write that does not sweep itself. */
   count(steps: number): void {
-    this.#steps += steps;
+    this.#stepsSinceSweep += steps;
   }
 
-  /** Makes the next write sweep, from a time on the server's clock or earlier. */
+  /** Makes the next write sweep, beginning no later than at `from`, which is a time on the server's clock. */
   request(from: number): void {
-    this.#from = Math.min(this.#from, from);
+    this.#sweepFrom = Math.min(this.#sweepFrom, from);
     this.#dueAt = -Infinity;
   }
 
-  /** Notes that a write sweeps, and returns where the sweep begins. */
+  /** Records that a write is about to sweep, and returns the expiry time at which the sweep begins. */
   begin(): number {
     const now = this.#clock.now();
-    this.#dueAt = now + SWEEP.every;
-    this.#steps = 0;
-    if (now >= this.#restartAt) {
-      this.#restartAt = now + RESTART;
-      this.#from = 0;
+    this.#dueAt = now + SWEEP_THRESHOLDS.every;
+    this.#stepsSinceSweep = 0;
+    if (now >= this.#nextFullSweepAt) {
+      this.#nextFullSweepAt = now + FULL_SWEEP_INTERVAL;
+      this.#sweepFrom = 0;
     }
-    return this.#from;
+    return this.#sweepFrom;
   }
 
-  /** Takes the result of a sweep. If it has left rows, the next write continues at once. */
+  /** Records the result of a sweep. If the sweep has reached its row limit, the next write continues it. */
   end({ swept, reached }: Readonly<Record<"swept" | "reached", number>>): void {
     const isBehind = swept >= SWEPT;
-    this.#from = isBehind ? reached : reached - OVERLAP;
+    this.#sweepFrom = isBehind ? reached : reached - SWEEP_OVERLAP;
     if (isBehind) this.#dueAt = -Infinity;
   }
 }

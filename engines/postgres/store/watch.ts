@@ -1,5 +1,5 @@
 /**
- * The watches of the store `postgres`.
+ * The watches of the `postgres` store.
  *
  * @module
  */
@@ -28,35 +28,41 @@ import {
 } from "./watch_sql.ts";
 import type { CommitOptions } from "./writer.ts";
 
-/** How often a watch looks for changes if none is announced, in ms. A writer may die before it announces one. */
-const LOOK = 2_000;
-/** How often a process without notifications asks which buckets have changed, in ms. */
-const POLL = 200;
-/** Pause before an expired entry is deleted again, because another transaction had locked it, in ms. */
-const LOCKED = 20;
-/** How long expiries are collected if they may be those of keys that nobody watches, in ms. */
-const COLLECT = 100;
+/**
+ * How often a watch polls for changes when none is announced, in ms. Polling is needed because a writer may die before
+ * it announces a change.
+ */
+const FALLBACK_POLL_INTERVAL = 2_000;
+/** How often a process that cannot receive notifications polls for changed buckets, in ms. */
+const BUCKET_POLL_INTERVAL = 200;
+/** The pause before another attempt to delete an expired entry that another transaction had locked, in ms. */
+const LOCKED_RETRY_DELAY = 20;
+/** How long expiries are batched before a sweep if they may belong to keys that nobody watches, in ms. */
+const EXPIRY_BATCH_DELAY = 100;
 
 /** A row of `muon_kv`. */
 export interface Row {
-  /** Its key. */
+  /** The entry's key. */
   readonly key: string;
-  /** Its value; `null`: it is deleted. */
+  /** The entry's value, or `null` if the entry is deleted. */
   readonly value: Uint8Array | null;
-  /** Its revision. */
+  /** The entry's revision, as decimal text. */
   readonly revision: string;
 }
 
-/** The first row of a read. */
-interface Head extends Position {
+/** The first row of a read of changes, with the position, the server's time and the next expiry. */
+interface HeaderRow extends Position {
   readonly now: number;
   readonly expiry: number | null;
 }
 
-/** A further row. It is alive and has no value if the read had no values, or no room for this value. */
-interface Changed extends Row {
+/**
+ * A row for a changed entry. A live entry has no value if the read omitted all values, or if this value did not fit
+ * into the page.
+ */
+interface ChangedRow extends Row {
   readonly alive: boolean;
-  /** Whether it has expired, and waits for another process to delete it. */
+  /** Whether the entry has expired, and waits for another process to delete it. */
   readonly expired: boolean;
 }
 
@@ -65,44 +71,53 @@ export class PostgresWatches {
   /** Runs the watches. */
   readonly shared: SharedWatches;
   readonly #store: Pick<Kv, "commit">;
-  readonly #link: Link;
+  readonly #client: Link;
   readonly #clock: Clock;
-  /** The longest time between two reads of a bucket's changes, in ms. */
+  /** The maximum time between two reads of a bucket's changes, in ms. */
   readonly #longestWait: number;
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
   /** The callbacks of {@link PostgresWatches.followAnnouncements}, with their buckets. */
   readonly #followers = new Map<() => void, string>();
-  #polling = false;
+  #isPolling = false;
 
-  constructor(store: Pick<Kv, "get" | "list" | "commit">, link: Link, clock: Clock) {
+  constructor(store: Pick<Kv, "get" | "list" | "commit">, client: Link, clock: Clock) {
     this.shared = new SharedWatches(store, clock, (feed) => this.#readChanges(feed));
     this.#store = store;
-    this.#link = link;
+    this.#client = client;
     this.#clock = clock;
     this.#longestWait = savesStatements(clock) ? SAVING_POSITION : SAME_POSITION;
-    // The first watch then need not wait a round trip for its notifications.
+    // Start listening early, so that the first watch does not have to wait a round trip for its notifications.
     if (savesStatements(clock)) void this.#listenIfDirect();
   }
 
-  /** Reports that a bucket may have changed, or any bucket. */
+  /** Reports that a bucket may have changed. Without an argument, it applies to all buckets. */
   readonly wake = (bucket?: string): void => {
     this.shared.wake(bucket);
-    for (const [announced, own] of this.#followers) if (own === (bucket ?? own)) announced();
+    for (const [onAnnouncement, followedBucket] of this.#followers) {
+      if (followedBucket === (bucket ?? followedBucket)) onAnnouncement();
+    }
   };
 
-  /** As `WithAnnouncements`. */
-  async followAnnouncements(bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {
+  /** Implements `WithAnnouncements` for the `postgres` store. */
+  async followAnnouncements(
+    bucket: string,
+    onAnnouncement: () => void,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     if (signal.aborted) return false;
-    if (!this.#followers.has(announced)) {
-      signal.addEventListener("abort", () => this.#followers.delete(announced));
+    if (!this.#followers.has(onAnnouncement)) {
+      signal.addEventListener("abort", () => this.#followers.delete(onAnnouncement));
     }
-    this.#followers.set(announced, bucket);
+    this.#followers.set(onAnnouncement, bucket);
     return await this.#listenIfDirect(signal);
   }
 
-  /** Returns whether notifications arrive. Never rejects. */
+  /**
+   * Listens for notifications, unless the session is pooled or read-only. Returns whether notifications will arrive.
+   * Never rejects.
+   */
   #listenIfDirect(signal?: AbortSignal): Promise<boolean> {
-    return this.#link.run(async (session) => {
+    return this.#client.run(async (session) => {
       if (session.pooled || session.readOnly) return false;
       await this.#listen(session);
       return true;
@@ -110,32 +125,39 @@ export class PostgresWatches {
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {
-    let seen: Head | undefined;
-    let ahead = new Map<string, number>();
-    let expired = new Map<string, Changed>();
+    let seen: HeaderRow | undefined;
+    let readAheadRevisions = new Map<string, number>();
+    let expired = new Map<string, ChangedRow>();
     for (let mayWrite = true;;) {
       feed.beginRead();
       const ranges = rangesOf(feed);
       const [head, ...found] = await this.#read(ranges, { seen, mayWrite, signal: feed.signal });
       if (head === undefined) return;
       if (seen !== undefined && (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2)) return;
-      const rows: Changed[] = found.filter(({ key }) => feed.wants(key));
-      const news = rows.filter(({ key, revision, alive }) =>
-        alive ? ahead.get(key) !== Number(revision) : expired.get(key)?.revision !== revision
+      const rows: ChangedRow[] = found.filter(({ key }) => feed.wants(key));
+      const unreportedRows = rows.filter(({ key, revision, alive }) =>
+        alive ? readAheadRevisions.get(key) !== Number(revision) : expired.get(key)?.revision !== revision
       );
-      // A renewal that becomes visible only after the expiry brings an entry back, and does not mark it as changed.
+      // Read the entries again that were expired and are no longer reported. A renewal that becomes visible only after
+      // the expiry brings an entry back without marking it as changed.
       for (const { key } of rows) expired.delete(key);
-      for (const row of expired.values()) if (feed.wants(row.key)) news.push({ ...row, alive: true });
+      for (const row of expired.values()) {
+        if (feed.wants(row.key)) unreportedRows.push({ ...row, alive: true });
+      }
       expired = new Map(rows.filter((row) => row.expired).map((row) => [row.key, row]));
-      ahead = new Map();
-      feed.endRead(await Array.fromAsync(this.#changesOf(news, ahead, feed)));
-      const left = (head.expiry ?? Infinity) - head.now + (ranges.hasOthers ? COLLECT : 0);
-      const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
+      readAheadRevisions = new Map();
+      feed.endRead(await Array.fromAsync(this.#changesOf(unreportedRows, readAheadRevisions, feed)));
+      const untilExpiry = (head.expiry ?? Infinity) - head.now + (ranges.hasOthers ? EXPIRY_BATCH_DELAY : 0);
+      const wasSweepTried = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
       seen = head;
-      if (left > 0) {
-        await this.#untilChange(feed, head, Math.min(expired.size > 0 ? LOOK : this.#longestWait, left + 1));
+      if (untilExpiry > 0) {
+        await this.#waitForChange(
+          feed,
+          head,
+          Math.min(expired.size > 0 ? FALLBACK_POLL_INTERVAL : this.#longestWait, untilExpiry + 1),
+        );
       } else {
-        if (swept) await feed.wait(LOCKED);
+        if (wasSweepTried) await feed.wait(LOCKED_RETRY_DELAY);
         const sweep: CommitOptions = { signal: feed.signal, sweepFrom: Math.floor(head.expiry!) - 1 };
         await this.#store.commit([], sweep).catch((error) => {
           if (failureOf(error) !== "denied") throw error;
@@ -145,16 +167,16 @@ export class PostgresWatches {
     }
   }
 
-  /** Waits until a feed is woken, for `within` ms, or until a look finds a change that nobody has announced. */
-  async #untilChange(feed: BucketFeed, seen: Position, within: number): Promise<void> {
+  /** Waits until the feed is woken, `within` ms have passed, or a poll finds a change that was not announced. */
+  async #waitForChange(feed: BucketFeed, seen: Position, within: number): Promise<void> {
     const due = this.#clock.now() + within;
     for (let mayHaveChanged = false; !mayHaveChanged;) {
       const untilDue = due - this.#clock.now();
-      const untilLook = untilBeat(this.#clock, idlePeriod(this.#clock, LOOK));
-      await feed.wait(Math.min(untilDue, untilLook));
-      if (untilDue <= untilLook || feed.isWoken) return;
+      const untilPoll = untilBeat(this.#clock, idlePeriod(this.#clock, FALLBACK_POLL_INTERVAL));
+      await feed.wait(Math.min(untilDue, untilPoll));
+      if (untilDue <= untilPoll || feed.isWoken) return;
       const condition = hasChanged(seen, rangesOf(feed));
-      mayHaveChanged = await this.#link.run(async (session) => {
+      mayHaveChanged = await this.#client.run(async (session) => {
         await this.#listen(session);
         return await session.mayHold(...condition);
       }, { signal: feed.signal });
@@ -162,31 +184,32 @@ export class PostgresWatches {
   }
 
   /**
-   * Yields the changes that some rows stand for, and reads their missing values in pages. An entry that was deleted
-   * meanwhile is left out, as the next read reports that.
+   * Yields the changes that the rows describe, and reads their missing values in pages. An entry that was deleted in
+   * the meantime is skipped, because the next read reports the deletion.
    *
-   * @param ahead Gets the revisions of those pages. They may be newer than the rows, so the next read may find them again.
+   * @param readAheadRevisions Receives the revisions of the entries in those pages. They may be newer than the rows, so
+   *   the next read may find them again.
    */
   async *#changesOf(
-    rows: readonly Changed[],
-    ahead: Map<string, number>,
+    rows: readonly ChangedRow[],
+    readAheadRevisions: Map<string, number>,
     { signal }: BucketFeed,
   ): AsyncGenerator<KeyChange, void> {
     for (let start = 0; start < rows.length; start += PAGE) {
-      const some = rows.slice(start, start + PAGE);
-      const missing = some.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
+      const batch = rows.slice(start, start + PAGE);
+      const missing = batch.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
       const pages = inPages({ limit: missing.length }, async (after, size) => {
         const parameters = [JSON.stringify(missing), after, size];
-        return (await this.#link.run((session) => session.query<Row>(BY_KEYS, parameters), { signal })).map(
+        return (await this.#client.run((session) => session.query<Row>(BY_KEYS, parameters), { signal })).map(
           entryOf,
         );
       });
       const found = new Map<string, KvEntry>();
       for await (const entry of pages) {
         found.set(entry.key, entry);
-        ahead.set(entry.key, entry.revision);
+        readAheadRevisions.set(entry.key, entry.revision);
       }
-      for (const row of some) {
+      for (const row of batch) {
         const entry = row.value === null ? found.get(row.key) : entryOf(row);
         if (entry !== undefined) yield { type: "set", entry };
         else if (!row.alive) yield { type: "delete", key: row.key };
@@ -194,37 +217,37 @@ export class PostgresWatches {
     }
   }
 
-  /** Returns no rows if the format has changed. */
+  /** Reads the changes since `seen`. Returns no rows if the store's format has changed. */
   #read(
     ranges: KeyRanges,
     { seen, mayWrite, signal }: {
-      readonly seen: Head | undefined;
+      readonly seen: HeaderRow | undefined;
       readonly mayWrite: boolean;
       readonly signal: AbortSignal;
     },
-  ): Promise<readonly (Head & Changed)[]> {
-    return this.#link.run(async (session, { version }) => {
+  ): Promise<readonly (HeaderRow & ChangedRow)[]> {
+    return this.#client.run(async (session, { version }) => {
       if (seen !== undefined && seen.version !== version) return [];
       await this.#listen(session);
-      const sweeps = mayWrite && !session.readOnly;
-      // Not prepared: whether the keys or the changes are fewer depends on the ranges.
-      const rows = await session.query<Head & Changed>(
+      const canSweep = mayWrite && !session.readOnly;
+      // Do not prepare this statement: its best plan depends on whether the ranges have fewer keys or fewer changes.
+      const rows = await session.query<HeaderRow & ChangedRow>(
         ...changesSql(ranges, {
           version,
           since: seen?.position,
-          sweeps,
+          sweeps: canSweep,
           clearUntil: seen && Math.min(seen.now, seen.expiry ?? Infinity),
           ahead: this.#longestWait,
         }),
       );
       if (rows[0]?.version === version) return rows;
-      this.#link.forget();
+      this.#client.forget();
       return [];
     }, { signal });
   }
 
   async #listen(session: PostgresSession): Promise<void> {
-    if (session.pooled || session.readOnly) return void (this.#polling || this.#poll());
+    if (session.pooled || session.readOnly) return void (this.#isPolling || this.#poll());
     if (!this.#listening.has(session)) {
       const listening = session.listen(CHANNEL, this.wake);
       this.#listening.set(session, listening);
@@ -233,32 +256,36 @@ export class PostgresWatches {
     await this.#listening.get(session);
   }
 
-  /** Stands in for notifications, with one query for all watches. */
+  /** Polls for changed buckets as a substitute for notifications, with one query for all watches. */
   async #poll(): Promise<void> {
-    this.#polling = true;
+    this.#isPolling = true;
     const clock = this.#clock;
     let seen: Position | undefined;
     let idleUntil = -Infinity;
-    for (; !this.shared.isIdle; await sleep(clock, untilBeat(clock, POLL), { background: true })) {
-      const rows = await this.#link.run(async (session, { version }) => {
+    for (
+      ;
+      !this.shared.isIdle;
+      await sleep(clock, untilBeat(clock, BUCKET_POLL_INTERVAL), { background: true })
+    ) {
+      const rows = await this.#client.run(async (session, { version }) => {
         const { position, changed } = FORMATS[version]!;
-        const known = seen?.version === version;
-        if (known && clock.now() < idleUntil && !await session.mayHold(...hasChanged(seen!))) {
+        const hasPosition = seen?.version === version;
+        if (hasPosition && clock.now() < idleUntil && !await session.mayHold(...hasChanged(seen!))) {
           return undefined;
         }
         return await session.query<Position & { bucket: string | null }>(
           `SELECT DISTINCT head.version, ${ORIGIN} AS origin, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
-          FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${known ? changed : "false"}`,
-          known ? [seen!.position] : [],
+          FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${hasPosition ? changed : "false"}`,
+          hasPosition ? [seen!.position] : [],
         ).then((rows) => rows.filter((row) => row.version === version));
-      }).catch((): never[] => []); // The watches report failures.
+      }).catch((): never[] => []); // The watches report failures themselves.
       if (rows === undefined) continue;
       if (seen === undefined) this.shared.wake();
       for (const { bucket } of rows) if (bucket !== null) this.shared.wake(bucket);
       seen = rows[0];
       idleUntil = rows[0]?.bucket === null ? clock.now() + SAME_POSITION : -Infinity;
     }
-    this.#polling = false;
+    this.#isPolling = false;
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Finds the entries of the store `postgres` that were written since a position.
+ * Finds the entries of the `postgres` store that were written since a position.
  *
  * @module
  */
@@ -11,10 +11,13 @@ import { ALIVE, FORMATS } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";
 import { ORIGIN, type Position } from "./watch_sql.ts";
 
-/** The server forgets no write, but walks over those of all keys. */
-const ASK_AGAIN = 60_000;
+/**
+ * How soon the caller should query again, in ms. A position never expires, but a query scans the writes to all keys
+ * since that position.
+ */
+const REQUERY_INTERVAL = 60_000;
 
-/** As `WithWrittenSince`, for a store in the format `version`. */
+/** Implements `WithWrittenSince` for a store whose format has this `version`. */
 export async function writtenSince(
   session: PostgresSession,
   version: number,
@@ -26,17 +29,17 @@ export async function writtenSince(
     [],
   );
   const origin = `postgres ${version} ${head!.origin}`;
-  const moment = head!.version === version ? momentOf(since, origin) : undefined;
-  // Not prepared: whether the keys or the changes are fewer depends on the position. Without the order, the planner would
-  // expect to reach the limit early, and walk over all keys.
-  const rows = moment === undefined ? undefined : await session.query<Row>(
+  const savedPosition = head!.version === version ? momentOf(since, origin) : undefined;
+  // Do not prepare this statement: its best plan depends on whether there are fewer keys or fewer changes since the
+  // position. Without `ORDER BY`, the planner would expect to reach the limit early, and scan all keys.
+  const rows = savedPosition === undefined ? undefined : await session.query<Row>(
     `SELECT key, value, revision FROM muon_kv kv WHERE key >= $2 AND key < $3 AND ${ALIVE} AND ${changed}
     ORDER BY revision LIMIT ${limit + 1}`,
-    [moment, prefix, prefix + LAST],
+    [savedPosition, prefix, prefix + LAST],
   );
   return {
     entries: rows === undefined || rows.length > limit ? undefined : rows.map(entryOf),
     position: positionOf(origin, head!.position),
-    askAgainIn: ASK_AGAIN,
+    askAgainIn: REQUERY_INTERVAL,
   };
 }
