@@ -37,9 +37,7 @@ export function outgoing(topic: string, message: Message): Outgoing {
   const names = Object.keys(header);
   const exceedsBytes = (text: string, bytes: number): boolean =>
     text.length * 3 > bytes && utf8(text).length > bytes;
-  const invalidName = names.find((invalidName) =>
-    invalidName === "" || /^goog/i.test(invalidName) || exceedsBytes(invalidName, 256)
-  );
+  const invalidName = names.find((name) => name === "" || /^goog/i.test(name) || exceedsBytes(name, 256));
   const problem = invalidName !== undefined
     ? `the header "${invalidName}": a name has 1 to 256 bytes, and does not begin with "goog"`
     : names.length > MAX_ATTRIBUTES
