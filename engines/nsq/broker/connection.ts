@@ -1,6 +1,6 @@
 /**
- * Connections to one nsqd, with the package `nsqjs`. Its `Reader` and `Writer` are not used: they notice no silent
- * server, and decide on retries and pauses themselves.
+ * Connections to one nsqd, with the package `nsqjs`. The package's `Reader` and `Writer` are not used, because they do
+ * not detect an unresponsive server, and they decide on retries and backoff themselves.
  *
  * @module
  */
@@ -15,16 +15,19 @@ import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 
 /** How long nsqd may take to accept a connection, in ms. */
-const CONNECT = 5_000;
-/** Interval of nsqd's heartbeats, in ms. It ends a connection that has not answered two. */
-const HEARTBEAT = 10_000;
-/** How long a connection that closes waits for a silent server, in ms. */
-const GOODBYE = 1_000;
-/** How long nsqd may keep messages back to send them together, in ms. This is the least that it allows by default. */
-const FLUSH = 25;
+const CONNECT_TIMEOUT = 5_000;
+/** The interval of nsqd's heartbeats, in ms. nsqd closes a connection that has not responded to two heartbeats. */
+const HEARTBEAT_INTERVAL = 10_000;
+/** How long a closing connection waits for an unresponsive server, in ms. */
+const CLOSE_TIMEOUT = 1_000;
+/**
+ * How long nsqd may buffer messages in order to send them together, in ms. This is the minimum that nsqd allows by
+ * default.
+ */
+const OUTPUT_BUFFER_TIMEOUT = 25;
 
-/** nsqd's messages, and those of TLS. Any other failure means that it cannot be reached. */
-const FAILURES: readonly (readonly [RegExp, Failure])[] = [
+/** The kind of failure for each known error message of nsqd or TLS. Any other error means that nsqd is unreachable. */
+const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure])[] = [
   [/E_AUTH_(FIRST|FAILED)|No authorizations found/, "login"],
   [/E_UNAUTHORIZED/, "denied"],
   [/E_(INVALID|BAD_|AUTH_DISABLED)|certificate|altnames|\bSSL|\bTLS/i, "refused"],
@@ -32,24 +35,24 @@ const FAILURES: readonly (readonly [RegExp, Failure])[] = [
 
 /** A message that nsqd has delivered. */
 export interface NsqMessage {
-  /** Its id at that nsqd. */
+  /** The message's id at the nsqd that has delivered it. */
   readonly id: string;
-  /** When nsqd received it, in ns since the epoch. */
+  /** When nsqd received the message, in ns since the epoch. */
   readonly timestamp: bigint;
   /** Number of this delivery. */
   readonly attempts: number;
-  /** Its bytes. */
+  /** The message's body. */
   readonly body: Uint8Array;
-  /** Removes it from the channel. */
+  /** Acknowledges the message, which removes it from the channel. */
   finish(): void;
-  /** Has it delivered again after `delay` ms. */
+  /** Asks nsqd to redeliver the message after `delay` ms. */
   requeue(delay: number, backoff: false): void;
-  /** Extends its reservation. */
+  /** Extends the message's reservation. */
   touch(): void;
 }
 
-/** What muon uses of the package's connections, for which it has no types. */
-interface Client {
+/** The members of the package's connection classes that muon uses. The package has no types for them. */
+interface NsqjsConnection {
   readonly conn: Socket & { _host?: string } | null;
   readonly lastReceivedTimestamp: number | null;
   readonly statemachine: { readonly identifyResponse: { readonly tls_v1?: boolean } | null };
@@ -63,37 +66,37 @@ interface Client {
     delay: undefined,
     done: (error: Error | null) => void,
   ): void;
-  on(event: "ready" | "closed" | "connected", listener: () => void): Client;
-  on(event: "error", listener: (error: Error) => void): Client;
-  on(event: "message", listener: (message: NsqMessage) => void): Client;
+  on(event: "ready" | "closed" | "connected", listener: () => void): NsqjsConnection;
+  on(event: "error", listener: (error: Error) => void): NsqjsConnection;
+  on(event: "message", listener: (message: NsqMessage) => void): NsqjsConnection;
 }
 
-interface Library {
+interface NsqLibrary {
   readonly NSQDConnection: new (
     ...args: [host: string, port: number, topic: string, channel: string, options: object]
-  ) => Client;
-  readonly WriterNSQDConnection: new (host: string, port: number, options: object) => Client;
+  ) => NsqjsConnection;
+  readonly WriterNSQDConnection: new (host: string, port: number, options: object) => NsqjsConnection;
 }
 
-/** How to reach the servers. */
+/** The dependencies and settings that are needed to connect to the NSQ servers. */
 export interface Access {
-  /** The package. */
-  readonly library: Library;
-  /** Its password is the secret for `AUTH`. */
+  /** The loaded package `nsqjs`. */
+  readonly library: NsqLibrary;
+  /** The parsed address. Its password is the secret for the `AUTH` command. */
   readonly address: Address;
-  /** Returns the nsqd to publish to, at least one: those of the address, or else those that nsqlookupd knows. */
+  /** Returns at least one nsqd to publish to: the servers in the address, or else the servers that nsqlookupd knows. */
   readonly destinations: () => Promise<readonly Server[]>;
-  /** Certificates, if TLS is demanded. */
+  /** The TLS certificates, or `undefined` if TLS is not required. */
   readonly tls: DialTlsOptions | undefined;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
 }
 
-/** What a connection receives. */
+/** The subscription of a connection that receives messages. */
 export interface Subscribe {
-  /** NSQ's name of the topic. */
+  /** The topic's name in NSQ. */
   readonly topic: string;
-  /** NSQ's name of the queue. */
+  /** The name of the NSQ channel, which is NSQ's term for a queue. */
   readonly channel: string;
   /** How long a message stays reserved, in ms. */
   readonly lease: number;
@@ -101,9 +104,9 @@ export interface Subscribe {
   readonly receive: (message: NsqMessage, from: Connection) => void;
 }
 
-/** Loads the package. */
-export async function loadNsq(): Promise<Library> {
-  const module = await loadPackage<Library & { readonly default?: Library }>("nsqjs", {
+/** Loads the package `nsqjs`. */
+export async function loadNsq(): Promise<NsqLibrary> {
+  const module = await loadPackage<NsqLibrary & { readonly default?: NsqLibrary }>("nsqjs", {
     neededBy: "NSQ",
     load: async () => {
       try {
@@ -116,29 +119,33 @@ export async function loadNsq(): Promise<Library> {
   return module.default ?? module;
 }
 
-/** A connection. It is not opened again. */
+/** A connection to one nsqd. It does not reconnect after it has ended. */
 export class Connection {
-  /** Why it has ended. */
+  /** The reason why the connection has ended, or `undefined` while it is open. */
   ended: Error | undefined;
-  readonly #client: Client;
+  readonly #client: NsqjsConnection;
   readonly #clock: Clock;
   readonly #closed = Promise.withResolvers<void>();
   #timer: Timer | undefined;
 
-  private constructor(client: Client, clock: Clock) {
+  private constructor(client: NsqjsConnection, clock: Clock) {
     this.#client = client;
     this.#clock = clock;
   }
 
-  /** Connects to publish, or to receive. Messages come only after {@link Connection.ready}. */
+  /**
+   * Opens a connection for publishing or, with `subscribe`, for receiving. Messages arrive only after a call of
+   * {@link Connection.ready}.
+   */
   static async open({ host, port }: Server, access: Access, subscribe?: Subscribe): Promise<Connection> {
     const { library, address: { user, password }, tls, clock } = access;
     const options = {
-      heartbeatInterval: HEARTBEAT / 1_000,
-      outputBufferTimeout: FLUSH,
+      heartbeatInterval: HEARTBEAT_INTERVAL / 1_000,
+      outputBufferTimeout: OUTPUT_BUFFER_TIMEOUT,
       authSecret: password || user || null,
       messageTimeout: subscribe === undefined ? null : Math.ceil(subscribe.lease),
-      ...(tls && { tls: true, ca: pem(tls.ca), cert: pem(tls.cert), key: pem(tls.key) }),
+      ...(tls &&
+        { tls: true, ca: pemToBuffer(tls.ca), cert: pemToBuffer(tls.cert), key: pemToBuffer(tls.key) }),
     };
     const client = subscribe === undefined
       ? new library.WriterNSQDConnection(host, port, options)
@@ -146,22 +153,26 @@ export class Connection {
     const connection = new Connection(client, clock);
     const ready = Promise.withResolvers<void>();
     client.on("ready", ready.resolve)
-      // Without this, TLS would check the certificate of an IP address against "localhost".
+      // Set the host explicitly. Otherwise TLS would check the certificate of an IP address against "localhost".
       .on("connected", () => client.conn!._host = host)
       .on("message", (message) => subscribe?.receive(message, connection))
       .on("error", (error) => {
-        // nsqd goes on after these: the reservation of a message had ended.
+        // Do not end the connection for these errors. They only mean that a message's reservation had expired, and nsqd
+        // keeps the connection open.
         if (!/^E_(FIN|REQ|TOUCH)_FAILED/.test(error.message)) connection.ended ??= error;
       })
-      .on("closed", () => connection.#end());
-    if (tls !== undefined) demandTls(client, (error) => connection.abort(error));
-    connection.#timer = clock.after(CONNECT, () => connection.abort(new Error("it does not respond")));
+      .on("closed", () => connection.#onClosed());
+    if (tls !== undefined) requireTls(client, (error) => connection.abort(error));
+    connection.#timer = clock.after(
+      CONNECT_TIMEOUT,
+      () => connection.abort(new Error("it does not respond")),
+    );
     client.connect();
     await Promise.race([ready.promise, connection.#closed.promise]);
     connection.#timer.cancel();
     if (connection.ended !== undefined) throw nsqError("connect", connection.ended, { host, port });
     writeTogether(client.conn!);
-    connection.#watch();
+    connection.#watchForSilence();
     return connection;
   }
 
@@ -170,7 +181,7 @@ export class Connection {
     if (this.ended === undefined) this.#client.setRdy(count);
   }
 
-  /** Resolves when nsqd has a message. */
+  /** Publishes a message, and resolves when nsqd has confirmed it. */
   publish(topic: string, body: Uint8Array): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.ended !== undefined) throw new Error("the connection is lost");
@@ -183,34 +194,34 @@ export class Connection {
     });
   }
 
-  /** Ends the connection at once. */
-  abort(why: Error): void {
-    this.ended ??= why;
+  /** Ends the connection immediately. */
+  abort(reason: Error): void {
+    this.ended ??= reason;
     this.#client.close();
   }
 
-  /** Ends the connection when nsqd has read all that was sent. */
+  /** Closes the connection gracefully, after nsqd has read everything that was sent. */
   async close(): Promise<void> {
     if (this.ended !== undefined) return;
     this.ended = new Error("the connection was closed");
     this.#timer?.cancel();
-    // The package sends the result of a message in the next tick.
+    // Close in a later tick, because the package sends the acknowledgement of a message only in the next tick.
     this.#timer = this.#clock.after(0, () => {
       this.#client.conn!.end();
-      this.#timer = this.#clock.after(GOODBYE, () => this.#client.close());
+      this.#timer = this.#clock.after(CLOSE_TIMEOUT, () => this.#client.close());
     });
     await this.#closed.promise;
   }
 
-  #watch(heard: number | null = null): void {
-    this.#timer = this.#clock.after(1.5 * HEARTBEAT, () => {
-      const { lastReceivedTimestamp: last } = this.#client;
-      if (last === heard) this.abort(new Error("it does not respond"));
-      else this.#watch(last);
+  #watchForSilence(previousReceivedAt: number | null = null): void {
+    this.#timer = this.#clock.after(1.5 * HEARTBEAT_INTERVAL, () => {
+      const { lastReceivedTimestamp: lastReceivedAt } = this.#client;
+      if (lastReceivedAt === previousReceivedAt) this.abort(new Error("it does not respond"));
+      else this.#watchForSilence(lastReceivedAt);
     }, { background: true });
   }
 
-  #end(): void {
+  #onClosed(): void {
     this.ended ??= new Error("the connection is lost");
     this.#timer?.cancel();
     this.#client.clearIdentifyTimeout();
@@ -218,13 +229,17 @@ export class Connection {
   }
 }
 
-/** The package goes on without TLS if nsqd has no certificate, and would send the secret in the clear. */
-function demandTls(client: Client, refuse: (error: Error) => void): void {
-  const clear = client.clearIdentifyTimeout.bind(client);
-  // It calls this between nsqd's response to IDENTIFY and its own next command.
+/**
+ * Makes the connection fail if nsqd offers no TLS. The package would continue without TLS if nsqd has no certificate,
+ * and would send the secret unencrypted.
+ */
+function requireTls(client: NsqjsConnection, refuse: (error: Error) => void): void {
+  const originalClearTimeout = client.clearIdentifyTimeout.bind(client);
+  // Hook into this method, because the package calls it after nsqd's response to IDENTIFY and before it sends its next
+  // command.
   client.clearIdentifyTimeout = () => {
-    client.clearIdentifyTimeout = clear;
-    clear();
+    client.clearIdentifyTimeout = originalClearTimeout;
+    originalClearTimeout();
     const response = client.statemachine.identifyResponse;
     if (response !== null && !response.tls_v1) {
       refuse(new Error("it offers no TLS: start it with --tls-cert"));
@@ -232,18 +247,18 @@ function demandTls(client: Client, refuse: (error: Error) => void): void {
   };
 }
 
-function pem(text: string | undefined): Uint8Array | null {
+function pemToBuffer(text: string | undefined): Uint8Array | null {
   return text === undefined ? null : bufferOf(utf8(text));
 }
 
-/** Returns why a request has failed. */
+/** Classifies the error of a failed request as a kind of failure. */
 export function failureIn(error: unknown): Failure {
-  return FAILURES.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
+  return FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
 }
 
-/** Returns an error for a failed operation. `doing` completes "cannot …". */
-export function nsqError(doing: string, cause: unknown, server: Pick<Server, "host" | "port">): MuonError {
+/** Returns an error for a failed operation. `action` completes the message "cannot …". */
+export function nsqError(action: string, cause: unknown, server: Pick<Server, "host" | "port">): MuonError {
   if (cause instanceof MuonError) return cause;
   const options = { engine: "NSQ", servers: hostAndPort(server), cause };
-  return new EngineError(failureIn(cause), `cannot ${doing}: ${messageOf(cause)}`, options);
+  return new EngineError(failureIn(cause), `cannot ${action}: ${messageOf(cause)}`, options);
 }

@@ -1,5 +1,5 @@
 /**
- * Publishes dead letters to their topic.
+ * Publishes dead letters to the dead-letter topic.
  *
  * @module
  */
@@ -12,37 +12,47 @@ import type { Access } from "./connection.ts";
 import type { Writer } from "./writer.ts";
 
 /** The topic of dead letters. */
-const DEAD = "muon.dead";
-/** How long nsqd is not asked again after it has refused a letter, in ms. */
-const REFUSAL_HOLDS = 2_000;
+const DEAD_LETTER_TOPIC = "muon.dead";
+/** How long further dead letters fail immediately after nsqd has refused one, in ms. */
+const REFUSAL_CACHE_TTL = 2_000;
 
 /**
- * nsqd ends the connection on which it refuses a message. So dead letters have a connection of their own, and are sent
- * one after the other.
+ * Publishes dead letters. They use a separate connection and are sent one at a time, because nsqd closes the connection
+ * on which it refuses a message.
  */
 export class NsqLetters implements AsyncDisposable {
-  readonly #access: Access;
+  readonly #connectOptions: Access;
   readonly #writer: Writer;
   readonly #topic: string;
-  #last: Promise<unknown> = Promise.resolve();
-  #refusal: { readonly error: EngineError; readonly until: number } | undefined;
+  #lastSend: Promise<unknown> = Promise.resolve();
+  #cachedRefusal: { readonly error: EngineError; readonly until: number } | undefined;
 
-  /** @param options `writer`: is used for nothing else. `prefix`: that of the namespace. */
-  constructor(access: Access, { writer, prefix }: { readonly writer: Writer; readonly prefix: string }) {
-    this.#access = access;
+  /** @param options `writer` must be used only for dead letters. `prefix` is the topic prefix of the namespace. */
+  constructor(
+    connectOptions: Access,
+    { writer, prefix }: { readonly writer: Writer; readonly prefix: string },
+  ) {
+    this.#connectOptions = connectOptions;
     this.#writer = writer;
-    this.#topic = prefix + DEAD;
+    this.#topic = prefix + DEAD_LETTER_TOPIC;
   }
 
-  /** Resolves when an nsqd has the letter. */
+  /** Publishes a dead letter, and resolves when an nsqd has confirmed it. */
   async bury({ topic, queue, message, attempts, reason }: Omit<DeadLetter, "time">): Promise<void> {
-    if (topic === DEAD) {
+    if (topic === DEAD_LETTER_TOPIC) {
       throw new ImpossibleLetter("it is a dead letter already, and would come back at once");
     }
-    const about = JSON.stringify({ queue, attempts, reason, time: Math.floor(this.#access.clock.wall()) });
-    const letter = { ...message, header: { ...message.header, "Muon-Letter": about } };
-    const sent = this.#last.then(() => this.#send(writeNative(topic, letter, { format: "micro" }).body));
-    this.#last = sent.catch(() => {});
+    const metadata = JSON.stringify({
+      queue,
+      attempts,
+      reason,
+      time: Math.floor(this.#connectOptions.clock.wall()),
+    });
+    const deadLetter = { ...message, header: { ...message.header, "Muon-Letter": metadata } };
+    const sent = this.#lastSend.then(() =>
+      this.#send(writeNative(topic, deadLetter, { format: "micro" }).body)
+    );
+    this.#lastSend = sent.catch(() => {});
     await sent;
   }
 
@@ -51,8 +61,10 @@ export class NsqLetters implements AsyncDisposable {
   }
 
   async #send(body: Uint8Array): Promise<void> {
-    const { clock, address } = this.#access;
-    if (this.#refusal !== undefined && clock.now() < this.#refusal.until) throw this.#refusal.error;
+    const { clock, address } = this.#connectOptions;
+    if (this.#cachedRefusal !== undefined && clock.now() < this.#cachedRefusal.until) {
+      throw this.#cachedRefusal.error;
+    }
     try {
       await this.#writer.publish(this.#topic, body);
     } catch (cause) {
@@ -61,7 +73,7 @@ export class NsqLetters implements AsyncDisposable {
       const error = failureOf(cause) === "denied"
         ? new EngineError("denied", advice, { engine: "NSQ", servers: address.text, cause })
         : cause;
-      this.#refusal = { error, until: clock.now() + REFUSAL_HOLDS };
+      this.#cachedRefusal = { error, until: clock.now() + REFUSAL_CACHE_TTL };
       throw error;
     }
   }

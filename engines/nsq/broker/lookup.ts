@@ -1,5 +1,5 @@
 /**
- * Asks nsqlookupd which nsqd there are, and which have a topic.
+ * Queries nsqlookupd for all nsqd servers, or for the servers that have a given topic.
  *
  * @module
  */
@@ -9,33 +9,36 @@ import { EngineError, reasonOf } from "../../../runtime/engine_support/errors.ts
 import { abortAfter, type Clock } from "../../../runtime/system/clock.ts";
 
 /** How long nsqlookupd may take to respond, in ms. */
-const TIMEOUT = 5_000;
+const LOOKUP_TIMEOUT = 5_000;
 
 /** Options of {@link lookUp}. */
 export interface LookupOptions {
-  /** The nsqlookupd. */
+  /** The nsqlookupd servers to query. */
   readonly servers: readonly Server[];
-  /** Sends the requests. */
+  /** The `fetch` function that sends the requests. */
   readonly fetch: typeof globalThis.fetch;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
 }
 
 /**
- * Returns the nsqd that any nsqlookupd names, as they do not share what they know.
+ * Returns the nsqd servers that any nsqlookupd reports. Every nsqlookupd is queried, because they do not share their
+ * data.
  *
- * @param topic The topic that they must have. `undefined`: all nsqd.
- * @throws {EngineError} If there are some, and none responds.
+ * @param topic The topic that the servers must have, or `undefined` for all servers.
+ * @throws {EngineError} If nsqlookupd servers are configured, and none of them responds.
  */
 export async function lookUp(topic: string | undefined, options: LookupOptions): Promise<readonly Server[]> {
-  const results = await Promise.allSettled(options.servers.map((server) => ask(server, topic, options)));
+  const results = await Promise.allSettled(
+    options.servers.map((server) => queryLookupd(server, topic, options)),
+  );
   const failed = results.filter((result) => result.status === "rejected");
   if (failed.length === 0 || failed.length < results.length) {
     return results.flatMap((result) => result.status === "fulfilled" ? result.value : []);
   }
   const { reason: cause } = failed[0]!;
-  const wanted = topic === undefined ? "the nsqd" : `"${topic}"`;
-  throw new EngineError("unreachable", `nsqlookupd cannot look up ${wanted}: ${reasonOf(cause)}`, {
+  const lookupTarget = topic === undefined ? "the nsqd" : `"${topic}"`;
+  throw new EngineError("unreachable", `nsqlookupd cannot look up ${lookupTarget}: ${reasonOf(cause)}`, {
     engine: "NSQ",
     servers: options.servers.map(hostAndPort).join(", "),
     cause,
@@ -43,9 +46,9 @@ export async function lookUp(topic: string | undefined, options: LookupOptions):
 }
 
 /**
- * Returns all nsqd, in the same order for every process.
+ * Returns all nsqd servers, in the same order for every process.
  *
- * @throws {EngineError} If no nsqlookupd responds, or they know no nsqd.
+ * @throws {EngineError} If no nsqlookupd responds, or none knows any nsqd.
  */
 export async function allNsqd(options: LookupOptions): Promise<readonly Server[]> {
   const found = await lookUp(undefined, options);
@@ -54,15 +57,15 @@ export async function allNsqd(options: LookupOptions): Promise<readonly Server[]
   throw new EngineError("unreachable", "nsqlookupd knows no nsqd", { engine: "NSQ", servers });
 }
 
-async function ask(
+async function queryLookupd(
   server: Server,
   topic: string | undefined,
   { fetch, clock }: LookupOptions,
 ): Promise<readonly Server[]> {
-  using late = abortAfter(clock, TIMEOUT, "it does not respond");
+  using timeout = abortAfter(clock, LOOKUP_TIMEOUT, "it does not respond");
   const path = topic === undefined ? "nodes" : `lookup?topic=${topic}`;
   const url = `http${server.secure ? "s" : ""}://${hostAndPort(server)}/${path}`;
-  const response = await fetch(url, { signal: late.signal });
+  const response = await fetch(url, { signal: timeout.signal });
   const { producers, message } = Object(await response.json());
   if (message === "TOPIC_NOT_FOUND") return [];
   if (!Array.isArray(producers)) {

@@ -1,5 +1,5 @@
 /**
- * A subscription on NSQ.
+ * The consumer of a subscription on NSQ.
  *
  * @module
  */
@@ -12,180 +12,207 @@ import { plainBytes } from "../../../runtime/util/bytes.ts";
 import type { Access, Connection, NsqMessage } from "./connection.ts";
 import { Readers, type ReadersOptions } from "./readers.ts";
 
-/** Longest wait for a message before `take` looks at the connections, in ms. */
-const LOOK = 1_000;
-/** After so long without a message, a channel counts as empty, in ms. nsqd does not tell its clients. */
-const QUIET = 200;
-/** Most events that become dead letters when a subscription without a queue ends. */
-const MAX_LEFT = 1_000;
+/** The longest time that `take` waits for a message before the connections are checked again, in ms. */
+const TAKE_TIMEOUT = 1_000;
+/**
+ * A channel counts as empty after this long without a message, in ms. nsqd does not report to its clients that a
+ * channel is empty.
+ */
+const QUIET_PERIOD = 200;
+/** The maximum number of remaining events that become dead letters when a subscription without a queue ends. */
+const MAX_DEAD_LETTERS_ON_CLOSE = 1_000;
 
 /** Options of {@link NsqMember}. */
 export interface MemberOptions extends Omit<ReadersOptions, "receive" | "aside"> {
   /** muon's names of the topic and the queue. */
   readonly about: Pick<DeadLetter, "topic" | "queue">;
-  /** Which bodies are read as Go Micro's envelope. */
+  /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
   /** Stores a dead letter. */
-  readonly bury: (letter: Omit<DeadLetter, "time">) => Promise<void>;
+  readonly bury: (deadLetter: Omit<DeadLetter, "time">) => Promise<void>;
 }
 
-/** A reserved message. */
-interface Held extends Reserved {
+/** A reserved message whose reservation can be extended. */
+interface HeldMessage extends Reserved {
   /** Extends the reservation. */
   readonly touch: () => void;
 }
 
-/** The latest delivery of a message. */
-interface Reservation {
+/** The latest delivery of a message, and the connection that delivered it. */
+interface LatestDelivery {
   raw: NsqMessage;
   from: Connection;
 }
 
-/** Receives the messages of a channel from all nsqd. */
-export class NsqMember implements Member<Held> {
+/** A consumer that receives the messages of a channel from all nsqd servers. */
+export class NsqMember implements Member<HeldMessage> {
   readonly lease: number;
   readonly retiresFromQueue = true;
-  readonly #access: Access;
+  readonly #connectOptions: Access;
   readonly #options: MemberOptions;
   readonly #readers: Readers;
   readonly #changes: Changes;
-  readonly #arrived: Held[] = [];
-  /** The messages whose dead letter was refused, by their position. */
-  readonly #refused = new Map<string, Reservation>();
+  readonly #readyMessages: HeldMessage[] = [];
+  /** The latest delivery of each message whose dead letter was refused, by the message's position. */
+  readonly #refusedDeliveries = new Map<string, LatestDelivery>();
   #signal: AbortSignal | undefined;
-  /** When it began to end, in ms since the epoch. Later messages are not for it, unless it has a queue. */
-  #retired: number | undefined;
-  /** Whether `take` has found the channel empty since. */
-  #empty = false;
-  #dropped = 0;
+  /**
+   * When the consumer began to drain, in ms since the epoch. Messages published after that time are discarded. For a
+   * consumer with a queue it is `Infinity`, so that nothing is discarded.
+   */
+  #drainStartedAt: number | undefined;
+  /** Whether `take` has found the channel empty since the consumer began to drain. */
+  #isChannelEmpty = false;
+  #droppedCount = 0;
 
-  constructor(access: Access, options: MemberOptions) {
+  constructor(connectOptions: Access, options: MemberOptions) {
     this.lease = options.lease;
-    this.#access = access;
+    this.#connectOptions = connectOptions;
     this.#options = options;
-    this.#changes = new Changes(access.clock, LOOK);
-    this.#readers = new Readers(access, {
+    this.#changes = new Changes(connectOptions.clock, TAKE_TIMEOUT);
+    this.#readers = new Readers(connectOptions, {
       ...options,
       receive: (message, from) => this.#receive(message, from),
-      aside: (connection) => [...this.#refused.values()].filter(({ from }) => from === connection).length,
+      aside: (connection) =>
+        [...this.#refusedDeliveries.values()].filter(({ from }) => from === connection).length,
     });
   }
 
-  /** Connects, which creates the channel. */
+  /** Connects to the nsqd servers, which creates the channel. */
   start(): Promise<void> {
     return this.#readers.start();
   }
 
-  async take(count: number, signal: AbortSignal): Promise<readonly Held[]> {
+  async take(count: number, signal: AbortSignal): Promise<readonly HeldMessage[]> {
     if (this.#signal !== signal) signal.addEventListener("abort", () => this.#stop(), { once: true });
     this.#signal = signal;
-    if (this.#arrived.length === 0) {
-      const retired = this.#retired !== undefined;
-      this.#mustReceive();
-      await this.#changes.after(this.#changes.count, { signal, within: retired ? QUIET : LOOK });
-      this.#empty = retired && this.#arrived.length === 0 && !signal.aborted;
+    if (this.#readyMessages.length === 0) {
+      const isDraining = this.#drainStartedAt !== undefined;
+      this.#throwIfNotReceiving();
+      await this.#changes.after(this.#changes.count, {
+        signal,
+        within: isDraining ? QUIET_PERIOD : TAKE_TIMEOUT,
+      });
+      this.#isChannelEmpty = isDraining && this.#readyMessages.length === 0 && !signal.aborted;
     }
-    return signal.aborted ? [] : this.#arrived.splice(0, count);
+    return signal.aborted ? [] : this.#readyMessages.splice(0, count);
   }
 
-  renew(held: readonly Held[]): void {
-    for (const { touch } of [...held, ...this.#arrived]) touch();
-    this.#mustReceive();
+  renew(held: readonly HeldMessage[]): void {
+    for (const { touch } of [...held, ...this.#readyMessages]) touch();
+    this.#throwIfNotReceiving();
   }
 
   retire(): Promise<void> {
-    const isShared = this.#options.about.queue !== undefined;
-    if (isShared) this.#readers.allow(0);
-    this.#retired = isShared ? Infinity : this.#access.clock.wall();
+    const hasQueue = this.#options.about.queue !== undefined;
+    if (hasQueue) this.#readers.allow(0);
+    this.#drainStartedAt = hasQueue ? Infinity : this.#connectOptions.clock.wall();
     this.#changes.wake();
     return Promise.resolve();
   }
 
   async leave(): Promise<number> {
     try {
-      if (this.#options.about.queue === undefined && !this.#empty) await this.#buryRest();
+      if (this.#options.about.queue === undefined && !this.#isChannelEmpty) await this.#deadLetterRemaining();
     } finally {
       await this.#readers.close();
     }
-    return this.#dropped;
+    return this.#droppedCount;
   }
 
-  /** An ephemeral channel is deleted with its messages. */
-  async #buryRest(): Promise<void> {
-    this.#retired ??= this.#access.clock.wall();
-    this.#readers.allow(MAX_LEFT);
-    for (let before = -1; before < this.#arrived.length && this.#arrived.length < MAX_LEFT;) {
-      before = this.#arrived.length;
-      await this.#changes.after(this.#changes.count, { within: QUIET });
+  /**
+   * Turns the remaining messages of an ephemeral channel into dead letters, because nsqd deletes such a channel with
+   * its messages.
+   */
+  async #deadLetterRemaining(): Promise<void> {
+    this.#drainStartedAt ??= this.#connectOptions.clock.wall();
+    this.#readers.allow(MAX_DEAD_LETTERS_ON_CLOSE);
+    for (
+      let previousCount = -1;
+      previousCount < this.#readyMessages.length && this.#readyMessages.length < MAX_DEAD_LETTERS_ON_CLOSE;
+    ) {
+      previousCount = this.#readyMessages.length;
+      await this.#changes.after(this.#changes.count, { within: QUIET_PERIOD });
     }
-    await Promise.all(this.#arrived.splice(0).map((held) => held.release({ begun: false })));
+    await Promise.all(this.#readyMessages.splice(0).map((held) => held.release({ begun: false })));
   }
 
   #stop(): void {
     this.#readers.allow(0);
     if (this.#options.about.queue === undefined) return;
-    for (const held of this.#arrived.splice(0)) void held.release({ begun: false });
+    for (const held of this.#readyMessages.splice(0)) void held.release({ begun: false });
   }
 
-  #mustReceive(): void {
+  #throwIfNotReceiving(): void {
     const { problem } = this.#readers;
     if (problem !== undefined) throw problem;
   }
 
   #receive(raw: NsqMessage, from: Connection): void {
-    const refused = this.#refused.size === 0 ? undefined : this.#refused.get(positionOf(raw));
+    const refused = this.#refusedDeliveries.size === 0
+      ? undefined
+      : this.#refusedDeliveries.get(positionOf(raw));
     if (refused !== undefined) {
-      // Its reservation has reached --max-msg-timeout. Handling the message again would make a second letter.
+      // The message was redelivered because its reservation has reached --max-msg-timeout. Only update its delivery,
+      // because handling it again would create a second dead letter.
       Object.assign(refused, { raw, from });
       return this.#readers.allow();
     }
-    if (this.#retired !== undefined && Number(raw.timestamp / 1_000_000n) > this.#retired) {
+    if (this.#drainStartedAt !== undefined && Number(raw.timestamp / 1_000_000n) > this.#drainStartedAt) {
       return raw.finish();
     }
     if (this.#signal?.aborted && this.#options.about.queue !== undefined) return raw.requeue(0, false);
-    this.#arrived.push(this.#hold(raw, from));
+    this.#readyMessages.push(this.#createReservation(raw, from));
     this.#changes.wake();
   }
 
-  /** Only the connection that has delivered a message can end it. After that is lost, nsqd delivers it again. */
-  #hold(raw: NsqMessage, from: Connection): Held {
-    const { about, bury, envelope } = this.#options;
+  /**
+   * Creates the reservation of a delivered message. Only the connection that has delivered a message can acknowledge
+   * it. If that connection is lost, nsqd redelivers the message.
+   */
+  #createReservation(raw: NsqMessage, from: Connection): HeldMessage {
+    const { about: topicAndQueue, bury: storeDeadLetter, envelope } = this.#options;
     const { attempts } = raw;
     const position = positionOf(raw);
-    const message = readNative(about.topic, {
+    const message = readNative(topicAndQueue.topic, {
       header: {},
       body: plainBytes(raw.body),
       id: position,
       envelope,
     });
-    const latest: Reservation = { raw, from };
-    const end = (respond: (raw: NsqMessage) => void): void => {
-      if (this.#refused.delete(position)) this.#readers.allow();
+    const latest: LatestDelivery = { raw, from };
+    const settle = (respond: (raw: NsqMessage) => void): void => {
+      if (this.#refusedDeliveries.delete(position)) this.#readers.allow();
       if (latest.from.ended === undefined) respond(latest.raw);
     };
-    const done = (): void => end((raw) => raw.finish());
-    const retry = (delay: number): void => end((raw) => raw.requeue(Math.ceil(delay), false));
+    const done = (): void => settle((raw) => raw.finish());
+    const retry = (delay: number): void => settle((raw) => raw.requeue(Math.ceil(delay), false));
     const setAside = (error: unknown): never => {
-      if (!this.#refused.has(position)) {
-        this.#refused.set(position, latest);
+      if (!this.#refusedDeliveries.has(position)) {
+        this.#refusedDeliveries.set(position, latest);
         this.#readers.allow();
       }
       throw error;
     };
     return {
-      topic: about.topic,
+      topic: topicAndQueue.topic,
       message,
       attempt: attempts,
       position,
       touch: () => void (latest.from.ended ?? latest.raw.touch()),
       done,
       retry,
-      giveUp: (reason, made = attempts) =>
-        bury({ ...about, message, attempts: made, reason }).then(done, setAside),
+      giveUp: (reason, attemptsMade = attempts) =>
+        storeDeadLetter({ ...topicAndQueue, message, attempts: attemptsMade, reason }).then(done, setAside),
       release: async ({ begun }) => {
-        if (about.queue !== undefined || !this.#signal?.aborted) return retry(0);
-        const letter = { ...about, message, attempts: attempts - 1, reason: "its subscription was closed" };
-        if (begun || !await bury(letter).then(() => true, () => false)) this.#dropped++;
+        if (topicAndQueue.queue !== undefined || !this.#signal?.aborted) return retry(0);
+        const deadLetter = {
+          ...topicAndQueue,
+          message,
+          attempts: attempts - 1,
+          reason: "its subscription was closed",
+        };
+        if (begun || !await storeDeadLetter(deadLetter).then(() => true, () => false)) this.#droppedCount++;
         done();
       },
     };

@@ -1,5 +1,5 @@
 /**
- * The `nsq` broker: events over the topics of NSQ, in Go Micro's format. A queue is a channel.
+ * The `nsq` broker: it sends events through the topics of NSQ, in Go Micro's format. A queue is an NSQ channel.
  *
  * @module
  */
@@ -40,14 +40,14 @@ import { NsqMember } from "./member.ts";
 import { Writer } from "./writer.ts";
 
 /** How long to wait for a server that is starting, in ms. */
-const START = 15_000;
+const STARTUP_TIMEOUT = 15_000;
 /** nsqd's default `--max-msg-size`, in bytes. */
-const MAX_SIZE = 1_048_576;
+const DEFAULT_MAX_MESSAGE_BYTES = 1_048_576;
 
-/** The part of an address before its options, if it names nsqlookupd and no nsqd. */
-const WITHOUT_NSQD = /^(nsq:\/\/)?([^/?#]*@)?(?=\/?\?(.*&)?lookupd=)/i;
+/** Matches the part of an address before its options, if the address names nsqlookupd but no nsqd. */
+const LOOKUPD_ONLY_PATTERN = /^(nsq:\/\/)?([^/?#]*@)?(?=\/?\?(.*&)?lookupd=)/i;
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "NSQ",
   usage: "host:port of nsqd, or nsq://:secret@host:port,host:port?lookupd=host:port",
   port: 4150,
@@ -61,7 +61,7 @@ const FORM: AddressForm = {
   },
 };
 
-const LOOKUPD: AddressForm = {
+const LOOKUPD_ADDRESS_FORMAT: AddressForm = {
   engine: "nsqlookupd",
   usage: "host:port, or https://host:port",
   port: 4161,
@@ -72,17 +72,17 @@ const LOOKUPD: AddressForm = {
 /** Options of {@link createNsqBroker}. */
 export interface NsqBrokerOptions {
   /**
-   * The nsqd to publish to: `host:port`, or `nsq://:secret@host:port,host:port`. Options after `?`: `lookupd`, `tls`,
-   * `format`, `envelope`, `max_msg_size`. With `lookupd`, the nsqd can be left out.
+   * The nsqd servers to publish to: `host:port`, or `nsq://:secret@host:port,host:port`. Options after `?`: `lookupd`,
+   * `tls`, `format`, `envelope`, `max_msg_size`. With `lookupd`, the nsqd servers can be omitted.
    *
    * @default {"127.0.0.1:4150"}
    */
   readonly address?: string | undefined;
-  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
   /** Certificates for `?tls=true`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, random numbers, ids, the end of the turn, and `fetch`. */
+  /** Provides the clock, random numbers, ids, `fetch`, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random" | "entropy"> & {
     readonly platform: Pick<Platform, "endOfTurn" | "fetchWith">;
   };
@@ -90,15 +90,19 @@ export interface NsqBrokerOptions {
   readonly log?: Logger;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
-  /** How long the events of a process that does not respond stay reserved for it, in ms, from 1,000. @default {5000} */
+  /**
+   * How long events stay reserved for a process that has stopped responding, in ms. The minimum is 1,000.
+   * @default {5000}
+   */
   readonly lease?: number | undefined;
 }
 
 /**
- * Creates a broker over NSQ. `publish` resolves when an nsqd has the event, which may be in its memory only. It does not
- * say who receives it: `accepted` is always 1. Dead letters go to the topic `muon.dead`.
+ * Creates a broker over NSQ. `publish` resolves when an nsqd has the event, possibly only in memory. NSQ does not
+ * report who receives an event, so `accepted` is always 1. Dead letters go to the topic `muon.dead`.
  *
- * @throws {StartError} If the package is not installed, nsqd refuses, or none responds within 15 seconds.
+ * @throws {StartError} If the package is not installed, nsqd refuses the connection, or no nsqd responds within 15
+ *   seconds.
  *
  * @example
  * ```ts
@@ -114,15 +118,15 @@ export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker
   const { system: { clock, platform } } = options;
   const address = parseNsqAddress(options.address ?? "127.0.0.1");
   const lookupd = address.options.get("lookupd");
-  const servers = lookupd === undefined ? [] : parseAddress(lookupd, LOOKUPD).servers;
+  const servers = lookupd === undefined ? [] : parseAddress(lookupd, LOOKUPD_ADDRESS_FORMAT).servers;
   const lookup = { servers, fetch: fetchOf(platform, options.tls), clock };
   const destinations: Access["destinations"] = async () =>
     address.servers.length > 0 ? address.servers : await allNsqd(lookup);
   const tls = address.options.get("tls") === "true" ? options.tls ?? {} : undefined;
-  const access: Access = { library: await loadNsq(), address, destinations, tls, clock };
-  const writer = createWriter(access);
-  const driver = nsqDriver(access, { ...options, writer, lookup });
-  await writer.connection(clock.now() + START).catch((cause) => {
+  const connectOptions: Access = { library: await loadNsq(), address, destinations, tls, clock };
+  const writer = createWriter(connectOptions);
+  const driver = createNsqDriver(connectOptions, { ...options, writer, lookup });
+  await writer.connection(clock.now() + STARTUP_TIMEOUT).catch((cause) => {
     const advice = failureOf(cause) === "unreachable"
       ? "Start nsqd, or say where it is, as in --broker_address"
       : "Check the secret, ?tls= and the certificates";
@@ -131,30 +135,37 @@ export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker
   return createBroker(driver, options);
 }
 
-function parseNsqAddress(written: string): Address {
-  if (!WITHOUT_NSQD.test(written)) return parseAddress(written, FORM);
-  // The shared parser demands a host.
-  const address = parseAddress(written.replace(WITHOUT_NSQD, "$&nsqd"), FORM);
-  return { ...address, servers: [], text: parseAddress(address.options.get("lookupd")!, LOOKUPD).text };
+function parseNsqAddress(addressText: string): Address {
+  if (!LOOKUPD_ONLY_PATTERN.test(addressText)) return parseAddress(addressText, ADDRESS_FORMAT);
+  // Insert a placeholder host, because the shared address parser requires one.
+  const address = parseAddress(addressText.replace(LOOKUPD_ONLY_PATTERN, "$&nsqd"), ADDRESS_FORMAT);
+  return {
+    ...address,
+    servers: [],
+    text: parseAddress(address.options.get("lookupd")!, LOOKUPD_ADDRESS_FORMAT).text,
+  };
 }
 
-function createWriter(access: Access): Writer {
-  return new Writer(access, Number(access.address.options.get("max_msg_size") ?? MAX_SIZE));
+function createWriter(connectOptions: Access): Writer {
+  return new Writer(
+    connectOptions,
+    Number(connectOptions.address.options.get("max_msg_size") ?? DEFAULT_MAX_MESSAGE_BYTES),
+  );
 }
 
-function nsqDriver(
-  access: Access,
+function createNsqDriver(
+  connectOptions: Access,
   options: NsqBrokerOptions & { readonly writer: Writer; readonly lookup: LookupOptions },
 ): QueueDriver {
-  const { address } = access;
+  const { address } = connectOptions;
   const { writer, lookup, namespace, system: { entropy }, log = SILENT } = options;
   const lease = checkLease(options.lease);
   if (lease < 1_000) {
     throw new RangeError(`On NSQ, lease (--broker_lease) must be at least 1 s: current value is ${lease} ms`);
   }
   const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
-  const encode = address.options.get("format") === "raw" ? rawBody : envelope;
-  const letters = new NsqLetters(access, { writer: createWriter(access), prefix });
+  const encode = address.options.get("format") === "raw" ? encodeAsRawBody : encodeAsEnvelope;
+  const deadLetters = new NsqLetters(connectOptions, { writer: createWriter(connectOptions), prefix });
   return {
     name: "nsq",
     can: BROKER_ABILITIES.nsq!,
@@ -169,34 +180,38 @@ function nsqDriver(
 
     async join(topic, { queue, concurrency }) {
       if (queue !== undefined) checkName("queue", queue);
-      const member = new NsqMember(access, {
+      const consumer = new NsqMember(connectOptions, {
         topic: prefix + topic,
         channel: queue ?? `${uuid(entropy)}#ephemeral`,
         about: { topic, queue },
         envelope: envelopeRuleOf(address.options),
-        // A new topic is on no nsqd yet, and its channel must exist before the first event.
+        // Always subscribe at the nsqd that this process publishes to. A new topic is on no nsqd yet, and its channel
+        // must exist before the first event.
         lookUp: async (topic) => [writer.server!, ...await lookUp(topic, lookup)],
         concurrency,
         lease,
-        bury: (letter) => letters.bury(letter),
+        bury: (deadLetter) => deadLetters.bury(deadLetter),
         log,
       });
-      await member.start();
-      return member;
+      await consumer.start();
+      return consumer;
     },
 
     async [Symbol.asyncDispose]() {
-      await Promise.all([writer[Symbol.asyncDispose](), letters[Symbol.asyncDispose]()]);
+      await Promise.all([writer[Symbol.asyncDispose](), deadLetters[Symbol.asyncDispose]()]);
     },
   };
 }
 
-function envelope(topic: string, message: Message): Uint8Array {
+function encodeAsEnvelope(topic: string, message: Message): Uint8Array {
   return writeNative(topic, message, { format: "micro" }).body;
 }
 
-/** A body without headers is read as JSON, so it must be all that the event is. */
-function rawBody(topic: string, { header, body }: Message): Uint8Array {
+/**
+ * Returns the event's body alone, for `?format=raw`. A body without headers is read as JSON, so the event must be plain
+ * JSON that needs no headers.
+ */
+function encodeAsRawBody(topic: string, { header, body }: Message): Uint8Array {
   if (
     /^application\/json\b/.test(header["Content-Type"] ?? "application/json") && !("Muon-Event" in header)
   ) return body;
@@ -205,10 +220,10 @@ function rawBody(topic: string, { header, body }: Message): Uint8Array {
   );
 }
 
-function checkName(what: string, name: string): void {
+function checkName(kind: string, name: string): void {
   if (/^[\w.-]{1,64}$/.test(name)) return;
   throw new TypeError(
-    `On NSQ, a ${what} must be 1 to 64 letters, digits, ".", "_" or "-": current value is ${
+    `On NSQ, a ${kind} must be 1 to 64 letters, digits, ".", "_" or "-": current value is ${
       JSON.stringify(name)
     }`,
   );

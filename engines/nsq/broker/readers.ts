@@ -9,130 +9,139 @@ import type { Timer } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { type Access, Connection, nsqError, type Subscribe } from "./connection.ts";
 
-/** Interval at which lost connections are opened again, in ms. */
-const REPAIR = 500;
-/** Interval at which nsqlookupd is asked, in ms. */
-const LOOKUP = 5_000;
+/** How often lost connections are reopened, in ms. */
+const RECONNECT_INTERVAL = 500;
+/** How often nsqlookupd is queried for the topic's servers, in ms. */
+const LOOKUP_INTERVAL = 5_000;
 
 /** Options of {@link Readers}. */
 export interface ReadersOptions extends Subscribe {
-  /** Most messages that may be unfinished at a time. Each nsqd gets its share, and at least one. */
+  /**
+   * The maximum number of unfinished messages at a time. It is divided among the nsqd servers, and each server may
+   * deliver at least one message.
+   */
   readonly concurrency: number;
-  /** Returns the nsqd of a topic besides those of the address. */
+  /** Returns the nsqd servers that have a topic, in addition to the servers in the address. */
   readonly lookUp: (topic: string) => Promise<readonly Server[]>;
-  /** Returns how many unfinished messages of a connection do not count for `concurrency`. */
+  /** Returns how many unfinished messages of a connection do not count toward `concurrency`. */
   readonly aside: (connection: Connection) => number;
-  /** Logs servers that are lost. */
+  /** Logs when the connection to a server is lost. */
   readonly log: Logger;
 }
 
-/** An nsqd. */
-interface Source {
+/** One nsqd server, with the state of the connection to it. */
+interface NsqdState {
   readonly server: Server;
   connection?: Connection;
   opening?: Promise<void> | undefined;
   problem?: Error | undefined;
 }
 
-/** Keeps connections to all nsqd of a topic. */
+/** Maintains a subscription's connections to all nsqd servers that have its topic. */
 export class Readers {
-  readonly #access: Access;
+  readonly #connectOptions: Access;
   readonly #options: ReadersOptions;
-  /** By `host:port`. */
-  readonly #sources = new Map<string, Source>();
+  /** The nsqd servers of the topic, by `host:port`. */
+  readonly #nsqdStates = new Map<string, NsqdState>();
   #concurrency: number;
   #timer: Timer | undefined;
-  #lookedUp = 0;
-  #lookupFails = false;
-  #closed = false;
+  #lastLookupAt = 0;
+  #isLookupFailing = false;
+  #isClosed = false;
 
-  constructor(access: Access, options: ReadersOptions) {
-    this.#access = access;
+  constructor(connectOptions: Access, options: ReadersOptions) {
+    this.#connectOptions = connectOptions;
     this.#options = options;
     this.#concurrency = options.concurrency;
   }
 
-  /** Why no nsqd delivers, if none does. */
+  /** The error that explains why no nsqd is connected, or `undefined` if at least one is connected. */
   get problem(): Error | undefined {
-    if (this.#open().length > 0) return undefined;
-    const [{ server, problem, connection }] = [...this.#sources.values()] as [Source];
+    if (this.#openConnections().length > 0) return undefined;
+    const [{ server, problem, connection }] = [...this.#nsqdStates.values()] as [NsqdState];
     return problem ?? nsqError(`deliver "${this.#options.topic}"`, connection?.ended, server);
   }
 
-  /** Connects. Fails if nsqlookupd does not respond, or no nsqd does. */
+  /** Opens the connections. Rejects if nsqlookupd does not respond, or if no nsqd does. */
   async start(): Promise<void> {
     await this.#lookUp();
-    await Promise.all(this.#repair());
+    await Promise.all(this.#reopenLostConnections());
     const { problem } = this;
     if (problem !== undefined) throw problem;
-    this.#maintain();
+    this.#scheduleMaintenance();
   }
 
   /** Changes how many messages may be unfinished at a time. */
   allow(concurrency: number = this.#concurrency): void {
-    const open = this.#open();
+    const connections = this.#openConnections();
     this.#concurrency = concurrency;
-    const share = Math.ceil(concurrency / open.length);
-    for (const connection of open) {
-      connection.ready(share === 0 ? 0 : share + this.#options.aside(connection));
+    const perConnection = Math.ceil(concurrency / connections.length);
+    for (const connection of connections) {
+      connection.ready(perConnection === 0 ? 0 : perConnection + this.#options.aside(connection));
     }
   }
 
   /** Closes all connections. */
   async close(): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#timer?.cancel();
-    await Promise.all(this.#open().map((connection) => connection.close()));
+    await Promise.all(this.#openConnections().map((connection) => connection.close()));
   }
 
-  #open(): Connection[] {
-    return [...this.#sources.values()].flatMap(({ connection }) => isOpen(connection) ? [connection!] : []);
+  #openConnections(): Connection[] {
+    return [...this.#nsqdStates.values()].flatMap(({ connection }) =>
+      isOpen(connection) ? [connection!] : []
+    );
   }
 
-  #maintain(): void {
-    const { clock } = this.#access;
+  #scheduleMaintenance(): void {
+    const { clock } = this.#connectOptions;
     const { topic, log } = this.#options;
-    this.#timer = clock.after(REPAIR, () => {
-      this.#maintain();
-      this.#repair();
-      if (clock.now() - this.#lookedUp < LOOKUP) return;
-      this.#lookUp().then(() => this.#lookupFails = false, (error) => {
-        if (!this.#lookupFails) log.warn("new nsqd are not found for now", { topic, error });
-        this.#lookupFails = true;
+    this.#timer = clock.after(RECONNECT_INTERVAL, () => {
+      this.#scheduleMaintenance();
+      this.#reopenLostConnections();
+      if (clock.now() - this.#lastLookupAt < LOOKUP_INTERVAL) return;
+      this.#lookUp().then(() => this.#isLookupFailing = false, (error) => {
+        if (!this.#isLookupFailing) log.warn("new nsqd are not found for now", { topic, error });
+        this.#isLookupFailing = true;
       });
     });
   }
 
   async #lookUp(): Promise<void> {
-    const { address: { servers }, clock } = this.#access;
-    this.#lookedUp = clock.now();
-    const all = [...servers, ...await this.#options.lookUp(this.#options.topic)];
-    const named = new Map(all.map((server) => [hostAndPort(server), server]));
-    for (const [name, server] of named) if (!this.#sources.has(name)) this.#sources.set(name, { server });
-    for (const [name, { connection, opening }] of this.#sources) {
-      if (!named.has(name) && !isOpen(connection) && opening === undefined) this.#sources.delete(name);
+    const { address: { servers }, clock } = this.#connectOptions;
+    this.#lastLookupAt = clock.now();
+    const allServers = [...servers, ...await this.#options.lookUp(this.#options.topic)];
+    const serversByAddress = new Map(allServers.map((server) => [hostAndPort(server), server]));
+    for (const [name, server] of serversByAddress) {
+      if (!this.#nsqdStates.has(name)) this.#nsqdStates.set(name, { server });
+    }
+    for (const [name, { connection, opening }] of this.#nsqdStates) {
+      if (!serversByAddress.has(name) && !isOpen(connection) && opening === undefined) {
+        this.#nsqdStates.delete(name);
+      }
     }
   }
 
-  #repair(): Promise<void>[] {
-    return [...this.#sources.values()].filter(({ connection }) => !isOpen(connection))
-      .map((source) => source.opening ??= this.#connect(source).finally(() => source.opening = undefined));
+  #reopenLostConnections(): Promise<void>[] {
+    return [...this.#nsqdStates.values()].filter(({ connection }) => !isOpen(connection))
+      .map((nsqd) => nsqd.opening ??= this.#connect(nsqd).finally(() => nsqd.opening = undefined));
   }
 
-  async #connect(source: Source): Promise<void> {
+  async #connect(nsqd: NsqdState): Promise<void> {
     const { topic, channel, log } = this.#options;
-    if (source.connection !== undefined && source.problem === undefined && channel.endsWith("#ephemeral")) {
+    if (nsqd.connection !== undefined && nsqd.problem === undefined && channel.endsWith("#ephemeral")) {
       log.warn("the connection to nsqd was lost, and with it the events of a subscription without a queue", {
         topic,
       });
     }
     try {
-      source.connection = await Connection.open(source.server, this.#access, this.#options);
-      source.problem = undefined;
-      if (this.#closed) return await source.connection.close();
+      nsqd.connection = await Connection.open(nsqd.server, this.#connectOptions, this.#options);
+      nsqd.problem = undefined;
+      if (this.#isClosed) return await nsqd.connection.close();
     } catch (error) {
-      if (source.problem !== undefined) return;
-      source.problem = error as Error;
+      if (nsqd.problem !== undefined) return;
+      nsqd.problem = error as Error;
       log.warn("the events of an nsqd are not received for now", { topic, channel, error });
     }
     this.allow();

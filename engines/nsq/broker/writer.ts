@@ -11,80 +11,91 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { type Access, Connection, failureIn, nsqError } from "./connection.ts";
 
-/** How long a message waits for a server, in ms. */
-const DEADLINE = 10_000;
-/** How long a server may take to confirm it, in ms. */
-const CONFIRM = 5_000;
-/** Pause before the servers are tried again, in ms. */
-const PAUSE = 250;
+/** How long publishing a message waits for a reachable server, in ms. */
+const PUBLISH_TIMEOUT = 10_000;
+/** How long a server may take to confirm a message, in ms. */
+const CONFIRM_TIMEOUT = 5_000;
+/** The delay before the servers are tried again, in ms. */
+const RETRY_DELAY = 250;
 
-/** Sends a message again if its connection ends first, so it may arrive twice. */
+/**
+ * Publishes messages to an nsqd. If the connection ends before a message is confirmed, the message is sent again, so it
+ * may arrive twice.
+ */
 export class Writer implements AsyncDisposable {
-  readonly #access: Access;
+  readonly #connectOptions: Access;
   readonly #maxSize: number;
   #connection: Connection | undefined;
   #opening: Promise<Connection> | undefined;
-  /** Index of the server that is used. */
-  #at = 0;
+  /** The index of the server that is in use, or is tried next. */
+  #serverIndex = 0;
   #server: Server | undefined;
-  #closed = false;
+  #isClosed = false;
 
-  /** @param maxSize nsqd's `--max-msg-size`. It ends the connection at a larger message, perhaps without a word. */
-  constructor(access: Access, maxSize: number) {
-    this.#access = access;
+  /**
+   * @param maxSize nsqd's `--max-msg-size`. nsqd closes the connection if a message is larger, possibly without an
+   *   error message.
+   */
+  constructor(connectOptions: Access, maxSize: number) {
+    this.#connectOptions = connectOptions;
     this.#maxSize = maxSize;
   }
 
-  /** The nsqd that was connected last. */
+  /** The nsqd to which the writer has connected most recently. */
   get server(): Server | undefined {
     return this.#server;
   }
 
-  /** Returns the connection. If there is none, it tries the servers until a time of the clock. */
+  /** Returns the open connection. If there is none, it keeps trying the servers until `deadline` on the monotonic clock. */
   async connection(deadline: number): Promise<Connection> {
-    const { clock } = this.#access;
-    for (;; await sleep(clock, PAUSE)) {
+    const { clock } = this.#connectOptions;
+    for (;; await sleep(clock, RETRY_DELAY)) {
       if (this.#connection !== undefined && this.#connection.ended === undefined) return this.#connection;
       try {
         return await (this.#opening ??= this.#open().finally(() => this.#opening = undefined));
       } catch (error) {
-        if (failureOf(error) !== "unreachable" || clock.now() > deadline || this.#closed) throw error;
+        if (failureOf(error) !== "unreachable" || clock.now() > deadline || this.#isClosed) throw error;
       }
     }
   }
 
   /**
-   * Resolves when an nsqd has the message. Once the signal is aborted, the message is not sent, or sent again.
+   * Publishes a message, and resolves when an nsqd has confirmed it. Once the signal is aborted, the message is neither
+   * sent nor resent.
    *
-   * @throws {RefusedMessage} If it is empty or too large.
+   * @throws {RefusedMessage} If the message is empty or too large.
    */
   async publish(topic: string, body: Uint8Array, signal?: AbortSignal): Promise<void> {
-    const { clock, address: { text } } = this.#access;
-    const refusal = (why: string) =>
-      new RefusedMessage(`the message for "${topic}" has ${body.length} bytes: ${why}`);
+    const { clock, address: { text } } = this.#connectOptions;
+    const refusalError = (reason: string) =>
+      new RefusedMessage(`the message for "${topic}" has ${body.length} bytes: ${reason}`);
     if (body.length === 0 || body.length > this.#maxSize) {
-      throw refusal(
+      throw refusalError(
         `NSQ takes 1 to ${this.#maxSize}. If nsqd has a larger --max-msg-size, add ?max_msg_size=`,
       );
     }
-    const deadline = clock.now() + DEADLINE;
+    const deadline = clock.now() + PUBLISH_TIMEOUT;
     for (let connection = await this.connection(deadline);;) {
       signal?.throwIfAborted();
-      const used = connection;
-      const timer = clock.after(CONFIRM, () => used.abort(new Error("it does not respond")));
+      const usedConnection = connection;
+      const timer = clock.after(
+        CONFIRM_TIMEOUT,
+        () => usedConnection.abort(new Error("it does not respond")),
+      );
       try {
-        return await used.publish(topic, body);
+        return await usedConnection.publish(topic, body);
       } catch (cause) {
-        // An error ends the connection, but only the message that has caused it gets that error.
-        if (/^E_BAD_MESSAGE/.test(messageOf(cause))) throw refusal(messageOf(cause));
+        // An error closes the connection for all pending messages, but only the message that has caused the error gets
+        // it. The other messages are sent again.
+        if (/^E_BAD_MESSAGE/.test(messageOf(cause))) throw refusalError(messageOf(cause));
         if (failureIn(cause) !== "unreachable") {
           throw nsqError(`publish to "${topic}"`, cause, this.#server!);
         }
-        const next = clock.now() < deadline &&
+        const nextConnection = clock.now() < deadline &&
           await this.connection(deadline).catch((): undefined => undefined);
-        if (next) connection = next;
+        if (nextConnection) connection = nextConnection;
         else {
-          const reason = `cannot publish to "${topic}": ${messageOf(used.ended ?? cause)}`;
+          const reason = `cannot publish to "${topic}": ${messageOf(usedConnection.ended ?? cause)}`;
           throw new EngineError("unknown", reason, { engine: "NSQ", servers: text, cause });
         }
       } finally {
@@ -94,22 +105,22 @@ export class Writer implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     await this.#opening?.catch(() => {});
     await this.#connection?.close();
   }
 
   async #open(): Promise<Connection> {
-    const servers = await this.#access.destinations();
+    const servers = await this.#connectOptions.destinations();
     for (let tries = 1;; tries++) {
-      const server = servers[this.#at % servers.length]!;
+      const server = servers[this.#serverIndex % servers.length]!;
       try {
-        if (this.#closed) throw nsqError("publish", "the broker is closed", server);
-        this.#connection = await Connection.open(server, this.#access);
+        if (this.#isClosed) throw nsqError("publish", "the broker is closed", server);
+        this.#connection = await Connection.open(server, this.#connectOptions);
         this.#server = server;
         return this.#connection;
       } catch (error) {
-        this.#at = (this.#at + 1) % servers.length;
+        this.#serverIndex = (this.#serverIndex + 1) % servers.length;
         if (tries === servers.length) throw error;
       }
     }
