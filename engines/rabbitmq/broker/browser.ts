@@ -11,72 +11,79 @@ import { closeChannel, codeOf, CODES } from "../client/rabbitmq.ts";
 import type { Outgoing } from "./message.ts";
 import { CLASSIC, type Site } from "./topology.ts";
 
-/** How long to wait for another process that reads, in ms. */
-const PATIENCE = 30_000;
-/** Pause before the next attempt to take the lock, in ms. */
-const PAUSE = 20;
-/** How long a queue may get none of its messages back before they count as expired, in ms. */
-const RETURN = 500;
+/** How long to wait for the lock while another process is reading the queues, in ms. */
+const LOCK_TIMEOUT = 30_000;
+/** The delay between attempts to take the lock, and between polls of a queue's message count, in ms. */
+const POLL_INTERVAL = 20;
 /**
- * Messages of a quorum queue that are replaced at a time. A channel holds back its acknowledgements while 32 are
- * pending, and drops them when it closes.
+ * How long a reader waits for requeued messages to reappear in their queue, in ms. If none reappears for this long, the
+ * remaining messages are assumed to have expired.
  */
-const BATCH = 16;
+const REQUEUE_TIMEOUT = 500;
+/**
+ * How many messages of a quorum queue are replaced by copies at a time. The number is small because a channel holds
+ * back its acknowledgements while 32 are pending, and drops them when it closes.
+ */
+const REPLACE_BATCH_SIZE = 16;
 
-/** The messages that must go back, each with its queue. */
-type Taken = Map<AmqpMessage, string>;
+/** The messages that were taken and must be put back, each with the name of its queue. */
+type TakenMessages = Map<AmqpMessage, string>;
 
-/** What is read. */
+/** The queues to browse, and how to copy their messages. */
 export interface Browsed {
   /** The queues, in the order in which they are read. */
   readonly queues: readonly string[];
-  /** Returns a copy that can take the place of a message. */
+  /** Returns a copy that can replace a message in its queue. */
   readonly copy: (message: AmqpMessage) => Outgoing;
 }
 
-/** The messages that are being read. */
+/** A cursor over the messages of the queues that are being browsed. */
 export interface Page {
-  /** Their number when the reading began. */
+  /** The number of messages in the queues when browsing began. */
   readonly count: number;
-  /** Returns the next of these messages. */
+  /** Returns the next message, or `undefined` after the last message. */
   next(): Promise<AmqpMessage | undefined>;
-  /** Deletes a message. */
+  /** Deletes a message, so that it is not put back into its queue. */
   delete(message: AmqpMessage): void;
 }
 
 /**
- * AMQP can only take messages and put them back, and meanwhile others do not see them. So one process reads at a time:
- * the exclusive consumer of an empty queue, which is a lock that ends with its connection.
+ * Reads the messages of queues without removing them. AMQP can only take messages and put them back, and other readers
+ * do not see them in between. So only one process reads at a time. The lock is an exclusive consumer on an empty queue,
+ * and is released when its connection ends.
  */
 export class Browser {
-  readonly #site: Site;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #context: Site;
+  #lastBrowse: Promise<unknown> = Promise.resolve();
 
-  constructor(site: Site) {
-    this.#site = site;
+  constructor(context: Site) {
+    this.#context = context;
   }
 
-  /** Calls `read` with the messages of some queues. Returns `undefined` if none of them exists. */
-  browse<T>(browsed: Browsed, read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
-    const result = this.#last.then(() => this.#browse(browsed, read)).catch((error) => {
-      throw this.#site.rabbit.error(`read the queue "${browsed.queues[0]}"`, error);
+  /** Calls `read` with a cursor over the messages of some queues. Returns `undefined` if none of the queues exists. */
+  browse<T>(options: Browsed, read: (cursor: Page) => Promise<T> | T): Promise<T | undefined> {
+    const result = this.#lastBrowse.then(() => this.#browse(options, read)).catch((error) => {
+      throw this.#context.rabbit.error(`read the queue "${options.queues[0]}"`, error);
     });
-    this.#last = result.catch(() => {});
+    this.#lastBrowse = result.catch(() => {});
     return result;
   }
 
-  async #browse<T>({ queues, copy }: Browsed, read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
-    const found: string[] = [];
+  async #browse<T>(
+    { queues, copy }: Browsed,
+    read: (cursor: Page) => Promise<T> | T,
+  ): Promise<T | undefined> {
+    const existingQueues: string[] = [];
     for (const queue of queues) {
-      if (await this.#site.rabbit.find((channel) => channel.checkQueue(queue))) found.push(queue);
+      if (await this.#context.rabbit.find((channel) => channel.checkQueue(queue))) existingQueues.push(queue);
     }
-    if (found.length === 0) return undefined;
-    const channel = await this.#lock();
-    const taken: Taken = new Map();
-    const messages = takeAll(channel, found, taken);
+    if (existingQueues.length === 0) return undefined;
+    const channel = await this.#acquireLock();
+    const taken: TakenMessages = new Map();
+    const messages = takeAll(channel, existingQueues, taken);
     try {
       return await read({
-        count: await countOf(channel, found),
+        count: await countMessages(channel, existingQueues),
         next: async () => (await messages.next()).value,
         delete(message) {
           taken.delete(message);
@@ -88,33 +95,39 @@ export class Browser {
     }
   }
 
-  async #putBack(channel: Channel, taken: Taken, copy: Browsed["copy"]): Promise<void> {
-    const { clock } = this.#site;
-    // An operator may have created a quorum queue, which drops a message that was put back too often.
-    const isCounted = taken.keys().some(({ properties }) =>
+  async #putBack(channel: Channel, taken: TakenMessages, copy: Browsed["copy"]): Promise<void> {
+    const { clock } = this.#context;
+    // If the queue counts deliveries, replace the messages with copies. An operator may have created a quorum queue,
+    // which drops a message that was requeued too often.
+    const countsDeliveries = taken.keys().some(({ properties }) =>
       properties.headers?.["x-delivery-count"] !== undefined
     );
-    if (isCounted) return await this.#replace(channel, taken, copy);
+    if (countsDeliveries) return await this.#replaceWithCopies(channel, taken, copy);
     if (taken.size === 0) return;
     const queues = [...new Set(taken.values())];
-    let count = await countOf(channel, queues);
+    let count = await countMessages(channel, queues);
     const expected = count + taken.size;
     channel.nackAll(true);
-    // A queue tells its count before it has all messages back, and the next reader would see too few.
-    for (let deadline = clock.now() + RETURN; clock.now() < deadline; await sleep(clock, PAUSE)) {
-      const before = count;
-      count = await countOf(channel, queues);
+    // Wait until the requeued messages are back. A queue reports its count before it has all of them back, so the next
+    // reader would see too few.
+    for (
+      let deadline = clock.now() + REQUEUE_TIMEOUT;
+      clock.now() < deadline;
+      await sleep(clock, POLL_INTERVAL)
+    ) {
+      const previousCount = count;
+      count = await countMessages(channel, queues);
       if (count >= expected) return;
-      if (count > before) deadline = clock.now() + RETURN;
+      if (count > previousCount) deadline = clock.now() + REQUEUE_TIMEOUT;
     }
   }
 
-  async #replace(channel: Channel, taken: Taken, copy: Browsed["copy"]): Promise<void> {
-    const { direct } = this.#site;
-    const left = [...taken];
-    while (left.length > 0) {
+  async #replaceWithCopies(channel: Channel, taken: TakenMessages, copy: Browsed["copy"]): Promise<void> {
+    const { direct } = this.#context;
+    const remaining = [...taken];
+    while (remaining.length > 0) {
       const results = await Promise.allSettled(
-        left.splice(0, BATCH).map(async ([message, queue]) => {
+        remaining.splice(0, REPLACE_BATCH_SIZE).map(async ([message, queue]) => {
           await direct.send(queue, copy(message));
           channel.ack(message);
         }),
@@ -123,43 +136,47 @@ export class Browser {
     }
   }
 
-  async #lock(): Promise<Channel> {
-    const { rabbit, writer, names, clock } = this.#site;
-    const lock = names.own("lock");
-    for (const deadline = clock.now() + PATIENCE;;) {
+  async #acquireLock(): Promise<Channel> {
+    const { rabbit, writer, names, clock } = this.#context;
+    const lockQueue = names.own("lock");
+    for (const deadline = clock.now() + LOCK_TIMEOUT;;) {
       const channel = await rabbit.channel();
       try {
-        await channel.consume(lock, () => {}, { exclusive: true });
+        await channel.consume(lockQueue, () => {}, { exclusive: true });
         return channel;
       } catch (error) {
         if (clock.now() > deadline) throw error;
-        if (codeOf(error) === CODES.missing) await writer.ensure({ queue: lock, options: CLASSIC });
-        else if (/in exclusive use/.test(messageOf(error))) await sleep(clock, PAUSE);
+        if (codeOf(error) === CODES.missing) await writer.ensure({ queue: lockQueue, options: CLASSIC });
+        else if (/in exclusive use/.test(messageOf(error))) await sleep(clock, POLL_INTERVAL);
         else throw error;
       }
     }
   }
 }
 
-/** Takes the messages that each queue has when its turn comes. */
+/**
+ * Takes the messages of the queues, one queue after the other. From each queue it takes only as many messages as the
+ * queue has when its reading begins.
+ */
 async function* takeAll(
   channel: Channel,
   queues: readonly string[],
-  taken: Taken,
+  taken: TakenMessages,
 ): AsyncGenerator<AmqpMessage, undefined> {
   for (const queue of queues) {
-    for (let left = Infinity; left > 0;) {
+    for (let remaining = Infinity; remaining > 0;) {
       const message = await channel.get(queue);
       if (message === false) break;
-      // Unlike a declaration, this count includes what an earlier reader has just put back.
-      left = left === Infinity ? message.fields.messageCount : left - 1;
+      // Use the count from the first message. Unlike the count from a queue declaration, it includes the messages that
+      // an earlier reader has just put back.
+      remaining = remaining === Infinity ? message.fields.messageCount : remaining - 1;
       taken.set(message, queue);
       yield message;
     }
   }
 }
 
-async function countOf(channel: Channel, queues: readonly string[]): Promise<number> {
+async function countMessages(channel: Channel, queues: readonly string[]): Promise<number> {
   let count = 0;
   for (const queue of queues) count += (await channel.checkQueue(queue)).messageCount;
   return count;

@@ -1,5 +1,5 @@
 /**
- * Bodies that another program has compressed.
+ * Decompresses message bodies that another program has compressed.
  *
  * @module
  */
@@ -7,13 +7,16 @@
 import type { Message } from "../../../runtime/broker/broker.ts";
 import { decompress } from "../../../runtime/util/compression.ts";
 
-/** Many clients write a character set into `content_encoding`, and Spring writes both: `gzip:UTF-8`. */
-const COMPRESSED = /^(gzip|deflate)\b/i;
+/**
+ * Matches a compression at the start of `content_encoding`. Many clients write a character set into that property, and
+ * Spring writes both: `gzip:UTF-8`.
+ */
+const COMPRESSION_PATTERN = /^(gzip|deflate)\b/i;
 
 /** Returns the compression that a message's `content_encoding` names, if any. */
 export function compressionOf(encoding: string | undefined): "gzip" | "deflate" | undefined {
   if (encoding === undefined) return undefined;
-  return COMPRESSED.exec(encoding)?.[1]?.toLowerCase() as "gzip" | "deflate" | undefined;
+  return COMPRESSION_PATTERN.exec(encoding)?.[1]?.toLowerCase() as "gzip" | "deflate" | undefined;
 }
 
 /** Returns the message with its body decompressed, or the reason why that is impossible. */

@@ -1,5 +1,5 @@
 /**
- * A delivered message, and what can become of it. AMQP cannot change a message, so a retry or a dead letter is a copy.
+ * A delivered message, and the ways to settle it. AMQP cannot change a message, so a retry or a dead letter is a copy.
  * The original is acknowledged when the server has confirmed the copy.
  *
  * @module
@@ -29,34 +29,43 @@ import type { RetryQueues } from "./retries.ts";
 import { type Tally, tallyOf } from "./tally.ts";
 import { type Site, STEPS } from "./topology.ts";
 
-/** By how much the clocks of two processes may differ before a retry seems early, in ms. */
-const SKEW = 1_000;
+/**
+ * The tolerated difference between the clocks of two processes, in ms. A retry counts as early only if it arrives more
+ * than this before its due time.
+ */
+const MAX_CLOCK_SKEW = 1_000;
 
-/** Where the messages of one channel come from. */
+/** The channel that messages are delivered on, and the state that its deliveries share. */
 export interface Origin {
-  /** The server. */
+  /** The connections and settings of the broker. */
   readonly site: Site;
-  /** The channel. */
+  /** The consumer of the channel. */
   readonly feed: Feed;
-  /** The dead letters. */
+  /** The dead-letter store. */
   readonly letters: RabbitLetters;
-  /** The subscription's queue. */
+  /** The name of the subscription's queue, or `undefined` for a subscription without a queue. */
   readonly queue: string | undefined;
   /** The retry queues. */
   readonly retries: RetryQueues;
   /** Passes a message to the subscription of its topic. */
   readonly dispatch: (delivered: Delivered) => void;
-  /** Messages that no subscription holds, and that wait in this process. */
+  /** The messages that wait in this process and that no subscription holds, each with its timer. */
   readonly waiting: Map<Delivered, Timer>;
-  /** The copying of messages that no subscription holds. The channel must stay open for it. */
+  /**
+   * The pending operations that copy messages which no subscription holds. The channel must stay open until they
+   * finish.
+   */
   readonly copying: Set<Promise<void>>;
-  /** Number of events that were dropped because a subscription without a queue has ended. */
+  /** The number of events that were dropped because a subscription without a queue has ended. */
   dropped: number;
-  /** Resolves when the messages that were not taken are handed over. */
+  /** Set when the subscription stops. It resolves when all messages that no handler has taken are back on the server. */
   handingOver?: Promise<void>;
 }
 
-/** A message that a channel has delivered. After the channel has ended, the server delivers it again, whatever is done. */
+/**
+ * A message that a channel has delivered. Once the channel has ended, the server redelivers the message, no matter how
+ * it is settled here.
+ */
 export class Delivered implements OwnReserved {
   topic!: string;
   message!: Message;
@@ -65,23 +74,23 @@ export class Delivered implements OwnReserved {
   begin: (() => Promise<void>) | undefined;
   wasRejected = false;
   readonly #received: AmqpMessage;
-  /** The message without what its producer has copied from another message. */
+  /** The AMQP message, without the headers that its producer has copied from another message. */
   #raw!: AmqpMessage;
   readonly #origin: Origin;
-  /** Whether it was delivered before without a result, and `attempt` does not count that yet. */
-  #interrupted: boolean;
+  /** Whether an earlier delivery of the message ended without a result, and `attempt` does not count that delivery yet. */
+  #hasUncountedInterruption: boolean;
   #compression: ReturnType<typeof compressionOf>;
-  #tally: Tally | undefined;
+  #attemptCounter: Tally | undefined;
 
   constructor(received: AmqpMessage, origin: Origin) {
     this.#received = received;
     this.#origin = origin;
-    this.#read(received);
-    this.#interrupted = received.fields.redelivered;
+    this.#decode(received);
+    this.#hasUncountedInterruption = received.fields.redelivered;
     this.attempt = countIn(this.#raw, NOTES.attempt) ?? 1;
   }
 
-  #read(received: AmqpMessage): void {
+  #decode(received: AmqpMessage): void {
     const { envelope } = this.#origin.site;
     const raw = this.#raw = envelope === "external" ? withoutCopied(received) : received;
     this.topic = topicOf(raw);
@@ -89,25 +98,28 @@ export class Delivered implements OwnReserved {
     this.#compression = compressionOf(raw.properties.contentEncoding);
   }
 
-  /** Whether its channel has ended, so that the server delivers it again. */
+  /** Whether the message's channel has ended, so that the server will redeliver the message. */
   get isLost(): boolean {
     return this.#origin.feed.ended !== undefined;
   }
 
   /**
-   * Whether its dead letter is a rejection. It is never copied then: a copy has the queue's name as its routing key, for
-   * which the dead letter exchange may have no binding.
+   * Whether the message is dead-lettered by rejecting it. Such a message is never copied, because a copy has the
+   * queue's name as its routing key, for which the dead letter exchange may have no binding.
    */
-  get #isRejected(): boolean {
+  get #deadLettersByRejecting(): boolean {
     return this.#origin.site.rejects === true && this.#origin.queue !== undefined;
   }
 
-  /** Whether a handler can get it without {@link Delivered.prepare}. */
+  /** Whether the message can be passed to a handler without calling {@link Delivered.prepare} first. */
   get isPrepared(): boolean {
-    return !this.#interrupted && this.#compression === undefined;
+    return !this.#hasUncountedInterruption && this.#compression === undefined;
   }
 
-  /** Whether its routing key is a topic. It is none if it is empty, or if the message was sent straight to the queue. */
+  /**
+   * Whether the message's routing key is a topic. It is not if the key is empty, or if the message was sent directly to
+   * the queue.
+   */
   get hasTopic(): boolean {
     return this.#isTopic(this.topic);
   }
@@ -116,11 +128,14 @@ export class Delivered implements OwnReserved {
     return key !== "" && key !== this.#origin.feed.queue;
   }
 
-  /** Whether it is for a subscription. If only a further routing key or `Micro-Topic` matches, that becomes its topic. */
+  /**
+   * Returns whether the message matches a subscription. If only an additional routing key in `CC`, or the header
+   * `Micro-Topic`, matches, then that key becomes the message's topic.
+   */
   claim(matches: (topic: string) => boolean): boolean {
     if (matches(this.topic)) return true;
-    const { CC, "Micro-Topic": named } = this.#raw.properties.headers ?? {};
-    const topic = [CC, this.hasTopic ? [] : named].flat().find((key) =>
+    const { CC, "Micro-Topic": topicHeader } = this.#raw.properties.headers ?? {};
+    const topic = [CC, this.hasTopic ? [] : topicHeader].flat().find((key) =>
       typeof key === "string" && matches(key)
     );
     this.topic = topic ?? this.topic;
@@ -128,8 +143,9 @@ export class Delivered implements OwnReserved {
   }
 
   /**
-   * Gives it back a routing key that an exchange for dead letters has replaced: the oldest that `matches`. Returns whether
-   * one does. A message that has left this queue without a topic has none again.
+   * Restores a routing key that a dead letter exchange has replaced: the oldest former key that `matches`. Returns
+   * whether a former key matches. If none does, and the message had no topic when it left this queue, it has no topic
+   * again.
    */
   restoreTopic(matches: (topic: string) => boolean): boolean {
     const received = this.#received;
@@ -138,16 +154,20 @@ export class Delivered implements OwnReserved {
     const hadNoTopic = keyInQueue !== undefined && !this.#isTopic(keyInQueue);
     const routingKey = topic ?? (hadNoTopic && this.hasTopic ? keyInQueue : undefined);
     if (routingKey === undefined) return false;
-    // It is read again, because its id counts only under the routing key of its topic.
-    this.#read({ ...received, fields: { ...received.fields, routingKey } });
+    // Decode the message again, because its id is valid only under the routing key of its own topic.
+    this.#decode({ ...received, fields: { ...received.fields, routingKey } });
     this.topic = routingKey;
     return topic !== undefined;
   }
 
-  /** Makes it a dead letter as soon as it is taken, because no subscription has its topic. */
+  /**
+   * Marks the message as unreadable because no subscription has its topic. It then becomes a dead letter as soon as it
+   * is taken.
+   */
   markAsStray(): void {
     const { feed: { queue }, site: { names } } = this.#origin;
-    // As an external topic, ">" would send the service's own events to this exchange, too.
+    // Do not advise ">" for an external exchange: as an external topic, ">" would send the service's own events to that
+    // exchange too.
     const advice = names.isExternal
       ? "list that key, or a pattern for it, as an external topic, and subscribe to it"
       : 'for all routing keys, as of a fanout exchange, subscribe to ">"';
@@ -156,36 +176,40 @@ export class Delivered implements OwnReserved {
       : `its routing key names none of the topics that share the queue "${queue}"`;
   }
 
-  /** Passes it to its subscription, unless it is a retry that a policy's `message-ttl` has sent back early. */
+  /**
+   * Passes the message to its subscription. A retry that a policy's `message-ttl` has sent back too early is postponed
+   * again instead.
+   */
   arrive(): void {
     const due = dueOf(this.#raw);
-    const rest = due === undefined ? 0 : due - this.#origin.site.clock.wall();
-    // In a full retry queue, it would push out the next retry.
-    if (rest > SKEW && deathsOf(this.#raw)[0]?.reason !== "maxlen") this.defer(Math.min(rest, STEPS.at(-1)!));
-    else this.#origin.dispatch(this);
+    const remainingDelay = due === undefined ? 0 : due - this.#origin.site.clock.wall();
+    // Do not postpone a retry that a full retry queue has pushed out, because it would then push out the next retry.
+    if (remainingDelay > MAX_CLOCK_SKEW && deathsOf(this.#raw)[0]?.reason !== "maxlen") {
+      this.defer(Math.min(remainingDelay, STEPS.at(-1)!));
+    } else this.#origin.dispatch(this);
   }
 
   /** Postpones a message that no subscription holds. */
   defer(delay: number): void {
-    void this.#inBackground(this.#recount().then(() => this.postpone(delay)));
+    void this.#inBackground(this.#countInterruptedDeliveries().then(() => this.postpone(delay)));
   }
 
-  /** Looks for its subscription again after `delay` ms. */
+  /** Tries again to find the message's subscription after `delay` ms. */
   dispatchAfter(delay: number): void {
     this.#wait(delay, () => this.#origin.dispatch(this));
   }
 
-  /** Gives back a message that no handler has begun. */
+  /** Returns a message to the server when no handler has begun to handle it. */
   handOver(): Promise<void> {
     const { waiting } = this.#origin;
     waiting.get(this)?.cancel();
     waiting.delete(this);
-    return this.#inBackground(this.#recount().then(() => this.release({ begun: false })));
+    return this.#inBackground(this.#countInterruptedDeliveries().then(() => this.release({ begun: false })));
   }
 
-  /** Counts its interrupted deliveries, and decompresses its body. */
+  /** Counts the message's interrupted deliveries, and decompresses its body. */
   async prepare(): Promise<void> {
-    await this.#recount();
+    await this.#countInterruptedDeliveries();
     const format = this.#compression;
     this.#compression = undefined;
     if (format === undefined || this.unreadable !== undefined) return;
@@ -195,20 +219,25 @@ export class Delivered implements OwnReserved {
   }
 
   /** Adds the interrupted deliveries to `attempt`. */
-  async #recount(): Promise<void> {
-    if (!this.#interrupted || this.isLost) return;
-    this.#interrupted = false;
-    const { site, feed } = this.#origin;
-    const event = uniqueIdOf(this.topic, this.message);
-    const tally = this.#tally = await tallyOf(site, `${feed.queue} ${this.attempt} ${event}`);
-    this.attempt += tally === undefined ? countIn(this.#raw, "x-delivery-count") ?? 1 : 1 + tally.count;
-    this.begin = tally?.add;
+  async #countInterruptedDeliveries(): Promise<void> {
+    if (!this.#hasUncountedInterruption || this.isLost) return;
+    this.#hasUncountedInterruption = false;
+    const { site: context, feed } = this.#origin;
+    const eventId = uniqueIdOf(this.topic, this.message);
+    const attemptCounter = this.#attemptCounter = await tallyOf(
+      context,
+      `${feed.queue} ${this.attempt} ${eventId}`,
+    );
+    this.attempt += attemptCounter === undefined
+      ? countIn(this.#raw, "x-delivery-count") ?? 1
+      : 1 + attemptCounter.count;
+    this.begin = attemptCounter?.add;
   }
 
   done(): void {
     const { feed } = this.#origin;
     feed.ack(this.#raw);
-    if (feed.ended === undefined) this.#tally?.delete();
+    if (feed.ended === undefined) this.#attemptCounter?.delete();
   }
 
   retry(delay: number): Promise<void> {
@@ -222,42 +251,46 @@ export class Delivered implements OwnReserved {
   async #deliverAfter(delay: number, attempt: number): Promise<void> {
     const { feed, retries, dispatch } = this.#origin;
     try {
-      if (!this.#isRejected) return await this.#replace(() => retries.store(this.#copy(attempt), delay));
+      if (!this.#deadLettersByRejecting) {
+        return await this.#replaceWithCopy(() => retries.store(this.#copy(attempt), delay));
+      }
     } catch {
-      // The retry queues report the refusal. The retry still happens: the message waits here.
+      // If the retry cannot be stored, the message waits in this process instead. The retry queues have already
+      // reported the refusal.
     }
     this.attempt = attempt;
     this.begin = undefined;
     if (this.#origin.handingOver !== undefined) return await this.handOver();
     feed.setAside(this.#raw);
-    const append = (): void => void this.#inBackground(this.#append(attempt).catch(() => dispatch(this)));
-    this.#wait(delay, this.#isRejected ? () => dispatch(this) : append);
+    const append = (): void =>
+      void this.#inBackground(this.#appendCopyToQueue(attempt).catch(() => dispatch(this)));
+    this.#wait(delay, this.#deadLettersByRejecting ? () => dispatch(this) : append);
   }
 
-  #wait(delay: number, then: () => void): void {
-    const { site, waiting } = this.#origin;
-    const timer = site.clock.after(delay, () => {
+  #wait(delay: number, callback: () => void): void {
+    const { site: context, waiting } = this.#origin;
+    const timer = context.clock.after(delay, () => {
       waiting.delete(this);
-      if (!this.isLost) then();
+      if (!this.isLost) callback();
     }, { background: true });
     waiting.set(this, timer);
   }
 
   #inBackground(work: Promise<void>): Promise<void> {
     const { copying } = this.#origin;
-    // The work fails only if the channel is closing, and the server then delivers the message again.
-    const done: Promise<void> = work.catch(() => {}).finally(() => copying.delete(done));
-    copying.add(done);
-    return done;
+    // Ignore errors. The work fails only if the channel is closing, and the server then redelivers the message.
+    const task: Promise<void> = work.catch(() => {}).finally(() => copying.delete(task));
+    copying.add(task);
+    return task;
   }
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
-    if (this.#isRejected) {
+    if (this.#deadLettersByRejecting) {
       this.#reject();
-      return void (this.isLost || this.#tally?.delete());
+      return void (this.isLost || this.#attemptCounter?.delete());
     }
     try {
-      await this.#replace(() => this.#bury(reason, attempts));
+      await this.#replaceWithCopy(() => this.#storeDeadLetter(reason, attempts));
     } catch (error) {
       this.#origin.feed.setAside(this.#raw);
       throw error;
@@ -267,51 +300,60 @@ export class Delivered implements OwnReserved {
   async release({ begun }: { readonly begun: boolean }): Promise<void> {
     const origin = this.#origin;
     if (origin.queue !== undefined) return await this.#requeue(this.attempt + (begun ? 1 : 0));
-    // Without a queue, a message is also released after the process has stood still.
+    // Requeue the message if the subscription is still running. Without a queue, a message is also released after the
+    // process has been frozen.
     if (origin.handingOver === undefined) return await this.#requeue(this.attempt);
     try {
       if (!begun) {
-        return await this.#replace(() => this.#bury("its subscription was closed", this.attempt - 1));
+        return await this.#replaceWithCopy(() =>
+          this.#storeDeadLetter("its subscription was closed", this.attempt - 1)
+        );
       }
     } catch {
-      // It is counted below.
+      // If the dead letter cannot be stored, the event is counted as dropped below.
     }
     origin.dropped++;
     this.done();
   }
 
-  /** Puts the message at the end of its queue. If that fails, the server takes it back, and counts the delivery. */
+  /**
+   * Puts a copy of the message at the end of its queue. If that fails, the message is rejected back to the server,
+   * which counts the delivery.
+   */
   async #requeue(attempt: number): Promise<void> {
     const { feed, handingOver } = this.#origin;
-    // Otherwise it could come back here.
+    // Stop consuming first, because the message could otherwise be delivered to this channel again.
     if (handingOver !== undefined) await feed.stop();
-    const giveBack = (): void => feed.reject(this.#raw, { requeue: true });
-    await (this.#isRejected ? giveBack() : this.#append(attempt).catch(giveBack));
+    const rejectAndRequeue = (): void => feed.reject(this.#raw, { requeue: true });
+    await (this.#deadLettersByRejecting
+      ? rejectAndRequeue()
+      : this.#appendCopyToQueue(attempt).catch(rejectAndRequeue));
   }
 
-  #append(attempt: number): Promise<void> {
-    const { site, feed } = this.#origin;
-    return this.#replace(() => site.direct.send(feed.queue, this.#copy(attempt)));
+  #appendCopyToQueue(attempt: number): Promise<void> {
+    const { site: context, feed } = this.#origin;
+    return this.#replaceWithCopy(() => context.direct.send(feed.queue, this.#copy(attempt)));
   }
 
-  #bury(reason: string, attempts: number): Promise<void> {
-    const { letters, queue, feed } = this.#origin;
-    return letters.bury(this.#raw, { topic: this.topic, queue, source: feed.queue, attempts, reason });
+  #storeDeadLetter(reason: string, attempts: number): Promise<void> {
+    const { letters: deadLetters, queue, feed } = this.#origin;
+    return deadLetters.bury(this.#raw, { topic: this.topic, queue, source: feed.queue, attempts, reason });
   }
 
   #copy(attempt: number): Outgoing {
     return copyOf(this.#raw, { [NOTES.topic]: this.topic, [NOTES.attempt]: attempt });
   }
 
-  async #replace(copy: () => Promise<unknown>): Promise<void> {
+  async #replaceWithCopy(storeCopy: () => Promise<unknown>): Promise<void> {
     const { feed, site: { log } } = this.#origin;
     if (feed.ended !== undefined) return;
     try {
-      await copy();
+      await storeCopy();
       this.done();
     } catch (error) {
       if (!(error instanceof RefusedMessage)) throw error;
-      // Another client may write larger headers than amqplib. The server can still move the message.
+      // Reject a message that cannot be copied, so that the server moves it instead. Another client may have written
+      // larger headers than amqplib can send.
       log.error("event cannot be copied, and goes to the dead letter exchange of its queue", {
         topic: this.topic,
         id: this.message.id,

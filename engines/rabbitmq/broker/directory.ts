@@ -1,5 +1,6 @@
 /**
- * The list of queues. AMQP has none, so subscriptions write their queues into a queue.
+ * Maintains the list of muon's queues. AMQP cannot list queues, so each subscription records its queue as a message in
+ * a special queue.
  *
  * @module
  */
@@ -14,127 +15,144 @@ import { bindingKey } from "./names.ts";
 import type { Target } from "./queue_writer.ts";
 import { CLASSIC, type Site, STEPS } from "./topology.ts";
 
-/** A queue, and its name on the server. */
+/** An entry in the list of queues: a muon queue, and its name on the server. */
 export interface QueueEntry extends Pick<QueueState, "topic" | "queue"> {
-  /** The server's name. Several topics may share it. */
+  /** The queue's name on the server. Several topics may share it. */
   readonly name: string;
 }
 
-/** A retry queue. Earlier releases pass over these entries. */
+/** The entry of a retry queue in the list of queues. Earlier releases ignore such entries. */
 export interface RetryEntry {
-  /** The server's name. */
+  /** The retry queue's name on the server. */
   readonly name: string;
-  /** The server's name of the queue that its messages return to. */
+  /** The server's name of the queue to which the retries return. */
   readonly source: string;
 }
 
-type Entry = QueueEntry | RetryEntry;
+type DirectoryEntry = QueueEntry | RetryEntry;
 
-/** The queues that muon's subscribers have used. */
+/** The list of the queues that muon's subscribers have used. */
 export class Directory {
-  readonly #site: Site;
+  readonly #context: Site;
   readonly #browser: Browser;
-  readonly #target: Target;
+  readonly #directoryQueue: Target;
 
-  constructor(site: Site, browser: Browser) {
-    this.#site = site;
+  constructor(context: Site, browser: Browser) {
+    this.#context = context;
     this.#browser = browser;
-    this.#target = { queue: site.names.own("queues"), options: CLASSIC };
+    this.#directoryQueue = { queue: context.names.own("queues"), options: CLASSIC };
   }
 
-  /** Adds a queue. It may be there already. */
-  add(entry: Entry): Promise<void> {
+  /** Adds a queue to the list. Adding a queue that is already listed is harmless. */
+  add(entry: DirectoryEntry): Promise<void> {
     const properties = { headers: entry, persistent: true, mandatory: true };
-    return this.#site.writer.store({ body: EMPTY, properties }, this.#target);
+    return this.#context.writer.store({ body: EMPTY, properties }, this.#directoryQueue);
   }
 
-  /** Uses the list, so that it does not expire. */
+  /** Accesses the queue that holds the list, so that a policy does not let it expire. */
   async keep(): Promise<void> {
-    await this.#site.writer.ensure(this.#target);
+    await this.#context.writer.ensure(this.#directoryQueue);
   }
 
-  /** Adds those of some queues that a policy has removed from the list. Returns their retry queues that have messages. */
+  /**
+   * Adds the given queues again if a policy has removed them from the list. Returns those retry queues of the given
+   * queues that have messages.
+   */
   async refresh(entries: readonly QueueEntry[]): Promise<readonly RetryEntry[]> {
     const missing = new Map(entries.map((entry) => [keyOf(entry), entry]));
-    const filled: RetryEntry[] = [];
-    await this.#read(async (entry) => {
+    const nonEmptyRetryQueues: RetryEntry[] = [];
+    await this.#scanEntries(async (entry) => {
       missing.delete(keyOf(entry));
       if (!("source" in entry) || !entries.some(({ name }) => name === entry.source)) return true;
-      const found = await this.#site.rabbit.find((channel) => channel.checkQueue(entry.name));
-      if (found?.messageCount) filled.push(entry);
-      return found !== undefined;
+      const counts = await this.#context.rabbit.find((channel) => channel.checkQueue(entry.name));
+      if (counts?.messageCount) nonEmptyRetryQueues.push(entry);
+      return counts !== undefined;
     });
     for (const entry of missing.values()) await this.add(entry);
-    return filled;
+    return nonEmptyRetryQueues;
   }
 
-  /** Returns the queues. The server counts neither running events nor retries, and does not know the oldest. */
+  /**
+   * Returns the state of the queues. The server's counts include neither events that are being handled nor retries, and
+   * the server does not report the oldest event.
+   */
   async list(): Promise<readonly ExternalQueueState[]> {
     const states: ExternalQueueState[] = [];
-    await this.#read(async (entry) => {
+    await this.#scanEntries(async (entry) => {
       if ("source" in entry) return true;
       const { topic, queue, name } = entry;
-      const found = await this.#site.rabbit.find((channel) => channel.checkQueue(name));
-      if (found === undefined) return false;
+      const counts = await this.#context.rabbit.find((channel) => channel.checkQueue(name));
+      if (counts === undefined) return false;
       states.push({
         topic,
         queue,
-        members: found.consumerCount,
-        waiting: found.messageCount,
+        members: counts.consumerCount,
+        waiting: counts.messageCount,
         oldest: undefined,
-        ...this.#site.names.isFormerQueue(name, entry) && { hasDefaultName: true },
+        ...this.#context.names.isFormerQueue(name, entry) && { hasDefaultName: true },
       });
       return true;
     });
     return states;
   }
 
-  /** Deletes a queue, and its retries. A queue that other topics share only loses its binding, if muon binds it. */
+  /**
+   * Deletes a queue and its retry queues. If other topics share the queue, only this topic's binding is removed,
+   * provided that muon manages the bindings.
+   */
   async delete(topic: string, queue: string): Promise<void> {
-    const { rabbit, names, leavesBindings } = this.#site;
-    const isNamed = (entry: Entry): boolean =>
+    const { rabbit, names, leavesBindings } = this.#context;
+    const matchesQueue = (entry: DirectoryEntry): boolean =>
       "topic" in entry && entry.topic === topic && entry.queue === queue;
-    const named = new Set<string>();
-    const others = new Set<string>();
-    await this.#read((entry) => {
-      (isNamed(entry) ? named : others).add(entry.name);
+    const matchingNames = new Set<string>();
+    const otherNames = new Set<string>();
+    await this.#scanEntries((entry) => {
+      (matchesQueue(entry) ? matchingNames : otherNames).add(entry.name);
       return true;
     });
-    // Beside an external topic's queue, the queue from before the topic was external keeps its events.
-    const meant = new Set(
-      [...named].filter((name) => named.size === 1 || !names.isFormerQueue(name, { topic, queue })),
+    // If an external topic also has a queue from before it became external, keep that older queue and its events.
+    const targetNames = new Set(
+      [...matchingNames].filter((name) =>
+        matchingNames.size === 1 || !names.isFormerQueue(name, { topic, queue })
+      ),
     );
-    const isMeant = (entry: Entry): boolean => isNamed(entry) && meant.has(entry.name);
-    for (const name of leavesBindings ? [] : meant.intersection(others)) {
+    const isTarget = (entry: DirectoryEntry): boolean => matchesQueue(entry) && targetNames.has(entry.name);
+    for (const name of leavesBindings ? [] : targetNames.intersection(otherNames)) {
       await rabbit.use((channel) => channel.unbindQueue(name, names.exchange, bindingKey(topic)));
     }
-    const deleted = [...meant.difference(others)].flatMap((
+    const namesToDelete = [...targetNames.difference(otherNames)].flatMap((
       name,
     ) => [...STEPS.map((step) => names.retries(name, step)), name]);
-    for (const name of deleted) await rabbit.use((channel) => channel.deleteQueue(name));
-    await this.#read((entry) => !isMeant(entry) && !deleted.includes(entry.name));
+    for (const name of namesToDelete) await rabbit.use((channel) => channel.deleteQueue(name));
+    await this.#scanEntries((entry) => !isTarget(entry) && !namesToDelete.includes(entry.name));
   }
 
-  /** Calls `keep` once for each queue. Removes entries that it does not keep, and repeated ones. */
-  async #read(keep: (entry: Entry) => Promise<boolean> | boolean): Promise<void> {
-    const list: Browsed = { queues: [this.#target.queue], copy: (message) => copyOf(message, {}) };
-    await this.#browser.browse(list, async (page) => {
+  /**
+   * Calls `shouldKeep` once for each listed queue. Removes the entries for which it returns `false`, and duplicate
+   * entries.
+   */
+  async #scanEntries(shouldKeep: (entry: DirectoryEntry) => Promise<boolean> | boolean): Promise<void> {
+    const browseOptions: Browsed = {
+      queues: [this.#directoryQueue.queue],
+      copy: (message) => copyOf(message, {}),
+    };
+    await this.#browser.browse(browseOptions, async (cursor) => {
       const seen = new Set<string>();
-      for (let message; (message = await page.next());) {
+      for (let message; (message = await cursor.next());) {
         const entry = entryOf(message);
         if (entry === undefined) continue;
-        if (seen.has(keyOf(entry)) || !await keep(entry)) page.delete(message);
+        if (seen.has(keyOf(entry)) || !await shouldKeep(entry)) cursor.delete(message);
         seen.add(keyOf(entry));
       }
     });
   }
 }
 
-function keyOf(entry: Entry): string {
+function keyOf(entry: DirectoryEntry): string {
   return JSON.stringify([entry.name, "topic" in entry && entry.topic]);
 }
 
-function entryOf({ properties: { headers = {} } }: AmqpMessage): Entry | undefined {
+function entryOf({ properties: { headers = {} } }: AmqpMessage): DirectoryEntry | undefined {
   const { topic, queue, name, source } = headers;
   if (typeof name === "string" && typeof source === "string") return { name, source };
   return [topic, queue, name].every((part) => typeof part === "string") ? { topic, queue, name } : undefined;

@@ -1,5 +1,5 @@
 /**
- * Gives each message of a queue to the subscription of its topic.
+ * Passes each message of a queue to the subscription of its topic.
  *
  * @module
  */
@@ -9,46 +9,52 @@ import type { Delivered } from "./delivered.ts";
 import type { Feed } from "./feed.ts";
 import { matcherOf, overlap } from "./names.ts";
 
-/** How long after one subscription has joined or left the others of its service may still follow, in ms. */
-const SETTLING = 2_000;
-/** Interval at which a message looks for its subscription during that time, in ms. */
-const LOOK = 100;
-/** Delay of a message whose subscription has left this process, in ms. Another process may still have it. */
-const ABSENT = 1_000;
+/**
+ * The grace period after a subscription has started or stopped, in ms. During this time, the other subscriptions of its
+ * service may still start or stop too.
+ */
+const GRACE_PERIOD = 2_000;
+/** How often a message without a subscription is dispatched again during the grace period, in ms. */
+const REDISPATCH_INTERVAL = 100;
+/**
+ * How long a message is postponed if its subscription has stopped in this process, in ms. Another process may still
+ * have that subscription.
+ */
+const ABSENT_SUBSCRIPTION_DELAY = 1_000;
 
-/** A queue that outlasts its subscriptions. */
+/** A queue that continues to exist after its subscriptions have ended. */
 export interface NamedQueue {
-  /** The server's name. */
+  /** The queue's name on the server. */
   readonly name: string;
-  /** Whether subscriptions to other topics are to be expected. */
+  /** Whether subscriptions to different topics may share the queue. */
   readonly isShared: boolean;
 }
 
-/** A subscription. */
+/** A subscription to which the dispatcher passes messages. */
 export interface Recipient {
-  /** Its topic or pattern. */
+  /** The subscription's topic or pattern. */
   readonly topic: string;
-  /** Whether it has stopped taking messages. */
+  /** Whether the subscription has stopped taking messages. */
   readonly stopped: boolean;
-  /** Takes a message. After it has stopped, it gives the message back to the queue. */
+  /** Passes a message to the subscription. A stopped subscription returns the message to the queue. */
   accept(delivered: Delivered): void;
 }
 
 /**
- * The subscriptions of this process to one queue on the server. A queue can have several bindings, and the server sends
- * any message to any consumer.
+ * Dispatches the messages of one queue on the server among this process's subscriptions. This is needed because a queue
+ * can have several bindings, and the server sends any message to any consumer.
  */
 export class Dispatcher {
   readonly #clock: Clock;
   readonly #queue: NamedQueue | undefined;
   readonly #recipients = new Set<Recipient>();
-  /** The matchers of all topics that have had a subscription. */
-  readonly #topics = new Map<string, (topic: string) => boolean>();
-  /** Channels of former subscriptions, whose messages other subscriptions still handle. */
-  readonly #lingering = new Set<Feed>();
-  #settledAt = -Infinity;
+  /** A match function for each topic or pattern that has ever had a subscription here. */
+  readonly #topicMatchers = new Map<string, (topic: string) => boolean>();
+  /** The channels of ended subscriptions. They stay open while other subscriptions still handle their messages. */
+  readonly #lingeringFeeds = new Set<Feed>();
+  #graceEndsAt = -Infinity;
 
-  /** @param queue A subscription without a queue has none. */
+  /** @param queue The queue, or `undefined` for a subscription without a queue. */
   constructor(clock: Clock, queue?: NamedQueue) {
     this.#clock = clock;
     this.#queue = queue;
@@ -57,52 +63,58 @@ export class Dispatcher {
   /**
    * Adds a subscription.
    *
-   * @throws {TypeError} If an event could be for this subscription and for one to another topic.
+   * @throws {TypeError} If an event could match both this subscription and an existing subscription to another topic.
    */
   add(recipient: Recipient): void {
     const { topic } = recipient;
-    const rival = this.#recipients.values().find((other) =>
+    const conflicting = this.#recipients.values().find((other) =>
       other.topic !== topic && overlap(other.topic, topic)
     );
-    if (rival !== undefined) {
+    if (conflicting !== undefined) {
       throw new TypeError(
-        `"${rival.topic}" and "${topic}" would share the queue "${this.#queue?.name}" on RabbitMQ, and only one would get ` +
+        `"${conflicting.topic}" and "${topic}" would share the queue "${this.#queue?.name}" on RabbitMQ, and only one would get ` +
           "an event that both match: give them different queues, or write {topic} into ?queue=",
       );
     }
-    this.#topics.set(topic, matcherOf(topic));
+    this.#topicMatchers.set(topic, matcherOf(topic));
     this.#recipients.add(recipient);
     this.changed();
   }
 
-  /** Notes that a subscription begins or ends. */
+  /** Records that a subscription is starting or stopping, which restarts the grace period. */
   changed(): void {
-    if (this.#queue?.isShared) this.#settledAt = this.#clock.now() + SETTLING;
+    if (this.#queue?.isShared) this.#graceEndsAt = this.#clock.now() + GRACE_PERIOD;
   }
 
   /** Removes a subscription. Its channel closes when no other subscription needs it to acknowledge a message. */
   async remove(recipient: Recipient, feed: Feed | undefined): Promise<void> {
     this.#recipients.delete(recipient);
-    for (const old of this.#lingering) if (old.ended !== undefined) this.#lingering.delete(old);
-    if (feed !== undefined) this.#lingering.add(feed);
-    if (this.#recipients.size > 0 && this.#topics.size > 1) return await feed?.closeWhenIdle();
-    await Promise.all(Array.from(this.#lingering, (lingering) => lingering.close()));
+    for (const lingering of this.#lingeringFeeds) {
+      if (lingering.ended !== undefined) this.#lingeringFeeds.delete(lingering);
+    }
+    if (feed !== undefined) this.#lingeringFeeds.add(feed);
+    if (this.#recipients.size > 0 && this.#topicMatchers.size > 1) return await feed?.closeWhenIdle();
+    await Promise.all(Array.from(this.#lingeringFeeds, (lingering) => lingering.close()));
   }
 
-  /** Passes on a message that the channel of `receiver` has delivered. */
+  /** Passes a message that the channel of `receiver` has delivered to the subscription of its topic. */
   dispatch(delivered: Delivered, receiver: Recipient): void {
-    const isFor = ({ topic, stopped }: Recipient): boolean =>
-      !stopped && delivered.claim(this.#topics.get(topic)!);
-    const recipient = receiver.stopped || isFor(receiver) ? receiver : this.#recipients.values().find(isFor);
+    const acceptsMessage = ({ topic, stopped }: Recipient): boolean =>
+      !stopped && delivered.claim(this.#topicMatchers.get(topic)!);
+    const recipient = receiver.stopped || acceptsMessage(receiver)
+      ? receiver
+      : this.#recipients.values().find(acceptsMessage);
     if (recipient !== undefined) return recipient.accept(delivered);
-    if (this.#clock.now() < this.#settledAt) return delivered.dispatchAfter(LOOK);
-    const isKnown = (topic: string): boolean => this.#topics.values().some((matches) => matches(topic));
-    if (delivered.claim(isKnown)) return delivered.defer(ABSENT);
+    if (this.#clock.now() < this.#graceEndsAt) return delivered.dispatchAfter(REDISPATCH_INTERVAL);
+    const isKnownTopic = (topic: string): boolean =>
+      this.#topicMatchers.values().some((matches) => matches(topic));
+    if (delivered.claim(isKnownTopic)) return delivered.defer(ABSENT_SUBSCRIPTION_DELAY);
     // A message that names no topic goes to the queue's only topic, if there is just one.
-    const isStray = (): boolean => delivered.hasTopic || this.#topics.size > 1;
-    // A former routing key changes the message's id, so it only saves a message from becoming a dead letter.
-    if (isStray() && delivered.restoreTopic(isKnown)) return this.dispatch(delivered, receiver);
-    if (isStray()) delivered.markAsStray();
+    const isUnroutable = (): boolean => delivered.hasTopic || this.#topicMatchers.size > 1;
+    // Try the message's former routing keys only to keep it from becoming a dead letter, because restoring a former key
+    // changes the message's id.
+    if (isUnroutable() && delivered.restoreTopic(isKnownTopic)) return this.dispatch(delivered, receiver);
+    if (isUnroutable()) delivered.markAsStray();
     receiver.accept(delivered);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The messages of one queue on one channel.
+ * Consumes the messages of one queue on one channel.
  *
  * @module
  */
@@ -12,14 +12,14 @@ import { uuid } from "../../../runtime/system/entropy.ts";
 import { closeChannel } from "../client/rabbitmq.ts";
 import type { Site } from "./topology.ts";
 
-/** Largest prefetch count of AMQP. */
+/** The largest prefetch count that AMQP allows. */
 const MAX_PREFETCH = 65_535;
 
 /** Options of {@link Feed}. */
 export interface FeedOptions {
   /** The server's name of the queue. */
   readonly queue: string;
-  /** Most messages without a result. */
+  /** The maximum number of delivered messages that have no result yet. */
   readonly prefetch: number;
   /** Called with each message. */
   readonly receive: (message: AmqpMessage) => void;
@@ -27,32 +27,35 @@ export interface FeedOptions {
   readonly ended: () => void;
 }
 
-/** A consumer. When its channel ends, the server takes back all messages that are not acknowledged. */
+/** Consumes one queue on one channel. When the channel ends, the server requeues all unacknowledged messages. */
 export class Feed {
   /** The server's name of the queue. */
   readonly queue: string;
-  /** Why the channel has ended. */
+  /** The reason why the channel has ended, or `undefined` while it is open. */
   ended: Error | undefined;
   readonly #channel: Channel;
-  readonly #site: Site;
+  readonly #context: Site;
   readonly #options: FeedOptions;
   readonly #prefetch: number;
-  /** The delivery tags of messages without a result, lowest first. */
-  readonly #open = new Set<number>();
-  /** Messages that are acknowledged at the end of this turn. */
-  #handled: AmqpMessage[] = [];
-  /** The delivery tags of open messages that wait for long, and the size of their bodies. */
-  readonly #aside = new Set<number>();
-  #asideBytes = 0;
-  /** The current consumer, with how many of its messages are open, and how many of these are aside. */
+  /** The delivery tags of the messages that have no result yet, in ascending order. */
+  readonly #unsettledTags = new Set<number>();
+  /** The handled messages that are acknowledged together at the end of this tick of the event loop. */
+  #pendingAcks: AmqpMessage[] = [];
+  /**
+   * The delivery tags of the unsettled messages that are set aside because they wait for a long time, and the total
+   * size of their bodies.
+   */
+  readonly #setAsideTags = new Set<number>();
+  #setAsideBytes = 0;
+  /** The current AMQP consumer: its tag, the number of its unsettled messages, and how many of those are set aside. */
   #consumer = { tag: "", open: 0, aside: 0 };
-  #replacing: Promise<void> | undefined;
+  #consumerReplacement: Promise<void> | undefined;
   #stopping: Promise<unknown> | undefined;
-  #withholding = false;
+  #isWithholdingAcks = false;
   #closesWhenIdle = false;
 
-  constructor(channel: Channel, site: Site, options: FeedOptions) {
-    this.#site = site;
+  constructor(channel: Channel, context: Site, options: FeedOptions) {
+    this.#context = context;
     this.#options = options;
     this.#prefetch = Math.min(options.prefetch, MAX_PREFETCH);
     this.#channel = channel;
@@ -75,117 +78,126 @@ export class Feed {
   }
 
   async #consume(): Promise<void> {
-    const consumer = { tag: `muon.${uuid(this.#site.entropy)}`, open: 0, aside: 0 };
+    const consumer = { tag: `muon.${uuid(this.#context.entropy)}`, open: 0, aside: 0 };
     this.#consumer = consumer;
-    await this.#site.rabbit.inTime(this.#channel.consume(this.queue, (message) => {
+    await this.#context.rabbit.inTime(this.#channel.consume(this.queue, (message) => {
       if (message === null) return this.#abort(new Error("the queue was deleted, or its node is away"));
       consumer.open++;
-      this.#open.add(message.fields.deliveryTag);
+      this.#unsettledTags.add(message.fields.deliveryTag);
       this.#options.receive(message);
     }, { consumerTag: consumer.tag }));
   }
 
-  #end(why: Error): void {
-    this.ended ??= why;
+  #end(reason: Error): void {
+    this.ended ??= reason;
     this.#options.ended();
   }
 
-  #abort(why: Error): void {
-    this.#end(why);
+  #abort(reason: Error): void {
+    this.#end(reason);
     void closeChannel(this.#channel);
   }
 
-  /** Lets another message come in place of one that stays reserved for long, within {@link MAX_REFUSED}. */
+  /**
+   * Sets aside a message that stays reserved for a long time, so that another message can be delivered in its place. At
+   * most {@link MAX_REFUSED} are set aside.
+   */
   setAside({ fields: { deliveryTag, consumerTag }, content }: AmqpMessage): void {
-    if (this.#aside.has(deliveryTag) || !this.#open.has(deliveryTag)) return;
-    if (this.#aside.size >= MAX_REFUSED.events || this.#asideBytes >= MAX_REFUSED.bytes) return;
-    this.#aside.add(deliveryTag);
-    this.#asideBytes += content.length;
+    if (this.#setAsideTags.has(deliveryTag) || !this.#unsettledTags.has(deliveryTag)) return;
+    if (this.#setAsideTags.size >= MAX_REFUSED.events || this.#setAsideBytes >= MAX_REFUSED.bytes) return;
+    this.#setAsideTags.add(deliveryTag);
+    this.#setAsideBytes += content.length;
     if (consumerTag === this.#consumer.tag) this.#consumer.aside++;
-    this.#makeRoom();
-  }
-
-  /** The prefetch of a consumer cannot change, but a new consumer has all of it, and the old one's messages stay reserved. */
-  #makeRoom(): void {
-    const isNeeded = 2 * this.#consumer.aside >= this.#prefetch &&
-      this.#open.size - this.#aside.size < this.#prefetch;
-    if (!isNeeded || (this.#replacing ?? this.#stopping ?? this.ended) !== undefined) return;
-    // The new consumer begins first, as a queue may be deleted with its last consumer.
-    this.#replacing = this.#cancel(() => this.#consume()).then(() => {
-      this.#replacing = undefined;
-      this.#makeRoom();
-    }, (error) => this.#abort(error));
-  }
-
-  /** Resolves when no more messages arrive. Those that have arrived stay reserved. */
-  async stop(): Promise<void> {
-    await (this.#stopping ??= this.#replacing?.then(() => this.#cancel()) ?? this.#cancel());
+    this.#replaceConsumerIfNeeded();
   }
 
   /**
-   * A quorum queue counts a message as delivered if it is on its way when its consumer is canceled. None is on its way
-   * while the prefetch is used up, so acknowledgements wait until then, or until the queue seems empty.
+   * Replaces the AMQP consumer if messages that are set aside use up half of its prefetch. The prefetch of a consumer
+   * cannot be changed, but a new consumer gets the full prefetch, and the old consumer's messages stay reserved.
    */
-  async #cancel(justBefore?: () => Promise<void>): Promise<void> {
+  #replaceConsumerIfNeeded(): void {
+    const isNeeded = 2 * this.#consumer.aside >= this.#prefetch &&
+      this.#unsettledTags.size - this.#setAsideTags.size < this.#prefetch;
+    if (!isNeeded || (this.#consumerReplacement ?? this.#stopping ?? this.ended) !== undefined) return;
+    // Start the new consumer before canceling the old one, because a queue may be deleted when it loses its last
+    // consumer.
+    this.#consumerReplacement = this.#cancel(() => this.#consume()).then(() => {
+      this.#consumerReplacement = undefined;
+      this.#replaceConsumerIfNeeded();
+    }, (error) => this.#abort(error));
+  }
+
+  /** Stops consuming, and resolves when no more messages arrive. Messages that have already arrived stay reserved. */
+  async stop(): Promise<void> {
+    await (this.#stopping ??= this.#consumerReplacement?.then(() => this.#cancel()) ?? this.#cancel());
+  }
+
+  /**
+   * Cancels the current AMQP consumer at a moment when no message is in transit, because a quorum queue counts such a
+   * message as delivered. Nothing is in transit while the prefetch is used up. So acknowledgements are withheld until
+   * the prefetch is used up, or until the queue appears empty.
+   */
+  async #cancel(beforeCancel?: () => Promise<void>): Promise<void> {
     const consumer = this.#consumer;
-    const { clock } = this.#site;
-    const until = clock.now() + SETTLE.most;
-    this.#withholding = true;
-    for (let before = -1; this.ended === undefined && clock.now() < until;) {
+    const { clock } = this.#context;
+    const deadline = clock.now() + SETTLE.most;
+    this.#isWithholdingAcks = true;
+    for (let previousUnacknowledged = -1; this.ended === undefined && clock.now() < deadline;) {
       const unacknowledged = consumer.open +
-        this.#handled.filter(({ fields }) => fields.consumerTag === consumer.tag).length;
-      if (unacknowledged >= this.#prefetch || unacknowledged === before) break;
-      // The response comes after the queue has seen all earlier acknowledgements.
+        this.#pendingAcks.filter(({ fields }) => fields.consumerTag === consumer.tag).length;
+      if (unacknowledged >= this.#prefetch || unacknowledged === previousUnacknowledged) break;
+      // The response to this check arrives only after the queue has processed all earlier acknowledgements.
       const state = await this.#channel.checkQueue(this.queue).catch((): undefined => undefined);
-      // With a backlog, a pause in the deliveries only means that the server is slow.
-      before = state?.messageCount ? -1 : unacknowledged;
+      // Keep waiting if the queue has a backlog, because a pause in the deliveries then only means that the server is
+      // slow.
+      previousUnacknowledged = state?.messageCount ? -1 : unacknowledged;
       await sleep(clock, SETTLE.quiet);
     }
-    await justBefore?.();
+    await beforeCancel?.();
     await this.#channel.cancel(consumer.tag).catch(() => {});
-    this.#withholding = false;
+    this.#isWithholdingAcks = false;
     this.#flush();
   }
 
-  /** Asks the server for one message, if it has any. */
+  /** Fetches one message from the queue, or returns `undefined` if the queue is empty. */
   async fetch(): Promise<AmqpMessage | undefined> {
     const message = await this.#channel.get(this.queue) || undefined;
-    if (message !== undefined) this.#open.add(message.fields.deliveryTag);
+    if (message !== undefined) this.#unsettledTags.add(message.fields.deliveryTag);
     return message;
   }
 
-  /** Removes a message from the queue. */
+  /** Acknowledges a message, which removes it from the queue. */
   ack(message: AmqpMessage): void {
     if (!this.#settle(message)) return;
-    if (this.#handled.push(message) > 1) return;
-    this.#site.platform.endOfTurn(() => this.#withholding || this.#flush());
+    if (this.#pendingAcks.push(message) > 1) return;
+    this.#context.platform.endOfTurn(() => this.#isWithholdingAcks || this.#flush());
   }
 
-  /** Gives a message back: to the queue, or else to its dead letter exchange. */
+  /** Rejects a message. With `requeue`, it returns to the queue. Otherwise it goes to the queue's dead letter exchange. */
   reject(message: AmqpMessage, { requeue }: { readonly requeue: boolean }): void {
     if (!this.#settle(message) || this.ended !== undefined) return;
     this.#channel.reject(message, requeue);
-    if (!this.#withholding) this.#flush();
+    if (!this.#isWithholdingAcks) this.#flush();
   }
 
-  /** Notes that a message has a result. Returns whether it was open. */
+  /** Records that a message has a result. Returns `false` if the message was already settled. */
   #settle({ fields: { deliveryTag, consumerTag }, content }: AmqpMessage): boolean {
-    if (!this.#open.delete(deliveryTag)) return false;
-    const wasAside = this.#aside.delete(deliveryTag);
-    if (wasAside) this.#asideBytes -= content.length;
+    if (!this.#unsettledTags.delete(deliveryTag)) return false;
+    const wasAside = this.#setAsideTags.delete(deliveryTag);
+    if (wasAside) this.#setAsideBytes -= content.length;
     if (consumerTag !== this.#consumer.tag) return true;
     this.#consumer.open--;
     if (wasAside) this.#consumer.aside--;
     return true;
   }
 
-  /** Closes the channel now if all its messages have a result, and otherwise later. */
+  /** Closes the channel as soon as all its messages have a result. */
   async closeWhenIdle(): Promise<void> {
-    if (this.#open.size === 0) await this.close();
+    if (this.#unsettledTags.size === 0) await this.close();
     else this.#closesWhenIdle = true;
   }
 
-  /** Closes the channel, after the acknowledgements that were sent. */
+  /** Sends the pending acknowledgements, and closes the channel. */
   close(): Promise<void> {
     this.#acknowledge();
     this.ended ??= new Error("the subscription was closed");
@@ -195,25 +207,30 @@ export class Feed {
   #flush(): void {
     this.#acknowledge();
     if (this.#closesWhenIdle) void this.closeWhenIdle();
-    else this.#makeRoom();
+    else this.#replaceConsumerIfNeeded();
   }
 
-  /** Each acknowledgement is an entry in the queue's log, so one stands for all messages before the first open one. */
+  /**
+   * Sends the pending acknowledgements. One cumulative acknowledgement covers all messages before the first unsettled
+   * message, because each acknowledgement costs an entry in the queue's log.
+   */
   #acknowledge(): void {
-    const handled = this.#handled;
-    this.#handled = [];
+    const pendingAcks = this.#pendingAcks;
+    this.#pendingAcks = [];
     if (this.ended !== undefined) return;
-    const [firstOpen = Infinity] = this.#open;
-    let last: AmqpMessage | undefined;
+    const [firstUnsettledTag = Infinity] = this.#unsettledTags;
+    let lastCumulative: AmqpMessage | undefined;
     try {
-      for (const message of handled) {
+      for (const message of pendingAcks) {
         const tag = message.fields.deliveryTag;
-        if (tag > firstOpen) this.#channel.ack(message);
-        else if (last === undefined || tag > last.fields.deliveryTag) last = message;
+        if (tag > firstUnsettledTag) this.#channel.ack(message);
+        else if (lastCumulative === undefined || tag > lastCumulative.fields.deliveryTag) {
+          lastCumulative = message;
+        }
       }
-      if (last !== undefined) this.#channel.ack(last, true);
+      if (lastCumulative !== undefined) this.#channel.ack(lastCumulative, true);
     } catch {
-      // The connection is closing, and the server delivers them again.
+      // The connection is closing, so the server will redeliver the messages.
     }
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Dead letters, in one queue for all topics.
+ * Stores the dead letters of all topics in one queue.
  *
  * @module
  */
@@ -20,191 +20,218 @@ import type { Target } from "./queue_writer.ts";
 import { CLASSIC, type Site } from "./topology.ts";
 import { FIND_POLICY, Warnings } from "./warnings.ts";
 
-/** How old the number of letters may be, in ms. */
-const FRESH = 5_000;
+/** How long the number of dead letters is cached, in ms. */
+const SIZE_CACHE_TTL = 5_000;
 
-/** Pause after the server has refused the queue of expired letters, in ms. */
-const REFUSED = 300_000;
+/** The delay before trying again to create the queue of expired dead letters after the server has refused that, in ms. */
+const REFUSAL_RETRY_DELAY = 300_000;
 
-/** Why and where a message was given up. */
+/** Why a message became a dead letter, and which queue it came from. */
 export interface Burial extends Pick<DeadLetter, "topic" | "queue" | "attempts" | "reason"> {
-  /** The server's name of the queue. */
+  /** The server's name of the queue that the message came from. */
   readonly source: string;
 }
 
 /**
- * The dead letters of all processes. No argument of a queue overrides a policy's `message-ttl`. So the server moves
- * expired letters to a second queue, and subscribers move them back.
+ * The dead-letter store on RabbitMQ, which all processes share. No queue argument can override a policy's
+ * `message-ttl`. So the server moves expired dead letters to a second queue, and subscribers move them back.
  */
 export class RabbitLetters implements LetterStore {
-  /** Name of their queue. */
+  /** The name of the dead-letter queue. */
   readonly queue: string;
-  /** What policies do to the letters. */
+  /** Warnings about policies that delete dead letters. */
   readonly warnings: Warnings;
-  readonly #dead: Target;
-  readonly #expired: Target;
-  readonly #site: Site;
+  readonly #deadLetterQueue: Target;
+  readonly #expiredQueue: Target;
+  readonly #context: Site;
   readonly #browser: Browser;
   #size = 0;
-  /** Whether the queue had letters when it was last kept. */
-  #hadLetters = false;
-  /** When to try again to create the queue of expired letters, by the clock. */
+  /** Whether the dead-letter queue had messages at the last check. */
+  #hadDeadLetters = false;
+  /** When to try again to create the queue of expired dead letters, on the monotonic clock. */
   #expiredRefusedUntil = -Infinity;
-  #counted = -Infinity;
-  /** How many letters this process has begun to store, and how many of them it has finished. */
-  readonly #burials = { begun: 0, ended: 0 };
+  #countedAt = -Infinity;
+  /** How many writes of dead letters this process has begun, and how many of them have ended. */
+  readonly #writeCounts = { begun: 0, ended: 0 };
 
-  constructor(site: Site, browser: Browser) {
-    this.queue = site.names.own("dead");
-    this.warnings = new Warnings(site.clock);
-    // By default, a queue at a policy's max-length drops its oldest message.
+  constructor(context: Site, browser: Browser) {
+    this.queue = context.names.own("dead");
+    this.warnings = new Warnings(context.clock);
+    // Set `x-overflow` to refuse new messages, because by default a queue at a policy's max-length drops its oldest
+    // message.
     const options = { ...CLASSIC, arguments: { ...CLASSIC.arguments, "x-overflow": "reject-publish" } };
-    this.#expired = { queue: site.names.own("expired"), options };
-    this.#dead = {
+    this.#expiredQueue = { queue: context.names.own("expired"), options };
+    this.#deadLetterQueue = {
       queue: this.queue,
-      options: { ...options, deadLetterExchange: "", deadLetterRoutingKey: this.#expired.queue },
+      options: { ...options, deadLetterExchange: "", deadLetterRoutingKey: this.#expiredQueue.queue },
     };
-    this.#site = site;
+    this.#context = context;
     this.#browser = browser;
   }
 
   get size(): number {
-    if (this.#site.clock.now() - this.#counted > FRESH) this.refreshSize().catch(() => {});
+    if (this.#context.clock.now() - this.#countedAt > SIZE_CACHE_TTL) this.refreshSize().catch(() => {});
     return this.#size;
   }
 
   async refreshSize(): Promise<void> {
-    const { ended } = this.#burials;
-    this.#counted = this.#site.clock.now();
+    const { ended } = this.#writeCounts;
+    this.#countedAt = this.#context.clock.now();
     const hasQueues = await this.#read(() => true);
-    if (!hasQueues && this.#burials.begun === ended) this.#size = 0;
+    if (!hasQueues && this.#writeCounts.begun === ended) this.#size = 0;
   }
 
-  /** Creates the queues of letters if they are missing. Returns how many letters have expired. */
+  /**
+   * Creates the dead-letter queue and the queue of expired dead letters if they are missing. Returns how many dead
+   * letters have expired.
+   */
   async ensure(): Promise<number> {
-    const { rabbit, writer, clock } = this.#site;
-    const found = await writer.ensure(this.#dead);
-    if (found === undefined && this.#hadLetters) {
+    const { rabbit, writer, clock } = this.#context;
+    const counts = await writer.ensure(this.#deadLetterQueue);
+    if (counts === undefined && this.#hadDeadLetters) {
       const text =
         `dead letters were lost, as an operator or a policy with "expires" has deleted the queue "${this.queue}"`;
       this.warnings.set("lost", `${text}. ${FIND_POLICY}`);
     }
-    this.#hadLetters = found !== undefined && found.messageCount > 0;
+    this.#hadDeadLetters = counts !== undefined && counts.messageCount > 0;
     if (clock.now() < this.#expiredRefusedUntil) return 0;
     try {
-      return (await writer.ensure(this.#expired))?.messageCount ?? 0;
+      return (await writer.ensure(this.#expiredQueue))?.messageCount ?? 0;
     } catch (error) {
-      // An operator who creates the queues need not have created this one.
+      // Tolerate a refusal, because an operator who creates the queues may have left out the queue of expired dead
+      // letters.
       if (isOutage(rabbit.error("create a queue", error))) throw error;
-      this.#expiredRefusedUntil = clock.now() + REFUSED;
+      this.#expiredRefusedUntil = clock.now() + REFUSAL_RETRY_DELAY;
       return 0;
     }
   }
 
-  /** Uses the queues, so that they do not expire, and moves expired letters back. */
+  /** Accesses both queues so that they do not expire, and moves expired dead letters back to the dead-letter queue. */
   async keep(): Promise<void> {
     if (await this.ensure() === 0) return;
-    await this.#browse([this.#expired.queue], async (page) => {
-      for (let message; (message = await page.next());) {
+    await this.#browse([this.#expiredQueue.queue], async (cursor) => {
+      for (let message; (message = await cursor.next());) {
         if (!this.#isDiscarded(message)) {
           const text =
             `a policy with "message-ttl" deletes the dead letters in "${this.queue}" while no subscriber runs`;
           this.warnings.set("ttl", `${text}: exempt the queue. ${FIND_POLICY}`);
-          await this.#site.writer.store(renewed(message, this.queue, this.#site.envelope), this.#dead);
+          await this.#context.writer.store(
+            copyOfDeadLetter(message, this.queue, this.#context.envelope),
+            this.#deadLetterQueue,
+          );
         }
-        page.delete(message);
+        cursor.delete(message);
       }
     });
   }
 
   /** Stores a message as a dead letter. */
-  async bury(message: AmqpMessage, { topic, attempts, ...burial }: Burial): Promise<void> {
-    const { clock, entropy } = this.#site;
+  async bury(message: AmqpMessage, { topic, attempts, ...details }: Burial): Promise<void> {
+    const { clock, entropy } = this.#context;
     const copy = copyOf(message, {
       [NOTES.topic]: topic,
       [NOTES.attempt]: attempts,
-      [NOTES.letter]: { ...burial, id: uuid(entropy), time: Math.floor(clock.wall()) },
+      [NOTES.letter]: { ...details, id: uuid(entropy), time: Math.floor(clock.wall()) },
     });
-    this.#burials.begun++;
+    this.#writeCounts.begun++;
     try {
-      await this.#site.writer.store(copy, this.#dead);
+      await this.#context.writer.store(copy, this.#deadLetterQueue);
       this.#size++;
     } finally {
-      this.#burials.ended++;
+      this.#writeCounts.ended++;
     }
   }
 
-  /** Reads all letters first: the lock must not wait for the caller. */
+  /**
+   * Yields the dead letters, oldest first. It reads all of them before it yields any, so that the lock is not held
+   * while the caller works.
+   */
   async *list(): AsyncGenerator<StoredLetter, void> {
-    const letters: StoredLetter[] = [];
-    await this.#read(async (page) => {
-      for (let message; (message = await page.next());) {
-        if (!this.#isDiscarded(message)) letters.push(letterOf(message, this.queue, this.#site.envelope));
+    const deadLetters: StoredLetter[] = [];
+    await this.#read(async (cursor) => {
+      for (let message; (message = await cursor.next());) {
+        if (!this.#isDiscarded(message)) {
+          deadLetters.push(deadLetterOf(message, this.queue, this.#context.envelope));
+        }
       }
     });
-    // A letter that was copied has lost its place.
-    yield* letters.sort((a, b) => a.letter.time - b.letter.time);
+    // Sort by time, because a dead letter that was replaced by a copy has lost its position in the queue.
+    yield* deadLetters.sort((a, b) => a.letter.time - b.letter.time);
   }
 
   async remove(id: string): Promise<boolean> {
-    return await this.#take(id, () => true) ?? false;
+    return await this.#findAndDelete(id, () => true) ?? false;
   }
 
-  async redrive(id: string, letter: DeadLetter): Promise<"delivered" | "missing" | "closed"> {
+  async redrive(id: string, deadLetter: DeadLetter): Promise<"delivered" | "missing" | "closed"> {
     let isSent = false;
-    const taken = await this.#take(id, async (message) => {
-      const { source, letter: { topic } } = letterOf(message, this.queue);
+    const wasDeleted = await this.#findAndDelete(id, async (message) => {
+      const { source, letter: { topic } } = deadLetterOf(message, this.queue);
       isSent = source !== "" &&
-        await this.#site.direct.send(source, copyOf(message, { [NOTES.topic]: topic }));
+        await this.#context.direct.send(source, copyOf(message, { [NOTES.topic]: topic }));
       return isSent;
     }).catch((error) => {
-      throw isSent ? new LetterNotRemoved(letter.message.id, error) : error;
+      throw isSent ? new LetterNotRemoved(deadLetter.message.id, error) : error;
     });
-    return taken === undefined ? "missing" : taken ? "delivered" : "closed";
+    return wasDeleted === undefined ? "missing" : wasDeleted ? "delivered" : "closed";
   }
 
-  /** Deletes a letter if `use` returns `true`. Returns that, or `undefined` if there is no such letter. */
-  async #take(
+  /**
+   * Finds a dead letter, and deletes it if `use` returns `true`. Returns the result of `use`, or `undefined` if no dead
+   * letter has the id.
+   */
+  async #findAndDelete(
     id: string,
     use: (message: AmqpMessage) => Promise<boolean> | boolean,
   ): Promise<boolean | undefined> {
-    const taken = await this.#read(async (page) => {
-      for (let message; (message = await page.next());) {
-        if (letterOf(message, this.queue, this.#site.envelope).id !== id) continue;
+    const wasDeleted = await this.#read(async (cursor) => {
+      for (let message; (message = await cursor.next());) {
+        if (deadLetterOf(message, this.queue, this.#context.envelope).id !== id) continue;
         if (!await use(message)) return false;
-        page.delete(message);
+        cursor.delete(message);
         return true;
       }
     });
-    if (taken) this.#size = Math.max(0, this.#size - 1);
-    return taken;
+    if (wasDeleted) this.#size = Math.max(0, this.#size - 1);
+    return wasDeleted;
   }
 
-  #read<T>(read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
-    const { ended } = this.#burials;
-    return this.#browse([this.queue, this.#expired.queue], (page) => {
-      // A letter that was stored meanwhile may or may not be in the count.
-      if (this.#burials.begun === ended) this.#size = page.count;
-      return read(page);
+  #read<T>(read: (cursor: Page) => Promise<T> | T): Promise<T | undefined> {
+    const { ended } = this.#writeCounts;
+    return this.#browse([this.queue, this.#expiredQueue.queue], (cursor) => {
+      // Update the size only if no dead letter was being stored in the meantime, because the count may or may not
+      // include that dead letter.
+      if (this.#writeCounts.begun === ended) this.#size = cursor.count;
+      return read(cursor);
     });
   }
 
-  #browse<T>(queues: readonly string[], read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
+  #browse<T>(queues: readonly string[], read: (cursor: Page) => Promise<T> | T): Promise<T | undefined> {
     return this.#browser.browse({
       queues,
-      copy: (message) => renewed(message, this.queue, this.#site.envelope),
+      copy: (message) => copyOfDeadLetter(message, this.queue, this.#context.envelope),
     }, read);
   }
 
-  /** Whether an operator has removed a letter by rejecting it, which also moves it to the second queue. */
+  /**
+   * Whether an operator has discarded a dead letter by rejecting it. A rejection also moves it to the queue of expired
+   * dead letters.
+   */
   #isDiscarded(message: AmqpMessage): boolean {
     return deathsOf(message).some(({ queue, reason }) => queue === this.queue && reason === "rejected");
   }
 }
 
-/** Returns a copy that reads as the same letter, without the server's headers. */
-function renewed(stored: AmqpMessage, deadQueue: string, envelope: EnvelopeRule | undefined): Outgoing {
-  const { id, source, letter: { topic, queue, attempts, reason, time } } = letterOf(
+/**
+ * Returns a copy of a stored dead letter that decodes to the same dead letter, but lacks the headers that the server
+ * has added.
+ */
+function copyOfDeadLetter(
+  stored: AmqpMessage,
+  deadQueue: string,
+  envelope: EnvelopeRule | undefined,
+): Outgoing {
+  const { id, source, letter: { topic, queue, attempts, reason, time } } = deadLetterOf(
     stored,
     deadQueue,
     envelope,
@@ -216,8 +243,11 @@ function renewed(stored: AmqpMessage, deadQueue: string, envelope: EnvelopeRule 
   });
 }
 
-/** Reads a letter of muon, or a message that the server has given up, as after its limit of deliveries. */
-function letterOf(
+/**
+ * Decodes a dead letter that muon has stored, or a message that the server has dead-lettered itself, as after its
+ * delivery limit.
+ */
+function deadLetterOf(
   stored: AmqpMessage,
   deadQueue: string,
   envelope?: EnvelopeRule,
@@ -228,7 +258,7 @@ function letterOf(
   const key: unknown = headers[NOTES.topic] ?? death["routing-keys"]?.[0];
   const topic = typeof key === "string" ? key : topicOf(stored);
   const message = decodeEvent(topic, stored, envelope);
-  const letter: DeadLetter = {
+  const deadLetter: DeadLetter = {
     topic,
     queue: id === undefined ? death.queue : queue,
     message,
@@ -236,5 +266,9 @@ function letterOf(
     reason: String(reason ?? `RabbitMQ has given it up: ${death.reason ?? "for no known reason"}`),
     time: Number(time ?? death.time?.value * 1_000) || 0,
   };
-  return { id: String(id ?? `${message.id} ${source} ${letter.time}`), source: String(source), letter };
+  return {
+    id: String(id ?? `${message.id} ${source} ${deadLetter.time}`),
+    source: String(source),
+    letter: deadLetter,
+  };
 }

@@ -1,5 +1,5 @@
 /**
- * Reads from RabbitMQ's management API what AMQP does not tell.
+ * Reads settings that AMQP does not expose from RabbitMQ's management API.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import {
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import type { QueueSettings } from "./policies.ts";
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "RabbitMQ's management API",
   usage: "http://host:port or https://host:port",
   port: 15_672,
@@ -23,34 +23,36 @@ const FORM: AddressForm = {
   path: /^[\w./-]+$/,
 };
 
-const COLUMNS = "type,durable,auto_delete,arguments,policy,operator_policy,effective_policy_definition";
+const REQUESTED_COLUMNS =
+  "type,durable,auto_delete,arguments,policy,operator_policy,effective_policy_definition";
 
-/** The management API at the address in `?management=`. It is only read. */
+/** A read-only client for the management API at the address in `?management=`. */
 export class Management {
   readonly #cluster: HttpCluster;
-  readonly #root: string;
+  readonly #apiPath: string;
   readonly #vhost: string;
   readonly #authorization: string;
 
   /**
-   * @param broker The broker's address. Its login is used, unless the option has its own.
-   * @throws {TypeError} If the option is invalid, or would send a password without the TLS that the broker has.
+   * @param broker The broker's address. Its login is used, unless the URL in `?management=` has its own login.
+   * @throws {TypeError} If the URL in `?management=` is invalid, or would send a password without TLS although the
+   *   broker uses TLS.
    */
   constructor(broker: Address, options: Pick<HttpClusterOptions, "fetch" | "clock">) {
-    const api = parseAddress(broker.options.get("management")!, FORM);
+    const api = parseAddress(broker.options.get("management")!, ADDRESS_FORMAT);
     if (broker.secure && !api.servers.every(({ secure }) => secure)) {
       throw new TypeError("With amqps://, ?management= must begin with https://, as it gets a password");
     }
     const { user, password } = api.user === "" ? broker : api;
     this.#authorization = `Basic ${toBase64(utf8(user === "" ? "guest:guest" : `${user}:${password}`))}`;
-    this.#root = `/${api.path}/api`.replace(/\/+/g, "/");
+    this.#apiPath = `/${api.path}/api`.replace(/\/+/g, "/");
     this.#vhost = encodeURIComponent(broker.path || "/");
     this.#cluster = new HttpCluster({
       ...options,
       engine: "RabbitMQ",
       servers: api.servers,
       ping: "/",
-      judge,
+      judge: classifyResponse,
     });
   }
 
@@ -66,14 +68,16 @@ export class Management {
 
   async #get(kind: "queues" | "exchanges", name: string): Promise<QueueSettings | undefined> {
     const { status, text } = await this.#cluster.read({
-      path: `${this.#root}/${kind}/${this.#vhost}/${encodeURIComponent(name)}?columns=${COLUMNS}`,
+      path: `${this.#apiPath}/${kind}/${this.#vhost}/${
+        encodeURIComponent(name)
+      }?columns=${REQUESTED_COLUMNS}`,
       headers: { authorization: this.#authorization },
     });
     return status === 404 ? undefined : Object(JSON.parse(text));
   }
 }
 
-function judge({ status }: HttpResponse): readonly [Failure, string] | undefined {
+function classifyResponse({ status }: HttpResponse): readonly [Failure, string] | undefined {
   if (status === 200 || status === 404) return undefined;
   if (status !== 401 && status !== 403) return ["unreachable", `it responds with status ${status}`];
   return ["denied", 'it refuses the account: check the password, and give the user the tag "management"'];

@@ -1,5 +1,5 @@
 /**
- * A subscription on RabbitMQ.
+ * The consumer of a subscription on RabbitMQ.
  *
  * @module
  */
@@ -21,65 +21,71 @@ import { RetryQueues } from "./retries.ts";
 import { ensureExchange, exclusive, isDenied, isDirectExchange, quorum, type Site } from "./topology.ts";
 import type { CommonQueues, Kept, Upkeep } from "./upkeep.ts";
 
-/** Longest wait for a message before `take` returns, in ms. */
-const IDLE = 60_000;
-/** Most events that become dead letters when a subscription without a queue ends. */
-const MAX_LEFT = 1_000;
+/** The longest time that `take` waits for a message, in ms. */
+const TAKE_TIMEOUT = 60_000;
+/** The maximum number of remaining events that become dead letters when a subscription without a queue ends. */
+const MAX_DEAD_LETTERS_ON_CLOSE = 1_000;
 
 /** Options of {@link RabbitMember}. */
 export interface MemberOptions extends JoinOptions, CommonQueues {
-  /** Its topic or pattern. */
+  /** The subscription's topic or pattern. */
   readonly topic: string;
-  /** How long the server waits for a silent process, in ms. */
+  /** How long the server waits for an unresponsive process before it redelivers its messages, in ms. */
   readonly lease: number;
-  /** The subscriptions of this process to its queue. */
+  /** Dispatches the queue's messages among the subscriptions of this process. */
   readonly dispatcher: Dispatcher;
-  /** Protects its queues from policies. */
+  /** Protects the subscription's queues from the server's policies. */
   readonly upkeep: Upkeep;
 }
 
-/** Consumes a queue, and opens it again after a failure. Without a queue, it has an exclusive one. */
+/**
+ * Consumes a queue, and opens the queue again after a failure. A subscription without a named queue gets an exclusive
+ * queue.
+ */
 export class RabbitMember implements Member, Recipient {
   readonly topic: string;
   stopped = false;
   readonly lease: number;
-  readonly #site: Site;
+  readonly #context: Site;
   readonly #options: MemberOptions;
   readonly #changes: Changes;
-  /** Messages of its topic that were not taken yet, also from the channels of other subscriptions. */
-  readonly #arrived: Delivered[] = [];
-  #kept: Kept | undefined;
+  /**
+   * The messages for this subscription that {@link take} has not returned yet. Some may have arrived on the channels of
+   * other subscriptions.
+   */
+  readonly #readyMessages: Delivered[] = [];
+  #maintainedQueues: Kept | undefined;
   #origin: Origin | undefined;
   #signal: AbortSignal | undefined;
-  #retired = false;
+  #isDraining = false;
   #hasWarnedOfKind = false;
   #hasHandedOver = false;
-  /** When the queue is bound again, and the last time that it was. */
-  #bindBy = Infinity;
+  /** When the queue is due to be bound again, and the promise of the latest rebinding. */
+  #nextBindAt = Infinity;
   #binding: Promise<unknown> | undefined;
-  /** The last channel whose end was reported. */
-  #reported: Feed | undefined;
+  /** The last channel whose end was reported as an error. */
+  #reportedFeed: Feed | undefined;
 
-  constructor(site: Site, options: MemberOptions) {
+  constructor(context: Site, options: MemberOptions) {
     this.topic = options.topic;
     this.lease = options.lease;
-    this.#site = site;
+    this.#context = context;
     this.#options = options;
-    this.#changes = new Changes(site.clock, IDLE);
+    this.#changes = new Changes(context.clock, TAKE_TIMEOUT);
   }
 
   get warnings(): readonly string[] {
-    return this.#options.upkeep.warningsOf(this.#kept!);
+    return this.#options.upkeep.warningsOf(this.#maintainedQueues!);
   }
 
-  /** Creates what is missing on the server, and starts to consume. */
+  /** Creates the missing exchange, queue and binding on the server, and starts to consume. */
   async join(): Promise<void> {
-    const { dispatcher, upkeep } = this.#options;
+    const { dispatcher, upkeep: maintenance } = this.#options;
     dispatcher.add(this);
     try {
       await this.#open();
     } catch (error) {
-      if (this.#kept !== undefined) upkeep.delete(this.#kept);
+      if (this.#maintainedQueues !== undefined) maintenance.delete(this.#maintainedQueues);
       await dispatcher.remove(this, undefined);
       await this.#handOverArrived();
       throw error;
@@ -88,28 +94,31 @@ export class RabbitMember implements Member, Recipient {
 
   accept(delivered: Delivered): void {
     if (this.#hasHandedOver) return void delivered.handOver();
-    this.#arrived.push(delivered);
+    this.#readyMessages.push(delivered);
     this.#changes.wake();
   }
 
   async #open(): Promise<void> {
-    const { rabbit, names, entropy, log } = this.#site;
+    const { rabbit, names, entropy, log } = this.#context;
     const { topic, queue } = this.#options;
     const name = queue === undefined ? names.own(`subscriber.${uuid(entropy)}`) : names.queue(topic, queue);
     const entry = queue === undefined ? undefined : { topic, queue, name };
-    const before = this.#origin;
+    const previousOrigin = this.#origin;
     try {
-      await ensureExchange(this.#site);
-      const found = queue !== undefined && this.#site.leavesBindings
+      await ensureExchange(this.#context);
+      const counts = queue !== undefined && this.#context.leavesBindings
         ? await this.#findBound(name)
         : await this.#createAndBind(name);
-      if (entry !== undefined && (!found?.consumerCount || names.sharesQueues)) await this.#announce(entry);
-      await this.#consume(this.#keep(name, entry));
-      // The queue cannot vanish meanwhile, as it has a consumer now.
-      if (before === undefined && found !== undefined) await this.#warnOfLosses(name);
-      if (before !== undefined && found === undefined) {
+      if (entry !== undefined && (!counts?.consumerCount || names.sharesQueues)) {
+        await this.#registerQueue(entry);
+      }
+      await this.#consume(this.#startMaintenance(name, entry));
+      // Check the queue only after consuming has started, because a queue with a consumer cannot disappear during the
+      // check.
+      if (previousOrigin === undefined && counts !== undefined) await this.#warnOfLosses(name);
+      if (previousOrigin !== undefined && counts === undefined) {
         log.error("the queue was lost with its events, and is created again", { topic, queue });
-        if (queue === undefined) void this.#delete(before);
+        if (queue === undefined) void this.#deleteExclusiveQueues(previousOrigin);
       }
     } catch (error) {
       if (queue === undefined) rabbit.use((channel) => channel.deleteQueue(name)).catch(() => {});
@@ -117,34 +126,42 @@ export class RabbitMember implements Member, Recipient {
     }
   }
 
-  /** Returns what the queue has, or `undefined` if it is new. */
+  /**
+   * Creates the queue if it is missing, and binds it. Returns the queue's counts of messages and consumers, or
+   * `undefined` if the queue is new.
+   */
   async #createAndBind(name: string): Promise<QueueCounts | undefined> {
-    const { rabbit, writer } = this.#site;
-    const { topic, queue, letters } = this.#options;
+    const { rabbit, writer } = this.#context;
+    const { topic, queue, letters: deadLetters } = this.#options;
     if (this.#origin === undefined && isPattern(topic)) await this.#checkPattern(name);
-    // A queue that muon creates rejects into this queue.
+    // Create the dead-letter queue first, because a queue that muon creates sends its rejected messages there.
     if (
-      this.#site.rejects && queue !== undefined && !await rabbit.find((channel) => channel.checkQueue(name))
+      this.#context.rejects && queue !== undefined &&
+      !await rabbit.find((channel) => channel.checkQueue(name))
     ) {
-      await letters.ensure();
+      await deadLetters.ensure();
     }
-    const found = await writer.ensure({
+    const counts = await writer.ensure({
       queue: name,
-      options: (queue === undefined ? exclusive : quorum)(letters.queue),
+      options: (queue === undefined ? exclusive : quorum)(deadLetters.queue),
     });
     await this.#bind(name).catch((error) => {
-      // An operator who has created the queue may keep the right to bind it.
-      if (found === undefined || !isDenied(error)) throw error;
-      this.#bindBy = Infinity;
+      // Tolerate a denied binding for an existing queue, because the operator who created the queue may reserve the
+      // permission to bind it.
+      if (counts === undefined || !isDenied(error)) throw error;
+      this.#nextBindAt = Infinity;
     });
-    return found;
+    return counts;
   }
 
-  /** Finds a queue that an operator has bound. muon must not create it: without a binding, it would silently get nothing. */
+  /**
+   * Finds a queue that an operator has created and bound. muon must not create the queue, because without a binding it
+   * would silently receive nothing.
+   */
   async #findBound(name: string): Promise<QueueCounts> {
-    const { rabbit } = this.#site;
-    const found = await rabbit.find((channel) => channel.checkQueue(name));
-    if (found !== undefined) return found;
+    const { rabbit } = this.#context;
+    const counts = await rabbit.find((channel) => channel.checkQueue(name));
+    if (counts !== undefined) return counts;
     throw rabbit.error(
       `subscribe to "${this.topic}"`,
       `the queue "${name}" does not exist. Ask its operator to create and bind it, or remove bind=false from the address`,
@@ -152,14 +169,15 @@ export class RabbitMember implements Member, Recipient {
     );
   }
 
-  /** Warns if a queue that existed before can lose events or dead letters. */
+  /** Warns if an existing queue has settings with which it can lose events or dead letters. */
   async #warnOfLosses(name: string): Promise<void> {
-    const { names, rejects, log } = this.#site;
-    // muon's own names do not occur by chance.
+    const { names, rejects, log } = this.#context;
+    // Skip the check for muon's default queue names, because another program does not create a queue with such a name
+    // by chance.
     if (!names.sharesQueues && !rejects) return;
-    const facts = await factsOf(this.#site, name);
-    this.#warnOfKind(name, facts.unsafeKind);
-    const risk = rejects ? await rejectionRiskOf(this.#site, facts) : undefined;
+    const queueFacts = await factsOf(this.#context, name);
+    this.#warnOfKind(name, queueFacts.unsafeKind);
+    const risk = rejects ? await rejectionRiskOf(this.#context, queueFacts) : undefined;
     if (risk === undefined) return;
     log.warn(`with dead_letters=reject, dead letters may be lost, as the queue "${name}" ${risk}`, {
       topic: this.topic,
@@ -169,49 +187,56 @@ export class RabbitMember implements Member, Recipient {
   #warnOfKind(name: string, kind: string | undefined): void {
     if (kind === undefined || this.#hasWarnedOfKind) return;
     this.#hasWarnedOfKind = true;
-    this.#site.log.warn(`the queue "${name}" ${kind}; use a durable classic or quorum queue`, {
+    this.#context.log.warn(`the queue "${name}" ${kind}; use a durable classic or quorum queue`, {
       topic: this.topic,
     });
   }
 
-  /** A direct exchange takes a pattern literally. A queue that exists may have an operator's binding for each topic. */
+  /**
+   * Refuses a pattern on a direct exchange, which treats a pattern literally. If the queue already exists, this only
+   * warns, because an operator may have bound the queue to each topic.
+   */
   async #checkPattern(name: string): Promise<void> {
-    const { rabbit, names: { exchange }, log } = this.#site;
+    const { rabbit, names: { exchange }, log } = this.#context;
     const { topic } = this;
-    if (!await isDirectExchange(this.#site)) return;
-    const why = `the exchange "${exchange}" has the type direct, which knows no patterns`;
+    if (!await isDirectExchange(this.#context)) return;
+    const reason = `the exchange "${exchange}" has the type direct, which knows no patterns`;
     if (await rabbit.find((channel) => channel.checkQueue(name))) {
-      return log.warn(`${why}: the queue gets only the topics that an operator has bound`, { topic, name });
+      return log.warn(`${reason}: the queue gets only the topics that an operator has bound`, {
+        topic,
+        name,
+      });
     }
     throw rabbit.error(
       `subscribe to "${topic}"`,
-      `${why}. Subscribe to each topic, or use a topic exchange`,
+      `${reason}. Subscribe to each topic, or use a topic exchange`,
       "refused",
     );
   }
 
-  #keep(name: string, entry: QueueEntry | undefined): Kept {
-    const { upkeep, directory } = this.#options;
-    if (this.#kept?.name === name) return this.#kept;
-    if (this.#kept !== undefined) upkeep.delete(this.#kept);
-    const retries = new RetryQueues(this.#site, {
+  #startMaintenance(name: string, entry: QueueEntry | undefined): Kept {
+    const { upkeep: maintenance, directory } = this.#options;
+    if (this.#maintainedQueues?.name === name) return this.#maintainedQueues;
+    if (this.#maintainedQueues !== undefined) maintenance.delete(this.#maintainedQueues);
+    const retries = new RetryQueues(this.#context, {
       source: name,
       isExclusive: entry === undefined,
       directory,
     });
-    this.#kept = { name, entry, retries };
-    upkeep.add(this.#kept);
-    return this.#kept;
+    this.#maintainedQueues = { name, entry, retries };
+    maintenance.add(this.#maintainedQueues);
+    return this.#maintainedQueues;
   }
 
   async #consume({ name, retries }: Kept): Promise<void> {
-    const site = this.#site;
-    const { queue, concurrency, letters, dispatcher } = this.#options;
-    const feed = new Feed(await site.rabbit.channel(), site, {
+    const context = this.#context;
+    const { queue, concurrency, letters: deadLetters, dispatcher } = this.#options;
+    const feed = new Feed(await context.rabbit.channel(), context, {
       queue: name,
       prefetch: concurrency,
       receive: (message) => {
-        // An account without the right to configure learns the kind only now.
+        // Detect a stream from its messages, because an account without the configure permission cannot find out the
+        // queue's type earlier.
         if (message.properties.headers?.["x-stream-offset"] !== undefined) {
           this.#warnOfKind(name, UNSAFE_KINDS.stream);
         }
@@ -220,9 +245,9 @@ export class RabbitMember implements Member, Recipient {
       ended: () => this.#changes.wake(),
     });
     const origin: Origin = {
-      site,
+      site: context,
       feed,
-      letters,
+      letters: deadLetters,
       queue,
       retries,
       dispatch: (delivered) => dispatcher.dispatch(delivered, this),
@@ -240,14 +265,14 @@ export class RabbitMember implements Member, Recipient {
     this.#signal = signal;
     const origin = this.#origin!;
     const { feed } = origin;
-    if (this.#arrived.length === 0 && feed.ended === undefined && !this.#retired) {
+    if (this.#readyMessages.length === 0 && feed.ended === undefined && !this.#isDraining) {
       await this.#changes.after(this.#changes.count, { signal });
     }
     if (signal.aborted) return [];
     if (feed.ended !== undefined) return await this.#recover(feed).then((): never[] => []);
-    const last = this.#retired && this.#arrived.length === 0 ? await feed.fetch() : undefined;
-    if (last !== undefined) origin.dispatch(new Delivered(last, origin));
-    const taken = this.#arrived.splice(0, count).filter(({ isLost }) => !isLost);
+    const fetched = this.#isDraining && this.#readyMessages.length === 0 ? await feed.fetch() : undefined;
+    if (fetched !== undefined) origin.dispatch(new Delivered(fetched, origin));
+    const taken = this.#readyMessages.splice(0, count).filter(({ isLost }) => !isLost);
     if (taken.some(({ isPrepared }) => !isPrepared)) {
       await Promise.all(taken.map((delivered) => delivered.prepare()));
     }
@@ -255,37 +280,37 @@ export class RabbitMember implements Member, Recipient {
   }
 
   /**
-   * Heartbeats keep the reservations. This reports a lost server while `take` is not called, and binds the queue again:
-   * AMQP tells nobody when a binding is deleted.
+   * Reports a lost server even while `take` is not being called, and binds the queue again, because AMQP gives no
+   * notice when a binding is deleted. The reservations need no renewal, because the connection's heartbeats keep them.
    */
   async renew(): Promise<void> {
-    const { rabbit, clock } = this.#site;
+    const { rabbit, clock } = this.#context;
     await rabbit.connection().catch((error) => {
       throw rabbit.error(`deliver the events of "${this.#options.topic}"`, error);
     });
     const { feed } = this.#origin!;
-    if (clock.now() < this.#bindBy || feed.ended !== undefined) return;
-    // A queue that is gone ends its feed, which reports that.
-    await (this.#binding = ensureExchange(this.#site).then(() => this.#bind(feed.queue)).catch(() => {}));
+    if (clock.now() < this.#nextBindAt || feed.ended !== undefined) return;
+    // Ignore errors: if the queue has been deleted, its channel ends and reports that.
+    await (this.#binding = ensureExchange(this.#context).then(() => this.#bind(feed.queue)).catch(() => {}));
   }
 
   async retire(): Promise<void> {
-    const { rabbit, names } = this.#site;
+    const { rabbit, names } = this.#context;
     const { feed } = this.#origin!;
     await this.#binding;
-    this.#bindBy = Infinity;
+    this.#nextBindAt = Infinity;
     await rabbit.use((channel) =>
       channel.unbindQueue(feed.queue, names.exchange, bindingKey(this.#options.topic))
     );
     await feed.stop();
-    this.#retired = true;
+    this.#isDraining = true;
     this.#changes.wake();
   }
 
   async leave(): Promise<number> {
     const origin = this.#origin!;
-    const { dispatcher, upkeep } = this.#options;
-    upkeep.delete(this.#kept!);
+    const { dispatcher, upkeep: maintenance } = this.#options;
+    maintenance.delete(this.#maintainedQueues!);
     await this.#stop();
     while (origin.copying.size > 0) await Promise.all(origin.copying);
     if (origin.queue !== undefined || origin.feed.ended !== undefined) {
@@ -293,31 +318,40 @@ export class RabbitMember implements Member, Recipient {
     }
     try {
       await this.retire();
-      const left: AmqpMessage[] = [];
-      for (let message; left.length < MAX_LEFT && (message = await origin.feed.fetch());) left.push(message);
-      await Promise.all(left.map((message) => new Delivered(message, origin).release({ begun: false })));
+      const remaining: AmqpMessage[] = [];
+      for (
+        let message;
+        remaining.length < MAX_DEAD_LETTERS_ON_CLOSE && (message = await origin.feed.fetch());
+      ) remaining.push(message);
+      await Promise.all(remaining.map((message) => new Delivered(message, origin).release({ begun: false })));
     } finally {
       await origin.feed.close();
-      origin.dropped += await this.#delete(origin);
+      origin.dropped += await this.#deleteExclusiveQueues(origin);
     }
     return origin.dropped;
   }
 
   #bind(queue: string): Promise<unknown> {
-    const { rabbit, names, clock } = this.#site;
-    this.#bindBy = clock.now() + this.lease;
+    const { rabbit, names, clock } = this.#context;
+    this.#nextBindAt = clock.now() + this.lease;
     return rabbit.use((channel) => channel.bindQueue(queue, names.exchange, bindingKey(this.#options.topic)));
   }
 
-  /** Fails once, so that the reason is logged and a pause follows. Then it opens a new channel. */
+  /**
+   * Recovers from an ended channel. The first call throws, so that the reason is logged and a delay follows. The next
+   * call opens a new channel.
+   */
   async #recover(feed: Feed): Promise<void> {
-    if (this.#retired) return;
-    if (this.#reported === feed) return await this.#open();
-    this.#reported = feed;
-    throw this.#site.rabbit.error(`deliver the events of "${this.#options.topic}"`, feed.ended);
+    if (this.#isDraining) return;
+    if (this.#reportedFeed === feed) return await this.#open();
+    this.#reportedFeed = feed;
+    throw this.#context.rabbit.error(`deliver the events of "${this.#options.topic}"`, feed.ended);
   }
 
-  /** Stops consuming, and hands over the messages that have arrived: the server would count them as deliveries. */
+  /**
+   * Stops consuming, and puts the messages that have arrived back into their queue. If the server requeued them itself,
+   * it would count them as deliveries.
+   */
   async #stop(): Promise<void> {
     const origin = this.#origin!;
     this.stopped = true;
@@ -326,16 +360,19 @@ export class RabbitMember implements Member, Recipient {
   }
 
   async #handOverArrived(): Promise<void> {
-    const left = [...this.#arrived.splice(0), ...this.#origin?.waiting.keys() ?? []];
+    const remaining = [...this.#readyMessages.splice(0), ...this.#origin?.waiting.keys() ?? []];
     this.#hasHandedOver = true;
-    await Promise.all(left.map((delivered) => delivered.handOver()));
+    await Promise.all(remaining.map((delivered) => delivered.handOver()));
   }
 
-  /** Deletes the queues of a subscription without a queue. Returns how many messages they had. */
-  async #delete({ feed, retries }: Origin): Promise<number> {
+  /**
+   * Deletes the exclusive queue and the retry queues of a subscription without a named queue. Returns how many messages
+   * they had.
+   */
+  async #deleteExclusiveQueues({ feed, retries }: Origin): Promise<number> {
     let count = 0;
     for (const name of [...retries.names, feed.queue]) {
-      const deleted = await this.#site.rabbit.use((channel) => channel.deleteQueue(name)).catch(
+      const deleted = await this.#context.rabbit.use((channel) => channel.deleteQueue(name)).catch(
         (): undefined => undefined,
       );
       count += deleted?.messageCount ?? 0;
@@ -343,15 +380,18 @@ export class RabbitMember implements Member, Recipient {
     return count;
   }
 
-  /** Lists the queue, and creates the one for its dead letters. A subscription works without either. */
-  async #announce(entry: QueueEntry): Promise<void> {
-    const { log, rejects } = this.#site;
-    const { letters, directory } = this.#options;
+  /**
+   * Adds the queue to the list of queues, and creates the dead-letter queue. A failure only logs a warning, because a
+   * subscription works without either.
+   */
+  async #registerQueue(entry: QueueEntry): Promise<void> {
+    const { log, rejects } = this.#context;
+    const { letters: deadLetters, directory } = this.#options;
     try {
-      if (!rejects) await letters.ensure();
+      if (!rejects) await deadLetters.ensure();
       await directory.add(entry);
     } catch (error) {
-      // Rejecting needs no right but that to read the queue.
+      // Do not warn with `dead_letters=reject`, because that mode needs no permission except to read the queue.
       if (rejects && isDenied(error)) return;
       log.warn("the queue may be missing in muon events, and dead letters may not be stored", {
         ...entry,

@@ -1,5 +1,5 @@
 /**
- * Events as AMQP messages.
+ * Converts between muon's events and AMQP messages.
  *
  * @module
  */
@@ -18,27 +18,39 @@ import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 
-/** amqplib encodes 64 KiB of headers. The rest is for the reason of a dead letter, and for the server's own. */
-const MAX_HEADERS = 51_200;
-/** Longest name of a header, routing key or property, in bytes. */
+/**
+ * The maximum size of an event's headers, in bytes. amqplib can encode 64 KiB, and the rest is reserved for the reason
+ * of a dead letter and for the server's own headers.
+ */
+const MAX_HEADER_BYTES = 51_200;
+/** The maximum length of an AMQP short string, such as a header name, a routing key or a property, in bytes. */
 export const SHORT = 255;
 
-/** The headers of a copy: a retry, an event that is handed over, or a dead letter. */
+/**
+ * The names of the headers that muon adds to a copy of a message. A copy is a retry, an event that is put back into its
+ * queue, or a dead letter.
+ */
 export const NOTES = {
-  /** The topic, as the routing key of a copy is a queue. */
+  /** The header with the topic, which is needed because the routing key of a copy is a queue name. */
   topic: "Muon-Routing-Key",
-  /** Number of the next delivery; in a dead letter, that of the last. */
+  /** The header with the number of the next delivery. In a dead letter, it has the number of the last delivery. */
   attempt: "Muon-Attempt",
-  /** What else a dead letter has. */
+  /** The header with a dead letter's other fields, such as its id, queue and reason. */
   letter: "Muon-Letter",
-  /** The occurrence of the original, as the server may give a copy a new time. */
+  /**
+   * The header with the occurrence of the original message, which is needed because the server may give a copy a new
+   * timestamp.
+   */
   occurrence: "Muon-Original",
-  /** When a retry is due, and its delay. It is a table, which earlier releases leave out of the event. */
+  /**
+   * The header with a retry's due time and delay. Its value is an AMQP table, so earlier releases leave it out of the
+   * event.
+   */
   retry: "Muon-Retry",
 } as const;
 
-/** The properties that become headers, with AMQP's names. */
-const PROPERTIES = [
+/** The AMQP properties that become event headers: each amqplib name with its header name, which is AMQP's own name. */
+const PROPERTY_HEADER_NAMES = [
   ["correlationId", "correlation_id"],
   ["replyTo", "reply_to"],
   ["type", "type"],
@@ -46,38 +58,43 @@ const PROPERTIES = [
   ["contentEncoding", "content_encoding"],
 ] as const;
 
-/** Headers that are no part of the event. The server would send a copy to the queues in `CC` and `BCC` again. */
-const NOT_OF_EVENT =
+/**
+ * Matches the headers that are not part of the event. They include `CC` and `BCC`, because the server would send a copy
+ * with these headers to their queues again.
+ */
+const NON_EVENT_HEADER_PATTERN =
   /^(Muon-(Routing-Key|Attempt|Letter|Original|Retry)|x-(death|(first|last)-death-.*|(delivery|acquired)-count)|B?CC)$/;
 
-/** A message to send. */
+/** An encoded message that is ready to be sent to RabbitMQ. */
 export interface Outgoing {
-  /** Its body. */
+  /** The message's body. */
   readonly body: Uint8Array;
-  /** Its headers and other properties. */
+  /** The message's headers and other AMQP properties. */
   readonly properties: Options.Publish;
 }
 
 /**
- * Encodes an event.
+ * Encodes an event as an AMQP message.
  *
- * @throws {RefusedMessage} If AMQP cannot carry its headers.
+ * @throws {RefusedMessage} If AMQP cannot carry the event's headers.
  */
 export function encodeEvent(topic: string, message: Message, format: MessageFormat): Outgoing {
   const { header, body } = writeNative(topic, message, { format });
-  const refuse = (why: string): never => {
-    throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${why}`);
+  const refuse = (reason: string): never => {
+    throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${reason}`);
   };
   let size = 0;
   for (const name in header) {
-    if (NOT_OF_EVENT.test(name)) refuse(`the header "${name}" is reserved`);
+    if (NON_EVENT_HEADER_PATTERN.test(name)) refuse(`the header "${name}" is reserved`);
     if (!isShort(name)) refuse(`the name of a header has more than ${SHORT} bytes`);
     size += name.length + header[name]!.length + 6;
   }
-  // A unit of UTF-16 takes at most three bytes.
-  if (size * 3 > MAX_HEADERS) {
+  // Compute the exact size only if the limit could be exceeded. A UTF-16 code unit takes at most three bytes in UTF-8.
+  if (size * 3 > MAX_HEADER_BYTES) {
     size = Object.entries(header).reduce((sum, entry) => sum + utf8(entry.join("")).length + 6, 0);
-    if (size > MAX_HEADERS) refuse(`its headers have ${size} bytes, and at most ${MAX_HEADERS} are taken`);
+    if (size > MAX_HEADER_BYTES) {
+      refuse(`its headers have ${size} bytes, and at most ${MAX_HEADER_BYTES} are taken`);
+    }
   }
   const type = contentTypeOf(header) ?? "application/json";
   const properties: Options.Publish = { headers: header, persistent: true, mandatory: true };
@@ -87,22 +104,23 @@ export function encodeEvent(topic: string, message: Message, format: MessageForm
 }
 
 /**
- * Returns an event for an external topic. Its headers also set the properties of their names, as which {@link decodeEvent}
- * shows those. They stay headers, too, because some consumers expect a header `type`.
+ * Prepares an encoded event for an external topic: a header that is named like an AMQP property also sets that
+ * property, which reverses what {@link decodeEvent} does. The headers are kept too, because some consumers expect a
+ * header `type`.
  *
- * @param about `now`: in ms since the epoch.
- * @throws {RefusedMessage} If a property cannot have its value.
+ * @param options `now` is the current time, in ms since the epoch.
+ * @throws {RefusedMessage} If a header's value is not valid for its AMQP property.
  */
 export function withProperties(
-  { body, properties: given }: Outgoing,
+  { body, properties: original }: Outgoing,
   { topic, now }: { readonly topic: string; readonly now: number },
 ): Outgoing {
-  const headers: Readonly<Record<string, string | undefined>> = given.headers;
-  const properties: Options.Publish = { ...given, timestamp: Math.floor(now / 1_000) };
-  const refuse = (why: string): never => {
-    throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${why}`);
+  const headers: Readonly<Record<string, string | undefined>> = original.headers;
+  const properties: Options.Publish = { ...original, timestamp: Math.floor(now / 1_000) };
+  const refuse = (reason: string): never => {
+    throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${reason}`);
   };
-  for (const [property, name] of PROPERTIES) {
+  for (const [property, name] of PROPERTY_HEADER_NAMES) {
     const value = headers[name];
     if (value === undefined) continue;
     properties[property] = isShort(value) ? value : refuse(`its ${name} has more than ${SHORT} bytes`);
@@ -116,15 +134,16 @@ export function withProperties(
 }
 
 /**
- * Returns a message of an external topic without what its producer may have copied from another message: muon's notes, and
- * the id of another topic's event. Only muon's own copies keep their notes. They come straight to their queue.
+ * Returns a message of an external topic without the data that its producer may have copied from another message:
+ * muon's own headers, and the id of another topic's event. Only muon's own copies keep these headers. They are
+ * recognized because they are sent directly to their queue.
  */
 export function withoutCopied(message: AmqpMessage): AmqpMessage {
   const { fields: { exchange, routingKey }, properties } = message;
-  const { headers: given = {}, messageId } = properties;
-  if (exchange === "" && NOTES.topic in given) return message;
-  const headers = withoutCopiedHeaders(routingKey, given);
-  const isCopied = messageId === given["Micro-Id"] && headers["Micro-Id"] === undefined;
+  const { headers: original = {}, messageId } = properties;
+  if (exchange === "" && NOTES.topic in original) return message;
+  const headers = withoutCopiedHeaders(routingKey, original);
+  const isCopied = messageId === original["Micro-Id"] && headers["Micro-Id"] === undefined;
   return { ...message, properties: { ...properties, headers, messageId: isCopied ? undefined : messageId } };
 }
 
@@ -134,7 +153,10 @@ export function topicOf({ fields, properties: { headers } }: AmqpMessage): strin
   return typeof topic === "string" ? topic : fields.routingKey;
 }
 
-/** Reads the event in a message of any publisher. Numbers and booleans in headers become text; tables are left out. */
+/**
+ * Decodes the event in a message from any publisher. Numbers and booleans in headers become text, and tables are
+ * omitted.
+ */
 export function decodeEvent(
   topic: string,
   { content, properties }: AmqpMessage,
@@ -144,19 +166,23 @@ export function decodeEvent(
   const header: Record<string, string> = {};
   for (const name in headers) {
     const value: unknown = headers[name];
-    if (NOT_OF_EVENT.test(name)) continue;
+    if (NON_EVENT_HEADER_PATTERN.test(name)) continue;
     if (typeof value !== "object") header[name] = String(value);
     else if (ArrayBuffer.isView(value)) header[name] = textOfBytes(value as Uint8Array);
   }
-  // On an external topic, the header may have the case that its publisher has chosen.
-  const named = envelope === "external" ? contentTypeOf(header) : header["Content-Type"];
-  if (contentType && named === undefined) header["Content-Type"] = contentType;
-  for (const [property, name] of PROPERTIES) if (properties[property]) header[name] ??= properties[property];
+  // On an external topic, look up the content type header in any letter case, because its publisher chooses the
+  // spelling.
+  const contentTypeHeader = envelope === "external" ? contentTypeOf(header) : header["Content-Type"];
+  if (contentType && contentTypeHeader === undefined) header["Content-Type"] = contentType;
+  for (const [property, name] of PROPERTY_HEADER_NAMES) {
+    if (properties[property]) header[name] ??= properties[property];
+  }
   const { priority, timestamp } = properties;
   if (envelope === "external" && priority !== undefined) header.priority ??= String(priority);
   return readNative(topic, {
     header,
-    // AMQP counts seconds. Clients in JavaScript and Java often write ms, which as seconds would be after the year 5000.
+    // AMQP timestamps are in seconds, but JavaScript and Java clients often write ms. Treat a value as ms if in seconds
+    // it would be after the year 5000.
     time: typeof timestamp !== "number" ? undefined : timestamp < 1e11 ? timestamp * 1_000 : timestamp,
     body: plainBytes(content),
     id: messageId,
@@ -166,39 +192,51 @@ export function decodeEvent(
 }
 
 /**
- * The id of a message without `message_id` is a hash of its body. Only its time, its correlation id and its headers can
- * tell it from another message with that body.
+ * Returns a value that distinguishes a message without an id from other messages with the same body. The id of a
+ * message without `message_id` is a hash of its body, so only its timestamp, its correlation id and its headers can
+ * distinguish it.
  */
 function occurrenceIn(
   { messageId, timestamp, correlationId, headers = {} }: AmqpMessage["properties"],
 ): string | undefined {
   if (messageId || headers["Micro-Id"]) return undefined;
-  const noted: unknown = headers[NOTES.occurrence];
-  if (typeof noted === "string") return noted;
-  const names = Object.keys(headers).filter((name) => !NOT_OF_EVENT.test(name)).sort();
-  const described = JSON.stringify([timestamp, correlationId, names.map((name) => [name, headers[name]])]);
-  return occurrenceOf(undefined, fnv1a64(utf8(described)));
+  const headerValue: unknown = headers[NOTES.occurrence];
+  if (typeof headerValue === "string") return headerValue;
+  const names = Object.keys(headers).filter((name) => !NON_EVENT_HEADER_PATTERN.test(name)).sort();
+  const fingerprint = JSON.stringify([timestamp, correlationId, names.map((name) => [name, headers[name]])]);
+  return occurrenceOf(undefined, fnv1a64(utf8(fingerprint)));
 }
 
-/** Returns a header that counts, or `undefined`. */
+/** Returns the value of a header that holds a positive whole number, or `undefined` if the header is missing or invalid. */
 export function countIn({ properties: { headers } }: AmqpMessage, name: string): number | undefined {
   const count: unknown = headers?.[name];
   return Number.isSafeInteger(count) && (count as number) > 0 ? count as number : undefined;
 }
 
-/** Returns a copy of a delivered message with other notes. It keeps what a foreign publisher has set. */
+/**
+ * Returns a copy of a delivered message, with `copyHeaders` in place of muon's own headers. The copy keeps the other
+ * headers and properties that a foreign publisher has set.
+ */
 export function copyOf(
   { content, properties }: AmqpMessage,
-  notes: Readonly<Record<string, unknown>>,
+  copyHeaders: Readonly<Record<string, unknown>>,
 ): Outgoing {
-  // The server would check the user against this account, and delete the copy when it expires.
+  // Drop `userId`, which the server would check against this account, and `expiration`, after which the server would
+  // delete the copy.
   const { userId: _user, expiration: _expiration, headers = {}, ...rest } = properties;
-  const kept = Object.fromEntries(Object.entries(headers).filter(([name]) => !NOT_OF_EVENT.test(name)));
+  const retainedHeaders = Object.fromEntries(
+    Object.entries(headers).filter(([name]) => !NON_EVENT_HEADER_PATTERN.test(name)),
+  );
   const occurrence = occurrenceIn(properties);
-  if (occurrence !== undefined) kept[NOTES.occurrence] = occurrence;
+  if (occurrence !== undefined) retainedHeaders[NOTES.occurrence] = occurrence;
   return {
     body: content,
-    properties: { ...rest, headers: { ...kept, ...notes }, persistent: true, mandatory: true },
+    properties: {
+      ...rest,
+      headers: { ...retainedHeaders, ...copyHeaders },
+      persistent: true,
+      mandatory: true,
+    },
   };
 }
 
@@ -215,15 +253,19 @@ export function delayed(
   return { body, properties: { ...properties, headers, expiration } };
 }
 
-/** Returns when a retry is due, in ms since the epoch, or `undefined` if the message does not say. */
+/** Returns when a retry is due, in ms since the epoch, or `undefined` if the message has no valid due time. */
 export function dueOf({ properties: { headers, expiration } }: AmqpMessage): number | undefined {
-  const note = headers?.[NOTES.retry];
-  if (!Number.isSafeInteger(note?.due)) return undefined;
-  // An earlier release copies the note into the next retry, which has another delay.
-  return expiration === undefined || Number(expiration) === note.delay ? note.due : undefined;
+  const retryHeader = headers?.[NOTES.retry];
+  if (!Number.isSafeInteger(retryHeader?.due)) return undefined;
+  // Trust the header only if its delay matches the expiration. An earlier release copies the header into the next
+  // retry, which has a different delay.
+  return expiration === undefined || Number(expiration) === retryHeader.delay ? retryHeader.due : undefined;
 }
 
-/** Returns where and why the server has moved a message to a dead letter exchange, the latest first. */
+/**
+ * Returns the entries of the `x-death` header, latest first. Each says from which queue and why the server has moved
+ * the message to a dead letter exchange.
+ */
 export function deathsOf({ properties: { headers } }: AmqpMessage): readonly Partial<XDeath>[] {
   const deaths = headers?.["x-death"];
   return Array.isArray(deaths) ? deaths.map(Object) : [];
@@ -232,18 +274,19 @@ export function deathsOf({ properties: { headers } }: AmqpMessage): readonly Par
 /**
  * Returns the routing keys that a message had in the queues that have passed it to a dead letter exchange, the oldest first.
  *
- * @param queue Only the keys that it had in this queue.
+ * @param queue If given, only the keys that the message had in this queue are returned.
  */
 export function formerKeysOf(message: AmqpMessage, queue?: string): readonly string[] {
   const deaths = deathsOf(message).filter((death) => queue === undefined || death.queue === queue);
-  // One of muon's copies has a queue as its routing key, and its topic in a note.
-  const noted: unknown = deaths.length > 0 ? message.properties.headers?.[NOTES.topic] : undefined;
-  // For the default exchange, a routing key is the name of a queue, and no topic.
+  // Include the topic header, because a copy that muon has made has a queue name as its routing key, and its topic in
+  // that header.
+  const headerValue: unknown = deaths.length > 0 ? message.properties.headers?.[NOTES.topic] : undefined;
+  // Use an empty key for the default exchange, where a routing key is a queue name and not a topic.
   const keys = deaths.reverse().flatMap((death) => death.exchange === "" ? "" : death["routing-keys"]);
-  return [noted, ...keys].filter((key) => typeof key === "string");
+  return [headerValue, ...keys].filter((key) => typeof key === "string");
 }
 
-/** Whether a text fits into a short string of AMQP. */
+/** Whether a text has at most `max` bytes in UTF-8. The default is the limit of an AMQP short string. */
 export function isShort(text: string, max: number = SHORT): boolean {
   return text.length * 3 <= max || utf8(text).length <= max;
 }

@@ -1,5 +1,5 @@
 /**
- * The names of exchanges and queues on the server.
+ * Builds the names of exchanges and queues on the server, and matches topics against patterns.
  *
  * @module
  */
@@ -8,82 +8,93 @@ import { isPattern } from "../../../runtime/model/definition.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { isShort } from "./message.ts";
 
-/** Longest name of a queue, in bytes. Those of its retry queues are longer. */
-const MAX_QUEUE = 230;
+/**
+ * The maximum length of a queue name, in bytes. It is below AMQP's limit because the names of the queue's retry queues
+ * are longer.
+ */
+const MAX_QUEUE_NAME_BYTES = 230;
 
-/** What the address and the namespace say about names. */
+/** The settings from the address and the namespace that determine names on the server. */
 export interface Naming {
   /** The namespace. */
   readonly namespace: string | undefined;
-  /** The exchange of events. @default {"muon"} */
+  /** The name of the exchange to which events are published. @default {"muon"} */
   readonly exchange: string | undefined;
-  /** The name of a queue, with `{queue}` and `{topic}` in it. @default {QUEUE.TOPIC} */
+  /** The template for queue names, with the placeholders `{queue}` and `{topic}`. @default {QUEUE.TOPIC} */
   readonly queue: string | undefined;
-  /** Whether the exchange and the queues belong to others, and so are in no namespace. @default {false} */
+  /** Whether the exchange and the queues belong to other programs, and so get no namespace prefix. @default {false} */
   readonly isExternal?: boolean;
 }
 
-/** The names in one namespace. */
+/** Builds the exchange and queue names for one muon namespace. */
 export class Names {
-  /** The exchange of events. */
+  /** The name of the exchange to which events are published. */
   readonly exchange: string;
   /** Whether subscriptions to different topics can have the same queue on the server. */
   readonly sharesQueues: boolean;
-  /** As {@link Naming.isExternal}. */
+  /** Whether the exchange and the queues belong to other programs. See {@link Naming.isExternal}. */
   readonly isExternal: boolean;
   readonly #prefix: string;
-  readonly #ownPrefix: string;
-  readonly #template: string | undefined;
+  readonly #internalPrefix: string;
+  readonly #queueTemplate: string | undefined;
 
   constructor(
     { namespace, exchange = "muon", isExternal = false, queue = isExternal ? "{queue}" : undefined }: Naming,
   ) {
     this.isExternal = isExternal;
-    this.#ownPrefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
-    this.#prefix = isExternal ? "" : this.#ownPrefix;
-    this.#template = queue;
+    this.#internalPrefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+    this.#prefix = isExternal ? "" : this.#internalPrefix;
+    this.#queueTemplate = queue;
     this.sharesQueues = queue !== undefined && !queue.includes("{topic}");
     this.exchange = this.#prefix + exchange;
   }
 
-  /** Returns the name of something that muon keeps for itself. */
+  /** Returns the server's name for one of muon's internal queues or exchanges. */
   own(name: string): string {
-    return `${this.#ownPrefix}muon.${name}`;
+    return `${this.#internalPrefix}muon.${name}`;
   }
 
-  /** Returns the queue in which the retries of a queue wait for up to `step` ms. */
+  /** Returns the name of the retry queue in which a queue's retries wait for up to `step` ms. */
   retries(queue: string, step: number): string {
     return this.own(`retry.${step}.${queue.slice(this.#prefix.length)}`);
   }
 
   /**
-   * Returns the server's name for a queue of a topic. The queue's dots become `~`, or the queue `a.b` of the topic `c`
-   * would be the queue `a` of `b.c`.
+   * Returns the server's name for a queue of a topic. Dots in the queue's name become `~`. Otherwise the queue `a.b` of
+   * the topic `c` would have the same name as the queue `a` of the topic `b.c`.
    *
-   * @throws {TypeError} If the server cannot have it.
+   * @throws {TypeError} If the name is too long, or begins with a reserved prefix.
    */
   queue(topic: string, queue: string): string {
-    const name = this.#unprefixed(topic, queue);
-    if (!/^(amq|muon)\./.test(name) && isShort(this.#ownPrefix + name, MAX_QUEUE)) return this.#prefix + name;
+    const name = this.#unprefixedQueueName(topic, queue);
+    if (!/^(amq|muon)\./.test(name) && isShort(this.#internalPrefix + name, MAX_QUEUE_NAME_BYTES)) {
+      return this.#prefix + name;
+    }
     throw new TypeError(
-      `On RabbitMQ, the name of a queue must have at most ${MAX_QUEUE} bytes, and not begin with "amq." or "muon.": ` +
+      `On RabbitMQ, the name of a queue must have at most ${MAX_QUEUE_NAME_BYTES} bytes, and not begin with "amq." or "muon.": ` +
         `current value is ${JSON.stringify(this.#prefix + name)}`,
     );
   }
 
-  /** Whether the server's queue `name` is from before its topic was external, so that no subscription here would use it. */
+  /**
+   * Whether the server's queue `name` dates from before its topic became external, so that no subscription of this
+   * broker would use it.
+   */
   isFormerQueue(name: string, { topic, queue }: { readonly topic: string; readonly queue: string }): boolean {
-    return this.isExternal && name === this.#ownPrefix + defaultName(topic, queue) &&
-      name !== this.#unprefixed(topic, queue);
+    return this.isExternal && name === this.#internalPrefix + defaultQueueName(topic, queue) &&
+      name !== this.#unprefixedQueueName(topic, queue);
   }
 
-  #unprefixed(topic: string, queue: string): string {
-    return this.#template?.replace(/\{(queue|topic)\}/g, (_, part) => part === "queue" ? queue : topic) ??
-      defaultName(topic, queue);
+  #unprefixedQueueName(topic: string, queue: string): string {
+    return this.#queueTemplate?.replace(
+      /\{(queue|topic)\}/g,
+      (_, part) => part === "queue" ? queue : topic,
+    ) ??
+      defaultQueueName(topic, queue);
   }
 }
 
-function defaultName(topic: string, queue: string): string {
+function defaultQueueName(topic: string, queue: string): string {
   return `${queue.replace(/[%~]/g, (sign) => sign === "%" ? "%25" : "%7E").replaceAll(".", "~")}.${topic}`;
 }
 
@@ -98,7 +109,7 @@ export function checkRoutingKey(topic: string): void {
 /**
  * Returns the binding key of a topic or pattern.
  *
- * @throws {MuonError} `unimplemented`, for a pattern that RabbitMQ would take literally.
+ * @throws {MuonError} `unimplemented`, if the pattern has a wildcard that RabbitMQ would treat as a literal character.
  */
 export function bindingKey(topic: string): string {
   const key = topic.replace(/(^|\.)>$/, "$1*.#");
@@ -111,36 +122,35 @@ export function bindingKey(topic: string): string {
   );
 }
 
-/** Returns a function that says whether RabbitMQ routes a topic to a subscription of this topic or pattern. */
+/** Returns a function that tests whether RabbitMQ routes a topic to a subscription with this topic or pattern. */
 export function matcherOf(pattern: string): (topic: string) => boolean {
   const key = bindingKey(pattern).split(".");
   if (!isPattern(pattern)) return (topic) => topic === pattern;
   return (topic) => {
     const words = topic.split(".");
-    // How many words the parts so far can have matched.
-    let ends = [0];
+    // The possible numbers of the topic's words that the pattern's parts have matched so far.
+    let matchedCounts = [0];
     for (const part of key) {
-      const first = ends[0] ?? Infinity;
-      ends = part === "#"
-        ? [...words.keys(), words.length].filter((end) => end >= first)
-        : ends.filter((end) => end < words.length && (part === "*" || part === words[end])).map((end) =>
-          end + 1
-        );
+      const minCount = matchedCounts[0] ?? Infinity;
+      matchedCounts = part === "#"
+        ? [...words.keys(), words.length].filter((count) => count >= minCount)
+        : matchedCounts.filter((count) => count < words.length && (part === "*" || part === words[count]))
+          .map((count) => count + 1);
     }
-    return ends.includes(words.length);
+    return matchedCounts.includes(words.length);
   };
 }
 
-/** Whether any topic matches both topics or patterns. */
+/** Whether two topics or patterns overlap, which means that some topic matches both. */
 export function overlap(first: string, second: string): boolean {
   const left = bindingKey(first).split(".");
   const right = bindingKey(second).split(".");
-  const from = (i: number, j: number): boolean => {
+  const overlapsFrom = (i: number, j: number): boolean => {
     if (i === left.length || j === right.length) {
       return [...left.slice(i), ...right.slice(j)].every((word) => word === "#");
     }
-    if (left[i] === "#" || right[j] === "#") return from(i + 1, j) || from(i, j + 1);
-    return (left[i] === right[j] || left[i] === "*" || right[j] === "*") && from(i + 1, j + 1);
+    if (left[i] === "#" || right[j] === "#") return overlapsFrom(i + 1, j) || overlapsFrom(i, j + 1);
+    return (left[i] === right[j] || left[i] === "*" || right[j] === "*") && overlapsFrom(i + 1, j + 1);
   };
-  return from(0, 0);
+  return overlapsFrom(0, 0);
 }

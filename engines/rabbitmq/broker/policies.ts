@@ -1,38 +1,38 @@
 /**
- * Says which policies can delete the messages of a queue.
+ * Finds the RabbitMQ policies that can delete the messages of a queue.
  *
  * @module
  */
 
-/** What the management API says about a queue. RabbitMQ 3.10 leaves out the policies for the first seconds. */
+/** A queue's settings, as the management API returns them. RabbitMQ 3.10 omits the policies during the first seconds. */
 export interface QueueSettings {
-  /** `classic` or `quorum`. */
+  /** The queue type, such as `classic` or `quorum`. */
   readonly type?: string;
-  /** Whether it survives a restart of the server. */
+  /** Whether the queue survives a restart of the server. */
   readonly durable?: boolean;
-  /** Whether it is deleted with its last consumer. */
+  /** Whether the queue is deleted when it loses its last consumer. */
   readonly auto_delete?: boolean;
-  /** What the queue was declared with. */
+  /** The arguments with which the queue was declared. */
   readonly arguments?: Readonly<Record<string, unknown>> | null;
-  /** Name of its policy. */
+  /** The name of the queue's policy. */
   readonly policy?: string | null;
-  /** Name of its operator policy. */
+  /** The name of the queue's operator policy. */
   readonly operator_policy?: string | null;
-  /** The keys of both policies. */
+  /** The combined settings of the policy and the operator policy. */
   readonly effective_policy_definition?: Readonly<Record<string, unknown>> | null;
 }
 
-/** A queue, and what muon keeps in it. */
+/** A queue whose policies muon checks. */
 export interface WatchedQueue {
   /** The server's name of the queue. */
   readonly name: string;
-  /** What it holds. */
+  /** The kind of messages that muon stores in the queue. */
   readonly holds: "events" | "retries" | "dead letters";
 }
 
-/** Returns the warning about a queue, or `undefined` if no policy deletes its messages. */
+/** Returns a warning if a policy can delete the messages of a queue, and otherwise `undefined`. */
 export function policyWarning({ name, holds }: WatchedQueue, settings: QueueSettings): string | undefined {
-  const keys = harmfulKeys(settings, holds).map((key) => `"${key}"`).join(" and ");
+  const keys = harmfulPolicyKeys(settings, holds).map((key) => `"${key}"`).join(" and ");
   if (keys === "") return undefined;
   const policies = [
     settings.policy && `the policy "${settings.policy}"`,
@@ -41,31 +41,32 @@ export function policyWarning({ name, holds }: WatchedQueue, settings: QueueSett
   return `RabbitMQ can delete the ${holds} in the queue "${name}", as ${policies} sets ${keys}: exempt the queue`;
 }
 
-/** Returns the name of a queue's exchange for dead letters, or `undefined` if it has none. */
+/** Returns the name of a queue's dead letter exchange, or `undefined` if the queue has none. */
 export function deadLetterExchangeIn(settings: QueueSettings): string | undefined {
   const name = settings.arguments?.["x-dead-letter-exchange"] ??
     settings.effective_policy_definition?.["dead-letter-exchange"];
   return name === undefined ? undefined : String(name);
 }
 
-function harmfulKeys(settings: QueueSettings, holds: WatchedQueue["holds"]): readonly string[] {
+function harmfulPolicyKeys(settings: QueueSettings, holds: WatchedQueue["holds"]): readonly string[] {
   const policy = settings.effective_policy_definition ?? {};
   const declared = settings.arguments ?? {};
   const isQuorum = settings.type === "quorum";
-  // On a quorum queue the policy's overflow wins, and on a classic queue the declared one.
+  // On a quorum queue, the policy's overflow setting takes precedence. On a classic queue, the declared argument does.
   const overflow = isQuorum
     ? policy.overflow ?? declared["x-overflow"]
     : declared["x-overflow"] ?? policy.overflow;
   const dropsHead = (overflow ?? "drop-head") === "drop-head";
-  const passesOn = holds !== "dead letters" && deadLetterExchangeIn(settings) !== undefined;
-  const harms: Readonly<Record<string, boolean>> = {
+  const forwardsDroppedMessages = holds !== "dead letters" && deadLetterExchangeIn(settings) !== undefined;
+  const isHarmfulByKey: Readonly<Record<string, boolean>> = {
     "expires": true,
-    "message-ttl": !passesOn,
-    "max-length": dropsHead && !passesOn,
-    "max-length-bytes": dropsHead && !passesOn,
-    "delivery-limit": isQuorum && !passesOn && Number(policy["delivery-limit"]) >= 0,
-    // With any other overflow, the server does not wait until the next queue has confirmed a message.
+    "message-ttl": !forwardsDroppedMessages,
+    "max-length": dropsHead && !forwardsDroppedMessages,
+    "max-length-bytes": dropsHead && !forwardsDroppedMessages,
+    "delivery-limit": isQuorum && !forwardsDroppedMessages && Number(policy["delivery-limit"]) >= 0,
+    // At-least-once dead-lettering needs the overflow `reject-publish`. With any other overflow, the server does not
+    // wait until the target queue has confirmed a message.
     "overflow": declared["x-dead-letter-strategy"] === "at-least-once" && overflow !== "reject-publish",
   };
-  return Object.keys(harms).filter((key) => harms[key] && policy[key] !== undefined);
+  return Object.keys(isHarmfulByKey).filter((key) => isHarmfulByKey[key] && policy[key] !== undefined);
 }

@@ -1,5 +1,6 @@
 /**
- * Finds the kinds of queues whose events muon cannot keep. An operator or another program may have created a queue.
+ * Detects the kinds of queues in which muon cannot keep events safely. An operator or another program may have created
+ * such a queue.
  *
  * @module
  */
@@ -8,7 +9,7 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import { deadLetterExchangeIn, type QueueSettings } from "./policies.ts";
 import { isDenied, type Site } from "./topology.ts";
 
-/** What each kind does to events. */
+/** For each unsafe kind of queue, the part of a warning that describes its effect on events. */
 export const UNSAFE_KINDS = {
   stream:
     "is a stream: it keeps no position, so events are missed while no subscriber runs, and each reader gets muon's retries",
@@ -16,24 +17,28 @@ export const UNSAFE_KINDS = {
   autoDelete: "has auto-delete: RabbitMQ deletes it with its events when its last subscriber stops",
 } as const;
 
-/** What muon can see of a queue that exists. */
+/** The properties of an existing queue that muon can find out. */
 export interface QueueFacts {
-  /** One of {@link UNSAFE_KINDS}. @default {nothing is wrong, or the account cannot find that out} */
+  /**
+   * The description from {@link UNSAFE_KINDS} that applies to the queue.
+   * @default {nothing is wrong, or the account cannot find that out}
+   */
   readonly unsafeKind?: string | undefined;
-  /** The name of its exchange for dead letters. @default {it has none, or the account cannot find that out} */
+  /** The name of the queue's dead letter exchange. @default {it has none, or the account cannot find that out} */
   readonly deadLetterExchange?: string | undefined;
 }
 
-/** Asks the server about a queue that exists. */
+/** Queries the server for the kind and the dead letter exchange of an existing queue. */
 export async function factsOf({ rabbit, management }: Site, queue: string): Promise<QueueFacts> {
   const settings = await management?.queue(queue).catch((): undefined => undefined);
-  if (settings !== undefined) return factsIn(settings);
+  if (settings !== undefined) return factsOfSettings(settings);
   try {
     await rabbit.use((channel) => channel.assertQueue(queue, { durable: true }));
     return {};
   } catch (error) {
     if (isDenied(error)) return {};
-    // AMQP tells a queue's kind nowhere else. The server names only the first difference, and begins with these.
+    // Read the queue's kind from the error of the failed declaration, because AMQP reveals it nowhere else. The server
+    // names only the first difference, and checks these arguments first.
     const [, name = "", rest = ""] = /inequivalent arg '([\w-]+)'(.*)/s.exec(messageOf(error)) ?? [];
     if (name === "durable") return { unsafeKind: UNSAFE_KINDS.transient };
     if (name === "auto_delete") return { unsafeKind: UNSAFE_KINDS.autoDelete };
@@ -46,23 +51,25 @@ export async function factsOf({ rabbit, management }: Site, queue: string): Prom
   }
 }
 
-function factsIn(settings: QueueSettings): QueueFacts {
+function factsOfSettings(settings: QueueSettings): QueueFacts {
   if (settings.type === "stream") return { unsafeKind: UNSAFE_KINDS.stream };
   const deadLetterExchange = deadLetterExchangeIn(settings);
   if (settings.durable === false) return { unsafeKind: UNSAFE_KINDS.transient, deadLetterExchange };
   return { unsafeKind: settings.auto_delete ? UNSAFE_KINDS.autoDelete : undefined, deadLetterExchange };
 }
 
-/** Returns why a queue may drop the messages that are rejected; `undefined` if it has an exchange for them. */
+/** Returns why a queue may drop rejected messages, or `undefined` if the queue has a working dead letter exchange. */
 export async function rejectionRiskOf(
   { rabbit, management }: Site,
   { deadLetterExchange: name }: QueueFacts,
 ): Promise<string | undefined> {
   if (name === undefined) {
-    const toSee = management === undefined ? ". If it has one, add ?management= so that muon can see it" : "";
-    return `has no dead letter exchange that muon can see: give it one, or remove that option${toSee}`;
+    const managementHint = management === undefined
+      ? ". If it has one, add ?management= so that muon can see it"
+      : "";
+    return `has no dead letter exchange that muon can see: give it one, or remove that option${managementHint}`;
   }
-  // The default exchange always exists, and the server refuses to be asked about it.
+  // Do not check the default exchange: it always exists, and the server refuses to be queried about it.
   const exists = name === "" ||
     await rabbit.find((channel) => channel.checkExchange(name))
       .catch((error) => isDenied(error) || Promise.reject(error));

@@ -1,5 +1,5 @@
 /**
- * Stores messages in muon's own queues, and says what to change if the server refuses.
+ * Stores messages in muon's own queues. If the server refuses, the error says what an operator has to change.
  *
  * @module
  */
@@ -13,8 +13,8 @@ import { codeOf, CODES, type RabbitMq } from "../client/rabbitmq.ts";
 import type { Outgoing } from "./message.ts";
 import type { Sender } from "./sender.ts";
 
-/** How long the server is not asked again after a queue has refused a message, in ms. */
-const REFUSAL_HOLDS = 2_000;
+/** How long further writes to a queue fail immediately after the queue has refused a message, in ms. */
+const REFUSAL_CACHE_TTL = 2_000;
 
 /** How many messages and consumers a queue has. */
 export type QueueCounts = Replies.AssertQueue;
@@ -23,36 +23,39 @@ export type QueueCounts = Replies.AssertQueue;
 export interface Target {
   /** The server's name of the queue. */
   readonly queue: string;
-  /** Its options. */
+  /** The options with which the queue is declared. */
   readonly options: Options.AssertQueue;
 }
 
-/** What a {@link QueueWriter} uses. */
+/** The dependencies of a {@link QueueWriter}. */
 export interface QueueWriterOptions {
   /** The connection that creates queues, and owns the exclusive ones. */
   readonly rabbit: RabbitMq;
-  /** Sends to a queue by its name. */
+  /** Sends a message directly to a queue, by the queue's name. */
   readonly direct: Sender;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
 }
 
 /** Creates queues, and sends messages to them. */
 export class QueueWriter {
   readonly #options: QueueWriterOptions;
-  readonly #ensuring = new Map<string, Promise<QueueCounts | undefined>>();
-  readonly #refusals = new Map<string, Error>();
+  readonly #pendingEnsures = new Map<string, Promise<QueueCounts | undefined>>();
+  readonly #cachedRefusals = new Map<string, Error>();
 
   constructor(options: QueueWriterOptions) {
     this.#options = options;
   }
 
-  /** Creates a queue, unless it exists. Returns what the queue has, or `undefined` if it is new. */
+  /**
+   * Creates a queue unless it exists. Returns the queue's counts of messages and consumers, or `undefined` if the queue
+   * is new.
+   */
   ensure(target: Target): Promise<QueueCounts | undefined> {
     const { queue } = target;
-    const ensuring = this.#ensuring.get(queue) ??
-      this.#ensure(target).finally(() => this.#ensuring.delete(queue));
-    this.#ensuring.set(queue, ensuring);
+    const ensuring = this.#pendingEnsures.get(queue) ??
+      this.#ensure(target).finally(() => this.#pendingEnsures.delete(queue));
+    this.#pendingEnsures.set(queue, ensuring);
     return ensuring;
   }
 
@@ -64,7 +67,7 @@ export class QueueWriter {
   async store(message: Outgoing, target: Target): Promise<void> {
     const { rabbit, direct, clock } = this.#options;
     const { queue } = target;
-    if (this.#refusals.has(queue)) throw this.#refusals.get(queue);
+    if (this.#cachedRefusals.has(queue)) throw this.#cachedRefusals.get(queue);
     try {
       if (await direct.send(queue, message)) return;
       await this.ensure(target);
@@ -75,8 +78,8 @@ export class QueueWriter {
       const advice = adviceFor(failureOf(error), queue);
       if (advice === undefined) throw error;
       const refusal = withAdvice(error, advice);
-      this.#refusals.set(queue, refusal);
-      clock.after(REFUSAL_HOLDS, () => this.#refusals.delete(queue), { background: true });
+      this.#cachedRefusals.set(queue, refusal);
+      clock.after(REFUSAL_CACHE_TTL, () => this.#cachedRefusals.delete(queue), { background: true });
       throw refusal;
     }
   }
@@ -84,12 +87,12 @@ export class QueueWriter {
   async #ensure({ queue, options }: Target): Promise<QueueCounts | undefined> {
     const { rabbit } = this.#options;
     const find = (): Promise<QueueCounts | undefined> => rabbit.find((channel) => channel.checkQueue(queue));
-    const found = await find();
-    if (found !== undefined) return found;
+    const counts = await find();
+    if (counts !== undefined) return counts;
     try {
       await rabbit.use((channel) => channel.assertQueue(queue, options));
     } catch (error) {
-      // Another release may have just created the queue with other options.
+      // Accept a refusal if the queue exists, because another release may have just created it with different options.
       if (codeOf(error) !== CODES.refused || await find() === undefined) throw error;
     }
     return undefined;

@@ -1,5 +1,5 @@
 /**
- * The `rabbitmq` broker: events over a topic exchange, kept in quorum queues.
+ * The `rabbitmq` broker: it publishes events to a topic exchange, and stores them in quorum queues.
  *
  * @module
  */
@@ -40,8 +40,8 @@ import { Sender } from "./sender.ts";
 import { ensureExchange, isDenied, type Site } from "./topology.ts";
 import { Upkeep } from "./upkeep.ts";
 
-/** The options of an address. */
-const OPTIONS = {
+/** The options that a broker address may have, each with the pattern of its valid values. */
+const ADDRESS_OPTIONS = {
   exchange: /^[\w.:-]{1,127}$/,
   queue: /\{queue\}/,
   format: MESSAGE_FORMAT,
@@ -61,11 +61,11 @@ export interface RabbitMqBrokerOptions {
    * @default {"127.0.0.1:5672"}
    */
   readonly address?: string | undefined;
-  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
   /** Certificates for `amqps://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, random numbers, ids, the end of the turn, and `fetch`. */
+  /** Provides the clock, random numbers, ids, `fetch`, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random" | "entropy"> & {
     readonly platform: Pick<Platform, "endOfTurn" | "fetchWith">;
   };
@@ -75,7 +75,7 @@ export interface RabbitMqBrokerOptions {
   readonly retry?: Partial<RetryPolicy>;
   /** Maximum size of a message, in bytes. @default {the server's limit} */
   readonly maxMessage?: number;
-  /** How long the events of a process that does not respond stay reserved for it, in ms. @default {two heartbeats: 10_000} */
+  /** How long events stay reserved for a process that has stopped responding, in ms. @default {two heartbeats: 10_000} */
   readonly lease?: number | undefined;
 }
 
@@ -87,7 +87,7 @@ export interface RabbitMqBroker extends Broker {
 
 /**
  * Creates a broker over RabbitMQ 3.10 or later. `publish` resolves when every queue of the topic has stored the event.
- * `accepted` is 1 if there is any.
+ * `accepted` is 1 if the topic has at least one queue.
  *
  * @throws {StartError} If the server cannot be reached or is too old, or the exchange is missing and may not be created.
  *
@@ -105,7 +105,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   });
   const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
   const { clock, entropy, platform } = system;
-  const address = parseRabbitMqAddress(options.address, OPTIONS);
+  const address = parseRabbitMqAddress(options.address, ADDRESS_OPTIONS);
   const lease = options.lease === undefined ? silenceOf(address) : checkLease(options.lease);
   const management = address.options.has("management")
     ? new Management(address, { fetch: fetchOf(platform, tls), clock })
@@ -123,7 +123,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
   const direct = new Sender(publishing, { exchange: "", clock });
   const rabbit = publishing.another();
-  const site: Site = {
+  const context: Site = {
     rabbit,
     publishing,
     direct,
@@ -141,12 +141,12 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   };
   const dispatchers = dispatchersOf(external, `${address.text}/${address.path.replace(/^\/$/, "")}`);
   const driver: QueueDriver = {
-    ...rabbitDriver(site, { lease, format: format as MessageFormat, dispatchers }),
+    ...createRabbitDriver(context, { lease, format: format as MessageFormat, dispatchers }),
     namespace,
     address: `${address.text}/${address.path.replace(/^\/$/, "")}?exchange=${names.exchange}`,
   };
   try {
-    await checkServer({ ...site, rabbit: publishing }, address.text);
+    await checkServer({ ...context, rabbit: publishing }, address.text);
   } catch (error) {
     await driver[Symbol.asyncDispose]();
     throw error;
@@ -154,22 +154,25 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as RabbitMqBroker;
 }
 
-/** The dispatchers of a process's external topics, by virtual host. A queue may be bound to the exchanges of several. */
-const SHARED = new WeakMap<External, Map<string, Dispatchers>>();
+/**
+ * The dispatchers of a process's external topics, by virtual host. They are shared because one queue may be bound to
+ * the exchanges of several external topics.
+ */
+const EXTERNAL_DISPATCHERS = new WeakMap<External, Map<string, Dispatchers>>();
 
-/** By the server's name of the queue. */
+/** The dispatcher of each queue, by the server's name of the queue. */
 type Dispatchers = Map<string, Dispatcher>;
 
 function dispatchersOf(external: External | undefined, vhost: string): Dispatchers {
   if (external === undefined) return new Map();
-  const byHost = SHARED.get(external) ?? new Map<string, Dispatchers>();
+  const byHost = EXTERNAL_DISPATCHERS.get(external) ?? new Map<string, Dispatchers>();
   const dispatchers = byHost.get(vhost) ?? new Map();
-  SHARED.set(external, byHost.set(vhost, dispatchers));
+  EXTERNAL_DISPATCHERS.set(external, byHost.set(vhost, dispatchers));
   return dispatchers;
 }
 
-async function checkServer(site: Site, servers: string): Promise<void> {
-  const { rabbit, names } = site;
+async function checkServer(context: Site, servers: string): Promise<void> {
+  const { rabbit, names } = context;
   const { version } = (await rabbit.connection()).connection.serverProperties;
   const [major = 0, minor = 0] = version.split(".").map(Number);
   if (major < 3 || (major === 3 && minor < 10)) {
@@ -178,35 +181,35 @@ async function checkServer(site: Site, servers: string): Promise<void> {
     );
   }
   try {
-    const marker = await rabbit.find((channel) => channel.checkExchange(names.own("format.2")))
+    const formatMarker = await rabbit.find((channel) => channel.checkExchange(names.own("format.2")))
       .catch((error) => isDenied(error) ? undefined : Promise.reject(error));
-    checkFormat(`the events in RabbitMQ at ${servers}`, marker && 2);
-    await ensureExchange(site, { again: false });
+    checkFormat(`the events in RabbitMQ at ${servers}`, formatMarker && 2);
+    await ensureExchange(context, { again: false });
   } catch (error) {
     throw rabbit.error(`create the exchange "${names.exchange}"`, error);
   }
 }
 
-function rabbitDriver(
-  site: Site,
+function createRabbitDriver(
+  context: Site,
   { lease, format, dispatchers }: {
     readonly lease: number;
     readonly format: MessageFormat;
     readonly dispatchers: Dispatchers;
   },
 ): QueueDriver {
-  const { rabbit, publishing, direct, names, clock } = site;
-  const prepare = (): Promise<void> => ensureExchange({ ...site, rabbit: publishing });
-  const events = new Sender(publishing, { exchange: names.exchange, prepare, clock });
+  const { rabbit, publishing, direct, names, clock } = context;
+  const prepare = (): Promise<void> => ensureExchange({ ...context, rabbit: publishing });
+  const eventSender = new Sender(publishing, { exchange: names.exchange, prepare, clock });
   const { publish, publishAll } = pipeline((topic, message) => {
     const plain = encodeEvent(topic, message, format);
     const encoded = names.isExternal ? withProperties(plain, { topic, now: clock.wall() }) : plain;
-    return (signal) => events.send(topic, encoded, signal).then(Number);
+    return (signal) => eventSender.send(topic, encoded, signal).then(Number);
   });
-  const browser = new Browser(site);
-  const letters = new RabbitLetters(site, browser);
-  const directory = new Directory(site, browser);
-  const upkeep = new Upkeep(site, { letters, directory });
+  const browser = new Browser(context);
+  const deadLetters = new RabbitLetters(context, browser);
+  const directory = new Directory(context, browser);
+  const maintenance = new Upkeep(context, { letters: deadLetters, directory });
   const dispatcherOf = (topic: string, queue: string | undefined): Dispatcher => {
     if (queue === undefined) return new Dispatcher(clock);
     const name = names.queue(topic, queue);
@@ -219,34 +222,35 @@ function rabbitDriver(
     name: "rabbitmq",
     can: BROKER_ABILITIES.rabbitmq!,
     checkTopic: checkRoutingKey,
-    letters,
+    letters: deadLetters,
 
     publish,
-    // The other queues get each message that a full queue refuses, so they would get a whole batch again at each try.
+    // Do not publish in batches while a queue is full. The other queues accept each message that the full queue
+    // refuses, so they would get the whole batch again at each retry.
     publishAll: (messages, options) =>
-      events.hasFullQueue ? Promise.resolve([]) : publishAll(messages, options),
+      eventSender.hasFullQueue ? Promise.resolve([]) : publishAll(messages, options),
 
     async join(topic, options) {
       const dispatcher = dispatcherOf(topic, options.queue);
-      const member = new RabbitMember(site, {
+      const consumer = new RabbitMember(context, {
         ...options,
         topic,
         lease,
-        letters,
+        letters: deadLetters,
         directory,
         dispatcher,
-        upkeep,
+        upkeep: maintenance,
       });
-      await member.join();
-      return member;
+      await consumer.join();
+      return consumer;
     },
 
     queues: () => directory.list(),
     deleteQueue: (topic, queue) => directory.delete(topic, queue),
 
     async [Symbol.asyncDispose]() {
-      await upkeep[Symbol.asyncDispose]();
-      events.close();
+      await maintenance[Symbol.asyncDispose]();
+      eventSender.close();
       direct.close();
       await Promise.all([rabbit[Symbol.asyncDispose](), publishing[Symbol.asyncDispose]()]);
     },

@@ -1,5 +1,6 @@
 /**
- * The queues in which retries wait until they expire, and the server moves them back.
+ * Manages retry queues. A retry waits in such a queue until it expires, and the server then moves it back to its source
+ * queue.
  *
  * @module
  */
@@ -12,20 +13,23 @@ import { copyOf, countIn, delayed, dueOf, NOTES, type Outgoing, topicOf } from "
 import { exclusive, isDenied, quorum, type Site, stepOf } from "./topology.ts";
 import { FIND_POLICY, Warnings } from "./warnings.ts";
 
-/** How long the warning about a refused retry outlasts the retry's delay, in ms. */
-const WARNING_OUTLASTS = 60_000;
-/** How long a queue that has not responded is left alone, in ms. */
-const SILENT_FOR = 10_000;
-/** Queues for shorter delays are empty before another member could take them over, in ms. */
-const LISTED_FROM = 8_192;
+/** How long the warning about a refused retry remains after the retry's delay has passed, in ms. */
+const WARNING_EXTRA_DURATION = 60_000;
+/** How long a retry queue is not tried again after it has failed to respond, in ms. */
+const UNRESPONSIVE_QUEUE_BACKOFF = 10_000;
+/**
+ * The shortest delay whose retry queue is added to the list of queues, in ms. A queue for shorter delays is empty
+ * before another consumer could take it over.
+ */
+const MIN_LISTED_DELAY = 8_192;
 
-/** A retry queue that may have messages. */
-interface InUse {
+/** The state of a retry queue that may have messages. */
+interface RetryQueueState {
   /** Resolves when the queue can take messages. */
   readonly ready: Promise<unknown>;
-  /** Number of messages that are being stored. */
+  /** The number of messages that are being stored at the moment. */
   storing: number;
-  /** When the last retry that this process has stored is due, by the clock. */
+  /** When the last retry that this process has stored is due, on the monotonic clock. */
   lastDue: number;
 }
 
@@ -33,28 +37,29 @@ interface InUse {
 export interface RetryOptions {
   /** The server's name of the queue that the retries return to. */
   readonly source: string;
-  /** Whether that queue ends with its connection. */
+  /** Whether the source queue is exclusive, so that it is deleted when its connection ends. */
   readonly isExclusive: boolean;
-  /** The list of queues. */
+  /** The list of queues, in which retry queues are recorded. */
   readonly directory: Directory;
 }
 
 /**
- * The retry queues of one queue. They have no consumer, so a policy with `expires` deletes them with their messages,
- * unless they are used. Publishing is no use, and for a quorum queue neither is declaring: only taking a message is.
+ * The retry queues of one source queue. They have no consumer, so a policy with `expires` deletes them with their
+ * messages unless they are used regularly. Publishing does not count as use. For a quorum queue, declaring does not
+ * count either: only taking a message does.
  */
 export class RetryQueues {
-  /** The queues that this process has used. */
+  /** The names of the retry queues that this process has used. */
   readonly names: Set<string> = new Set();
-  /** Refusals and losses. */
+  /** Warnings about retries that were refused or lost. */
   readonly warnings: Warnings;
-  readonly #site: Site;
+  readonly #context: Site;
   readonly #options: RetryOptions;
-  readonly #inUse = new Map<string, InUse>();
+  readonly #activeQueues = new Map<string, RetryQueueState>();
 
-  constructor(site: Site, options: RetryOptions) {
-    this.warnings = new Warnings(site.clock);
-    this.#site = site;
+  constructor(context: Site, options: RetryOptions) {
+    this.warnings = new Warnings(context.clock);
+    this.#context = context;
     this.#options = options;
   }
 
@@ -73,78 +78,81 @@ export class RetryQueues {
       const text = `a retry cannot be stored, so its event waits in the subscriber: ${
         MuonError.from(error).detail
       }`;
-      this.warnings.set(queue, text, delay + WARNING_OUTLASTS);
+      this.warnings.set(queue, text, delay + WARNING_EXTRA_DURATION);
       throw error;
     }
   }
 
-  /** Keeps a queue that another member has filled, until it is empty. */
+  /** Takes over a retry queue that another consumer has filled, and keeps it from expiring until it is empty. */
   adopt(queue: string): void {
-    this.#use(queue);
+    this.#trackQueue(queue);
     this.names.add(queue);
   }
 
-  /** Uses each queue that may have messages, so that it does not expire. */
+  /** Accesses each retry queue that may have messages, so that it does not expire. */
   async keep(): Promise<void> {
-    for (const [queue, inUse] of [...this.#inUse]) {
-      await inUse.ready.then(() => this.#keep(queue, inUse)).catch((error) => {
-        // After any other failure the next round tries again, and `store` reports a queue that goes on failing.
-        if (isDenied(error)) this.#inUse.delete(queue);
+    for (const [queue, state] of [...this.#activeQueues]) {
+      await state.ready.then(() => this.#keepAlive(queue, state)).catch((error) => {
+        // Stop tracking the queue only if access is denied. After any other failure the next round tries again, and
+        // `store` reports a queue that keeps failing.
+        if (isDenied(error)) this.#activeQueues.delete(queue);
       });
     }
   }
 
   #nameFor(delay: number): string {
-    return this.#site.names.retries(this.#options.source, stepOf(delay));
+    return this.#context.names.retries(this.#options.source, stepOf(delay));
   }
 
   async #storeIn(queue: string, message: Outgoing, delay: number): Promise<void> {
-    const { writer, clock } = this.#site;
+    const { writer, clock } = this.#context;
     const { source, isExclusive, directory } = this.#options;
-    const inUse = this.#use(queue);
-    inUse.storing++;
+    const state = this.#trackQueue(queue);
+    state.storing++;
     try {
-      await inUse.ready;
+      await state.ready;
       const options = (isExclusive ? exclusive : quorum)(source);
       await writer.store(delayed(message, { delay, now: clock.wall() }), { queue, options });
-      inUse.lastDue = Math.max(inUse.lastDue, clock.now() + delay);
+      state.lastDue = Math.max(state.lastDue, clock.now() + delay);
     } finally {
-      inUse.storing--;
+      state.storing--;
     }
     if (this.names.has(queue)) return;
     this.names.add(queue);
-    if (isExclusive || stepOf(delay) < LISTED_FROM) return;
-    // The retry is stored. A list that cannot be written was logged when the queue was created.
+    if (isExclusive || stepOf(delay) < MIN_LISTED_DELAY) return;
+    // Ignore a failure, because the retry is already stored. If the list of queues cannot be written, that was logged
+    // when the source queue was created.
     await directory.add({ name: queue, source }).catch(() => {});
   }
 
-  #use(queue: string): InUse {
-    const known = this.#inUse.get(queue);
-    if (known !== undefined) return known;
-    const { clock, rabbit } = this.#site;
+  #trackQueue(queue: string): RetryQueueState {
+    const existing = this.#activeQueues.get(queue);
+    if (existing !== undefined) return existing;
+    const { clock, rabbit } = this.#context;
     let request: Promise<void> | undefined;
-    const ready = this.#find((channel) => request = prepare(channel, queue)).catch((error) => {
-      // The account may be allowed to write to a queue that it may not read.
+    const ready = this.#find((channel) => request = touchIfEmpty(channel, queue)).catch((error) => {
+      // Tolerate a denial, because the account may be allowed to write to a queue that it may not read.
       if (isDenied(error)) return;
-      // A request without a response keeps its channel, so the next request waits until it has ended.
+      // Allow the next request only after this request has ended, because a request without a response keeps its
+      // channel.
       void Promise.allSettled([request]).then(() =>
-        clock.after(SILENT_FOR, () => this.#inUse.delete(queue), { background: true })
+        clock.after(UNRESPONSIVE_QUEUE_BACKOFF, () => this.#activeQueues.delete(queue), { background: true })
       );
       throw rabbit.error(`use the queue "${queue}"`, error);
     });
     ready.catch(() => {});
-    const inUse = { ready, storing: 0, lastDue: -Infinity };
-    this.#inUse.set(queue, inUse);
-    return inUse;
+    const state = { ready, storing: 0, lastDue: -Infinity };
+    this.#activeQueues.set(queue, state);
+    return state;
   }
 
-  async #keep(queue: string, inUse: InUse): Promise<void> {
-    const { clock } = this.#site;
-    const { lastDue } = inUse;
+  async #keepAlive(queue: string, state: RetryQueueState): Promise<void> {
+    const { clock } = this.#context;
+    const { lastDue } = state;
     const hasMessages = await this.#find(async (channel) =>
       this.#options.isExclusive
         ? (await channel.checkQueue(queue)).messageCount > 0
-        : await this.#renewFirst(channel, queue)
+        : await this.#renewFirstMessage(channel, queue)
     );
     if (hasMessages === undefined) {
       this.names.delete(queue);
@@ -154,37 +162,44 @@ export class RetryQueues {
         this.warnings.set("lost", `${text}. ${FIND_POLICY}`);
       }
     }
-    // A queue also seems empty while another member renews its only message.
-    const isOver = hasMessages === undefined || (!hasMessages && lastDue < clock.now());
-    if (isOver && inUse.storing === 0 && inUse.lastDue === lastDue) this.#inUse.delete(queue);
+    // Keep tracking an empty queue until its last retry is due, because a queue also appears empty while another
+    // consumer renews its only message.
+    const isFinished = hasMessages === undefined || (!hasMessages && lastDue < clock.now());
+    if (isFinished && state.storing === 0 && state.lastDue === lastDue) this.#activeQueues.delete(queue);
   }
 
   /**
-   * Takes the first message, and stores a copy for the rest of its delay: putting the message back would count against
-   * the queue's limit of deliveries. Returns whether there was a message.
+   * Uses a queue by taking its first message and storing a copy for the rest of the delay. Requeuing the message
+   * instead would count against the queue's delivery limit. Returns whether the queue had a message.
    */
-  async #renewFirst(channel: Channel, queue: string): Promise<boolean> {
+  async #renewFirstMessage(channel: Channel, queue: string): Promise<boolean> {
     const first = await channel.get(queue);
     if (first === false) return false;
     const due = dueOf(first);
-    const whole = Number(first.properties.expiration ?? 0);
-    const rest = due === undefined ? whole : Math.max(0, Math.min(whole, due - this.#site.clock.wall()));
+    const fullDelay = Number(first.properties.expiration ?? 0);
+    const remainingDelay = due === undefined
+      ? fullDelay
+      : Math.max(0, Math.min(fullDelay, due - this.#context.clock.wall()));
     const copy = copyOf(first, {
       [NOTES.topic]: topicOf(first),
       [NOTES.attempt]: countIn(first, NOTES.attempt) ?? 1,
     });
-    // Behind messages with longer delays, the copy would be late.
-    const target = first.fields.messageCount === 0 ? queue : this.#nameFor(rest);
-    await this.#storeIn(target, copy, rest).catch((error) =>
-      target === queue ? Promise.reject(error) : this.#storeIn(queue, copy, rest)
+    // If other messages wait, use the retry queue for the remaining delay. Behind messages with longer delays, the copy
+    // would be late.
+    const target = first.fields.messageCount === 0 ? queue : this.#nameFor(remainingDelay);
+    await this.#storeIn(target, copy, remainingDelay).catch((error) =>
+      target === queue ? Promise.reject(error) : this.#storeIn(queue, copy, remainingDelay)
     );
     channel.ack(first);
     return true;
   }
 
-  /** The server ends a connection that takes from a queue without a leader, which must not interrupt all handlers. */
+  /**
+   * Runs a request for a retry queue, on the publishing connection unless the queue is exclusive. The server closes a
+   * connection that takes from a queue without a leader, and that must not interrupt all handlers.
+   */
   #find<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
-    const { rabbit, publishing } = this.#site;
+    const { rabbit, publishing } = this.#context;
     if (this.#options.isExclusive) return rabbit.find(check);
     if (publishing.blocked === undefined) return publishing.find(check);
     return Promise.reject(publishing.error("store a retry", `it is ${publishing.blocked}`, "full"));
@@ -192,10 +207,10 @@ export class RetryQueues {
 }
 
 /**
- * Uses a queue if it is empty, as it may be about to expire. This also finds a queue without a leader, which would block
- * the channel on which all copies are confirmed.
+ * Accesses a retry queue before its first use if it is empty, because it may be about to expire. This also detects a
+ * queue without a leader, which would block the channel on which all copies are confirmed.
  */
-async function prepare(channel: Channel, queue: string): Promise<void> {
+async function touchIfEmpty(channel: Channel, queue: string): Promise<void> {
   const { messageCount } = await channel.checkQueue(queue);
   const message = messageCount === 0 && await channel.get(queue);
   if (message) channel.reject(message, true);

@@ -12,99 +12,117 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { codeOf, CODES, failureIn, type RabbitMq, RECONNECT } from "../client/rabbitmq.ts";
 import type { Outgoing } from "./message.ts";
 
-/** How long a message waits for a server that confirms neither this message nor an earlier one, in ms. */
-const DEADLINE = 10_000;
-/** How long the server's limit of size is remembered, in ms. An operator may raise it, but each refusal costs the channel. */
-const LIMIT_HOLDS = 60_000;
-/** For how long a queue counts as full after it has refused a message, in ms. */
-const FULL_HOLDS = 60_000;
+/**
+ * How long a message waits for its confirmation, in ms. The wait starts again as long as the server keeps confirming
+ * earlier messages.
+ */
+const CONFIRM_TIMEOUT = 10_000;
+/**
+ * How long the server's message size limit is remembered, in ms. An operator may raise the limit, but each refused
+ * message closes the channel.
+ */
+const SIZE_LIMIT_TTL = 60_000;
+/** How long a queue is assumed to be full after it has refused a message, in ms. */
+const FULL_QUEUE_TTL = 60_000;
 
 /** Options of {@link Sender}. */
 export interface SenderOptions {
-  /** The exchange. `""` is the one that routes to the queue of that name. */
+  /**
+   * The name of the exchange. `""` is the default exchange, which routes a message to the queue that its routing key
+   * names.
+   */
   readonly exchange: string;
   /** Called before a channel is opened. @default {nothing} */
   readonly prepare?: () => Promise<void>;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
 }
 
-/** An open channel. */
-interface Line {
+/** An open confirm channel, with its state. */
+interface ChannelState {
   readonly channel: ConfirmChannel;
-  /** How many messages no queue has taken, by routing key and id. The server returns one before it confirms it. */
+  /**
+   * The number of messages that the server has returned because no queue took them, by routing key and id. The server
+   * returns a message before it confirms that message.
+   */
   readonly returned: Map<string, number>;
-  /** Why the server has closed the channel. */
+  /** The error with which the server has closed the channel. */
   refusal?: Error;
 }
 
-/** A message until it is confirmed. */
-interface Sending {
+/** A message that waits for the server's confirmation. */
+interface PendingSend {
   readonly key: string;
   readonly message: Outgoing;
   readonly signal: AbortSignal | undefined;
   readonly resolve: (routed: boolean) => void;
   readonly reject: (error: unknown) => void;
-  /** Whether the server may have it. */
+  /** Whether the message has been sent, so that the server may have it. */
   sent: boolean;
   late: boolean;
-  /** Why no channel could be opened. */
+  /** The error that has prevented opening a channel for the message. */
   obstacle?: unknown;
 }
 
-/** Sends a message again if its channel ends first, so it may arrive twice. */
+/**
+ * Publishes messages to one exchange. If the channel ends before a message is confirmed, the message is sent again, so
+ * it may arrive twice.
+ */
 export class Sender {
   readonly #rabbit: RabbitMq;
   readonly #options: SenderOptions;
-  #line: Line | undefined;
-  #opening: Promise<Line> | undefined;
-  /** The server's `max_message_size`, which it tells only when a message is larger. */
-  #maxBody = { bytes: Infinity, until: 0 };
-  /** The number of the last message, and the highest number that was confirmed. */
-  #numbered = 0;
-  #confirmed = 0;
+  #channelState: ChannelState | undefined;
+  #opening: Promise<ChannelState> | undefined;
+  /**
+   * The server's `max_message_size`, and until when it is remembered. The server reveals the limit only when a message
+   * exceeds it.
+   */
+  #sizeLimit = { bytes: Infinity, until: 0 };
+  /** The sequence number of the last message, and the highest sequence number that was confirmed. */
+  #lastSequence = 0;
+  #highestConfirmed = 0;
   #fullUntil = -Infinity;
-  #closed = false;
+  #isClosed = false;
 
   constructor(rabbit: RabbitMq, options: SenderOptions) {
     this.#rabbit = rabbit;
     this.#options = options;
   }
 
-  /** Whether a queue has refused a message lately. */
+  /** Whether a queue has recently refused a message. */
   get hasFullQueue(): boolean {
     return this.#options.clock.now() < this.#fullUntil;
   }
 
   /**
-   * Resolves when the server has stored a message, with whether any queue has taken it. Once the signal is aborted, the
-   * message is not sent, or sent again.
+   * Publishes a message. Resolves when the server has stored it, with whether any queue has taken it. Once the signal
+   * is aborted, the message is neither sent nor resent.
    *
-   * @throws {RefusedMessage} If it is too large.
+   * @throws {RefusedMessage} If the message is too large.
    */
   send(key: string, message: Outgoing, signal?: AbortSignal): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const { clock } = this.#options;
-      const number = ++this.#numbered;
-      let confirmed = this.#confirmed;
+      const sequence = ++this.#lastSequence;
+      let lastSeenConfirmed = this.#highestConfirmed;
       const expire = (): void => {
-        if (confirmed < this.#confirmed && this.#confirmed < number) {
-          confirmed = this.#confirmed;
-          timer = clock.after(DEADLINE, expire);
+        if (lastSeenConfirmed < this.#highestConfirmed && this.#highestConfirmed < sequence) {
+          lastSeenConfirmed = this.#highestConfirmed;
+          timer = clock.after(CONFIRM_TIMEOUT, expire);
           return;
         }
-        sending.late = true;
+        pending.late = true;
         const { blocked } = this.#rabbit;
-        const why = blocked ? `it is ${blocked}` : sending.obstacle ?? "it does not respond";
-        reject(this.#rabbit.error(doing(key), why, sending.sent ? "unknown" : "unreachable"));
+        const reason = blocked ? `it is ${blocked}` : pending.obstacle ?? "it does not respond";
+        reject(this.#rabbit.error(describeSend(key), reason, pending.sent ? "unknown" : "unreachable"));
       };
-      let timer = clock.after(DEADLINE, expire);
-      const sending: Sending = {
+      let timer = clock.after(CONFIRM_TIMEOUT, expire);
+      const pending: PendingSend = {
         key,
         message,
         signal,
         resolve: (routed) => {
-          this.#confirmed = Math.max(this.#confirmed, number);
+          this.#highestConfirmed = Math.max(this.#highestConfirmed, sequence);
           timer.cancel();
           resolve(routed);
         },
@@ -112,91 +130,99 @@ export class Sender {
         sent: false,
         late: false,
       };
-      this.#try(sending);
+      this.#trySend(pending);
     });
   }
 
-  /** Fails messages that wait for a channel. */
+  /** Closes the sender, so that messages that are waiting for a channel fail. */
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
   }
 
-  #try(sending: Sending): void {
-    const { key, message: { body, properties } } = sending;
+  #trySend(pending: PendingSend): void {
+    const { key, message: { body, properties } } = pending;
     const { blocked } = this.#rabbit;
-    const line = this.#line;
-    if (sending.late) return;
-    if (sending.signal?.aborted) return sending.reject(sending.signal.reason);
-    if (body.length > this.#maxBody.bytes && this.#options.clock.now() < this.#maxBody.until) {
-      return sending.reject(
+    const channelState = this.#channelState;
+    if (pending.late) return;
+    if (pending.signal?.aborted) return pending.reject(pending.signal.reason);
+    if (body.length > this.#sizeLimit.bytes && this.#options.clock.now() < this.#sizeLimit.until) {
+      return pending.reject(
         new RefusedMessage(
-          `the message for "${key}" has ${body.length} bytes, and RabbitMQ accepts at most ${this.#maxBody.bytes}: send ` +
+          `the message for "${key}" has ${body.length} bytes, and RabbitMQ accepts at most ${this.#sizeLimit.bytes}: send ` +
             "less, or raise max_message_size in its configuration",
         ),
       );
     }
-    if (blocked) return sending.reject(this.#rabbit.error(doing(key), `it is ${blocked}`, "full"));
-    if (line === undefined) return void this.#wait(sending);
+    if (blocked) return pending.reject(this.#rabbit.error(describeSend(key), `it is ${blocked}`, "full"));
+    if (channelState === undefined) return void this.#openChannelAndRetry(pending);
     try {
-      line.channel.publish(this.#options.exchange, key, bufferOf(body), properties, (error) => {
-        // The reason for a closed channel is known only after this callback.
-        if (error) void Promise.resolve().then(() => this.#failed(sending, line));
-        else sending.resolve(line.returned.size === 0 || !takeReturn(line, key, properties.messageId));
+      channelState.channel.publish(this.#options.exchange, key, bufferOf(body), properties, (error) => {
+        // Handle the failure in a microtask, because the reason for a closed channel is known only after this callback.
+        if (error) void Promise.resolve().then(() => this.#onSendFailed(pending, channelState));
+        else {pending.resolve(
+            channelState.returned.size === 0 || !takeReturn(channelState, key, properties.messageId),
+          );}
       });
-      sending.sent = true;
+      pending.sent = true;
     } catch (cause) {
       const detail = `the message for "${key}" cannot be sent to RabbitMQ: ${messageOf(cause)}`;
-      sending.reject(
-        cause instanceof RangeError ? new RefusedMessage(detail) : this.#rabbit.error(doing(key), cause),
+      pending.reject(
+        cause instanceof RangeError
+          ? new RefusedMessage(detail)
+          : this.#rabbit.error(describeSend(key), cause),
       );
     }
   }
 
-  async #wait(sending: Sending): Promise<void> {
+  async #openChannelAndRetry(pending: PendingSend): Promise<void> {
     try {
       await (this.#opening ??= this.#open().finally(() => this.#opening = undefined));
     } catch (error) {
-      if (this.#closed || failureIn(error) !== "unreachable") {
-        return sending.reject(this.#rabbit.error(doing(sending.key), error));
+      if (this.#isClosed || failureIn(error) !== "unreachable") {
+        return pending.reject(this.#rabbit.error(describeSend(pending.key), error));
       }
-      sending.obstacle = error;
+      pending.obstacle = error;
       await sleep(this.#options.clock, RECONNECT);
     }
-    this.#try(sending);
+    this.#trySend(pending);
   }
 
-  #failed(sending: Sending, line: Line): void {
-    const { key } = sending;
-    const { refusal } = line;
-    if (line === this.#line) {
-      this.#fullUntil = this.#options.clock.now() + FULL_HOLDS;
-      const others = this.#options.exchange === "" ? "" : ". Other queues may have it";
-      const why = `a queue has refused it, as it is full or has no leader${others}`;
-      return sending.reject(this.#rabbit.error(doing(key), why, "full"));
+  #onSendFailed(pending: PendingSend, channelState: ChannelState): void {
+    const { key } = pending;
+    const { refusal } = channelState;
+    if (channelState === this.#channelState) {
+      this.#fullUntil = this.#options.clock.now() + FULL_QUEUE_TTL;
+      const otherQueuesHint = this.#options.exchange === "" ? "" : ". Other queues may have it";
+      const reason = `a queue has refused it, as it is full or has no leader${otherQueuesHint}`;
+      return pending.reject(this.#rabbit.error(describeSend(key), reason, "full"));
     }
-    // One message closes the channel for all. The others are sent again.
+    // One refused message closes the channel for all pending messages. Fail only the message that caused that, and send
+    // the others again.
     const max = /larger than (?:configured )?max size (\d+)/.exec(refusal?.message ?? "")?.[1];
     const topic = /access to topic '(.*)' in exchange/.exec(refusal?.message ?? "")?.[1];
     if (max !== undefined) {
-      this.#maxBody = { bytes: Number(max), until: this.#options.clock.now() + LIMIT_HOLDS };
+      this.#sizeLimit = { bytes: Number(max), until: this.#options.clock.now() + SIZE_LIMIT_TTL };
     } else if (refusal !== undefined && codeOf(refusal) !== CODES.missing && (topic ?? key) === key) {
-      return sending.reject(this.#rabbit.error(doing(key), refusal));
+      return pending.reject(this.#rabbit.error(describeSend(key), refusal));
     }
-    this.#try(sending);
+    this.#trySend(pending);
   }
 
-  async #open(): Promise<Line> {
+  async #open(): Promise<ChannelState> {
     await this.#options.prepare?.();
-    const line: Line = { channel: await this.#rabbit.confirmChannel(), returned: new Map() };
-    line.channel.on("return", ({ fields, properties }: AmqpMessage) => {
+    const channelState: ChannelState = { channel: await this.#rabbit.confirmChannel(), returned: new Map() };
+    channelState.channel.on("return", ({ fields, properties }: AmqpMessage) => {
       const name = `${fields.routingKey} ${properties.messageId}`;
-      line.returned.set(name, (line.returned.get(name) ?? 0) + 1);
-    }).on("error", (error: Error) => line.refusal = error).on("close", () => this.#line = undefined);
-    return this.#line = line;
+      channelState.returned.set(name, (channelState.returned.get(name) ?? 0) + 1);
+    }).on("error", (error: Error) => channelState.refusal = error).on(
+      "close",
+      () => this.#channelState = undefined,
+    );
+    return this.#channelState = channelState;
   }
 }
 
-function takeReturn({ returned }: Line, key: string, id: string | undefined): boolean {
+function takeReturn({ returned }: ChannelState, key: string, id: string | undefined): boolean {
   const name = `${key} ${id}`;
   const count = returned.get(name);
   if (count === undefined) return false;
@@ -205,6 +231,6 @@ function takeReturn({ returned }: Line, key: string, id: string | undefined): bo
   return true;
 }
 
-function doing(key: string): string {
+function describeSend(key: string): string {
   return `take the message for "${key}"`;
 }

@@ -1,5 +1,5 @@
 /**
- * Counts the attempts of a message whose process has crashed.
+ * Counts the attempts of a message after a process has crashed while holding the message.
  *
  * @module
  */
@@ -8,28 +8,35 @@ import { EMPTY, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import { CLASSIC, type Site } from "./topology.ts";
 
-/** How long a tally stays if nobody deletes it, in ms. */
-const EXPIRY = 86_400_000;
+/** How long an attempt counter exists if it is not deleted, in ms. */
+const COUNTER_TTL = 86_400_000;
 
 /**
- * The server counts each delivery, also of a message that only waited while another crashed the process. So the attempts
- * that really begin after a crash are counted apart: as the messages of a small queue, which AMQP can look up by name.
+ * The attempt counter of one message. The server counts every delivery, even of a message that was only waiting while
+ * another message crashed the process. So the attempts that really begin after a crash are counted separately, as the
+ * messages of a small queue, which AMQP can look up by name.
  */
 export interface Tally {
-  /** Number of attempts that have begun since the first crash. */
+  /** The number of attempts that have begun since the first crash. */
   readonly count: number;
-  /** Counts one more. */
+  /** Counts one more attempt. */
   add(): Promise<void>;
-  /** Deletes the tally. */
+  /** Deletes the counter. */
   delete(): void;
 }
 
-/** Returns the tally of a message, or `undefined` if the account may not create it, or its node is away. */
-export async function tallyOf({ rabbit, direct, names }: Site, message: string): Promise<Tally | undefined> {
-  const name = names.own(`attempts.${fnv1a64(utf8(message))}`);
+/**
+ * Returns the attempt counter of a message. Returns `undefined` if the account may not create the counter's queue, or
+ * if that queue's node is unreachable.
+ */
+export async function tallyOf(
+  { rabbit, direct, names }: Site,
+  messageKey: string,
+): Promise<Tally | undefined> {
+  const name = names.own(`attempts.${fnv1a64(utf8(messageKey))}`);
   try {
     const { messageCount } = await rabbit.use((channel) =>
-      channel.assertQueue(name, { ...CLASSIC, expires: EXPIRY })
+      channel.assertQueue(name, { ...CLASSIC, expires: COUNTER_TTL })
     );
     return {
       count: messageCount,

@@ -1,5 +1,5 @@
 /**
- * The exchange, and the kinds of queues. Those that exist are used as they are.
+ * Defines the exchange and the kinds of queues that muon creates. Existing exchanges and queues are used unchanged.
  *
  * @module
  */
@@ -15,54 +15,69 @@ import type { Management } from "./management.ts";
 import type { Names } from "./names.ts";
 import type { QueueWriter, QueueWriterOptions } from "./queue_writer.ts";
 
-/** What the parts of a broker share. */
+/** The connections, settings and helpers that all components of a RabbitMQ broker share. */
 export interface Site extends QueueWriterOptions {
-  /** The connection for all but publishing, which a server that is low on memory blocks. */
+  /**
+   * The connection for everything except publishing. It is separate because a server that is low on memory blocks
+   * connections that publish.
+   */
   readonly rabbit: RabbitMq;
   /** The connection for publishing. */
   readonly publishing: RabbitMq;
   /** Creates muon's queues, and stores messages in them. */
   readonly writer: QueueWriter;
-  /** The management API, if the address names it. */
+  /** The client for the management API, if the address has `?management=`. */
   readonly management: Management | undefined;
-  /** Largest size of a decompressed body, in bytes. */
+  /** The maximum size of a decompressed body, in bytes. */
   readonly maxMessage: number;
-  /** Which bodies are read as Go Micro's envelope. */
+  /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
-  /** Whether a queue's dead letters are rejected, so that the server passes them to the queue's own exchange. @default {false} */
+  /**
+   * Whether muon rejects a failed message instead of storing a dead letter, so that the server passes the message to
+   * the queue's own dead letter exchange. @default {false}
+   */
   readonly rejects?: boolean;
-  /** Whether an operator creates and binds the queues that have a name. @default {false} */
+  /** Whether an operator, and not muon, creates and binds the named queues. @default {false} */
   readonly leavesBindings?: boolean;
-  /** The names on the server. */
+  /** Builds the names of exchanges and queues on the server. */
   readonly names: Names;
-  /** The end of the turn. */
+  /** Runs a callback at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
-  /** Source of ids. */
+  /** The source of random ids. */
   readonly entropy: Entropy;
-  /** Log. */
+  /** The logger for warnings and errors. */
   readonly log: Logger;
 }
 
-/** Go Micro's exchange. Its services cannot use it if it is durable, unless an option says so. */
-const GO_MICRO = "micro";
+/**
+ * The name of Go Micro's exchange. Go Micro services cannot use this exchange if it is durable, unless they set an
+ * option for that.
+ */
+const GO_MICRO_EXCHANGE = "micro";
 
-/** The longest waits in the retry queues, in ms. A message expires only at the head, so delays must be alike. */
+/**
+ * The maximum delay of each retry queue, in ms. A message expires only at the head of its queue, so the messages in one
+ * queue must have similar delays.
+ */
 export const STEPS: readonly number[] = Array.from({ length: 25 }, (_, i) => 2 ** (i + 7));
 
-/** Returns the step of the retry queue for a delay. */
+/** Returns the maximum delay of the retry queue in which a retry with this delay waits. */
 export function stepOf(delay: number): number {
   return STEPS.find((step) => step >= delay) ?? STEPS.at(-1)!;
 }
 
-/** A queue that can be read without counting deliveries. */
+/** The options of a classic queue, which can be read without counting deliveries. */
 export const CLASSIC: Options.AssertQueue = { durable: true, arguments: { "x-queue-type": "classic" } };
 
-/** Returns the options of a replicated queue that moves the messages which it gives up to another, and loses none. */
-export function quorum(next: string): Options.AssertQueue {
+/**
+ * Returns the options of a replicated queue that dead-letters its messages to the queue `deadLetterQueue` without
+ * losing any.
+ */
+export function quorum(deadLetterQueue: string): Options.AssertQueue {
   return {
     durable: true,
     deadLetterExchange: "",
-    deadLetterRoutingKey: next,
+    deadLetterRoutingKey: deadLetterQueue,
     arguments: {
       "x-queue-type": "quorum",
       "x-dead-letter-strategy": "at-least-once",
@@ -71,15 +86,24 @@ export function quorum(next: string): Options.AssertQueue {
   };
 }
 
-/** Returns the options of a queue that ends with its connection. */
-export function exclusive(next: string): Options.AssertQueue {
-  return { ...CLASSIC, durable: false, exclusive: true, deadLetterExchange: "", deadLetterRoutingKey: next };
+/** Returns the options of an exclusive queue, which is deleted when its connection ends. */
+export function exclusive(deadLetterQueue: string): Options.AssertQueue {
+  return {
+    ...CLASSIC,
+    durable: false,
+    exclusive: true,
+    deadLetterExchange: "",
+    deadLetterRoutingKey: deadLetterQueue,
+  };
 }
 
-/** Creates the exchange of events, unless it exists. `again`: it has existed before. */
+/**
+ * Creates the exchange for events unless it exists. `again` means that the exchange has existed before, so its absence
+ * is logged as an error.
+ */
 export async function ensureExchange(
   { rabbit, names: { exchange, isExternal }, log }: Omit<Site, "direct">,
-  { again = true }: { readonly again?: boolean } = {},
+  { again: hasExistedBefore = true }: { readonly again?: boolean } = {},
 ): Promise<void> {
   if (await rabbit.find((channel) => channel.checkExchange(exchange))) return;
   if (isExternal) {
@@ -89,12 +113,12 @@ export async function ensureExchange(
       "refused",
     );
   }
-  if (again) {
+  if (hasExistedBefore) {
     log.error("the exchange was deleted: each queue misses events until a member binds it again", {
       exchange,
     });
   }
-  const durable = exchange !== GO_MICRO;
+  const durable = exchange !== GO_MICRO_EXCHANGE;
   await rabbit.use((channel) => channel.assertExchange(exchange, "topic", { durable }));
   if (durable) return;
   log.warn(
@@ -104,21 +128,22 @@ export async function ensureExchange(
   );
 }
 
-/** Whether the exchange of events is known to be of the type `direct`. */
+/** Whether the exchange for events is known to have the type `direct`. */
 export async function isDirectExchange({ rabbit, names: { exchange }, management }: Site): Promise<boolean> {
   try {
     await rabbit.use((channel) =>
-      channel.assertExchange(exchange, "topic", { durable: exchange !== GO_MICRO })
+      channel.assertExchange(exchange, "topic", { durable: exchange !== GO_MICRO_EXCHANGE })
     );
     return false;
   } catch (error) {
     if (isDenied(error)) return await management?.exchangeType(exchange).catch(() => {}) === "direct";
-    // AMQP tells the type nowhere else, and has one code for all differences.
+    // Read the type from the error message, because AMQP reveals it nowhere else and has one error code for all
+    // differences.
     return /inequivalent arg 'type'.*current is 'direct'/.test(messageOf(error));
   }
 }
 
-/** Whether the account lacks the right for a request. */
+/** Whether an error means that the account lacks the permission for a request. */
 export function isDenied(error: unknown): boolean {
   return codeOf(error) === CODES.denied || codeOf(Object(error).cause) === CODES.denied;
 }

@@ -14,141 +14,163 @@ import { policyWarning, type WatchedQueue } from "./policies.ts";
 import type { RetryQueues } from "./retries.ts";
 import type { Site } from "./topology.ts";
 
-/** Interval at which queues without a consumer are used, in ms. Other jobs begin with it, and slow down. */
-const KEEP = 3_000;
-/** Longest interval at which policies are read, in ms. */
-const POLICIES = 60_000;
-/** Pause after the server has refused a job, in ms. It logs each refusal. */
-const REFUSED = 60_000;
-/** Longest interval at which the list of queues is read, in ms. */
-const DIRECTORY = 300_000;
-/** How long closing waits for a message that is being copied, and would otherwise be there twice, in ms. */
-const GOODBYE = 1_000;
+/**
+ * How often queues without a consumer are accessed so that they do not expire, in ms. The other maintenance jobs start
+ * with this interval, and then slow down.
+ */
+const KEEP_ALIVE_INTERVAL = 3_000;
+/** The longest interval between two reads of the server's policies, in ms. */
+const MAX_POLICY_CHECK_INTERVAL = 60_000;
+/**
+ * The delay before a maintenance job runs again after the server has refused it, in ms. It is long because the server
+ * logs each refusal.
+ */
+const REFUSAL_RETRY_DELAY = 60_000;
+/** The longest interval between two reads of the list of queues, in ms. */
+const MAX_DIRECTORY_READ_INTERVAL = 300_000;
+/**
+ * How long closing waits for a message that is being copied, in ms. An interrupted copy would leave the message on the
+ * server twice.
+ */
+const CLOSE_TIMEOUT = 1_000;
 
-/** The queues of a subscription. */
+/** The queues of one subscription that need maintenance. */
 export interface Kept {
-  /** The server's name of its queue. */
+  /** The server's name of the subscription's queue. */
   readonly name: string;
-  /** Its entry in the list of queues. A subscription without a queue has none. */
+  /** The queue's entry in the list of queues, or `undefined` for a subscription without a named queue. */
   readonly entry: QueueEntry | undefined;
-  /** Its retry queues. */
+  /** The subscription's retry queues. */
   readonly retries: RetryQueues;
 }
 
 /** The queues that all subscriptions use. */
 export interface CommonQueues {
-  /** The dead letters. */
+  /** The dead-letter store. */
   readonly letters: RabbitLetters;
   /** The list of queues. */
   readonly directory: Directory;
 }
 
-/** Runs the periodic jobs of a broker. Each has its own loop, so that a slow job does not let a queue expire. */
+/**
+ * Runs the periodic maintenance jobs of a broker. Each job has its own loop, so that a slow job cannot cause a queue to
+ * expire.
+ */
 export class Upkeep implements AsyncDisposable {
-  readonly #site: Site;
-  readonly #common: CommonQueues;
-  readonly #kept = new Set<Kept>();
-  readonly #running = new Set<Promise<unknown>>();
-  #stop = new AbortController();
+  readonly #context: Site;
+  readonly #commonQueues: CommonQueues;
+  readonly #subscriptions = new Set<Kept>();
+  readonly #runningJobs = new Set<Promise<unknown>>();
+  #stopController = new AbortController();
   /** The warnings about policies, by the server's name of the queue. */
-  #policies: ReadonlyMap<string, string | undefined> = new Map();
-  #unchecked: string | undefined;
+  #policyWarnings: ReadonlyMap<string, string | undefined> = new Map();
+  #policyReadWarning: string | undefined;
 
-  constructor(site: Site, common: CommonQueues) {
-    this.#site = site;
-    this.#common = common;
+  constructor(context: Site, common: CommonQueues) {
+    this.#context = context;
+    this.#commonQueues = common;
   }
 
-  /** Begins to keep the queues of a subscription. */
-  add(kept: Kept): void {
-    if (this.#kept.add(kept).size > 1) return;
-    const { management } = this.#site;
-    const { letters, directory } = this.#common;
-    this.#stop = new AbortController();
-    void this.#repeat(KEEP, () => this.#keepRetries());
-    void this.#repeat(KEEP, () => letters.keep());
-    void this.#repeat(KEEP, async () => this.#entries().length > 0 && await directory.keep());
-    void this.#repeat(DIRECTORY, () => this.#readDirectory());
-    if (management !== undefined) void this.#repeat(POLICIES, () => this.#readPolicies(management));
+  /** Starts maintaining the queues of a subscription. */
+  add(subscription: Kept): void {
+    if (this.#subscriptions.add(subscription).size > 1) return;
+    const { management } = this.#context;
+    const { letters: deadLetters, directory } = this.#commonQueues;
+    this.#stopController = new AbortController();
+    void this.#repeat(KEEP_ALIVE_INTERVAL, () => this.#keepRetryQueuesAlive());
+    void this.#repeat(KEEP_ALIVE_INTERVAL, () => deadLetters.keep());
+    void this.#repeat(KEEP_ALIVE_INTERVAL, async () => this.#entries().length > 0 && await directory.keep());
+    void this.#repeat(MAX_DIRECTORY_READ_INTERVAL, () => this.#readDirectory());
+    if (management !== undefined) {
+      void this.#repeat(MAX_POLICY_CHECK_INTERVAL, () => this.#readPolicies(management));
+    }
   }
 
-  /** Stops keeping the queues of a subscription. */
-  delete(kept: Kept): void {
-    this.#kept.delete(kept);
-    if (this.#kept.size === 0) this.#stop.abort();
+  /** Stops maintaining the queues of a subscription. */
+  delete(subscription: Kept): void {
+    this.#subscriptions.delete(subscription);
+    if (this.#subscriptions.size === 0) this.#stopController.abort();
   }
 
-  /** Returns what an operator has to change for a subscription. */
-  warningsOf(kept: Kept): readonly string[] {
+  /** Returns warnings about what an operator has to change for a subscription. */
+  warningsOf(subscription: Kept): readonly string[] {
     return [
-      ...this.#queuesOf(kept).map(({ name }) => this.#policies.get(name)),
-      this.#unchecked,
-      ...this.#common.letters.warnings.current,
-      ...kept.retries.warnings.current,
+      ...this.#queuesOf(subscription).map(({ name }) => this.#policyWarnings.get(name)),
+      this.#policyReadWarning,
+      ...this.#commonQueues.letters.warnings.current,
+      ...subscription.retries.warnings.current,
     ].filter((warning) => warning !== undefined);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#stop.abort();
-    await waitAtMost(this.#site.clock, GOODBYE, Promise.allSettled(this.#running));
+    this.#stopController.abort();
+    await waitAtMost(this.#context.clock, CLOSE_TIMEOUT, Promise.allSettled(this.#runningJobs));
   }
 
-  /** A failure needs no report here: subscriptions report a lost server, and a refusal when it concerns an event. */
-  async #repeat(longestPause: number, job: () => Promise<unknown>): Promise<void> {
-    const { signal } = this.#stop;
-    for (let pause = KEEP;;) {
-      await sleep(this.#site.clock, pause, { signal, background: true }).catch(() => {});
+  /**
+   * Runs a job repeatedly, with an interval that doubles up to `maxInterval`. Failures are not reported here, because
+   * subscriptions report a lost server, and report a refusal when it affects an event.
+   */
+  async #repeat(maxInterval: number, job: () => Promise<unknown>): Promise<void> {
+    const { signal } = this.#stopController;
+    for (let interval = KEEP_ALIVE_INTERVAL;;) {
+      await sleep(this.#context.clock, interval, { signal, background: true }).catch(() => {});
       if (signal.aborted) return;
-      pause = Math.min(longestPause, 2 * pause);
+      interval = Math.min(maxInterval, 2 * interval);
       const running = job().catch((error) => {
-        if (!isOutage(this.#site.rabbit.error("keep a queue", error))) pause = Math.max(pause, REFUSED);
+        if (!isOutage(this.#context.rabbit.error("keep a queue", error))) {
+          interval = Math.max(interval, REFUSAL_RETRY_DELAY);
+        }
       });
-      this.#running.add(running);
+      this.#runningJobs.add(running);
       await running;
-      this.#running.delete(running);
+      this.#runningJobs.delete(running);
     }
   }
 
-  async #keepRetries(): Promise<void> {
-    for (const { retries } of this.#kept) await retries.keep();
+  async #keepRetryQueuesAlive(): Promise<void> {
+    for (const { retries } of this.#subscriptions) await retries.keep();
   }
 
   #entries(): readonly QueueEntry[] {
-    return [...this.#kept].flatMap(({ entry }): QueueEntry | [] => entry ?? []);
+    return [...this.#subscriptions].flatMap(({ entry }): QueueEntry | [] => entry ?? []);
   }
 
-  /** Takes over the retry queues of other members, which may have ended. */
+  /** Takes over the retry queues of other consumers, because those consumers may have stopped. */
   async #readDirectory(): Promise<void> {
     const entries = this.#entries();
     if (entries.length === 0) return;
-    for (const { name, source } of await this.#common.directory.refresh(entries)) {
-      this.#kept.values().find((kept) => kept.name === source)?.retries.adopt(name);
+    for (const { name, source } of await this.#commonQueues.directory.refresh(entries)) {
+      this.#subscriptions.values().find((subscription) => subscription.name === source)?.retries.adopt(name);
     }
   }
 
   async #readPolicies(management: Management): Promise<void> {
-    const { exchange } = this.#site.names;
+    const { exchange } = this.#context.names;
     const policies = new Map<string, string | undefined>();
     try {
-      // At a wrong address, all queues would seem to be missing, and so to have no policy.
+      // Check first that the API knows the exchange. At a wrong address, all queues would appear to be missing, and so
+      // to have no policy.
       if (await management.exchangeType(exchange) === undefined) {
         throw new Error(`it has no exchange "${exchange}"`);
       }
-      for (const queue of [...this.#kept].flatMap((kept) => this.#queuesOf(kept))) {
+      for (const queue of [...this.#subscriptions].flatMap((subscription) => this.#queuesOf(subscription))) {
         if (policies.has(queue.name)) continue;
         policies.set(queue.name, policyWarning(queue, await management.queue(queue.name) ?? {}));
       }
-      this.#policies = policies;
-      this.#unchecked = undefined;
+      this.#policyWarnings = policies;
+      this.#policyReadWarning = undefined;
     } catch (error) {
-      this.#unchecked ??= `the policies cannot be read at the address in ?management=: ${messageOf(error)}`;
+      this.#policyReadWarning ??= `the policies cannot be read at the address in ?management=: ${
+        messageOf(error)
+      }`;
     }
   }
 
   #queuesOf({ name, entry, retries }: Kept): readonly WatchedQueue[] {
-    const letters: WatchedQueue = { name: this.#common.letters.queue, holds: "dead letters" };
-    if (entry === undefined) return [letters];
-    const waiting = Array.from(retries.names, (name): WatchedQueue => ({ name, holds: "retries" }));
-    return [letters, { name, holds: "events" }, ...waiting];
+    const deadLetters: WatchedQueue = { name: this.#commonQueues.letters.queue, holds: "dead letters" };
+    if (entry === undefined) return [deadLetters];
+    const retryQueues = Array.from(retries.names, (name): WatchedQueue => ({ name, holds: "retries" }));
+    return [deadLetters, { name, holds: "events" }, ...retryQueues];
   }
 }

@@ -15,38 +15,47 @@ import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 
-type Library = Pick<typeof import("amqplib"), "connect">;
+type AmqpLibrary = Pick<typeof import("amqplib"), "connect">;
 
 /** How long to wait for a server that is starting, in ms. */
-const START = 15_000;
+const STARTUP_TIMEOUT = 15_000;
 /** How long a server may take to accept a connection, in ms. */
-const CONNECT = 5_000;
-/** How long a server may take to respond, in ms. A queue without a majority of its nodes never does. */
-const RESPONSE = 15_000;
-/** How long a connection that closes waits for a silent server, in ms. */
-const GOODBYE = 1_000;
-/** Pause before the next attempt to connect, in ms. */
+const CONNECT_TIMEOUT = 5_000;
+/** How long a server may take to respond to a request, in ms. A queue that lacks a majority of its nodes never responds. */
+const RESPONSE_TIMEOUT = 15_000;
+/** How long a closing connection waits for an unresponsive server, in ms. */
+const CLOSE_TIMEOUT = 1_000;
+/** The delay before the next attempt to connect, in ms. */
 export const RECONNECT = 250;
 
-/** Most channels for short requests at a time. Servers limit the channels of a connection and of a user. */
-const REQUESTS = 4;
+/**
+ * The maximum number of channels that are used for short requests at a time. Servers limit the channels of a connection
+ * and of a user.
+ */
+const MAX_CONCURRENT_REQUESTS = 4;
 
-/** The options of RabbitMQ's own URIs: the heartbeat in seconds, and the timeout in ms. */
+/** The connection options of RabbitMQ's standard URIs: the heartbeat in seconds, and the connection timeout in ms. */
 const CONNECTION_OPTIONS = { heartbeat: /^[1-9]\d{0,3}$/, connection_timeout: /^[1-9]\d{0,6}$/ };
 
 /** AMQP's reply codes. */
 export const CODES = { denied: 403, missing: 404, locked: 405, refused: 406 } as const;
 
-/** The messages of the server and of TLS. Any other failure means that it cannot be reached. */
-const FAILURES: readonly (readonly [RegExp, Failure])[] = [
+/**
+ * The kind of failure for each known error message of the server or TLS. Any other error means that the server is
+ * unreachable.
+ */
+const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure])[] = [
   [/Handshake terminated by server: 403/, "login"],
   [/ACCESS.REFUSED/, "denied"],
   [/No channels left/, "refused"],
   [/PRECONDITION.FAILED|NOT.ALLOWED|Expected ConnectionOpenOk|certificate|\bSSL|altnames/i, "refused"],
 ];
 
-/** What amqplib's messages mean. It drops the server's reason for refusing a virtual host. */
-const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
+/**
+ * Clearer explanations for some of amqplib's error messages. amqplib drops the server's reason for refusing a virtual
+ * host.
+ */
+const ERROR_EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
   [/No channels left/, "the connection has as many channels as the server's channel_max allows"],
   [
     /Expected ConnectionOpenOk/,
@@ -55,10 +64,10 @@ const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Reads an address. Its path is the virtual host.
+ * Parses a RabbitMQ address. The path of the address is the virtual host.
  *
- * @param options The options after `?` that the caller knows.
- * @throws {TypeError} If it is invalid.
+ * @param options The additional options after `?` that the caller accepts, each with the pattern of its valid values.
+ * @throws {TypeError} If the address is invalid.
  */
 export function parseRabbitMqAddress(
   address = "127.0.0.1",
@@ -74,7 +83,10 @@ export function parseRabbitMqAddress(
   });
 }
 
-/** Returns after how long a silence a connection ends, in ms: two heartbeats. RabbitMQ advises against those below 5 s. */
+/**
+ * Returns how long a connection may be silent before it is closed, in ms. This is two heartbeats. RabbitMQ advises
+ * against heartbeats below 5 s.
+ */
 export function silenceOf({ options }: Address): number {
   return 2_000 * Number(options.get("heartbeat") ?? 5);
 }
@@ -83,19 +95,22 @@ export function silenceOf({ options }: Address): number {
 export interface RabbitMqOptions {
   /** The servers. Without a login, the user is `guest`. */
   readonly address: Address;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
-  /** Logs when the connection is lost, and when it is back. */
+  /** Logs when the connection is lost, and when it is restored. */
   readonly log: Logger;
   /** Certificates for `amqps://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** After how long a silence each side ends the connection, at the earliest, in ms. @default {as the address says} */
+  /**
+   * The minimum time without traffic after which either side closes the connection, in ms.
+   * @default {as the address says}
+   */
   readonly silence?: number | undefined;
 }
 
 /** Loads the package `amqplib`. */
-export function loadAmqp(): Promise<Library> {
-  return loadPackage<Library>("amqplib", {
+export function loadAmqp(): Promise<AmqpLibrary> {
+  return loadPackage<AmqpLibrary>("amqplib", {
     neededBy: "RabbitMQ",
     load: async () => {
       try {
@@ -110,20 +125,21 @@ export function loadAmqp(): Promise<Library> {
 /**
  * Connects to RabbitMQ.
  *
- * @throws {StartError} If the package is not installed, the server refuses, or none responds within 15 seconds.
+ * @throws {StartError} If the package is not installed, the server refuses the connection, or no server responds within
+ *   15 seconds.
  */
 export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitMq> {
   const { address, clock } = options;
   const library = await loadAmqp();
   const rabbit = new RabbitMq(library, options);
-  for (const deadline = clock.now() + START;; await sleep(clock, RECONNECT)) {
+  for (const deadline = clock.now() + STARTUP_TIMEOUT;; await sleep(clock, RECONNECT)) {
     try {
       await rabbit.connection();
       return rabbit;
     } catch (cause) {
       const failure = failureIn(cause);
       if (failure === "unreachable" && clock.now() < deadline) continue;
-      const why = failure === "unreachable"
+      const reason = failure === "unreachable"
         ? `${
           messageOf(cause)
         }. Start a server, or say where it is, as in --broker_address or --transport_address`
@@ -134,34 +150,34 @@ export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitM
           address.path || "/"
         }", the user has no permissions there, or max-connections is reached`
         : `${messageOf(cause)}. Check the address and the certificates`;
-      throw new StartError(`Cannot connect to RabbitMQ at ${address.text}: ${why}`, { cause });
+      throw new StartError(`Cannot connect to RabbitMQ at ${address.text}: ${reason}`, { cause });
     }
   }
 }
 
 /**
- * A connection that is opened again when it is next needed, to any server of the address. Channels end with it. amqplib's
- * own recovery is not used, as it knows only one server.
+ * A connection to RabbitMQ. After a loss, it reconnects to any server of the address when it is next needed. Its
+ * channels end when the connection is lost. amqplib's own recovery is not used, because it supports only one server.
  */
 export class RabbitMq implements AsyncDisposable {
-  /** Why the server takes no messages now, such as "low on memory". */
+  /** The reason why the server accepts no messages at the moment, such as "low on memory". */
   blocked: string | undefined;
-  readonly #library: Library;
+  readonly #library: AmqpLibrary;
   readonly #options: RabbitMqOptions;
-  #current: Promise<ChannelModel> | undefined;
+  #currentConnection: Promise<ChannelModel> | undefined;
   /** Index of the server that is tried first. */
-  #next = 0;
-  /** Why the last connection has ended. */
+  #serverIndex = 0;
+  /** The error with which the last connection has ended. */
   #closedBy: Error | undefined;
-  /** An open channel for the next request. */
-  #spare: Channel | undefined;
-  readonly #ended = new WeakSet<Channel>();
-  #requests = 0;
-  readonly #waiting: (() => void)[] = [];
-  #lost = false;
-  #closed = false;
+  /** An idle open channel, which the next request reuses. */
+  #idleChannel: Channel | undefined;
+  readonly #closedChannels = new WeakSet<Channel>();
+  #activeRequestCount = 0;
+  readonly #requestWaiters: (() => void)[] = [];
+  #isLost = false;
+  #isClosed = false;
 
-  constructor(library: Library, options: RabbitMqOptions) {
+  constructor(library: AmqpLibrary, options: RabbitMqOptions) {
     this.#library = library;
     this.#options = options;
   }
@@ -171,16 +187,16 @@ export class RabbitMq implements AsyncDisposable {
     return new RabbitMq(this.#library, this.#options);
   }
 
-  /** Returns the connection. If there is none, it tries each server once. */
+  /** Returns the open connection. If there is none, it tries to connect to each server once. */
   connection(): Promise<ChannelModel> {
-    if (this.#closed) return Promise.reject(new Error("the connection was closed"));
-    return this.#current ??= this.#open().catch((error) => {
-      this.#current = undefined;
+    if (this.#isClosed) return Promise.reject(new Error("the connection was closed"));
+    return this.#currentConnection ??= this.#open().catch((error) => {
+      this.#currentConnection = undefined;
       throw error;
     });
   }
 
-  /** Opens a channel. An error of the server closes it, and rejects the request that caused it. */
+  /** Opens a channel. An error from the server closes the channel, and rejects the request that caused the error. */
   channel(): Promise<Channel> {
     return this.#openChannel((model) => model.createChannel());
   }
@@ -190,20 +206,23 @@ export class RabbitMq implements AsyncDisposable {
     return this.#openChannel((model) => model.createConfirmChannel());
   }
 
-  /** Does something on a channel that nobody else uses meanwhile, within 15 seconds. It may have to wait for its turn. */
+  /**
+   * Runs `work` with exclusive use of a channel, and with a timeout of 15 seconds. If too many requests are running, it
+   * first waits for one to finish.
+   */
   async use<T>(work: (channel: Channel) => Promise<T>): Promise<T> {
-    if (this.#requests < REQUESTS) this.#requests++;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    if (this.#activeRequestCount < MAX_CONCURRENT_REQUESTS) this.#activeRequestCount++;
+    else await new Promise<void>((resolve) => this.#requestWaiters.push(resolve));
     try {
       return await this.#request(work);
     } finally {
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#requests--;
+      const next = this.#requestWaiters.shift();
+      if (next === undefined) this.#activeRequestCount--;
       else next();
     }
   }
 
-  /** Returns what a passive declaration says, or `undefined` if there is no such queue or exchange. */
+  /** Runs a passive declaration and returns its result, or `undefined` if the queue or exchange does not exist. */
   find<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
     return this.use(check).catch((error): undefined =>
       codeOf(error) === CODES.missing ? undefined : rethrow(error)
@@ -212,35 +231,42 @@ export class RabbitMq implements AsyncDisposable {
 
   /** Rejects if a request takes longer than 15 seconds. */
   inTime<T>(request: Promise<T>): Promise<T> {
-    return rejectAfter(this.#options.clock, RESPONSE, request, () => new Error("it does not respond"));
+    return rejectAfter(
+      this.#options.clock,
+      RESPONSE_TIMEOUT,
+      request,
+      () => new Error("it does not respond"),
+    );
   }
 
-  /** Returns an error for a failed operation. `doing` completes "cannot …". */
-  error(doing: string, cause: unknown, failure: Failure = failureIn(cause)): MuonError {
+  /** Returns an error for a failed operation. `action` completes the message "cannot …". */
+  error(action: string, cause: unknown, failure: Failure = failureIn(cause)): MuonError {
     if (cause instanceof MuonError) return cause;
     const message = messageOf(cause);
     const reason = /with message "(.*)"$/s.exec(message)?.[1] ??
-      EXPLANATIONS.find(([pattern]) => pattern.test(message))?.[1] ?? message;
+      ERROR_EXPLANATIONS.find(([pattern]) => pattern.test(message))?.[1] ?? message;
     const servers = this.#options.address.text;
-    return new EngineError(failure, `cannot ${doing}: ${reason}`, { engine: "RabbitMQ", servers, cause });
+    return new EngineError(failure, `cannot ${action}: ${reason}`, { engine: "RabbitMQ", servers, cause });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    const model = await this.#current?.catch(ignore);
+    this.#isClosed = true;
+    const model = await this.#currentConnection?.catch(ignore);
     if (model === undefined) return;
-    const timer = this.#options.clock.after(GOODBYE, () => destroy(model));
+    const timer = this.#options.clock.after(CLOSE_TIMEOUT, () => destroySocket(model));
     await model.close().catch(ignore);
     timer.cancel();
   }
 
   async #request<T>(work: (channel: Channel) => Promise<T>): Promise<T> {
-    const spare = this.#spare;
-    this.#spare = undefined;
-    const channel = spare !== undefined && !this.#ended.has(spare) ? spare : await this.channel();
+    const idleChannel = this.#idleChannel;
+    this.#idleChannel = undefined;
+    const channel = idleChannel !== undefined && !this.#closedChannels.has(idleChannel)
+      ? idleChannel
+      : await this.channel();
     try {
       const result = await this.inTime(work(channel));
-      if (this.#spare === undefined) this.#spare = channel;
+      if (this.#idleChannel === undefined) this.#idleChannel = channel;
       else await closeChannel(channel);
       return result;
     } catch (error) {
@@ -251,23 +277,24 @@ export class RabbitMq implements AsyncDisposable {
 
   async #openChannel<C extends Channel>(create: (model: ChannelModel) => Promise<C>): Promise<C> {
     const model = await this.connection();
-    // At a user's limit of channels, the server closes the connection, and gives its reason only there.
+    // Prefer the error that closed the connection. At a user's channel limit, the server closes the connection, and
+    // gives its reason only there.
     const channel = await create(model).catch((error) => rethrow(this.#closedBy ?? error));
-    return channel.on("error", ignore).once("close", () => this.#ended.add(channel));
+    return channel.on("error", ignore).once("close", () => this.#closedChannels.add(channel));
   }
 
   async #open(): Promise<ChannelModel> {
     const { address: { servers, text }, log } = this.#options;
     for (let tries = 1;; tries++) {
       try {
-        const model = await this.#dial(servers[this.#next % servers.length]!);
-        if (this.#lost) log.info("connected to RabbitMQ again", { servers: text });
-        this.#lost = false;
+        const model = await this.#dial(servers[this.#serverIndex % servers.length]!);
+        if (this.#isLost) log.info("connected to RabbitMQ again", { servers: text });
+        this.#isLost = false;
         this.#closedBy = undefined;
         return this.#watch(model);
       } catch (error) {
-        this.#next++;
-        if (tries === servers.length || this.#closed) throw error;
+        this.#serverIndex++;
+        if (tries === servers.length || this.#isClosed) throw error;
       }
     }
   }
@@ -281,12 +308,12 @@ export class RabbitMq implements AsyncDisposable {
       port,
       ...(user !== "" && { username: user, password }),
       vhost: encodeURIComponent(path || "/"),
-      // Each side gives up after two heartbeats that it has missed.
+      // Each side closes the connection after it has missed two heartbeats.
       heartbeat: Math.ceil(silence / 2_000),
     }, {
       ...(secure && { ca: tls?.ca, cert: tls?.cert, key: tls?.key }),
       noDelay: true,
-      timeout: Number(options.get("connection_timeout") ?? CONNECT),
+      timeout: Number(options.get("connection_timeout") ?? CONNECT_TIMEOUT),
       clientProperties: { connection_name: "muon" },
     });
   }
@@ -298,12 +325,12 @@ export class RabbitMq implements AsyncDisposable {
       this.blocked = reason;
       log.warn("RabbitMQ takes no messages for now", { servers, reason });
     }).on("unblocked", () => this.blocked = undefined).once("close", (error?: Error) => {
-      this.#current = this.blocked = undefined;
+      this.#currentConnection = this.blocked = undefined;
       this.#closedBy = error;
-      destroy(model);
-      if (this.#closed) return;
-      this.#lost = true;
-      this.#next++;
+      destroySocket(model);
+      if (this.#isClosed) return;
+      this.#isLost = true;
+      this.#serverIndex++;
       log.warn("the connection to RabbitMQ is lost, and is opened again", {
         servers,
         reason: error?.message,
@@ -317,25 +344,28 @@ export function codeOf(error: unknown): unknown {
   return Object(error).code;
 }
 
-/** Closes a channel, unless it is closed. The server delivers again what was not acknowledged. */
+/** Closes a channel unless it is already closed. The server redelivers the channel's unacknowledged messages. */
 export function closeChannel(channel: Channel): Promise<void> {
   return new Promise((resolve) => {
-    // amqplib's promise stays open if the connection ends first.
+    // Also resolve on the `close` event, because amqplib's promise never settles if the connection ends first.
     channel.once("close", resolve).close().then(resolve, () => resolve());
   });
 }
 
-/** Returns why a request has failed. */
+/** Classifies the error of a failed request as a kind of failure. */
 export function failureIn(error: unknown): Failure {
-  return FAILURES.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
+  return FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
 }
 
 function socketOf({ connection }: ChannelModel): Socket {
   return (connection as unknown as { readonly stream: Socket }).stream;
 }
 
-/** amqplib only half-closes its socket, which then stays open as long as the server is silent. */
-function destroy(model: ChannelModel): void {
+/**
+ * Destroys a connection's socket. amqplib only half-closes the socket, which then stays open as long as the server is
+ * unresponsive.
+ */
+function destroySocket(model: ChannelModel): void {
   socketOf(model).destroy(new Error("closed"));
 }
 

@@ -1,6 +1,6 @@
 /**
- * The `rabbitmq` transport: muon.v1 over the queues of a RabbitMQ server. Services need no port, and callers no route to
- * them.
+ * The `rabbitmq` transport: it carries the muon.v1 protocol over the queues of a RabbitMQ server. Services need no open
+ * port, and callers need no network route to them.
  *
  * @module
  */
@@ -23,59 +23,69 @@ import {
 } from "../client/rabbitmq.ts";
 import { consumeExclusive, Switchboard } from "./switchboard.ts";
 
-/** What the transport needs. */
-interface Context {
+/** The dependencies of the transport. */
+interface TransportDependencies {
   readonly rabbit: RabbitMq;
   readonly clock: Clock;
-  /** Returns a new name for a queue of a kind. */
+  /** Returns a new, unique name for a queue of the given kind. */
   readonly newQueue: (kind: string) => string;
 }
 
-function rabbitSockets(context: Context): SocketTransport {
-  const { rabbit, clock, newQueue } = context;
-  let current: Promise<Switchboard> | undefined;
-  // A new queue after each loss: the server then returns what peers send to the old one, which ends their sockets.
-  const switchboard = (): Promise<Switchboard> =>
-    current ??= Switchboard.open(rabbit, {
-      queue: newQueue("replies"),
+function createRabbitSockets(context: TransportDependencies): SocketTransport {
+  const { rabbit, clock, newQueue: newQueueName } = context;
+  let currentMultiplexer: Promise<Switchboard> | undefined;
+  // Use a new reply queue after each lost connection. The server then returns the messages that peers send to the old
+  // queue, which closes their sockets.
+  const getMultiplexer = (): Promise<Switchboard> =>
+    currentMultiplexer ??= Switchboard.open(rabbit, {
+      queue: newQueueName("replies"),
       clock,
-      lost: () => current = undefined,
+      lost: () => currentMultiplexer = undefined,
     })
       .catch((error) => {
-        current = undefined;
+        currentMultiplexer = undefined;
         throw rabbit.error("create a queue for replies", error);
       });
   return {
     name: "rabbitmq",
-    dial: async ({ address }, { signal }) => await (await switchboard()).dial(address, signal),
-    listen: (accept) => listen({ ...context, switchboard }, accept),
+    dial: async ({ address }, { signal }) => await (await getMultiplexer()).dial(address, signal),
+    listen: (accept) => listen({ ...context, switchboard: getMultiplexer }, accept),
     close: () => rabbit[Symbol.asyncDispose](),
   };
 }
 
-/** Takes requests for connections from a queue. It keeps its name after a loss, as that is the node's address. */
+/**
+ * Accepts connection requests from a queue. The queue keeps its name after a lost connection, because that name is the
+ * node's address.
+ */
 async function listen(
-  { rabbit, clock, newQueue, switchboard }: Context & { readonly switchboard: () => Promise<Switchboard> },
+  { rabbit, clock, newQueue: newQueueName, switchboard: getMultiplexer }: TransportDependencies & {
+    readonly switchboard: () => Promise<Switchboard>;
+  },
   accept: (socket: TransportSocket) => void,
 ): Promise<SocketListener> {
-  const address = newQueue("calls");
-  let closed = false;
+  const address = newQueueName("calls");
+  let isClosed = false;
   const open = async (): Promise<() => Promise<void>> => {
-    await switchboard();
+    await getMultiplexer();
     const channel = await consumeExclusive(
       rabbit,
       address,
       ({ properties: { type, replyTo, correlationId } }) => {
         if (type !== "open" || !replyTo || !correlationId) return;
-        switchboard().then((board) => closed || accept(board.accept(replyTo, correlationId)), () => {});
+        getMultiplexer().then(
+          (multiplexer) => isClosed || accept(multiplexer.accept(replyTo, correlationId)),
+          () => {},
+        );
       },
     );
     channel.once("close", () => listening = reopen());
     return () => closeChannel(channel);
   };
-  // The server keeps the old queue until it notices that its connection is gone.
+  // Retry until the queue can be created again, because the server keeps the old queue until it notices that the old
+  // connection is gone.
   const reopen = async (): Promise<(() => Promise<void>) | undefined> => {
-    for (; !closed; await sleep(clock, RECONNECT)) {
+    for (; !isClosed; await sleep(clock, RECONNECT)) {
       const stop = await open().catch((): undefined => undefined);
       if (stop !== undefined) return stop;
     }
@@ -87,8 +97,8 @@ async function listen(
   return {
     address,
     async close() {
-      closed = true;
-      // A server that is silent must not hold up the end of the service.
+      isClosed = true;
+      // Wait only briefly, because an unresponsive server must not delay the shutdown of the service.
       const stopped = listening.then((stop) => stop?.());
       await waitAtMost(clock, 1_000, stopped);
     },
@@ -103,7 +113,7 @@ export default definePlugin({
     const { address, namespace, system: { clock, entropy }, log, tls } = context;
     const rabbit = await connectRabbitMq({ address: parseRabbitMqAddress(address), clock, log, tls });
     const prefix = namespace === undefined ? "muon" : `muon.ns.${namespace}.muon`;
-    const newQueue = (kind: string): string => `${prefix}.${kind}.${uuid(entropy)}`;
-    return transportOverSockets(rabbitSockets({ rabbit, clock, newQueue }), context);
+    const newQueueName = (kind: string): string => `${prefix}.${kind}.${uuid(entropy)}`;
+    return transportOverSockets(createRabbitSockets({ rabbit, clock, newQueue: newQueueName }), context);
   },
 }) as Plugin<"transport", Record<never, never>>;

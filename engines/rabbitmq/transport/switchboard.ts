@@ -1,9 +1,10 @@
 /**
- * All connections of a process, over one queue.
+ * Multiplexes all virtual connections of a process over one queue.
  *
- * A message's `type` is `open`, `accept`, `data`, `probe` or `close`, and its `reply_to` the sender's queue. Its `correlation_id`
- * is the number of the connection at the caller, after `>` if the caller sends it, and `<` otherwise. Nothing is
- * persistent or acknowledged: muon.v1 needs each frame once and in order, so a connection ends when one may be lost.
+ * A message's `type` is `open`, `accept`, `data`, `probe` or `close`, and its `reply_to` is the sender's queue. Its
+ * `correlation_id` is the caller's number of the connection, prefixed with `>` if the caller sends the message, and
+ * with `<` otherwise. Messages are neither persistent nor acknowledged. muon.v1 needs each frame once and in order, so
+ * a connection ends whenever a frame may have been lost.
  *
  * @module
  */
@@ -17,11 +18,14 @@ import { EMPTY } from "../../../runtime/util/bytes.ts";
 import { closeChannel, type RabbitMq } from "../client/rabbitmq.ts";
 
 /** How long a node may take to accept a connection, in ms. */
-const ACCEPT = 5_000;
-/** Interval of probes on silent connections, in ms. The server tells only a sender that the other side is gone. */
-const PROBE = 1_000;
+const ACCEPT_TIMEOUT = 5_000;
+/**
+ * How often idle connections are probed, in ms. Probes are needed because the server reports that a peer is gone only
+ * to a process that sends to it.
+ */
+const PROBE_INTERVAL = 1_000;
 
-/** Creates a queue that ends with its channel, and consumes it. */
+/** Creates an exclusive queue that is deleted when its channel ends, and consumes the queue. */
 export async function consumeExclusive(
   rabbit: RabbitMq,
   queue: string,
@@ -46,16 +50,16 @@ export async function consumeExclusive(
   }
 }
 
-/** One side of a connection. */
-class Line {
-  /** The other side's queue. For the caller, it is the node's address until the node accepts. */
+/** One side of a virtual connection. */
+class VirtualConnection {
+  /** The peer's queue. On the caller's side, it is the node's address until the node accepts the connection. */
   peer: string;
-  /** The correlation id of what this side sends. */
+  /** The correlation id of the messages that this side sends. */
   readonly id: string;
   readonly accepted = Promise.withResolvers<void>();
-  /** `true` after an orderly end. */
+  /** `true` after a graceful close, the error after a failure, and `undefined` while the connection is open. */
   ended: Error | true | undefined;
-  /** Whether the other side has sent something since the last round of probes. */
+  /** Whether the peer has sent anything since the last round of probes. */
   heard = true;
   #arrived: Uint8Array[] = [];
   #wake: (() => void) | undefined;
@@ -88,22 +92,22 @@ class Line {
 
 /** Options of {@link Switchboard.open}. */
 export interface SwitchboardOptions {
-  /** Name of its queue. */
+  /** The name of the queue on which this process receives. */
   readonly queue: string;
-  /** Clock. */
+  /** The clock for timeouts and probes. */
   readonly clock: Clock;
-  /** Called when its channel has ended, and all connections with it. */
+  /** Called when the channel has ended, which ends all its virtual connections. */
   readonly lost: () => void;
 }
 
-/** The connections over one channel. */
+/** Multiplexes virtual connections over one AMQP channel. */
 export class Switchboard {
   readonly #options: SwitchboardOptions;
-  /** By {@link keyOf}. */
-  readonly #lines = new Map<string, Line>();
+  /** The open virtual connections, by {@link keyOf}. */
+  readonly #connections = new Map<string, VirtualConnection>();
   #channel!: Channel;
-  #dialed = 0;
-  #probing: Timer | undefined;
+  #dialCount = 0;
+  #probeTimer: Timer | undefined;
   #drained: PromiseWithResolvers<void> | undefined;
 
   private constructor(options: SwitchboardOptions) {
@@ -112,138 +116,145 @@ export class Switchboard {
 
   /** Creates the queue, and starts to receive. */
   static async open(rabbit: RabbitMq, options: SwitchboardOptions): Promise<Switchboard> {
-    const board = new Switchboard(options);
-    const end = (error: Error): void => {
-      for (const line of board.#lines.values()) board.#end(line, error);
-      board.#resume();
+    const multiplexer = new Switchboard(options);
+    const endAll = (error: Error): void => {
+      for (const connection of multiplexer.#connections.values()) multiplexer.#end(connection, error);
+      multiplexer.#resumeSending();
     };
-    board.#channel = (await consumeExclusive(rabbit, options.queue, (message) => board.#receive(message)))
-      .on("return", (message: Message) => board.#returned(message))
-      .on("drain", () => board.#resume())
-      .on("error", (error: Error) => end(rabbit.error("carry calls", error)))
-      .on("close", () => (end(new Error("the connection to RabbitMQ was lost")), options.lost()));
-    return board;
+    multiplexer.#channel =
+      (await consumeExclusive(rabbit, options.queue, (message) => multiplexer.#receive(message)))
+        .on("return", (message: Message) => multiplexer.#onReturned(message))
+        .on("drain", () => multiplexer.#resumeSending())
+        .on("error", (error: Error) => endAll(rabbit.error("carry calls", error)))
+        .on("close", () => (endAll(new Error("the connection to RabbitMQ was lost")), options.lost()));
+    return multiplexer;
   }
 
   /** Connects to the node that listens on a queue. */
   async dial(address: string, signal: AbortSignal | undefined): Promise<TransportSocket> {
-    const line = this.#add(address, `>${++this.#dialed}`);
+    const connection = this.#add(address, `>${++this.#dialCount}`);
     const timer = this.#options.clock.after(
-      ACCEPT,
-      () => this.#end(line, new Error("the process does not respond")),
+      ACCEPT_TIMEOUT,
+      () => this.#end(connection, new Error("the process does not respond")),
     );
     try {
-      this.#send(line, "open");
-      await untilAborted(line.accepted.promise, signal);
-      if (line.ended instanceof Object) throw line.ended;
-      return this.#socket(line);
+      this.#send(connection, "open");
+      await untilAborted(connection.accepted.promise, signal);
+      if (connection.ended instanceof Object) throw connection.ended;
+      return this.#socketOf(connection);
     } catch (error) {
-      this.#end(line);
+      this.#end(connection);
       throw error;
     } finally {
       timer.cancel();
     }
   }
 
-  /** Accepts the request of the caller that has the queue `peer`. */
+  /** Accepts a connection request from the caller whose queue is `peer`. */
   accept(peer: string, id: string): TransportSocket {
-    const line = this.#add(peer, reverse(id));
-    this.#send(line, "accept");
-    return this.#socket(line);
+    const connection = this.#add(peer, reverseCorrelationId(id));
+    this.#send(connection, "accept");
+    return this.#socketOf(connection);
   }
 
-  #add(peer: string, id: string): Line {
-    const line = new Line(peer, id);
-    this.#lines.set(keyOf(peer, id), line);
-    this.#probeLater();
-    return line;
+  #add(peer: string, id: string): VirtualConnection {
+    const connection = new VirtualConnection(peer, id);
+    this.#connections.set(keyOf(peer, id), connection);
+    this.#scheduleProbes();
+    return connection;
   }
 
-  #probeLater(): void {
-    this.#probing ??= this.#options.clock.after(PROBE, () => {
-      this.#probing = undefined;
-      for (const line of this.#lines.values()) {
-        if (!line.heard) this.#send(line, "probe");
-        line.heard = false;
+  #scheduleProbes(): void {
+    this.#probeTimer ??= this.#options.clock.after(PROBE_INTERVAL, () => {
+      this.#probeTimer = undefined;
+      for (const connection of this.#connections.values()) {
+        if (!connection.heard) this.#send(connection, "probe");
+        connection.heard = false;
       }
-      if (this.#lines.size > 0) this.#probeLater();
+      if (this.#connections.size > 0) this.#scheduleProbes();
     }, { background: true });
   }
 
-  #socket(line: Line): TransportSocket {
+  #socketOf(connection: VirtualConnection): TransportSocket {
     return {
-      messages: line.messages(),
+      messages: connection.messages(),
       send: (message) => {
-        if (line.ended instanceof Object) throw line.ended;
-        if (line.ended || this.#send(line, "data", message)) return;
+        if (connection.ended instanceof Object) throw connection.ended;
+        if (connection.ended || this.#send(connection, "data", message)) return;
         return (this.#drained ??= Promise.withResolvers()).promise;
       },
       close: () => {
-        if (line.ended === undefined) this.#send(line, "close");
-        this.#end(line);
+        if (connection.ended === undefined) this.#send(connection, "close");
+        this.#end(connection);
       },
     };
   }
 
-  /** Returns whether more may be sent at once. */
-  #send(line: Line, type: string, body: Uint8Array = EMPTY): boolean {
+  /**
+   * Sends a message on a virtual connection. Returns `false` if the channel's buffer is full, so that the caller must
+   * wait before it sends more.
+   */
+  #send(connection: VirtualConnection, type: string, body: Uint8Array = EMPTY): boolean {
     const properties = {
       type,
-      correlationId: line.id,
+      correlationId: connection.id,
       replyTo: this.#options.queue,
       mandatory: type !== "close",
     };
     try {
-      return this.#channel.sendToQueue(line.peer, bufferOf(body), properties);
+      return this.#channel.sendToQueue(connection.peer, bufferOf(body), properties);
     } catch (cause) {
-      this.#end(line, new Error("the connection to RabbitMQ was lost", { cause }));
+      this.#end(connection, new Error("the connection to RabbitMQ was lost", { cause }));
       return true;
     }
   }
 
   #receive({ content, properties: { type, replyTo, correlationId } }: Message): void {
     if (!replyTo || !correlationId) return;
-    const id = reverse(correlationId);
-    const line = this.#lines.get(keyOf(replyTo, id));
-    if (line === undefined) {
-      // The other side has a connection that this one has given up.
-      if (type !== "close") this.#send(new Line(replyTo, id), "close");
+    const id = reverseCorrelationId(correlationId);
+    const connection = this.#connections.get(keyOf(replyTo, id));
+    if (connection === undefined) {
+      // The peer is using a connection that this side has already closed, so notify the peer.
+      if (type !== "close") this.#send(new VirtualConnection(replyTo, id), "close");
       return;
     }
-    line.heard = true;
-    if (type === "data") line.receive(new Uint8Array(content));
-    else if (type === "close") this.#end(line);
+    connection.heard = true;
+    if (type === "data") connection.receive(new Uint8Array(content));
+    else if (type === "close") this.#end(connection);
     else if (type === "accept") {
-      line.peer = replyTo;
-      line.accepted.resolve();
+      connection.peer = replyTo;
+      connection.accepted.resolve();
     }
   }
 
-  #returned({ fields: { routingKey }, properties: { correlationId } }: Message): void {
-    const line = this.#lines.get(keyOf(routingKey, correlationId));
-    if (line !== undefined) this.#end(line, new Error("the process does not listen any more"));
+  #onReturned({ fields: { routingKey }, properties: { correlationId } }: Message): void {
+    const connection = this.#connections.get(keyOf(routingKey, correlationId));
+    if (connection !== undefined) this.#end(connection, new Error("the process does not listen any more"));
   }
 
-  #end(line: Line, error?: Error): void {
-    this.#lines.delete(keyOf(line.peer, line.id));
-    line.end(error);
-    if (this.#lines.size > 0) return;
-    this.#probing?.cancel();
-    this.#probing = undefined;
+  #end(connection: VirtualConnection, error?: Error): void {
+    this.#connections.delete(keyOf(connection.peer, connection.id));
+    connection.end(error);
+    if (this.#connections.size > 0) return;
+    this.#probeTimer?.cancel();
+    this.#probeTimer = undefined;
   }
 
-  #resume(): void {
+  #resumeSending(): void {
     this.#drained?.resolve();
     this.#drained = undefined;
   }
 }
 
-/** The numbers of callers are unique only together with their queue. */
+/**
+ * Returns the key of a virtual connection. An accepted connection's key includes the peer's queue, because connection
+ * numbers are unique only for each caller.
+ */
 function keyOf(peer: string, id: string): string {
   return id.startsWith(">") ? id : id + " " + peer;
 }
 
-/** Returns the correlation id of the other direction. */
-function reverse(id: string): string {
+/** Returns the correlation id for the opposite direction of a connection. */
+function reverseCorrelationId(id: string): string {
   return (id.startsWith(">") ? "<" : ">") + id.slice(1);
 }
