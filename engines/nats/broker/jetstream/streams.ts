@@ -193,9 +193,9 @@ export async function checkStreams({ manager, layout }: JetStream, nats: Nats): 
 }
 
 /**
- * Returns an id for the stored data: the creation time of the dead-letter stream, in ns. Returns `undefined` if this
- * user may not create or read that stream. A separate stream for an id would count against the account's limit, and a
- * backup preserves the creation time too.
+ * Returns an id for the stored data: the creation time of the dead-letter stream, as an ISO timestamp with nanoseconds.
+ * Returns `undefined` if this user may not create or read that stream. A separate stream for an id would count against
+ * the account's limit, and a backup preserves the creation time too.
  */
 export async function storedIdOf(
   { manager, layout }: JetStream,
