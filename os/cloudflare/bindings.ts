@@ -7,47 +7,50 @@
 import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 
-/** The binding of this Worker's Durable Objects. */
+/** The name of the binding for this Worker's Durable Objects. */
 export const OBJECTS = "MUON";
-/** The binding of the queue that this Worker consumes. Those of other Workers begin with it and `_`. */
+/**
+ * The name of the binding for the queue that this Worker consumes. The bindings for the queues of other Workers begin
+ * with this name and `_`.
+ */
 export const OWN_QUEUE = "MUON_QUEUE";
-/** What the names of service bindings begin with. */
+/** The prefix of the names of service bindings. */
 export const SERVICES = "MUON_SERVICE_";
 
 /** A service binding, or the stub of a Durable Object. */
 export interface Fetcher {
-  /** Sends a request. */
+  /** Sends a request to the bound Worker or Durable Object. */
   fetch(url: string, init?: RequestInit): Promise<Response>;
 }
 
-/** The Durable Objects of one class. */
+/** The binding for the Durable Objects of one class. */
 export interface ObjectNamespace {
-  /** Returns the id of a name. */
+  /** Returns the id of the object with this name. */
   idFromName(name: string): unknown;
-  /** Returns a stub. */
+  /** Returns a stub, through which requests reach the object with this id. */
   get(id: unknown): Fetcher;
 }
 
-/** The producer of a queue. */
+/** The producer binding of a Cloudflare queue. */
 export interface QueueBinding {
-  /** Resolves when the queue has stored a message. */
+  /** Sends a message, and resolves when the queue has stored it. */
   send(
     body: Uint8Array,
     options: { readonly contentType: "bytes"; readonly delaySeconds?: number },
   ): Promise<unknown>;
 }
 
-/** A message for one queue. */
+/** A message, with the queue that it is to be sent to. */
 export interface OutgoingMessage {
   /** The name of the queue's binding. */
   readonly binding: string;
-  /** An encoded parcel. */
+  /** The message body: an encoded `Parcel`. */
   readonly body: Uint8Array;
 }
 
-/** Returns the bindings whose names begin with a prefix. Variables are left out. */
+/** Returns the bindings whose names begin with a prefix and that have the given method. Plain variables are left out. */
 export function bindingsOf<T>(environment: EdgeEnvironment, prefix: string, method: keyof T): Map<string, T> {
-  // The services start again when a value changes that they have read, so other values are not read.
+  // Test the name before reading the value, because the services restart whenever a value that they have read changes.
   const names = Object.keys(environment).filter((name) =>
     name.startsWith(prefix) && typeof Object(environment[name])[method] === "function"
   );
@@ -55,36 +58,36 @@ export function bindingsOf<T>(environment: EdgeEnvironment, prefix: string, meth
 }
 
 /**
- * Returns the queues of this Worker and of others, by binding.
+ * Returns the queues of this Worker and of other Workers, by the name of their binding.
  *
- * @throws {MuonError} `failed_precondition`, if something else has the name of one.
+ * @throws {MuonError} `failed_precondition`, if a variable or another kind of binding has the name of a queue binding.
  */
 export function queuesOf(environment: EdgeEnvironment): Map<string, QueueBinding> {
   const queues = bindingsOf<QueueBinding>(environment, OWN_QUEUE, "send");
-  const other = Object.keys(environment).find((name) =>
+  const nonQueueName = Object.keys(environment).find((name) =>
     name.startsWith(`${OWN_QUEUE}_`) && !queues.has(name)
   );
-  if (other === undefined) return queues;
-  throw missing(`${other} is no queue`, [
-    `"queues": { "producers": [{ "binding": "${other}", "queue": "…" }] }`,
+  if (nonQueueName === undefined) return queues;
+  throw missingBindingError(`${nonQueueName} is no queue`, [
+    `"queues": { "producers": [{ "binding": "${nonQueueName}", "queue": "…" }] }`,
   ]);
 }
 
 /**
- * Returns a binding of Durable Objects.
+ * Returns a Durable Object binding, by default `MUON`.
  *
- * @param purpose What needs it, for the error.
- * @throws {MuonError} `failed_precondition`, if it is missing.
+ * @param purpose The feature that needs the binding, for the error message.
+ * @throws {MuonError} `failed_precondition`, if the binding is missing.
  */
 export function objectsOf(
   environment: EdgeEnvironment,
   purpose: string,
   binding: string = OBJECTS,
 ): ObjectNamespace {
-  const found = environment[binding] as ObjectNamespace | undefined;
-  if (typeof found?.idFromName === "function") return found;
+  const objects = environment[binding] as ObjectNamespace | undefined;
+  if (typeof objects?.idFromName === "function") return objects;
   const entry = `"name": "${binding}", "class_name": "MuonObject"`;
-  throw missing(
+  throw missingBindingError(
     `${purpose} needs the binding ${binding}`,
     binding === OBJECTS
       ? [
@@ -95,9 +98,9 @@ export function objectsOf(
   );
 }
 
-/** Returns the error for a Worker without its queue. */
+/** Returns the error for a Worker that lacks the binding for its own queue. */
 export function missingQueue(purpose: string): MuonError {
-  return missing(`${purpose} needs the binding ${OWN_QUEUE}`, [
+  return missingBindingError(`${purpose} needs the binding ${OWN_QUEUE}`, [
     `"queues": { "producers": [{ "binding": "${OWN_QUEUE}", "queue": "WORKER-events" }], ` +
     '"consumers": [{ "queue": "WORKER-events", "max_batch_timeout": 0, "max_retries": 100, ' +
     '"retry_delay": 300, "dead_letter_queue": "WORKER-dead" }] }',
@@ -112,13 +115,13 @@ export function bindingOf(service: string): string {
 /** Returns the error for a call to a service without a binding. */
 export function missingService(service: string): MuonError {
   const binding = bindingOf(service);
-  return missing(`A call to "${service}" needs the binding ${binding}`, [
+  return missingBindingError(`A call to "${service}" needs the binding ${binding}`, [
     `"services": [{ "binding": "${binding}", "service": "ITS-WORKER", "entrypoint": "internal" }]`,
   ]);
 }
 
-function missing(what: string, lines: readonly string[]): MuonError {
-  return new MuonError("failed_precondition", `${what}. Add to wrangler.jsonc: ${lines.join(", ")}`, {
+function missingBindingError(problem: string, lines: readonly string[]): MuonError {
+  return new MuonError("failed_precondition", `${problem}. Add to wrangler.jsonc: ${lines.join(", ")}`, {
     id: "muon.cloudflare",
     notProcessed: true,
   });

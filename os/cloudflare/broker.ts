@@ -1,8 +1,10 @@
 /**
  * The broker `cloudflare`. Each Worker consumes one queue, and an event goes to every queue that its publisher has a
- * binding for. There it becomes one message for each subscription, so that they fail and retry apart.
+ * binding for. In each queue the event becomes one message per subscription, so that subscriptions fail and retry
+ * independently.
  *
- * A retry is a new message. Cloudflare's own retries end at `max_retries`, and then it deletes the message.
+ * muon retries an event by sending a new message, because Cloudflare deletes a message once its own retries reach
+ * `max_retries`.
  *
  * @module
  */
@@ -26,7 +28,7 @@ import { pauseAfter, SHORTEST_PAUSE } from "./pauses.ts";
 import { ObjectStore } from "./store.ts";
 import { logRefusal, sendEach } from "./unsent.ts";
 
-/** What the broker can do. Queues keep no order. */
+/** The abilities of the broker. Cloudflare Queues do not preserve the order of messages. */
 export const ABILITIES: BrokerAbilities = {
   durable: true,
   ack: true,
@@ -41,15 +43,15 @@ export const ABILITIES: BrokerAbilities = {
 
 /** Options of {@link QueuesDriver}. */
 export interface QueuesOptions {
-  /** The bindings. */
+  /** The Worker's environment, which has the queue bindings. */
   readonly environment: EdgeEnvironment;
   /** The subscriptions of this Worker. */
   readonly mailbox: Mailbox;
-  /** Keeps its events apart from those of other namespaces. */
+  /** The namespace, which separates these events from those of other namespaces. */
   readonly namespace: string | undefined;
-  /** Clock and ids. */
+  /** Provides the clock and random ids. */
   readonly system: System;
-  /** Log. */
+  /** The logger for events that are dropped, delayed or dead-lettered. */
   readonly log: Logger;
 }
 
@@ -61,7 +63,7 @@ export class QueuesDriver implements QueueDriver {
   readonly schedule: LaterEvents;
   readonly letters: Letters;
   readonly #options: QueuesOptions;
-  readonly #loop: FairLoop;
+  readonly #fairLoop: FairLoop;
   readonly #queues: ReadonlyMap<string, QueueBinding>;
 
   /** @throws {MuonError} `failed_precondition`, if the Worker has no queue. */
@@ -70,14 +72,14 @@ export class QueuesDriver implements QueueDriver {
     const queues = queuesOf(environment);
     if (queues.size === 0) throw missingQueue("An event");
     this.namespace = namespace;
-    this.#loop = new FairLoop(system.platform);
+    this.#fairLoop = new FairLoop(system.platform);
     this.#queues = queues;
     const kv = (): Kv => new ObjectStore(eventsLink(environment, namespace, log), system.clock);
     this.schedule = new LaterEvents(kv, namespace, system.clock);
-    this.letters = new Letters(kv, system, async (parcel) => {
-      const slots = this.#slotsOf(parcel);
-      await Promise.all(slots.map((slot) => this.#post(slot, parcel)));
-      return slots.length > 0;
+    this.letters = new Letters(kv, system, async (queuedEvent) => {
+      const inboxes = this.#inboxesFor(queuedEvent);
+      await Promise.all(inboxes.map((inbox) => this.#sendToSubscription(inbox, queuedEvent)));
+      return inboxes.length > 0;
     });
   }
 
@@ -86,40 +88,47 @@ export class QueuesDriver implements QueueDriver {
     message: Message,
     { signal }: { signal?: AbortSignal | undefined },
   ): Promise<number> {
-    const parcel = { namespace: this.namespace, topic, message };
-    const body = packNew(parcel);
-    const others = [...this.#queues.keys()].filter((binding) => binding !== OWN_QUEUE);
+    const queuedEvent = { namespace: this.namespace, topic, message };
+    const body = packNew(queuedEvent);
+    const otherQueues = [...this.#queues.keys()].filter((binding) => binding !== OWN_QUEUE);
     const messages = [
-      ...this.#slotsOf(parcel).map((slot) => this.#messageFor(slot, parcel)),
-      ...others.map((binding) => ({ binding, body })),
+      ...this.#inboxesFor(queuedEvent).map((inbox) => this.#messageFor(inbox, queuedEvent)),
+      ...otherQueues.map((binding) => ({ binding, body })),
     ];
-    if (messages.length === 0) await this.#loop.next();
+    if (messages.length === 0) await this.#fairLoop.next();
     await untilAborted(this.#sendAll(messages), signal);
     return messages.length;
   }
 
   join(topic: string, { queue }: JoinOptions): Promise<Member> {
     const { mailbox, system } = this.#options;
-    const slot = mailbox.open(topic, queue ?? uuid(system.entropy));
+    const inbox = mailbox.open(topic, queue ?? uuid(system.entropy));
     return Promise.resolve({
       take: async (count, signal) =>
-        (await slot.take(count, signal)).map((one) => this.#reserved(one, slot, queue)),
-      retire: () => Promise.resolve(slot.close()),
+        (await inbox.take(count, signal)).map((received) => this.#toReserved(received, inbox, queue)),
+      retire: () => Promise.resolve(inbox.close()),
       leave: async () => {
         if (queue !== undefined) return;
-        mailbox.remove(slot);
+        mailbox.remove(inbox);
         await Promise.all(
-          slot.waiting.splice(0).map((one) => this.#orphan(one.carrier, one.parcel).finally(one.settled)),
+          inbox.waiting.splice(0).map((received) =>
+            this.#deadLetterOrphan(received.carrier, received.parcel).finally(received.settled)
+          ),
         );
       },
     });
   }
 
-  /** Passes the messages of a batch to the subscriptions. Resolves when each is acknowledged or left in the queue. */
+  /**
+   * Passes the messages of a batch to the subscriptions. Resolves when each message has been acknowledged or left in
+   * the queue.
+   */
   async receive(messages: readonly QueueMessage[]): Promise<void> {
     const { log } = this.#options;
     await Promise.all(
-      messages.map((carrier) => this.#receive(carrier).catch((error) => leaveInQueue(carrier, error, log))),
+      messages.map((queueMessage) =>
+        this.#receive(queueMessage).catch((error) => leaveInQueue(queueMessage, error, log))
+      ),
     );
   }
 
@@ -127,44 +136,59 @@ export class QueuesDriver implements QueueDriver {
     return Promise.resolve();
   }
 
-  async #receive(carrier: QueueMessage): Promise<void> {
+  async #receive(queueMessage: QueueMessage): Promise<void> {
     const { mailbox, system: { clock } } = this.#options;
-    const parcel = parcelOf(carrier.body);
-    if (parcel.namespace !== this.namespace) {
-      if (mailbox.of(parcel.topic).length > 0) {
-        const { topic, namespace = "none" } = parcel;
+    const queuedEvent = parcelOf(queueMessage.body);
+    if (queuedEvent.namespace !== this.namespace) {
+      if (mailbox.of(queuedEvent.topic).length > 0) {
+        const { topic, namespace = "none" } = queuedEvent;
         this.#options.log.warn("an event of another namespace is dropped", { topic, namespace });
       }
-      return carrier.ack();
+      return queueMessage.ack();
     }
-    const { to, due = 0, attempt = 1 } = parcel;
-    const slots = this.#slotsOf(parcel);
-    if (slots.length === 0 && to !== undefined) return await this.#awaitSubscription(carrier, parcel);
-    // An event of a topic to which this Worker does not subscribe has no slot, and is dropped here.
-    if (slots.length !== 1 || due > clock.wall()) {
-      await Promise.all(slots.map((slot) => this.#post(slot, parcel, due - clock.wall())));
-      return carrier.ack();
+    const { to, due = 0, attempt = 1 } = queuedEvent;
+    const inboxes = this.#inboxesFor(queuedEvent);
+    if (inboxes.length === 0 && to !== undefined) {
+      return await this.#waitForSubscription(queueMessage, queuedEvent);
     }
-    // Cloudflare repeats a message if the Worker has crashed.
-    const arrived = { ...parcel, to: slots[0]!.name, attempt: attempt + carrier.attempts - 1 };
-    await new Promise<void>((settled) => slots[0]!.add({ parcel: arrived, carrier, settled }));
+    // Send a new message to each subscription, unless the event is due and has exactly one. An event whose topic has no
+    // subscription in this Worker is thereby dropped.
+    if (inboxes.length !== 1 || due > clock.wall()) {
+      await Promise.all(
+        inboxes.map((inbox) => this.#sendToSubscription(inbox, queuedEvent, due - clock.wall())),
+      );
+      return queueMessage.ack();
+    }
+    // Count Cloudflare's own redeliveries as attempts: it redelivers a message if the Worker has crashed.
+    const addressedEvent = {
+      ...queuedEvent,
+      to: inboxes[0]!.name,
+      attempt: attempt + queueMessage.attempts - 1,
+    };
+    await new Promise<void>((settled) =>
+      inboxes[0]!.add({ parcel: addressedEvent, carrier: queueMessage, settled })
+    );
   }
 
-  #reserved({ parcel, carrier, settled }: Arrival, slot: Slot, queue: string | undefined): Reserved {
-    const { topic, message, attempt } = parcel;
+  #toReserved(
+    { parcel: queuedEvent, carrier: queueMessage, settled }: Arrival,
+    inbox: Slot,
+    queue: string | undefined,
+  ): Reserved {
+    const { topic, message, attempt } = queuedEvent;
     const done = (): void => {
-      carrier.ack();
+      queueMessage.ack();
       settled();
     };
-    const again = (next: number, delay: number): Promise<void> =>
-      this.#post(slot, { ...parcel, attempt: next }, delay).then(done, (error) => {
+    const redeliver = (nextAttempt: number, delay: number): Promise<void> =>
+      this.#sendToSubscription(inbox, { ...queuedEvent, attempt: nextAttempt }, delay).then(done, (error) => {
         this.#options.log.warn("an event is left to the retries of the queue", {
           topic,
           id: message.id,
           error,
         });
-        const pause = pauseAfter(SHORTEST_PAUSE * 2 ** (carrier.attempts - 1));
-        carrier.retry({ delaySeconds: secondsOf(Math.max(delay, pause)) });
+        const pause = pauseAfter(SHORTEST_PAUSE * 2 ** (queueMessage.attempts - 1));
+        queueMessage.retry({ delaySeconds: secondsOf(Math.max(delay, pause)) });
         settled();
       });
     return {
@@ -172,23 +196,26 @@ export class QueuesDriver implements QueueDriver {
       message,
       attempt,
       done,
-      retry: (delay) => again(attempt + 1, delay),
-      postpone: (delay) => again(attempt, delay),
-      release: ({ begun }) => begun && queue === undefined ? done() : again(attempt + Number(begun), 0),
+      retry: (delay) => redeliver(attempt + 1, delay),
+      postpone: (delay) => redeliver(attempt, delay),
+      release: ({ begun }) => begun && queue === undefined ? done() : redeliver(attempt + Number(begun), 0),
       giveUp: (reason, attempts = attempt) =>
-        this.letters.add({ parcel, queue, attempts, reason }).then(done),
+        this.letters.add({ parcel: queuedEvent, queue, attempts, reason }).then(done),
     };
   }
 
-  /** Returns the subscriptions of this Worker that a parcel is for. */
-  #slotsOf({ topic, to }: Parcel): readonly Slot[] {
+  /** Returns the inboxes of the subscriptions in this Worker that an event is addressed to. */
+  #inboxesFor({ topic, to }: Parcel): readonly Slot[] {
     const { mailbox } = this.#options;
     return to === undefined
       ? mailbox.of(topic)
-      : [mailbox.find(topic, to)].filter((slot) => slot !== undefined);
+      : [mailbox.find(topic, to)].filter((inbox) => inbox !== undefined);
   }
 
-  /** Sends the messages of one event. If only some are refused, a Durable Object sends those later. */
+  /**
+   * Sends the messages of one event. If the queues refuse only some of the messages, a Durable Object stores those and
+   * resends them later.
+   */
   async #sendAll(messages: readonly OutgoingMessage[]): Promise<void> {
     const { environment, namespace, log } = this.#options;
     const refusals = await sendEach(messages, this.#queues);
@@ -198,45 +225,52 @@ export class QueuesDriver implements QueueDriver {
     try {
       await eventsLink(environment, namespace, log)("resend", refusals.map(({ message }) => message));
     } catch {
-      // A Worker that only publishes needs no Durable Objects, so the queue's error is the one to report.
+      // Report the queue's error, and not that of the Durable Object: a Worker that only publishes is not required to
+      // have Durable Objects.
       throw error;
     }
     for (const refusal of refusals) logRefusal(log, refusal);
   }
 
-  /** Sends a parcel to one subscription of this Worker, after `delay` ms. */
-  async #post(slot: Slot, parcel: Parcel, delay = 0): Promise<void> {
-    const { binding, body } = this.#messageFor(slot, parcel, delay);
+  /** Sends an event to one subscription of this Worker, for delivery after `delay` ms. */
+  async #sendToSubscription(inbox: Slot, queuedEvent: Parcel, delay = 0): Promise<void> {
+    const { binding, body } = this.#messageFor(inbox, queuedEvent, delay);
     await send(this.#queues.get(binding)!, body, secondsOf(delay));
   }
 
-  /** Addresses a parcel to one subscription of this Worker, which expects it from now on. */
-  #messageFor(slot: Slot, { stalled: _, ...parcel }: Parcel, delay = 0): OutgoingMessage {
-    if (!this.#queues.has(OWN_QUEUE)) throw missingQueue(`The subscription to "${slot.topic}"`);
+  /**
+   * Builds the message that addresses an event to one subscription of this Worker. Without a delay, the subscription
+   * counts the message as in transit.
+   */
+  #messageFor(inbox: Slot, { stalled: _, ...queuedEvent }: Parcel, delay = 0): OutgoingMessage {
+    if (!this.#queues.has(OWN_QUEUE)) throw missingQueue(`The subscription to "${inbox.topic}"`);
     const due = delay > MAX_DELAY * 1_000 ? this.#options.system.clock.wall() + delay : undefined;
-    if (delay <= 0) slot.underway++;
-    return { binding: OWN_QUEUE, body: pack({ ...parcel, to: slot.name, due }) };
+    if (delay <= 0) inbox.underway++;
+    return { binding: OWN_QUEUE, body: pack({ ...queuedEvent, to: inbox.name, due }) };
   }
 
-  /** During a rollout, the publisher may have a subscription that this version of the Worker lacks. */
-  async #awaitSubscription(carrier: QueueMessage, parcel: Parcel): Promise<void> {
+  /**
+   * Postpones an event whose subscription this Worker lacks, and dead-letters it once it has waited too long. During a
+   * rollout, the publisher may run a version that already has the subscription.
+   */
+  async #waitForSubscription(queueMessage: QueueMessage, queuedEvent: Parcel): Promise<void> {
     const { environment, system: { clock }, log } = this.#options;
-    if (!await waitForDeployment(carrier, environment, clock.wall())) {
-      return await this.#orphan(carrier, parcel);
+    if (!await waitForDeployment(queueMessage, environment, clock.wall())) {
+      return await this.#deadLetterOrphan(queueMessage, queuedEvent);
     }
-    const { topic, message: { id }, to: queue, stalled } = parcel;
+    const { topic, message: { id }, to: queue, stalled } = queuedEvent;
     if (stalled === undefined) {
       log.warn("an event waits for a version that has its subscription", { topic, queue, id });
     }
-    carrier.ack();
+    queueMessage.ack();
   }
 
-  async #orphan(carrier: QueueMessage, parcel: Parcel): Promise<void> {
+  async #deadLetterOrphan(queueMessage: QueueMessage, queuedEvent: Parcel): Promise<void> {
     const reason =
       "its subscription is closed: this Worker does not have it any more, or MUON_QUEUE is the queue of another";
-    const { topic, message: { id }, to: queue, attempt = 1 } = parcel;
-    await this.letters.add({ parcel, queue, attempts: attempt - 1, reason });
+    const { topic, message: { id }, to: queue, attempt = 1 } = queuedEvent;
+    await this.letters.add({ parcel: queuedEvent, queue, attempts: attempt - 1, reason });
     this.#options.log.error("event became a dead letter", { topic, queue, id, reason });
-    carrier.ack();
+    queueMessage.ack();
   }
 }

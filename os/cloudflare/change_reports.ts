@@ -1,6 +1,7 @@
 /**
- * Tells isolates what has changed in the entries that they keep copies of: keys, revocations, rules, settings and routes.
- * The rows that a report reads depend neither on the number of those entries nor on the writes to other keys.
+ * Reports to isolates what has changed in the entries that they cache: keys, revocations, rules, settings and routes.
+ * The number of rows that a report reads depends neither on the number of cached entries nor on the writes to other
+ * keys.
  *
  * @module
  */
@@ -10,8 +11,11 @@ import { type ChangeQuery, type ChangeReport, NO_REVISION } from "../store/chang
 import type { KvTable } from "../store/drivers/sqlite/table.ts";
 import type { KvChange, KvEntry } from "../store/kv.ts";
 
-/** The prefixes whose changes have an index. Objects keep the index, so another list needs another name for it. */
-const COPIED: readonly string[] = [
+/**
+ * The key prefixes that isolates cache. A partial index covers their changes. Existing Durable Objects keep that index,
+ * so give the index a new name if you change this list.
+ */
+const CACHED_PREFIXES: readonly string[] = [
   "muon.auth/keys/",
   "muon.auth/revoked/",
   "muon.auth/rules/",
@@ -19,35 +23,41 @@ const COPIED: readonly string[] = [
   "muon.load/",
   "muon.router/",
 ];
-const IS_COPIED = `(${COPIED.map((prefix) => `key GLOB '${prefix}*'`).join(" OR ")})`;
+const IS_CACHED_KEY_SQL = `(${CACHED_PREFIXES.map((prefix) => `key GLOB '${prefix}*'`).join(" OR ")})`;
 
-/** The entries with one prefix at a revision. */
+/** The entries that had one prefix at a given revision. */
 interface Snapshot {
   readonly entries: Map<string, KvEntry>;
   readonly revision: number;
 }
 
-/** Returns the changes for a query, or `undefined` if they are not known. */
+/** Returns the changes that a query asks for, or `undefined` if the change log cannot provide them. */
 type ChangesOf = (query: ChangeQuery) => readonly KvChange[] | undefined;
 
-/** Creates the reports of one object. */
+/** Creates the change reports of one Durable Object. */
 export class ChangeReports {
   readonly #database: SqlRunner;
   readonly #table: KvTable;
-  readonly #list: (prefix: string) => Iterable<KvEntry>;
-  /** By prefix. While the object is in memory, new isolates get their entries from here. */
+  readonly #listEntries: (prefix: string) => Iterable<KvEntry>;
+  /**
+   * The latest snapshot of each prefix. While the Durable Object stays in memory, new isolates get their entries from
+   * this cache.
+   */
   readonly #snapshots = new Map<string, Snapshot>();
 
   /** @param list Reads all entries with a prefix. */
   constructor(database: SqlRunner, table: KvTable, list: (prefix: string) => Iterable<KvEntry>) {
     this.#database = database;
     this.#table = table;
-    this.#list = list;
-    // SQLite keeps the index complete, whichever release of muon writes.
-    database.exec(`CREATE INDEX IF NOT EXISTS change_copied ON change(revision) WHERE ${IS_COPIED}`);
+    this.#listEntries = list;
+    // SQLite itself maintains the index, so it stays complete even if another release of muon writes to the table.
+    database.exec(`CREATE INDEX IF NOT EXISTS change_copied ON change(revision) WHERE ${IS_CACHED_KEY_SQL}`);
   }
 
-  /** Responds to queries. `now`: ms since the epoch. */
+  /**
+   * Returns the changes for each query, or all entries of its prefix if the changes are unknown. `now` is in ms since
+   * the epoch.
+   */
   report(queries: readonly ChangeQuery[], now: number): ChangeReport {
     const revision = this.#table.revision();
     const keysSince = new Map<number, readonly string[] | undefined>([[revision, []], [
@@ -55,8 +65,8 @@ export class ChangeReports {
       undefined,
     ]]);
     const changesOf: ChangesOf = ({ prefix, since }) => {
-      if (!COPIED.some((copied) => prefix.startsWith(copied))) return undefined;
-      if (!keysSince.has(since)) keysSince.set(since, this.#keysSince(since));
+      if (!CACHED_PREFIXES.some((cachedPrefix) => prefix.startsWith(cachedPrefix))) return undefined;
+      if (!keysSince.has(since)) keysSince.set(since, this.#keysChangedSince(since));
       return keysSince.get(since)?.filter((key) => key.startsWith(prefix))
         .map((key) => this.#table.changeOf(key, now));
     };
@@ -66,23 +76,26 @@ export class ChangeReports {
     return { changes, revision };
   }
 
-  /** Returns `undefined` if the log lacks the revision: it is forgotten, or the object was restored to an earlier time. */
-  #keysSince(since: number): readonly string[] | undefined {
-    const known = this.#database.prepare(
+  /**
+   * Returns the cached keys that have changed after a revision. Returns `undefined` if the change log lacks that
+   * revision, because it was pruned or the Durable Object was restored to an earlier time.
+   */
+  #keysChangedSince(since: number): readonly string[] | undefined {
+    const revisionRow = this.#database.prepare(
       "SELECT 1 FROM change WHERE revision=? UNION ALL SELECT 1 FROM forgotten WHERE revision=? LIMIT 1",
     ).get(since, since);
-    if (known === undefined) return undefined;
+    if (revisionRow === undefined) return undefined;
     return this.#database.prepare(
-      `SELECT DISTINCT key FROM change INDEXED BY change_copied WHERE revision>? AND ${IS_COPIED}`,
+      `SELECT DISTINCT key FROM change INDEXED BY change_copied WHERE revision>? AND ${IS_CACHED_KEY_SQL}`,
     ).all(since).map(({ key }) => String(key));
   }
 
   #entriesOf(prefix: string, revision: number, changesOf: ChangesOf): readonly KvEntry[] {
-    const known = this.#snapshots.get(prefix);
-    const changes = known && changesOf({ prefix, since: known.revision });
-    const entries = known && changes
-      ? known.entries
-      : new Map(Array.from(this.#list(prefix), (entry) => [entry.key, entry]));
+    const snapshot = this.#snapshots.get(prefix);
+    const changes = snapshot && changesOf({ prefix, since: snapshot.revision });
+    const entries = snapshot && changes
+      ? snapshot.entries
+      : new Map(Array.from(this.#listEntries(prefix), (entry) => [entry.key, entry]));
     for (const change of changes ?? []) {
       if (change.type === "set") entries.set(change.entry.key, change.entry);
       if (change.type === "delete") entries.delete(change.key);

@@ -1,5 +1,5 @@
 /**
- * The subscriptions of `@Subscribe` on the broker `cloudflare`.
+ * Runs the `@Subscribe` handlers on the broker `cloudflare`.
  *
  * @module
  */
@@ -18,17 +18,23 @@ import { Mailbox, type QueueMessage } from "./mailbox.ts";
 import { secondsOf } from "./parcel.ts";
 import { SHORTEST_PAUSE } from "./pauses.ts";
 
-/** How long a batch may take, in ms. Cloudflare ends it after 15 minutes. */
-const LONGEST = 14 * 60_000;
+/** How long a batch may take, in ms. Cloudflare itself terminates the invocation after 15 minutes. */
+const MAX_BATCH_DURATION = 14 * 60_000;
 
-/** All isolates of a Worker are one node, so a method without a queue is a queue of its own. */
-function queueOf(service: string, { queue, member }: { queue?: string | undefined; member: string }): string {
+/**
+ * Returns the queue name of a subscription. A method that names no queue gets one of its own, because all isolates of a
+ * Worker count as one node.
+ */
+function queueNameOf(
+  service: string,
+  { queue, member }: { queue?: string | undefined; member: string },
+): string {
   return queue ?? `${service}/${member}`;
 }
 
-/** Brings the events of a Worker's queue to its services. */
+/** Delivers the events in a Worker's queue to the Worker's services. */
 export class QueueConsumer {
-  /** The broker for handlers that publish. */
+  /** The broker plugin through which handlers publish. */
   readonly plugin: PluginDefinition;
   readonly #services: readonly ServiceDefinition[];
 
@@ -43,63 +49,72 @@ export class QueueConsumer {
       create: (context) => {
         const { system, log, namespace } = context;
         const environment = system.platform.bindings ?? {};
-        return createBroker(this.#driver({ environment, namespace, system, log }), context);
+        return createBroker(this.#createDriver({ environment, namespace, system, log }), context);
       },
     });
   }
 
-  /** Throws if a subscription cannot work. */
+  /** Throws if a subscription has unsupported options, or lacks a binding that it needs. */
   check(environment: EdgeEnvironment): void {
     for (const { name, subscriptions } of this.#services) {
       for (const subscription of subscriptions) {
-        const what = `The subscription of "${name}" to "${subscription.topic}"`;
+        const subscriptionLabel = `The subscription of "${name}" to "${subscription.topic}"`;
         checkSubscribe({ name: "cloudflare", can: ABILITIES }, subscription);
-        if ((subscription.timeout ?? 0) > LONGEST) {
+        if ((subscription.timeout ?? 0) > MAX_BATCH_DURATION) {
           throw new RangeError(
-            `${what} may have a timeout of at most ${LONGEST} ms on Cloudflare: current value is ${subscription.timeout}`,
+            `${subscriptionLabel} may have a timeout of at most ${MAX_BATCH_DURATION} ms on Cloudflare: current value is ${subscription.timeout}`,
           );
         }
-        if (!queuesOf(environment).has(OWN_QUEUE)) throw missingQueue(what);
-        objectsOf(environment, `${what}, for its dead letters,`);
+        if (!queuesOf(environment).has(OWN_QUEUE)) throw missingQueue(subscriptionLabel);
+        objectsOf(environment, `${subscriptionLabel}, for its dead letters,`);
       }
     }
   }
 
-  /** Returns a broker, which the caller must dispose, and its driver. */
+  /** Creates a broker and its driver. The caller must dispose the broker. */
   open({ parts }: EdgeCore, environment: EdgeEnvironment): { broker: Broker; driver: QueuesDriver } {
     const { options: { namespace }, system, log } = parts;
-    const driver = this.#driver({ environment, namespace, system, log });
+    const driver = this.#createDriver({ environment, namespace, system, log });
     return { driver, broker: createBroker(driver, { system, log }) };
   }
 
-  /** Runs the handlers for a batch. */
+  /** Runs the subscription handlers for a batch of queue messages. */
   async consume(
     messages: readonly QueueMessage[],
     { core, environment, waitUntil }: { core: EdgeCore; environment: EdgeEnvironment; waitUntil: WaitUntil },
   ): Promise<void> {
     const opened = this.open(core, environment);
     await using broker = opened.broker;
-    const visit = core.visit(waitUntil, environment);
+    const invocation = core.visit(waitUntil, environment);
     for (const { service, member, topic, options, deliver } of core.subscriptions) {
-      const queue = queueOf(service, { ...options, member });
-      await broker.subscribe(topic, (delivery) => deliver(delivery, visit, ABILITIES), { ...options, queue });
+      const queue = queueNameOf(service, { ...options, member });
+      await broker.subscribe(topic, (delivery) => deliver(delivery, invocation, ABILITIES), {
+        ...options,
+        queue,
+      });
     }
-    const late = Promise.withResolvers<true>();
-    const timer = core.parts.system.clock.after(LONGEST, () => late.resolve(true));
-    const isLate = await visit.during(() => Promise.race([opened.driver.receive(messages), late.promise]));
+    const timedOut = Promise.withResolvers<true>();
+    const timer = core.parts.system.clock.after(MAX_BATCH_DURATION, () => timedOut.resolve(true));
+    const hasTimedOut = await invocation.during(() =>
+      Promise.race([opened.driver.receive(messages), timedOut.promise])
+    );
     timer.cancel();
-    if (!isLate) return;
+    if (!hasTimedOut) return;
     core.parts.log.warn("a batch has run out of time; its unfinished events are delivered again");
-    // Closing sends the interrupted events anew, and acknowledges their messages. After a retry, both would be delivered.
+    // Close the broker first: that resends the interrupted events as new messages, and acknowledges the old ones. If
+    // the old messages had been marked for retry before, both copies would be delivered.
     await broker[Symbol.asyncDispose]();
-    // Without this, Cloudflare would count the rest as handled. It does not change those that are acknowledged.
+    // Mark the remaining messages for retry, or Cloudflare would count them as handled. `retry` has no effect on an
+    // acknowledged message.
     for (const message of messages) message.retry({ delaySeconds: secondsOf(SHORTEST_PAUSE) });
   }
 
-  #driver(options: Omit<QueuesOptions, "mailbox">): QueuesDriver {
+  #createDriver(options: Omit<QueuesOptions, "mailbox">): QueuesDriver {
     const mailbox = new Mailbox();
     for (const { name, subscriptions } of this.#services) {
-      for (const subscription of subscriptions) mailbox.open(subscription.topic, queueOf(name, subscription));
+      for (const subscription of subscriptions) {
+        mailbox.open(subscription.topic, queueNameOf(name, subscription));
+      }
     }
     return new QueuesDriver({ ...options, mailbox });
   }

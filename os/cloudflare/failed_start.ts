@@ -1,8 +1,9 @@
 /**
- * Keeps the events of a Worker whose services cannot start, until a later deployment handles them.
+ * Preserves the events of a Worker whose services cannot start, until a later deployment handles them.
  *
- * Each event goes back to the queue as a new message. A retry of the queue would end at `max_retries`, and would count as
- * an attempt of the subscription, because it cannot be told from a retry after a crash of the handler.
+ * Each event goes back to the queue as a new message, instead of using the queue's own retry. Those retries end at
+ * `max_retries`. They would also count as attempts of the subscription, because they look the same as a retry after the
+ * handler has crashed.
  *
  * @module
  */
@@ -20,61 +21,73 @@ import { pauseAfter } from "./pauses.ts";
 import { ObjectStore } from "./store.ts";
 
 /** How long an event waits for a deployment that can handle it, before it becomes a dead letter, in ms. */
-const PATIENCE = 12 * 3_600_000;
+const DEPLOYMENT_WAIT_TIMEOUT = 12 * 3_600_000;
 
-/** What is known after a start has failed. */
+/** The error of a failed start, and what the Worker can still use without its services. */
 export interface FailedStart {
-  /** Why it has failed. */
+  /** The error that made the start fail. */
   readonly error: unknown;
-  /** The bindings, of which any may be missing. */
+  /** The Worker's bindings. Any of them may be missing. */
   readonly environment: EdgeEnvironment;
-  /** Gives dead letters their times and ids. */
+  /** Provides the times and ids of dead letters. */
   readonly system: System;
-  /** Gets a line for each batch and each dead letter. */
+  /** The logger, which gets one line for each batch and each dead letter. */
   readonly log: Logger;
 }
 
-/** Delays the messages of a batch, or stores them as dead letters. It never rejects. */
-export async function postponeBatch(messages: readonly QueueMessage[], start: FailedStart): Promise<void> {
-  const { log, error } = start;
+/** Postpones the messages of a batch, and dead-letters those that have waited too long. Never rejects. */
+export async function postponeBatch(
+  messages: readonly QueueMessage[],
+  failedStart: FailedStart,
+): Promise<void> {
+  const { log, error } = failedStart;
   log.error("the Worker cannot start, so its events wait", { events: messages.length, error });
   await Promise.all(
-    messages.map((carrier) =>
-      postpone(carrier, start).then(() => carrier.ack(), (reason) => leaveInQueue(carrier, reason, log))
+    messages.map((queueMessage) =>
+      postpone(queueMessage, failedStart).then(
+        () => queueMessage.ack(),
+        (reason) => leaveInQueue(queueMessage, reason, log),
+      )
     ),
   );
 }
 
 async function postpone(
-  carrier: QueueMessage,
+  queueMessage: QueueMessage,
   { error, environment, system, log }: FailedStart,
 ): Promise<void> {
-  const parcel = parcelOf(carrier.body);
-  const { namespace, topic, message: { id }, to: queue, attempt = 1 } = parcel;
-  if (await waitForDeployment(carrier, environment, system.clock.wall())) return;
+  const queuedEvent = parcelOf(queueMessage.body);
+  const { namespace, topic, message: { id }, to: queue, attempt = 1 } = queuedEvent;
+  if (await waitForDeployment(queueMessage, environment, system.clock.wall())) return;
   const reason = `the Worker cannot start: ${redactError(messageOf(error))}`;
   const kv = new ObjectStore(eventsLink(environment, namespace, log), system.clock);
-  await addLetter(kv, { parcel, queue, attempts: attempt - 1, reason }, system);
+  await addLetter(kv, { parcel: queuedEvent, queue, attempts: attempt - 1, reason }, system);
   log.error("event became a dead letter", { topic, queue, id, reason });
 }
 
 /**
- * Sends an event to the Worker's queue again, with a growing delay. Returns `false` instead if the event has waited long enough.
+ * Sends an event to the Worker's queue again, with a growing delay, and returns `true`. If the event has already waited
+ * too long, sends nothing and returns `false`.
  *
  * @param now The time in ms since the epoch.
  */
 export async function waitForDeployment(
-  carrier: QueueMessage,
+  queueMessage: QueueMessage,
   environment: EdgeEnvironment,
   now: number,
 ): Promise<boolean> {
-  const parcel = parcelOf(carrier.body);
-  // The time of a message that comes for the first time may lie before a long delay.
-  const firstDelivery = carrier.attempts > 1 ? carrier.timestamp?.getTime() ?? now : now;
-  const { stalled = firstDelivery } = parcel;
-  if (now - stalled >= PATIENCE) return false;
-  const own = bindingsOf<QueueBinding>(environment, OWN_QUEUE, "send").get(OWN_QUEUE);
-  if (own === undefined) throw missingQueue("An event that must wait");
-  await send(own, pack({ ...parcel, stalled }), secondsOf(pauseAfter(now - stalled)));
+  const queuedEvent = parcelOf(queueMessage.body);
+  // On the first delivery, count the wait from now. The message's timestamp is the time of sending, which a long delay
+  // may have followed.
+  const firstDelivery = queueMessage.attempts > 1 ? queueMessage.timestamp?.getTime() ?? now : now;
+  const { stalled: stalledSince = firstDelivery } = queuedEvent;
+  if (now - stalledSince >= DEPLOYMENT_WAIT_TIMEOUT) return false;
+  const ownQueue = bindingsOf<QueueBinding>(environment, OWN_QUEUE, "send").get(OWN_QUEUE);
+  if (ownQueue === undefined) throw missingQueue("An event that must wait");
+  await send(
+    ownQueue,
+    pack({ ...queuedEvent, stalled: stalledSince }),
+    secondsOf(pauseAfter(now - stalledSince)),
+  );
   return true;
 }

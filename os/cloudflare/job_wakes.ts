@@ -1,5 +1,5 @@
 /**
- * Sets the alarms of a Worker's jobs, once for each start of its services. A job has no alarm before that.
+ * Sets the alarms of a Worker's jobs, once for each start of its services. A job has no alarm until it is first woken.
  *
  * @module
  */
@@ -12,20 +12,20 @@ import { objectsOf } from "./bindings.ts";
 import { linkTo } from "./link.ts";
 import { pauseAfter } from "./pauses.ts";
 
-/** Makes the object of a job look whether the job is due. */
+/** Makes the Durable Object of a job check whether the job is due. */
 export function wakeJob(job: string, { parts }: EdgeCore, environment: EdgeEnvironment): Promise<void> {
   const name = nameIn(parts.options.namespace, `job/${job}`);
   return linkTo(objectsOf(environment, job), name, parts.log)("wake", job);
 }
 
-/** Remembers whether the alarms are set. */
+/** Wakes the Durable Objects of all jobs, and remembers whether that has succeeded. */
 export class JobWakes {
   readonly #jobs: readonly string[];
   readonly #core: EdgeCore;
-  /** When the first try began, and when the next may, in ms on the steady clock. */
-  #began: number | undefined;
+  /** When the first attempt began, and when the next one may begin, in ms on the monotonic clock. */
+  #firstAttemptAt: number | undefined;
   #retryAt = -Infinity;
-  /** Whether all jobs have their alarms. */
+  /** Whether the alarms of all jobs are set. */
   isDone: boolean;
 
   constructor(jobs: readonly string[], core: EdgeCore) {
@@ -37,12 +37,12 @@ export class JobWakes {
   /**
    * Wakes all jobs now.
    *
-   * @throws {MuonError} If a binding is wrong. An object that does not respond is only logged.
+   * @throws {MuonError} If a binding is wrong. If a Durable Object does not respond, the error is only logged.
    */
   async wake(environment: EdgeEnvironment): Promise<void> {
     const { system: { clock }, log } = this.#core.parts;
-    this.#began ??= clock.now();
-    this.#retryAt = clock.now() + pauseAfter(clock.now() - this.#began);
+    this.#firstAttemptAt ??= clock.now();
+    this.#retryAt = clock.now() + pauseAfter(clock.now() - this.#firstAttemptAt);
     try {
       await Promise.all(this.#jobs.map((job) => wakeJob(job, this.#core, environment)));
       this.isDone = true;
@@ -52,10 +52,10 @@ export class JobWakes {
     }
   }
 
-  /** Wakes all jobs, unless that is done or was tried a moment ago. It never rejects. */
+  /** Wakes all jobs, unless their alarms are already set or the last attempt was too recent. Never rejects. */
   async wakeIfDue(environment: EdgeEnvironment): Promise<void> {
     if (this.isDone || this.#core.parts.system.clock.now() < this.#retryAt) return;
-    // The log has the error.
+    // Ignore the error, because `wake` has logged it.
     await this.wake(environment).catch(() => {});
   }
 }

@@ -1,10 +1,10 @@
 /**
- * The events that a queue cannot hold, in a Durable Object: those for later, and dead letters.
+ * Stores the events that a queue cannot hold in a Durable Object: delayed events, and dead letters.
  *
  * | key                             | holds                                         |
  * | ------------------------------- | --------------------------------------------- |
- * | `muon.events.due/TIME/TOPIC/ID` | the parcel of an event for later              |
- * | `muon.events.later/TOPIC/ID`    | its time, as long as it can still be canceled |
+ * | `muon.events.due/TIME/TOPIC/ID` | a delayed event, as an encoded queue message  |
+ * | `muon.events.later/TOPIC/ID`    | its due time, while it can still be canceled  |
  * | `muon.events.dead/TIME/UUID`    | a dead letter                                 |
  *
  * @module
@@ -27,31 +27,31 @@ import { decode, encode, type Link, linkTo } from "./link.ts";
 import type { ObjectSql } from "./object_sql.ts";
 import { packNew, type Parcel, unpack } from "./parcel.ts";
 
-/** The prefix of the events for later. The time follows. */
+/** The key prefix of delayed events. In each key, the due time follows the prefix. */
 export const DUE = "muon.events.due/";
-const LATER = "muon.events.later/";
-const DEAD = "muon.events.dead/";
-/** Digits of a time in a key. */
-const DIGITS = 16;
+const DUE_TIME_BY_ID_PREFIX = "muon.events.later/";
+const DEAD_LETTER_PREFIX = "muon.events.dead/";
+/** The number of digits to which a time in a key is padded. */
+const TIME_DIGITS = 16;
 /** How long dead letters are kept, in ms. */
-const KEEP_LETTERS = 30 * 86_400_000;
-/** Most events that one alarm publishes. */
-const BATCH = 100;
+const DEAD_LETTER_TTL = 30 * 86_400_000;
+/** The maximum number of events that one alarm publishes. */
+const MAX_EVENTS_PER_ALARM = 100;
 
-/** Returns the link to the object that keeps the events of a Worker. */
+/** Returns a client for the Durable Object that stores a Worker's delayed events and dead letters. */
 export function eventsLink(environment: EdgeEnvironment, namespace: string | undefined, log: Logger): Link {
   return linkTo(objectsOf(environment, "An event for later"), nameIn(namespace, "events"), log);
 }
 
-/** Keeps events for later. The alarm of the object publishes them: see {@link releaseDue}. */
+/** Stores delayed events. The alarm of the Durable Object publishes them when they are due: see {@link releaseDue}. */
 export class LaterEvents implements ScheduleStore {
-  readonly #kv: () => Kv;
+  readonly #openKv: () => Kv;
   readonly #namespace: string | undefined;
   readonly #clock: Clock;
 
-  constructor(kv: () => Kv, namespace: string | undefined, clock: Clock) {
+  constructor(openKv: () => Kv, namespace: string | undefined, clock: Clock) {
     this.#clock = clock;
-    this.#kv = kv;
+    this.#openKv = openKv;
     this.#namespace = namespace;
   }
 
@@ -61,42 +61,42 @@ export class LaterEvents implements ScheduleStore {
     { at, signal }: Parameters<ScheduleStore["add"]>[2],
   ): Promise<void> {
     const value = packNew({ namespace: this.#namespace, topic, message });
-    await this.#replace(nameOf(topic, message.id), { time: timeText(at), value }, signal);
+    await this.#replace(eventNameOf(topic, message.id), { time: paddedTimeOf(at), value }, signal);
   }
 
   cancel(topic: string, id: string): Promise<boolean> {
-    return this.#replace(nameOf(topic, id), undefined);
+    return this.#replace(eventNameOf(topic, id), undefined);
   }
 
   async findScheduled(
     { topic, id, limit, bytes = Infinity }: ScheduledQuery,
   ): Promise<readonly ScheduledMessage[]> {
-    const found: ScheduledMessage[] = [];
+    const scheduledMessages: ScheduledMessage[] = [];
     let size = 0;
-    for await (const { key, value } of this.#kv().list(DUE)) {
-      const parcel = unpack(value);
-      if (parcel === undefined || !matches(parcel, { topic, id })) continue;
-      const at = Number(key.slice(DUE.length, DUE.length + DIGITS));
-      found.push({ topic: parcel.topic, message: parcel.message, at });
-      size += parcel.message.body.length;
-      if (found.length === limit || size >= bytes) break;
+    for await (const { key, value } of this.#openKv().list(DUE)) {
+      const queuedEvent = unpack(value);
+      if (queuedEvent === undefined || !matches(queuedEvent, { topic, id })) continue;
+      const at = Number(key.slice(DUE.length, DUE.length + TIME_DIGITS));
+      scheduledMessages.push({ topic: queuedEvent.topic, message: queuedEvent.message, at });
+      size += queuedEvent.message.body.length;
+      if (scheduledMessages.length === limit || size >= bytes) break;
     }
-    return found;
+    return scheduledMessages;
   }
 
   async deliverNow(topic: string, id: string): Promise<boolean> {
-    const kv = this.#kv();
-    const name = nameOf(topic, id);
+    const kv = this.#openKv();
+    const name = eventNameOf(topic, id);
     for (;;) {
-      const later = await kv.get(LATER + name);
-      const due = later && await kv.get(`${DUE}${text(later.value)}/${name}`);
-      if (later === undefined || due === undefined) return false;
+      const dueTimeEntry = await kv.get(DUE_TIME_BY_ID_PREFIX + name);
+      const eventEntry = dueTimeEntry && await kv.get(`${DUE}${text(dueTimeEntry.value)}/${name}`);
+      if (dueTimeEntry === undefined || eventEntry === undefined) return false;
       const now = Math.floor(this.#clock.wall());
-      if (Number(text(later.value)) <= now) return true;
+      if (Number(text(dueTimeEntry.value)) <= now) return true;
       const steps: KvStep[] = [
-        { key: later.key, value: utf8(timeText(now)), revision: later.revision },
-        { key: due.key, value: null },
-        { key: `${DUE}${timeText(now)}/${name}`, value: due.value },
+        { key: dueTimeEntry.key, value: utf8(paddedTimeOf(now)), revision: dueTimeEntry.revision },
+        { key: eventEntry.key, value: null },
+        { key: `${DUE}${paddedTimeOf(now)}/${name}`, value: eventEntry.value },
       ];
       if (await kv.commit(steps) !== undefined) return true;
     }
@@ -108,7 +108,7 @@ export class LaterEvents implements ScheduleStore {
 
   async list(): Promise<readonly ScheduledState[]> {
     const topics = new Map<string, ScheduledState>();
-    for await (const { key, value } of this.#kv().list(LATER)) {
+    for await (const { key, value } of this.#openKv().list(DUE_TIME_BY_ID_PREFIX)) {
       const topic = decodeURIComponent(key.split("/", 2)[1]!);
       const { count = 0, next = Infinity } = topics.get(topic) ?? {};
       topics.set(topic, { topic, count: count + 1, next: Math.min(next, Number(text(value))) });
@@ -116,29 +116,39 @@ export class LaterEvents implements ScheduleStore {
     return [...topics.values()];
   }
 
-  /** Returns whether an event of this name was waiting. */
+  /**
+   * Replaces the delayed event with this name, or deletes it if `replacement` is `undefined`. Returns whether such an
+   * event existed.
+   */
   async #replace(
     name: string,
-    by: { readonly time: string; readonly value: Uint8Array } | undefined,
+    replacement: { readonly time: string; readonly value: Uint8Array } | undefined,
     signal?: AbortSignal,
   ): Promise<boolean> {
-    const kv = this.#kv();
+    const kv = this.#openKv();
     for (;;) {
-      const old = await kv.get(LATER + name, { signal });
-      if (old === undefined && by === undefined) return false;
+      const oldDueTimeEntry = await kv.get(DUE_TIME_BY_ID_PREFIX + name, { signal });
+      if (oldDueTimeEntry === undefined && replacement === undefined) return false;
       const steps: KvStep[] = [{
-        key: LATER + name,
-        value: by ? utf8(by.time) : null,
-        revision: old?.revision ?? 0,
+        key: DUE_TIME_BY_ID_PREFIX + name,
+        value: replacement ? utf8(replacement.time) : null,
+        revision: oldDueTimeEntry?.revision ?? 0,
       }];
-      if (old !== undefined) steps.push({ key: `${DUE}${text(old.value)}/${name}`, value: null });
-      if (by !== undefined) steps.push({ key: `${DUE}${by.time}/${name}`, value: by.value });
-      if (await kv.commit(steps, { signal }) !== undefined) return old !== undefined;
+      if (oldDueTimeEntry !== undefined) {
+        steps.push({ key: `${DUE}${text(oldDueTimeEntry.value)}/${name}`, value: null });
+      }
+      if (replacement !== undefined) {
+        steps.push({ key: `${DUE}${replacement.time}/${name}`, value: replacement.value });
+      }
+      if (await kv.commit(steps, { signal }) !== undefined) return oldDueTimeEntry !== undefined;
     }
   }
 }
 
-/** Sends some of the events that are due, inside their object. Returns when the next is due, in ms since the epoch. */
+/**
+ * Publishes a batch of the delayed events that are due. Runs inside the Durable Object that stores them. Returns when
+ * the next event is due, in ms since the epoch.
+ */
 export async function releaseDue(
   sql: ObjectSql,
   send: (body: Uint8Array) => Promise<void>,
@@ -148,64 +158,68 @@ export async function releaseDue(
     const [entry] = sql.list({ prefix: DUE, limit: 1 }).entries;
     if (entry === undefined) return Infinity;
     const { key, value, revision } = entry;
-    const time = key.slice(DUE.length, DUE.length + DIGITS);
-    if (Number(time) > now || count === BATCH) return Number(time);
-    const later = sql.get(LATER + key.slice(DUE.length + DIGITS + 1));
-    if (later !== undefined && text(later.value) === time) sql.commit([{ key: later.key, value: null }]);
+    const time = key.slice(DUE.length, DUE.length + TIME_DIGITS);
+    if (Number(time) > now || count === MAX_EVENTS_PER_ALARM) return Number(time);
+    const dueTimeEntry = sql.get(DUE_TIME_BY_ID_PREFIX + key.slice(DUE.length + TIME_DIGITS + 1));
+    if (dueTimeEntry !== undefined && text(dueTimeEntry.value) === time) {
+      sql.commit([{ key: dueTimeEntry.key, value: null }]);
+    }
     await send(value);
     sql.commit([{ key, value: null, revision }]);
   }
 }
 
-interface Letter extends Pick<DeadLetter, "queue" | "attempts" | "reason" | "time"> {
+interface StoredDeadLetter extends Pick<DeadLetter, "queue" | "attempts" | "reason" | "time"> {
   readonly parcel: Parcel;
 }
 
 /** Stores a dead letter. */
 export async function addLetter(
   kv: Kv,
-  letter: Omit<Letter, "time">,
+  deadLetter: Omit<StoredDeadLetter, "time">,
   { clock, entropy }: Pick<System, "clock" | "entropy">,
 ): Promise<void> {
   const time = clock.wall();
-  const key = `${DEAD}${timeText(time)}/${uuid(entropy)}`;
-  await kv.commit([{ key, value: encode({ ...letter, time }), ttl: KEEP_LETTERS }]);
+  const key = `${DEAD_LETTER_PREFIX}${paddedTimeOf(time)}/${uuid(entropy)}`;
+  await kv.commit([{ key, value: encode({ ...deadLetter, time }), ttl: DEAD_LETTER_TTL }]);
 }
 
-/** Keeps dead letters. */
+/** Stores the dead letters of a Worker in a Durable Object. */
 export class Letters implements LetterStore {
   size = 0;
-  readonly #kv: () => Kv;
+  readonly #openKv: () => Kv;
   readonly #system: Pick<System, "clock" | "entropy">;
-  readonly #deliver: (parcel: Parcel) => Promise<boolean>;
+  readonly #deliver: (queuedEvent: Parcel) => Promise<boolean>;
 
-  /** @param deliver Sends a parcel to its subscription. Returns `false` if that is gone. */
+  /** @param deliver Sends an event to its subscription. Returns `false` if the subscription no longer exists. */
   constructor(
-    kv: () => Kv,
+    openKv: () => Kv,
     system: Pick<System, "clock" | "entropy">,
-    deliver: (parcel: Parcel) => Promise<boolean>,
+    deliver: (queuedEvent: Parcel) => Promise<boolean>,
   ) {
-    this.#kv = kv;
+    this.#openKv = openKv;
     this.#system = system;
     this.#deliver = deliver;
   }
 
-  /** Stores a letter. */
-  async add(letter: Omit<Letter, "time">): Promise<void> {
-    await addLetter(this.#kv(), letter, this.#system);
+  /** Stores a dead letter. */
+  async add(deadLetter: Omit<StoredDeadLetter, "time">): Promise<void> {
+    await addLetter(this.#openKv(), deadLetter, this.#system);
     this.size++;
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    for await (const { key, value } of this.#kv().list(DEAD)) {
-      const { parcel: { topic, message }, queue, attempts, reason, time } = decode<Letter>(value);
+    for await (const { key, value } of this.#openKv().list(DEAD_LETTER_PREFIX)) {
+      const { parcel: { topic, message }, queue, attempts, reason, time } = decode<StoredDeadLetter>(value);
       yield { id: key, letter: { topic, queue, message, attempts, reason, time } };
     }
   }
 
   async remove(key: string): Promise<boolean> {
-    const revision = (await this.#kv().get(key))?.revision;
-    if (revision === undefined || await this.#kv().commit([{ key, value: null, revision }]) === undefined) {
+    const revision = (await this.#openKv().get(key))?.revision;
+    if (
+      revision === undefined || await this.#openKv().commit([{ key, value: null, revision }]) === undefined
+    ) {
       return false;
     }
     this.size = Math.max(0, this.size - 1);
@@ -213,18 +227,20 @@ export class Letters implements LetterStore {
   }
 
   async redrive(key: string): Promise<"delivered" | "missing" | "closed"> {
-    const entry = await this.#kv().get(key);
+    const entry = await this.#openKv().get(key);
     if (entry === undefined) return "missing";
-    if (!await this.#deliver({ ...decode<Letter>(entry.value).parcel, attempt: 1 })) return "closed";
+    if (!await this.#deliver({ ...decode<StoredDeadLetter>(entry.value).parcel, attempt: 1 })) {
+      return "closed";
+    }
     await this.remove(key);
     return "delivered";
   }
 }
 
-function nameOf(topic: string, id: string): string {
+function eventNameOf(topic: string, id: string): string {
   return `${encodeURIComponent(topic)}/${id}`;
 }
 
-function timeText(time: number): string {
-  return String(Math.ceil(time)).padStart(DIGITS, "0");
+function paddedTimeOf(time: number): string {
+  return String(Math.ceil(time)).padStart(TIME_DIGITS, "0");
 }

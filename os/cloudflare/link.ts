@@ -1,5 +1,6 @@
 /**
- * Requests to a Durable Object: the name of an operation is the path, and its input and output are CBOR.
+ * The protocol of requests to a Durable Object. The URL path is the name of the operation, and the input and the output
+ * are encoded as CBOR.
  *
  * @module
  */
@@ -17,60 +18,66 @@ import { notRetryable } from "../store/retries.ts";
 import type { ObjectNamespace, OutgoingMessage } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
-/** What an object does for Workers. */
+/** The operations that a Durable Object offers to Workers. */
 export interface Operations
   extends
     Pick<ObjectSql, "get" | "list" | "changes" | "report" | "count" | "index">,
     Required<Pick<Db, "addUnique" | "listUnique" | "dropUnique">> {
-  /** Returns a page of rows. With `withRowsRead`, which earlier releases neither send nor know, it also tells its cost. */
+  /**
+   * Returns a page of rows. With `withRowsRead`, the result also has the number of rows that were read. Earlier
+   * releases neither send nor understand that option.
+   */
   find(
     query: DbQuery & { readonly withRowsRead?: boolean },
   ): readonly KvEntry[] | { readonly entries: readonly KvEntry[]; readonly rowsRead: number };
-  /** As `find`, with `has` or `offset`. An object of an earlier release refuses this name, but might ignore those options. */
+  /**
+   * The same as `find`, for queries with `has` or `offset`. It has its own name so that an object of an earlier release
+   * refuses the query, instead of ignoring those options.
+   */
   findWithOptions: Operations["find"];
-  /** As `count`, with `has`. */
+  /** The same as `count`, for filters with `has`. */
   countWithOptions: ObjectSql["count"];
-  /** As `index`, for a list. */
+  /** The same as `index`, for a field that holds a list. */
   indexList: ObjectSql["index"];
-  /** As `index`, for several fields. */
+  /** The same as `index`, for an index over several fields. */
   indexCompound: ObjectSql["index"];
-  /** Performs all steps or none. */
+  /** Applies all steps atomically, or none of them. */
   commit(steps: readonly KvStep[]): Promise<number | undefined>;
-  /** Makes it the object that runs a job, and looks whether that is due. */
+  /** Assigns a job to this Durable Object, and makes the object check whether the job is due. */
   wake(job: string): void;
-  /** Keeps messages until their queues take them. */
+  /** Stores messages that their queues have refused, and resends them until the queues accept them. */
   resend(messages: readonly OutgoingMessage[]): void;
 }
 
-/** Performs an operation in an object. */
+/** A client function that performs an operation in a Durable Object. */
 export type Link = <K extends keyof Operations>(
   operation: K,
   input: Parameters<Operations[K]>[0],
   signal?: AbortSignal,
 ) => Promise<Awaited<ReturnType<Operations[K]>>>;
 
-/** What the name of an operation begins with if `withAdmin` has passed it on. */
+/** The prefix of the operation names in requests that `withAdmin` forwards. */
 export const FOR_ADMIN = "admin/";
 
 let marshal: Marshal | undefined;
 
-/** Encodes a value as CBOR, in a buffer of its own. */
+/** Encodes a value as CBOR, into a new buffer that nothing else shares. */
 export function encode(value: unknown): Uint8Array<ArrayBuffer> {
   return (marshal ??= cbor().bind()).encode(value).slice();
 }
 
-/** Decodes CBOR. */
+/** Decodes a value from CBOR. */
 export function decode<T>(bytes: Uint8Array | ArrayBuffer): T {
   return (marshal ??= cbor().bind()).decode(bytes instanceof Uint8Array ? bytes : new Uint8Array(bytes)) as T;
 }
 
 /**
- * Returns the link to the object of a name. If that cannot be reached, operations reject with `unavailable`. The link logs
- * each such failure, so that no loop retries in silence.
+ * Returns a client for the Durable Object with this name. If the object is unreachable, operations reject with
+ * `unavailable`. The client logs each such failure, so that no loop retries silently.
  */
 export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SILENT): Link {
   const send = async (operation: string, init: RequestInit): Promise<[number, ArrayBuffer]> => {
-    // A stub that has failed stays broken, so each request gets a new one.
+    // Get a new stub for each request, because a stub that has failed stays broken.
     const response = await objects.get(objects.idFromName(name)).fetch(
       `http://muon.invalid/${operation}`,
       init,
@@ -79,23 +86,24 @@ export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SIL
   };
   return async (operation, input, signal) => {
     signal?.throwIfAborted();
-    const sending = send(operation, { method: "POST", body: encode(input), signal: signal ?? null });
-    const [code, body] = await untilAborted(sending, signal).catch((cause) => {
+    const pendingResponse = send(operation, { method: "POST", body: encode(input), signal: signal ?? null });
+    const [httpStatus, body] = await untilAborted(pendingResponse, signal).catch((cause) => {
       signal?.throwIfAborted();
       const text = `The Durable Object "${name}" does not respond: ${messageOf(cause)}`;
       const error = new MuonError("unavailable", text, { id: "muon.cloudflare", cause });
-      // The error at the limit of subrequests has neither property.
+      // Retry only if Cloudflare marks the error as `retryable` and not as `overloaded`. The error for exceeding the
+      // subrequest limit has neither property.
       const retryable = cause?.retryable === true && cause.overloaded !== true;
       log.warn("a call to a Durable Object has failed", { operation, retryable, error });
       throw retryable ? error : notRetryable(error);
     });
-    if (code === 200) return decode<never>(body);
+    if (httpStatus === 200) return decode<never>(body);
     const { status, detail, id, details } = decode<MuonError>(body);
     throw ownError(status, detail, { id, ...details && { details } });
   };
 }
 
-/** Responds to the request of a {@link Link}. */
+/** Handles the request of a {@link Link} inside the Durable Object, and encodes the result or the error as the response. */
 export async function respond(request: Request, perform: Link): Promise<Response> {
   try {
     const operation = new URL(request.url).pathname.slice(1) as keyof Operations;
@@ -105,7 +113,7 @@ export async function respond(request: Request, perform: Link): Promise<Response
   }
 }
 
-/** Returns what a response says of an error. */
+/** Converts an error to the fields that an error response contains. */
 export function failureOf(error: unknown): Pick<MuonError, "status" | "detail" | "id" | "details"> {
   const { status, detail, id, details } = sqlFailure(error) === "full"
     ? new MuonError(

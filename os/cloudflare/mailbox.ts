@@ -1,5 +1,6 @@
 /**
- * The subscriptions of a Worker, and the messages that Cloudflare has pushed for them and no handler has taken yet.
+ * The subscriptions of a Worker, each with an inbox of the messages that Cloudflare has delivered and no handler has
+ * taken yet.
  *
  * @module
  */
@@ -8,120 +9,126 @@ import type { Logger } from "../../runtime/system/log.ts";
 import { type Parcel, secondsOf } from "./parcel.ts";
 import { LONGEST_PAUSE } from "./pauses.ts";
 
-/** A message of a batch. */
+/** A message in a batch that Cloudflare Queues deliver to a Worker. */
 export interface QueueMessage {
-  /** Cloudflare's id. */
+  /** The id that Cloudflare has given the message. */
   readonly id: string;
-  /** What was sent. */
+  /** The body, as it was sent. */
   readonly body: unknown;
-  /** When it was sent. */
+  /** When the message was sent. */
   readonly timestamp?: Date;
-  /** How often Cloudflare has delivered it, from 1. */
+  /** How often Cloudflare has delivered the message, counting from 1. */
   readonly attempts: number;
-  /** Removes it from the queue. */
+  /** Acknowledges the message, which removes it from the queue. */
   ack(): void;
-  /** Leaves it in the queue. */
+  /** Leaves the message in the queue, so that Cloudflare delivers it again. */
   retry(options?: { readonly delaySeconds?: number }): void;
 }
 
-/** Leaves a message that this deployment cannot handle in its queue. The queue's retries are limited, so the pause is long. */
-export function leaveInQueue(carrier: QueueMessage, error: unknown, log: Logger): void {
+/**
+ * Leaves a message in its queue because this deployment cannot handle it. The retry delay is long, because the queue
+ * retries only a limited number of times.
+ */
+export function leaveInQueue(queueMessage: QueueMessage, error: unknown, log: Logger): void {
   const delaySeconds = secondsOf(LONGEST_PAUSE);
   log.error("a message stays in the queue", {
-    id: carrier.id,
-    attempts: carrier.attempts,
+    id: queueMessage.id,
+    attempts: queueMessage.attempts,
     delaySeconds,
     error,
   });
-  carrier.retry({ delaySeconds });
+  queueMessage.retry({ delaySeconds });
 }
 
-/** A message for one subscription. */
+/** A message that has been received for one subscription. */
 export interface Arrival {
-  /** The event, with the number of this delivery. */
+  /** The decoded event, with the attempt number of this delivery. */
   readonly parcel: Parcel & { readonly attempt: number };
-  /** The message that carries it. */
+  /** The Cloudflare message that contained the event. */
   readonly carrier: QueueMessage;
-  /** Call it after `ack` or `retry`. */
+  /** Reports that the message has been dealt with. Call it after `ack` or `retry`. */
   readonly settled: () => void;
 }
 
-/** The messages of one subscription. */
+/** The inbox of one subscription: the received messages that wait for a handler. */
 export class Slot {
-  /** Its topic. */
+  /** The topic of the subscription. */
   readonly topic: string;
-  /** Its name within the topic. */
+  /** The name of the subscription, which is unique within its topic. */
   readonly name: string;
-  /** The messages, oldest first. */
+  /** The messages that no handler has taken yet, oldest first. */
   readonly waiting: Arrival[] = [];
-  /** Whether new events are sent to it. */
+  /** Whether new events are sent to this subscription. */
   isOpen = true;
-  /** Number of messages that were sent to it and have not arrived. It is known only where one isolate sees both. */
+  /**
+   * The number of messages that were sent to this subscription and have not arrived yet. It is accurate only if the
+   * same isolate sends and receives them.
+   */
   underway = 0;
-  readonly #takers = new Set<() => void>();
+  readonly #waitingConsumers = new Set<() => void>();
 
   constructor(topic: string, name: string) {
     this.topic = topic;
     this.name = name;
   }
 
-  /** Adds a message. */
-  add(arrival: Arrival): void {
+  /** Adds a received message, and wakes a waiting consumer. */
+  add(received: Arrival): void {
     this.underway = Math.max(0, this.underway - 1);
-    this.waiting.push(arrival);
-    // Members take turns.
-    this.#takers.values().next().value?.();
+    this.waiting.push(received);
+    // Wake only the consumer that has waited longest, so that consumers get messages in rotation.
+    this.#waitingConsumers.values().next().value?.();
   }
 
-  /** Waits for messages, and removes up to `count`. Returns none if the signal is aborted. */
+  /** Waits for messages, then removes and returns up to `count` of them. Returns an empty list if the signal is aborted. */
   async take(count: number, signal: AbortSignal): Promise<readonly Arrival[]> {
     while (this.waiting.length === 0 && !signal.aborted && (this.isOpen || this.underway > 0)) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const wake = (): void => {
-        this.#takers.delete(wake);
+        this.#waitingConsumers.delete(wake);
         signal.removeEventListener("abort", wake);
         resolve();
       };
-      this.#takers.add(wake);
+      this.#waitingConsumers.add(wake);
       signal.addEventListener("abort", wake);
       await promise;
     }
     const taken = signal.aborted ? [] : this.waiting.splice(0, count);
-    if (this.waiting.length > 0) this.#takers.values().next().value?.();
+    if (this.waiting.length > 0) this.#waitingConsumers.values().next().value?.();
     return taken;
   }
 
-  /** Takes no new events. */
+  /** Stops new events from being sent to this subscription, and wakes all waiting consumers. */
   close(): void {
     this.isOpen = false;
-    for (const wake of [...this.#takers]) wake();
+    for (const wake of [...this.#waitingConsumers]) wake();
   }
 }
 
-/** The subscriptions of a Worker. */
+/** The inboxes of all subscriptions of a Worker. */
 export class Mailbox {
-  readonly #slots = new Map<string, Slot>();
+  readonly #inboxes = new Map<string, Slot>();
 
-  /** Returns a subscription, and adds it if it is new. */
+  /** Returns the inbox of a subscription, and creates it if it does not exist. */
   open(topic: string, name: string): Slot {
-    const slot = this.find(topic, name) ?? new Slot(topic, name);
-    this.#slots.set(`${topic} ${name}`, slot);
-    return slot;
+    const inbox = this.find(topic, name) ?? new Slot(topic, name);
+    this.#inboxes.set(`${topic} ${name}`, inbox);
+    return inbox;
   }
 
-  /** Returns a subscription, or `undefined` if there is none. */
+  /** Returns the inbox of a subscription, or `undefined` if there is none. */
   find(topic: string, name: string): Slot | undefined {
-    return this.#slots.get(`${topic} ${name}`);
+    return this.#inboxes.get(`${topic} ${name}`);
   }
 
-  /** Returns the subscriptions that get the new events of a topic. */
+  /** Returns the open inboxes of a topic, which get its new events. */
   of(topic: string): readonly Slot[] {
-    return [...this.#slots.values()].filter((slot) => slot.topic === topic && slot.isOpen);
+    return [...this.#inboxes.values()].filter((inbox) => inbox.topic === topic && inbox.isOpen);
   }
 
-  /** Removes a subscription. */
-  remove(slot: Slot): void {
-    slot.close();
-    this.#slots.delete(`${slot.topic} ${slot.name}`);
+  /** Closes and removes the inbox of a subscription. */
+  remove(inbox: Slot): void {
+    inbox.close();
+    this.#inboxes.delete(`${inbox.topic} ${inbox.name}`);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Services alone on Cloudflare Workers: calls over service bindings, events over Queues, and the store, locks and jobs
- * in Durable Objects.
+ * Runs services entirely on Cloudflare Workers: calls go over service bindings, events go over Queues, and the store,
+ * locks and jobs are in Durable Objects.
  *
  * ```ts
  * import { cloudflare } from "@muon/muon/cloudflare";
@@ -44,29 +44,31 @@ export type { MuonObjectClass } from "./object.ts";
 export type { CloudflareWorker } from "./worker_parts.ts";
 
 const DEFAULTS = { registry: "cloudflare", broker: "cloudflare", kv: "cloudflare:" };
-/** For a caller that passes no `ctx`. Work that is left after the response may then be cut off. */
-const NO_CONTEXT = { waitUntil(): void {} };
-/** The requests that check a deployment. Only these wait until the alarms of jobs are set. */
-const PROBES = /\/(healthz|readyz)(\?|$)/;
+/** The execution context for a caller that passes no `ctx`. Work that continues after the response may then be cut off. */
+const NOOP_EXECUTION_CONTEXT = { waitUntil(): void {} };
+/** Matches the health checks that verify a deployment. Only these requests wait until the alarms of jobs are set. */
+const HEALTH_CHECK_PATHS = /\/(healthz|readyz)(\?|$)/;
 
 /**
- * As `edge`, with Cloudflare's own parts as registry, broker and store.
+ * Creates a Worker from services, as `edge` does. By default, its registry uses service bindings, its broker uses
+ * Queues, and its store uses Durable Objects.
  *
- * @param services One, or a list.
- * @param settings Options.
- * @throws {TypeError} If one is no service. Wrong options and missing bindings fail the first request.
+ * @param services A service, or a list of services.
+ * @param settings The options, or a function that computes them from the Worker's environment.
+ * @throws {TypeError} If one of the values is not a service. Wrong options and missing bindings do not throw here: they
+ *   fail the first request.
  */
 export function cloudflare<const T extends readonly unknown[]>(
   services: { [K in keyof T]: Runnable<T[K]> },
   settings?: EdgeSettings,
 ): CloudflareWorker;
-/** As above, for one service. */
+/** Creates a Worker from a single service. Otherwise the same as the overload for a list. */
 export function cloudflare<T>(service: Runnable<T>, settings?: EdgeSettings): CloudflareWorker;
 export function cloudflare(
   services: object | readonly object[],
   settings: EdgeSettings = {},
 ): CloudflareWorker {
-  // A cache adds subscriptions.
+  // Apply the shortcuts before reading the definitions, because a response cache adds subscriptions.
   const definitions = [services].flat().map((service) =>
     withShortcuts({ definition: definitionOf(service as never), implementation: {} }, { edge: true })
       .definition
@@ -80,7 +82,7 @@ export function cloudflare(
   const hasWorkflows = definitions.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined));
   const consumer = new QueueConsumer(definitions);
   const plugins = [REGISTRY, consumer.plugin, ...STORES];
-  const hosted = (environment: EdgeEnvironment): HostedOptions => {
+  const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {
     const options = typeof settings === "function" ? settings(environment) : settings;
     const host: EdgeHost = {
       plugins,
@@ -92,54 +94,64 @@ export function cloudflare(
       registry: {},
       broker: {},
     });
-    const delivers = broker?.name === "cloudflare";
-    if (delivers) consumer.check(environment);
+    const deliversEvents = broker?.name === "cloudflare";
+    if (deliversEvents) consumer.check(environment);
     if (jobs.length > 0) objectsOf(environment, `The job ${jobs[0]}`);
-    return { ...options, [HOST]: { ...host, delivers } };
+    return { ...options, [HOST]: { ...host, delivers: deliversEvents } };
   };
   const warmUp = warmUpFor(definitions, { plugins, defaults: DEFAULTS });
-  const app = edge(services as never, Object.assign(hosted, { [WARM_UP]: warmUp })) as Edge & HasCore;
+  const app = edge(services as never, Object.assign(hostedOptionsOf, { [WARM_UP]: warmUp })) as
+    & Edge
+    & HasCore;
 
-  const basics = (environment: EdgeEnvironment): Basics => {
+  const systemAndLogOf = (environment: EdgeEnvironment): Basics => {
     let options: HostedOptions = {};
     try {
       options = (typeof settings === "function" ? settings(environment) : settings) ?? {};
       options = new Settings(options, environment).options;
     } catch {
-      // The start fails for the same reason, and its error is logged.
+      // Ignore invalid settings here. The start of the services fails for the same reason, and that error is logged.
     }
-    const chosen = options.system ?? system();
-    return { system: chosen, log: edgeLogger(chosen, options) };
+    const chosenSystem = options.system ?? system();
+    return { system: chosenSystem, log: edgeLogger(chosenSystem, options) };
   };
-  const jobWakes = new WeakMap<EdgeCore, JobWakes>();
-  const enter = async (beside: unknown, given: unknown): Promise<Entered> => {
-    const environment = (beside ?? {}) as EdgeEnvironment;
-    const context = (given ?? NO_CONTEXT) as Entered["context"];
+  const jobWakers = new WeakMap<EdgeCore, JobWakes>();
+  const startInvocation = async (
+    rawEnvironment: unknown,
+    rawContext: unknown,
+  ): Promise<StartedInvocation> => {
+    const environment = (rawEnvironment ?? {}) as EdgeEnvironment;
+    const context = (rawContext ?? NOOP_EXECUTION_CONTEXT) as StartedInvocation["context"];
     const waitUntil: WaitUntil = (promise) => context.waitUntil(promise);
     const core = await app[CORE](environment, waitUntil);
-    if (!jobWakes.has(core)) jobWakes.set(core, new JobWakes(jobs, core));
-    return { core, environment, context, waitUntil, wakes: jobWakes.get(core)! };
+    if (!jobWakers.has(core)) jobWakers.set(core, new JobWakes(jobs, core));
+    return { core, environment, context, waitUntil, wakes: jobWakers.get(core)! };
   };
-  const answering = (trusted: boolean): Edge["fetch"] => async (request, beside, context) => {
-    const entered = await enter(beside, context);
-    const { wakes, environment, waitUntil } = entered;
-    if (!wakes.isDone && PROBES.test(request.url)) await wakes.wake(environment);
-    const response = await answer(request, entered, trusted);
-    if (!wakes.isDone) waitUntil(wakes.wakeIfDue(environment));
-    return response;
-  };
-  const answer = async (request: Request, entered: Entered, trusted: boolean): Promise<Response> => {
-    const { core, environment, context, waitUntil } = entered;
+  const createFetchHandler =
+    (isTrusted: boolean): Edge["fetch"] => async (request, rawEnvironment, context) => {
+      const invocation = await startInvocation(rawEnvironment, context);
+      const { wakes: jobWaker, environment, waitUntil } = invocation;
+      if (!jobWaker.isDone && HEALTH_CHECK_PATHS.test(request.url)) await jobWaker.wake(environment);
+      const response = await routeRequest(request, invocation, isTrusted);
+      if (!jobWaker.isDone) waitUntil(jobWaker.wakeIfDue(environment));
+      return response;
+    };
+  const routeRequest = async (
+    request: Request,
+    invocation: StartedInvocation,
+    isTrusted: boolean,
+  ): Promise<Response> => {
+    const { core, environment, context, waitUntil } = invocation;
     const url = request.url.includes("/.muon/") ? new URL(request.url) : undefined;
-    if (trusted && url?.pathname === RECORDS) {
+    if (isTrusted && url?.pathname === RECORDS) {
       const { namespace } = core.parts.options;
       return Response.json({ namespace, records: core.recordsAt(placeOf(url)) } satisfies WorkerRecords);
     }
     const isForWorkflows = hasWorkflows && url?.pathname === WORKFLOWS;
     if (url?.pathname !== LETTERS && url?.pathname !== LATER && !isForWorkflows) {
-      return await (trusted ? app.internal! : app).fetch(request, environment, context);
+      return await (isTrusted ? app.internal! : app).fetch(request, environment, context);
     }
-    const refusal = trusted ? undefined : await refusalOf(request, core);
+    const refusal = isTrusted ? undefined : await refusalOf(request, core);
     if (refusal !== undefined) return refusal;
     if (isForWorkflows) {
       const { manageWorkflows } = await import("./workflow_operator.ts");
@@ -152,39 +164,42 @@ export function cloudflare(
   const objectHost: ObjectHost = {
     jobs,
     timesOf: (job) => schedulers.get(job)?.times,
-    basics,
+    basics: systemAndLogOf,
     start: app[CORE],
     wake: wakeJob,
   };
-  const parts: WorkerParts = { objectHost, options: hosted, enter };
+  const internals: WorkerParts = { objectHost, options: hostedOptionsOf, enter: startInvocation };
   return {
-    ...{ [WORKER_PARTS]: parts },
-    fetch: answering(false),
-    internal: { fetch: answering(true) },
+    ...{ [WORKER_PARTS]: internals },
+    fetch: createFetchHandler(false),
+    internal: { fetch: createFetchHandler(true) },
     MuonObject: objectClass(objectHost),
-    async queue(batch, beside, context) {
+    async queue(batch, rawEnvironment, context) {
       const { messages } = batch as { readonly messages: readonly QueueMessage[] };
-      const environment = beside as EdgeEnvironment;
+      const environment = rawEnvironment as EdgeEnvironment;
       try {
-        const entered = await enter(environment, context);
-        entered.waitUntil(entered.wakes.wakeIfDue(environment));
-        await consumer.consume(messages, entered);
+        const invocation = await startInvocation(environment, context);
+        invocation.waitUntil(invocation.wakes.wakeIfDue(environment));
+        await consumer.consume(messages, invocation);
       } catch (error) {
-        await postponeBatch(messages, { ...basics(environment), error, environment });
+        await postponeBatch(messages, { ...systemAndLogOf(environment), error, environment });
         await untilReported(system().clock);
       }
     },
-    async scheduled(_event, beside, context) {
-      const { core, environment, wakes, waitUntil } = await enter(beside, context);
-      await wakes.wake(environment);
+    async scheduled(_event, rawEnvironment, context) {
+      const { core, environment, wakes: jobWaker, waitUntil } = await startInvocation(
+        rawEnvironment,
+        context,
+      );
+      await jobWaker.wake(environment);
       await core.register();
       await core.relayOutboxes(waitUntil);
     },
   };
 }
 
-/** An invocation, once the services have started. */
-interface Entered {
+/** An invocation of the Worker, after its services have started. */
+interface StartedInvocation {
   readonly core: EdgeCore;
   readonly environment: EdgeEnvironment;
   readonly context: { waitUntil: WaitUntil };

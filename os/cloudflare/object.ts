@@ -1,6 +1,6 @@
 /**
- * The class of muon's Durable Objects. By its name, an object is a store, keeps the events of a Worker, or runs one job or workflow.
- * Each has an alarm of its own, so a slow job delays nothing else.
+ * The class of muon's Durable Objects. Depending on its name, an object is a store, holds the events of a Worker, or
+ * runs one job or workflow. Each object has its own alarm, so a slow job delays nothing else.
  *
  * @module
  */
@@ -26,50 +26,56 @@ import { ObjectStore } from "./store.ts";
 import { logRefusal, sendEach, UnsentMessages } from "./unsent.ts";
 import { WorkflowAlarms } from "./workflow_alarms.ts";
 
-/** An alarm that is overdue by this many ms may have been given up. Cloudflare's own retries end after the sixth. */
-const OVERDUE = 5_000;
+/**
+ * An alarm that is overdue by this many ms is set again, because Cloudflare may have abandoned it. Cloudflare retries
+ * an alarm only six times.
+ */
+const ALARM_OVERDUE_MARGIN = 5_000;
 
-/** The class to export for the binding `MUON`. */
+/** The Durable Object class that a Worker exports for the binding `MUON`. */
 export type MuonObjectClass = new (state: unknown, environment: unknown) => {
-  /** Responds to muon's drivers. */
+  /** Handles the requests of muon's drivers. */
   fetch(request: Request): Promise<Response>;
   /** Publishes the events that are due, or runs a job. */
   alarm(): Promise<void>;
 };
 
-/** What a Worker has even if its services cannot start. */
+/** The system and the logger, which a Worker has even if its services cannot start. */
 export interface Basics {
-  /** The clock of alarms, and the source of ids. */
+  /** Provides the clock for alarms, and random ids. */
   readonly system: System;
-  /** Gets the failures of alarms and starts. */
+  /** The logger for failed alarms and failed starts. */
   readonly log: Logger;
 }
 
-/** What objects need of the Worker that exports their class. */
+/** What a Durable Object needs from the Worker that exports its class. */
 export interface ObjectHost {
-  /** Names of its jobs. */
+  /** The names of the Worker's jobs and workflows. */
   readonly jobs: readonly string[];
-  /** Returns the times of a job; `undefined` for a workflow. */
+  /** Returns the schedule of a job, or `undefined` for a workflow. */
   readonly timesOf: (job: string) => JobTimes | undefined;
-  /** Creates clock and log. */
+  /** Creates the system and the logger, without starting the services. */
   readonly basics: (environment: EdgeEnvironment) => Basics;
-  /** Starts its services. They use stores meanwhile, so no operation may wait for this. */
+  /**
+   * Starts the Worker's services. No store operation may wait for this function, because the services use stores while
+   * they start.
+   */
   readonly start: (environment: EdgeEnvironment, waitUntil: WaitUntil) => Promise<EdgeCore>;
-  /** Wakes the object of one of its jobs. */
+  /** Wakes the Durable Object of one of the Worker's jobs. */
   readonly wake: (job: string, core: EdgeCore, environment: EdgeEnvironment) => Promise<void>;
-  /** Returns the operations of `withAdmin`, by name. @default {the Worker has none} */
+  /** Creates the operations that `withAdmin` adds, by name. @default {the Worker has no admin operations} */
   readonly adminOperations?: (parts: ObjectParts) => object;
 }
 
-/** The inside of an object. */
+/** The internals of a Durable Object that the admin operations use. */
 export interface ObjectParts {
-  /** What it does for Workers. */
+  /** The operations that the object offers to Workers. */
   readonly operations: Operations;
-  /** Its entries. */
+  /** The object's stored entries. */
   readonly sql: ObjectSql;
-  /** Makes its alarm look for due work now. */
+  /** Sets the object's alarm to now, so that it checks for due work. */
   readonly wake: () => void;
-  /** The log of its Worker. */
+  /** The logger of the object's Worker. */
   readonly log: Logger;
 }
 
@@ -79,7 +85,7 @@ interface ObjectState {
   blockConcurrencyWhile(work: () => Promise<void>): Promise<void>;
 }
 
-/** Creates the class for a Worker. */
+/** Creates the Durable Object class for a Worker. */
 export function objectClass(host: ObjectHost): MuonObjectClass {
   return class extends MuonObject {
     constructor(state: unknown, environment: unknown) {
@@ -94,13 +100,16 @@ class MuonObject {
   readonly #environment: EdgeEnvironment;
   readonly #system: System;
   readonly #log: Logger;
-  #opened: ObjectSql | undefined;
+  #openedSql: ObjectSql | undefined;
   #uniqueFields: SqlUnique | undefined;
   #workflowAlarms: WorkflowAlarms | undefined;
   #objectOutbox: ObjectOutbox | undefined;
   #unsentMessages: UnsentMessages | undefined;
-  /** The time of the alarm. It is kept here, so that a commit and its alarm are stored together. */
-  #alarm = Infinity;
+  /**
+   * The time of the alarm. It is cached in memory, so that a commit can set the alarm without an `await`, and both are
+   * stored together.
+   */
+  #alarmTime = Infinity;
 
   constructor(host: ObjectHost, state: ObjectState, environment: EdgeEnvironment) {
     this.#host = host;
@@ -110,7 +119,7 @@ class MuonObject {
     this.#system = system;
     this.#log = log;
     void state.blockConcurrencyWhile(async () => {
-      this.#alarm = await state.storage.getAlarm() ?? Infinity;
+      this.#alarmTime = await state.storage.getAlarm() ?? Infinity;
     });
   }
 
@@ -120,34 +129,34 @@ class MuonObject {
 
   async alarm(): Promise<void> {
     const { clock } = this.#system;
-    this.#alarm = Infinity;
+    this.#alarmTime = Infinity;
     let failingSince: string | undefined;
     try {
-      // The end of the restore sets the alarm again.
+      // Do nothing during a restore. The end of the restore sets the alarm again.
       if (this.#sql.restoring !== undefined) return;
       failingSince = this.#sql.note("failing");
       if (this.#sql.needsCleanUp) this.#sql.cleanUp();
-      this.#wakeAt(await this.#work());
+      this.#wakeAt(await this.#runDueWork());
       if (this.#sql.needsCleanUp) this.#wakeAt(clock.wall());
       if (failingSince !== undefined) this.#sql.setNote("failing", undefined);
     } catch (error) {
       const pause = pauseAfter(clock.wall() - Number(failingSince ?? clock.wall()));
       this.#log.error("an alarm has failed, and is tried again", { pause, error });
       this.#wakeAt(clock.wall() + pause);
-      // The object leaves memory during a long pause.
-      if (failingSince === undefined) this.#opened?.setNote("failing", String(clock.wall()));
+      // Store when the failures began, because Cloudflare evicts the object from memory during a long pause.
+      if (failingSince === undefined) this.#openedSql?.setNote("failing", String(clock.wall()));
     }
   }
 
   get #sql(): ObjectSql {
     try {
-      // Without SQLite, the property is missing or throws.
+      // Check that the class has SQLite storage. Without it, this property is missing or throws.
       void this.#state.storage.sql.exec;
     } catch (cause) {
       const text = 'The class MuonObject has no SQLite: list it under "new_sqlite_classes" in wrangler.jsonc';
       throw new MuonError("failed_precondition", text, { id: "muon.cloudflare", cause });
     }
-    return this.#opened ??= new ObjectSql(this.#state.storage, this.#system.clock);
+    return this.#openedSql ??= new ObjectSql(this.#state.storage, this.#system.clock);
   }
 
   get #unique(): SqlUnique {
@@ -198,9 +207,12 @@ class MuonObject {
       }
       if (this.#sql.note("job") !== job) this.#sql.setNote("job", job);
       const now = this.#system.clock.wall();
-      // Each new isolate asks, but only a new deployment can have another schedule.
-      const plan = this.#planOf(job, this.#alarm);
-      if (plan === undefined || plan !== this.#sql.note("plan") || this.#alarm < now) this.#wakeAt(now);
+      // Leave the alarm as it is if it was computed from the same schedule and is not overdue. Every new isolate sends
+      // this request, but only a new deployment can change the schedule.
+      const fingerprint = this.#scheduleFingerprintOf(job, this.#alarmTime);
+      if (fingerprint === undefined || fingerprint !== this.#sql.note("plan") || this.#alarmTime < now) {
+        this.#wakeAt(now);
+      }
     },
   };
 
@@ -211,7 +223,7 @@ class MuonObject {
     if (this.#sql.needsCleanUp) this.#wakeAt(now);
     if (revision === undefined) return undefined;
     this.#outbox.committed(steps);
-    this.#wakeAt(Math.min(...steps.map((step) => timeOf(step, now))));
+    this.#wakeAt(Math.min(...steps.map((step) => alarmTimeOf(step, now))));
     return revision;
   }
 
@@ -242,28 +254,34 @@ class MuonObject {
     );
   }
 
-  /** Jobs and workflows have alarms in other objects, so only this keeps them away from half of the entries. */
+  /**
+   * Throws while a restore is unfinished. Jobs and workflows have their alarms in other objects, so only this check
+   * stops them from using a partly restored store.
+   */
   #refuseDuringRestore(): void {
     if (this.#sql.restoring === undefined) return;
     const text = "The store is being restored. If muon store restore was interrupted, repeat it";
     throw new MuonError("unavailable", text, { id: "muon.cloudflare" });
   }
 
-  /** The alarm's own commits leave no events to a request, and the alarm finds its next time by itself. */
+  /**
+   * Performs the store operations of the alarm itself. Its commits skip the usual bookkeeping: they reserve no outbox
+   * events for a request, and the alarm computes its own next time.
+   */
   readonly #performInAlarm: Link = async (operation, input): Promise<never> =>
     (operation === "commit" && this.#sql.restoring === undefined
       ? this.#sql.commit(input as KvStep[])
       : await this.#perform(operation, input)) as never;
 
-  /** Returns the time of the next alarm. */
-  async #work(): Promise<number> {
+  /** Does the work that is due, and returns the time of the next alarm. */
+  async #runDueWork(): Promise<number> {
     const { clock } = this.#system;
     const waitUntil: WaitUntil = (promise) => this.#state.waitUntil(promise);
     const start = (): Promise<EdgeCore> => this.#host.start(this.#environment, waitUntil);
     const job = this.#sql.note("job");
     if (job !== undefined) {
       const next = await (await start()).runJobs(waitUntil, job);
-      this.#sql.setNote("plan", this.#planOf(job, next));
+      this.#sql.setNote("plan", this.#scheduleFingerprintOf(job, next));
       return next;
     }
     const wake = async (workflow: string): Promise<void> =>
@@ -277,13 +295,16 @@ class MuonObject {
     );
   }
 
-  /** Describes an alarm, and the schedule that it was computed from. */
-  #planOf(job: string, alarm: number): string | undefined {
+  /**
+   * Returns a text that combines a job's schedule with the alarm time computed from it, so that a change of either can
+   * be detected.
+   */
+  #scheduleFingerprintOf(job: string, alarm: number): string | undefined {
     const times = this.#host.timesOf(job);
     return times && JSON.stringify({ ...times, alarm });
   }
 
-  /** Sends an event for later to all queues. Those that refuse it get it later. */
+  /** Sends a delayed event to all queues. If some queues refuse it, their messages are stored and resent later. */
   async #sendToAll(body: Uint8Array): Promise<void> {
     const queues = queuesOf(this.#environment);
     if (queues.size === 0) throw new Error("the Worker has no binding of a queue any more");
@@ -295,15 +316,18 @@ class MuonObject {
   }
 
   #wakeAt(time: number): void {
-    if (this.#opened?.restoring !== undefined) return;
+    if (this.#openedSql?.restoring !== undefined) return;
     const now = this.#system.clock.wall();
-    if (time === Infinity || (time >= this.#alarm && this.#alarm > now - OVERDUE)) return;
-    this.#alarm = Math.max(now, Math.min(time, this.#alarm));
-    // If this fails, the object is reset, and the responses that wait for it are not sent.
-    void this.#state.storage.setAlarm(this.#alarm);
+    if (time === Infinity || (time >= this.#alarmTime && this.#alarmTime > now - ALARM_OVERDUE_MARGIN)) {
+      return;
+    }
+    this.#alarmTime = Math.max(now, Math.min(time, this.#alarmTime));
+    // The result is not awaited: if setting the alarm fails, Cloudflare resets the object and sends none of the
+    // responses that wait for the write.
+    void this.#state.storage.setAlarm(this.#alarmTime);
   }
 }
 
-function timeOf(step: KvStep, now: number): number {
+function alarmTimeOf(step: KvStep, now: number): number {
   return step.value && step.key.startsWith(DUE) ? Number(step.key.split("/", 2)[1]) : outboxTimeOf(step, now);
 }

@@ -1,6 +1,7 @@
 /**
- * The entries of a Durable Object: the tables of the store `sqlite`, in the object's own database.
- * Source: {@link https://developers.cloudflare.com/durable-objects/platform/limits/ | limits of Durable Objects}.
+ * Stores the entries of a Durable Object in the object's own SQLite database, with the same tables as the store
+ * `sqlite`. Source:
+ * {@link https://developers.cloudflare.com/durable-objects/platform/limits/ | limits of Durable Objects}.
  *
  * @module
  */
@@ -18,79 +19,86 @@ import { byUtf8, type KvChange, type KvEntry, type KvRange, type KvStep, nextRev
 import { endOfRange } from "../store/ranges.ts";
 import { ChangeReports } from "./change_reports.ts";
 
-/** The size of values at which a page ends, in bytes. An object has 128 MB of memory. */
+/** A page ends once its values total this many bytes, because a Durable Object has only 128 MB of memory. */
 export const PAGE_BYTES = 4_000_000;
-/** How long a watch waits for a change before it is answered, in ms. */
-const LONG_POLL = 20_000;
-/** How long changes are kept at least, for the watches and isolates that have not read them yet, in ms. */
-const KEEP_CHANGES = 600_000;
-/** A clean-up is due after this many commits of one instance, or if an instance finds a change of this age in ms. */
-const CLEAN_UP = { commits: 1_000, age: 86_400_000 };
-/** Most changes that one clean-up removes. */
-const CLEAN_UP_BATCH = 5_000;
+/** How long the request of a watch waits for a change before it gets an empty response, in ms. */
+const LONG_POLL_TIMEOUT = 20_000;
+/** The minimum time for which the change log retains a change, in ms, so that watches and isolates can still read it. */
+const CHANGE_RETENTION = 600_000;
+/**
+ * A clean-up is due after every `commits` commits of one instance of the object, or if the instance's first commit
+ * finds a change older than `age` ms.
+ */
+const CLEAN_UP_THRESHOLDS = { commits: 1_000, age: 86_400_000 };
+/** The maximum number of changes that one clean-up removes. */
+const CLEAN_UP_BATCH_SIZE = 5_000;
 
 /** The storage of a Durable Object with SQLite. */
 export interface ObjectStorage {
-  /** Runs statements. */
+  /** Runs SQL statements. */
   readonly sql: { exec(sql: string, ...values: unknown[]): Iterable<Record<string, unknown>> };
   /** Runs a function in a transaction. */
   transactionSync<T>(work: () => T): T;
   /** Returns the time of the alarm, in ms since the epoch. */
   getAlarm(): Promise<number | null>;
-  /** Replaces the alarm. */
+  /** Sets the alarm to a time in ms since the epoch, and replaces any earlier alarm. */
   setAlarm(time: number): Promise<void>;
 }
 
-/** Some entries, and whether more may follow. */
+/** One page of entries. */
 export interface Page {
-  /** The entries. */
+  /** The entries of this page. */
   readonly entries: readonly KvEntry[];
-  /** Whether more may follow. */
+  /** Whether more pages may follow. */
   readonly more: boolean;
 }
 
-/** What has changed since a revision. */
+/** The changes since a given revision. */
 export interface Changes {
-  /** `undefined`: they are not known, so all entries must be read again. */
+  /** The changes, or `undefined` if the change log lacks them, so that all entries must be read again. */
   readonly changes: readonly KvChange[] | undefined;
-  /** The last revision. */
+  /** The store's latest revision. */
   readonly revision: number;
 }
 
-type Note = "format" | "job" | "plan" | "workflows" | "failing" | "restoring";
+type MetadataName = "format" | "job" | "plan" | "workflows" | "failing" | "restoring";
 type Row = Record<string, SqlValue>;
 
-/** Reads and writes the entries. */
+/** Reads and writes the entries of a Durable Object. */
 export class ObjectSql {
-  /** The triggers that keep fields unique. They make {@link ObjectSql.commit} throw SQLite's own error. */
+  /** The triggers that enforce unique fields. A violation makes {@link ObjectSql.commit} throw SQLite's own error. */
   readonly constraints: SqliteConstraints;
-  /** Runs statements on the tables. */
+  /** Runs SQL statements on the object's database. */
   readonly database: SqlRunner;
   readonly #storage: ObjectStorage;
   readonly #clock: Clock;
   readonly #table: KvTable;
-  readonly #waiting = new Set<{ readonly prefix: string; wake(): void }>();
+  readonly #longPolls = new Set<{ readonly prefix: string; wake(): void }>();
   #reports: ChangeReports | undefined;
-  #restoring: string | undefined;
-  #commits = 0;
-  /** Whether the alarm should call {@link ObjectSql.cleanUp}. No request waits for the rows that this reads. */
+  #restoreId: string | undefined;
+  #commitCount = 0;
+  /**
+   * Whether the alarm should call {@link ObjectSql.cleanUp}. The clean-up runs in the alarm so that no request has to
+   * wait for it.
+   */
   needsCleanUp = false;
 
   /** @throws {MuonError} `failed_precondition`, if a later version of muon has created the tables. */
   constructor(storage: ObjectStorage, clock: Clock) {
     this.#storage = storage;
     this.#clock = clock;
-    const all = (sql: string, values: readonly SqlValue[]): Row[] =>
+    const queryRows = (sql: string, values: readonly SqlValue[]): Row[] =>
       Array.from(storage.sql.exec(sql, ...values), rowOf);
     const database = this.database = {
-      exec: (sql) => void all(sql, []),
+      exec: (sql) => void queryRows(sql, []),
       prepare: (sql) => ({
-        all: (...values) => all(sql, values),
-        get: (...values) => all(sql, values)[0],
-        run: (...values) => ({ changes: all(sql, values).length }),
+        all: (...values) => queryRows(sql, values),
+        get: (...values) => queryRows(sql, values)[0],
+        run: (...values) => ({ changes: queryRows(sql, values).length }),
       }),
     } satisfies SqlRunner;
-    // An object has no `user_version`.
+    // Record the format version in a metadata table, because SQLite's `user_version` is not available in a Durable
+    // Object.
     storage.transactionSync(() => {
       database.exec("CREATE TABLE IF NOT EXISTS muon(name TEXT PRIMARY KEY, value TEXT NOT NULL)");
       if (this.note("format") !== undefined) return;
@@ -98,7 +106,7 @@ export class ObjectSql {
       this.setNote("format", "1");
     });
     checkFormat("the entries of a Durable Object", this.note("format"));
-    this.#restoring = this.note("restoring");
+    this.#restoreId = this.note("restoring");
     this.#table = new KvTable(database, { cleansUp: false });
     this.constraints = new SqliteConstraints({
       read: async (work) => await work(database),
@@ -110,29 +118,29 @@ export class ObjectSql {
     });
   }
 
-  /** Returns what the object has noted about itself. */
-  note(name: Note): string | undefined {
+  /** Returns a metadata value that the object has stored about itself. */
+  note(name: MetadataName): string | undefined {
     return this.database.prepare("SELECT value FROM muon WHERE name=?").get(name)?.value as
       | string
       | undefined;
   }
 
-  /** Notes something about the object. `undefined` removes the note. */
-  setNote(name: Note, value: string | undefined): void {
-    // `REPLACE` would also write a row of the index, which Cloudflare bills.
+  /** Stores a metadata value about the object. The value `undefined` deletes it. */
+  setNote(name: MetadataName, value: string | undefined): void {
+    // Use an upsert, because `REPLACE` would also write an index row, which Cloudflare bills.
     const upsert = "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value";
     if (value === undefined) this.database.prepare("DELETE FROM muon WHERE name=?").run(name);
     else this.database.prepare(upsert).run(name, value);
   }
 
-  /** The id of the restore that has not ended, if there is one. */
+  /** The id of the unfinished restore, if there is one. */
   get restoring(): string | undefined {
-    return this.#restoring;
+    return this.#restoreId;
   }
 
   set restoring(id: string | undefined) {
     this.setNote("restoring", id);
-    this.#restoring = id;
+    this.#restoreId = id;
   }
 
   /** Returns the revision of the last change. */
@@ -140,20 +148,23 @@ export class ObjectSql {
     return this.#table.revision();
   }
 
-  /** Returns an entry. */
+  /** Returns the entry with this key, unless it is missing or has expired. */
   get(key: string): KvEntry | undefined {
     return this.#table.get(key, this.#clock.wall());
   }
 
-  /** Performs all steps or none. */
+  /** Applies all steps atomically, or none of them. */
   commit(steps: readonly KvStep[]): number | undefined {
     const revision = this.#storage.transactionSync(() => this.#table.commit(steps, this.#clock.wall()));
-    for (const { prefix, wake } of this.#waiting) if (steps.some(({ key }) => key.startsWith(prefix))) wake();
-    this.#commits++;
-    // An object that sleeps often never counts many commits.
-    this.needsCleanUp ||= this.#commits === 1
-      ? this.#lastChangeOlderThan(CLEAN_UP.age, 1) !== undefined
-      : this.#commits % CLEAN_UP.commits === 0;
+    for (const { prefix, wake } of this.#longPolls) {
+      if (steps.some(({ key }) => key.startsWith(prefix))) wake();
+    }
+    this.#commitCount++;
+    // Also check the age of the change log on the first commit: an object that is often evicted from memory never
+    // reaches the commit count.
+    this.needsCleanUp ||= this.#commitCount === 1
+      ? this.#lastChangeOlderThan(CLEAN_UP_THRESHOLDS.age, 1) !== undefined
+      : this.#commitCount % CLEAN_UP_THRESHOLDS.commits === 0;
     return revision;
   }
 
@@ -161,21 +172,21 @@ export class ObjectSql {
   cleanUp(): void {
     const now = this.#clock.wall();
     this.#storage.transactionSync(() => {
-      const revision = this.#lastChangeOlderThan(KEEP_CHANGES, CLEAN_UP_BATCH);
+      const revision = this.#lastChangeOlderThan(CHANGE_RETENTION, CLEAN_UP_BATCH_SIZE);
       if (revision !== undefined) this.#table.forget(revision);
       this.#table.expire(now);
     });
     this.needsCleanUp = this.#table.nextExpiry() <= now ||
-      this.#lastChangeOlderThan(KEEP_CHANGES, 1) !== undefined;
+      this.#lastChangeOlderThan(CHANGE_RETENTION, 1) !== undefined;
   }
 
-  /** Looks at the oldest changes, up to `limit`, and returns the last revision among those that are older than `age` ms. */
+  /** Returns the highest revision among the oldest `limit` changes that are more than `age` ms old. */
   #lastChangeOlderThan(age: number, limit: number): number | undefined {
     return this.database.prepare("SELECT revision FROM change WHERE revision<? ORDER BY revision LIMIT ?")
       .all(nextRevision(0, this.#clock.wall() - age), limit).at(-1)?.revision as number | undefined;
   }
 
-  /** Returns the changes under several prefixes, without waiting for any. */
+  /** Returns the changes under several prefixes at once. Unlike `changes`, it does not wait for a change. */
   report(queries: readonly ChangeQuery[]): ChangeReport {
     const now = this.#clock.wall();
     this.#reports ??= new ChangeReports(this.database, this.#table, (prefix) => this.entries(prefix));
@@ -183,7 +194,10 @@ export class ObjectSql {
     return this.#reports.report(queries, now);
   }
 
-  /** Returns all entries with a prefix. Its pages grow, so a caller that stops early reads few rows. */
+  /**
+   * Yields all entries with a prefix. It reads them in pages that grow from one entry, so a caller that stops early
+   * reads few rows.
+   */
   *entries(prefix: string): Generator<KvEntry, void> {
     let after = "";
     for (let limit = 1;; limit = Math.min(4 * limit, PAGE)) {
@@ -194,7 +208,10 @@ export class ObjectSql {
     }
   }
 
-  /** Returns the first entries with a prefix, after a key. `withTtl` adds the time that each has left, or `null`. */
+  /**
+   * Returns a page of the entries that have a prefix and come after a key. `withTtl` adds each entry's remaining time
+   * to live, or `null` if it does not expire.
+   */
   list(
     { prefix, after = "", before, limit = PAGE }: KvRange & { readonly prefix: string },
     { withTtl = false }: { readonly withTtl?: boolean } = {},
@@ -222,7 +239,7 @@ export class ObjectSql {
     return { entries, more: entries.length === limit };
   }
 
-  /** Returns the changes after a revision. If there are none, it waits a while for one. */
+  /** Returns the changes after a revision. If there are none yet, waits a limited time for one (a long poll). */
   async changes({ prefix, since }: { prefix: string; since: number }): Promise<Changes> {
     const read = (): Changes => {
       const now = this.#clock.wall();
@@ -234,25 +251,25 @@ export class ObjectSql {
     const { promise, resolve: wake } = Promise.withResolvers<void>();
     const waiter = { prefix, wake };
     const untilExpiry = Math.ceil(this.#table.nextExpiry() - this.#clock.wall());
-    const timer = this.#clock.after(Math.max(0, Math.min(LONG_POLL, untilExpiry)), wake);
-    this.#waiting.add(waiter);
+    const timer = this.#clock.after(Math.max(0, Math.min(LONG_POLL_TIMEOUT, untilExpiry)), wake);
+    this.#longPolls.add(waiter);
     await promise;
-    this.#waiting.delete(waiter);
+    this.#longPolls.delete(waiter);
     timer.cancel();
     return read();
   }
 
-  /** Returns a page of rows. */
+  /** Returns a page of the rows that match a query. */
   find(query: DbQuery): readonly KvEntry[] {
-    return resultOf(new SqliteSearch(this.database).find(query, this.#clock.wall()));
+    return runToCompletion(new SqliteSearch(this.database).find(query, this.#clock.wall()));
   }
 
-  /** Counts rows. */
+  /** Counts the rows that match a filter. */
   count(filter: DbFilter): number {
-    return resultOf(new SqliteSearch(this.database).count(filter, this.#clock.wall()));
+    return runToCompletion(new SqliteSearch(this.database).count(filter, this.#clock.wall()));
   }
 
-  /** Builds an index, or the next part of it. Returns whether it is complete. */
+  /** Builds an index, or the next part of it. Returns whether the index is complete. */
   index({ table, field }: { table: string; field: string }): boolean {
     return this.#storage.transactionSync(() => buildIndex(this.database, table, field));
   }
@@ -263,8 +280,8 @@ function rowOf(row: Record<string, unknown>): Row {
   return row as Row;
 }
 
-/** Runs a search without a pause, so that no write comes between its slices. */
-function resultOf<T>(search: Iterator<void, T>): T {
+/** Runs a sliced search to its end synchronously, so that no write can happen between its slices. */
+function runToCompletion<T>(search: Iterator<void, T>): T {
   for (;;) {
     const slice = search.next();
     if (slice.done) return slice.value;

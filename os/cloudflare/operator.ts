@@ -1,5 +1,5 @@
 /**
- * The paths at which an operator sees and steers dead letters, events for later, and the runs of workflows.
+ * The HTTP endpoints through which an operator inspects and manages dead letters, delayed events and workflow runs.
  *
  * @module
  */
@@ -13,39 +13,43 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { EdgeKey } from "../../runtime/system/edge_key.ts";
 import { httpStatusOf } from "../../runtime/transport/http/errors.ts";
 
-/** What the paths begin with. */
+/** The path of the endpoint for dead letters. */
 export const LETTERS = "/.muon/dead-letters";
-/** The path for events for later. */
+/** The path of the endpoint for delayed events. */
 export const LATER = "/.muon/later";
-/** The path for workflows. */
+/** The path of the endpoint for workflows. */
 export const WORKFLOWS = "/.muon/workflows";
-/** The shortest token. */
-const SHORTEST = 16;
+/** The minimum length of the operator token. */
+const MIN_TOKEN_LENGTH = 16;
 
-/** Returns the response that refuses a request, or `undefined` if it has the token. */
+/** Checks the operator token of a request. Returns a 403 response, or `undefined` if the token is correct. */
 export async function refusalOf(
   request: Request,
   { settings, parts }: EdgeCore,
 ): Promise<Response | undefined> {
   const token = settings.setting("operator_token")?.value ?? "";
-  // Signatures are compared in constant time.
+  // Compare signatures instead of the tokens themselves, because signatures are compared in constant time.
   const key = new EdgeKey(LETTERS, parts.system.clock);
-  const given = await key.sign(request.headers.get("authorization") ?? "");
-  if (token.length >= SHORTEST && await key.verify(`Bearer ${token}`, given)) return undefined;
+  const givenSignature = await key.sign(request.headers.get("authorization") ?? "");
+  if (token.length >= MIN_TOKEN_LENGTH && await key.verify(`Bearer ${token}`, givenSignature)) {
+    return undefined;
+  }
   const message =
-    `Send the secret MUON_OPERATOR_TOKEN, of at least ${SHORTEST} characters, as a bearer token`;
+    `Send the secret MUON_OPERATOR_TOKEN, of at least ${MIN_TOKEN_LENGTH} characters, as a bearer token`;
   return Response.json({ code: "permission_denied", message }, { status: 403 });
 }
 
-/** Responds to `GET`, which lists events for later, and to `POST`, which delivers one now. */
+/** Handles a request for delayed events: `GET` lists them, and `POST` delivers one now. */
 export async function manageLater({ method, url }: Request, broker: Broker): Promise<Response> {
   const { topic, id } = Object.fromEntries(new URL(url).searchParams);
-  const keepers = [{ name: "broker", messages: broker }];
+  const delayedEventStores = [{ name: "broker", messages: broker }];
   try {
     if (method === "GET") {
-      return Response.json(await listLater(keepers, scheduledQueryOf({ topic, id, limit: 100 })));
+      return Response.json(await listLater(delayedEventStores, scheduledQueryOf({ topic, id, limit: 100 })));
     }
-    if (method === "POST") return Response.json({ delivered: await deliverNow(keepers, { topic, id }) });
+    if (method === "POST") {
+      return Response.json({ delivered: await deliverNow(delayedEventStores, { topic, id }) });
+    }
     throw ownError(
       "invalid_argument",
       "GET lists events for later. POST delivers one now, with ?topic=TOPIC&id=EVENT",
@@ -56,12 +60,15 @@ export async function manageLater({ method, url }: Request, broker: Broker): Pro
   }
 }
 
-/** Responds to `GET`, and to `POST` or `DELETE` with `?id=`. */
-export async function manageLetters({ method, url }: Request, letters: DeadLetters): Promise<Response> {
+/**
+ * Handles a request for dead letters: `GET` lists them. With `?id=`, `POST` delivers them again and `DELETE` deletes
+ * them.
+ */
+export async function manageLetters({ method, url }: Request, deadLetters: DeadLetters): Promise<Response> {
   const id = new URL(url).searchParams.get("id");
-  if (method === "GET") return Response.json(await listLetters(letters));
-  if (method === "POST" && id) return Response.json(await redriveLetters(letters, { id }));
-  if (method === "DELETE" && id) return Response.json({ removed: await removeLetters(letters, { id }) });
+  if (method === "GET") return Response.json(await listLetters(deadLetters));
+  if (method === "POST" && id) return Response.json(await redriveLetters(deadLetters, { id }));
+  if (method === "DELETE" && id) return Response.json({ removed: await removeLetters(deadLetters, { id }) });
   const message =
     "GET lists dead letters. POST delivers them again, and DELETE deletes them, with ?id=EVENT or ?id=all";
   return Response.json({ code: "invalid_argument", message }, { status: 400 });

@@ -1,5 +1,6 @@
 /**
- * Publishes the outbox of a Durable Object from its alarm: events for later, and those whose request has died.
+ * Publishes the outbox of a Durable Object from the object's alarm. The alarm handles delayed events, and events whose
+ * request ended before it had published them.
  *
  * @module
  */
@@ -16,27 +17,30 @@ import type { OutboxEntry, PageOptions, Relayed } from "../outbox/outbox_store.t
 import type { ObjectSql } from "./object_sql.ts";
 import { pauseAfter } from "./pauses.ts";
 
-/** How long the request that has written an event gets to publish it, in ms. */
-const GRACE = 3_000;
-/** The prefixes of the events that wait to be published. */
-const LANES: readonly string[] = [OUTBOX.shared, OUTBOX.lanes];
+/** How long the request that wrote an event has to publish it before the alarm takes over, in ms. */
+const PUBLISH_GRACE_PERIOD = 3_000;
+/** The key prefixes of the events that wait to be published. */
+const LANE_PREFIXES: readonly string[] = [OUTBOX.shared, OUTBOX.lanes];
 
-const ownContext: Resource<ResourceContext> = { name: "outbox alarm", open: (context) => context };
+const contextResource: Resource<ResourceContext> = { name: "outbox alarm", open: (context) => context };
 
-/** Returns when the outbox must be looked at after a step, in ms since the epoch; `Infinity`: it is not concerned. */
+/**
+ * Returns when the alarm must check the outbox because of a commit step, in ms since the epoch. Returns `Infinity` if
+ * the step adds nothing to the outbox.
+ */
 export function outboxTimeOf({ key, value }: KvStep, now: number): number {
   if (!value) return Infinity;
   if (key.startsWith(OUTBOX.due)) return Number(key.split("/", 3)[2]) || now;
-  return isInLane(key) ? now + GRACE : Infinity;
+  return isInLane(key) ? now + PUBLISH_GRACE_PERIOD : Infinity;
 }
 
 function isInLane(key: string): boolean {
-  return LANES.some((prefix) => key.startsWith(prefix));
+  return LANE_PREFIXES.some((prefix) => key.startsWith(prefix));
 }
 
 /** What the alarm needs to publish events. */
 export interface RelayOptions {
-  /** The entries of the object itself. */
+  /** The Durable Object's own store. */
   readonly kv: Kv;
   /** Starts the services of the Worker. */
   readonly start: () => Promise<EdgeCore>;
@@ -44,38 +48,45 @@ export interface RelayOptions {
   readonly waitUntil: WaitUntil;
 }
 
-/** The outbox of one object. Times are in ms since the epoch. */
+/** The outbox of one Durable Object. Times are in ms since the epoch. */
 export class ObjectOutbox {
   readonly #sql: ObjectSql;
   readonly #clock: Clock;
-  /** Until when each event is left to the request that has written it, by key. That request takes no lease. */
-  readonly #reserved = new Map<string, number>();
+  /**
+   * For each event key, the time until which only the request that wrote the event may publish it. This reservation is
+   * needed because the request takes no lease.
+   */
+  readonly #reservedUntil = new Map<string, number>();
 
   constructor(sql: ObjectSql, clock: Clock) {
     this.#sql = sql;
     this.#clock = clock;
   }
 
-  /** Notes the events that a request has written or removed. */
+  /** Reserves the events that a request's commit has written, and ends the reservation of those that it has deleted. */
   committed(steps: readonly KvStep[]): void {
     for (const { key, value } of steps) {
-      if (value === null) this.#reserved.delete(key);
-      else if (value !== undefined && isInLane(key)) this.#reserved.set(key, this.#clock.wall() + GRACE);
+      if (value === null) this.#reservedUntil.delete(key);
+      else if (value !== undefined && isInLane(key)) {
+        this.#reservedUntil.set(key, this.#clock.wall() + PUBLISH_GRACE_PERIOD);
+      }
     }
   }
 
-  /** Publishes the events that are due, for a few seconds. Returns when to go on. */
+  /** Publishes due events for up to a few seconds. Returns when the alarm should call this method again. */
   async relay(options: RelayOptions): Promise<number> {
     const clock = this.#clock;
-    for (const [key, until] of this.#reserved) if (until <= clock.wall()) this.#reserved.delete(key);
-    const hasTimers = this.#sql.list({ prefix: OUTBOX.due, limit: 1 }).entries.length > 0;
-    const next = hasTimers || this.#hasAbandoned() ? await this.#publish(options) : Infinity;
-    return Math.min(next, this.#reserved.size > 0 ? clock.wall() + GRACE : Infinity);
+    for (const [key, until] of this.#reservedUntil) {
+      if (until <= clock.wall()) this.#reservedUntil.delete(key);
+    }
+    const hasDelayedEvents = this.#sql.list({ prefix: OUTBOX.due, limit: 1 }).entries.length > 0;
+    const next = hasDelayedEvents || this.#hasAbandonedEvents() ? await this.#publish(options) : Infinity;
+    return Math.min(next, this.#reservedUntil.size > 0 ? clock.wall() + PUBLISH_GRACE_PERIOD : Infinity);
   }
 
-  #hasAbandoned(): boolean {
-    for (const prefix of LANES) {
-      for (const { key } of this.#sql.entries(prefix)) if (!this.#reserved.has(key)) return true;
+  #hasAbandonedEvents(): boolean {
+    for (const prefix of LANE_PREFIXES) {
+      for (const { key } of this.#sql.entries(prefix)) if (!this.#reservedUntil.has(key)) return true;
     }
     return false;
   }
@@ -83,32 +94,34 @@ export class ObjectOutbox {
   async #publish({ kv, start, waitUntil }: RelayOptions): Promise<number> {
     const clock = this.#clock;
     const core = await start();
-    const visit = core.visit(waitUntil);
-    return await visit.during(async () => {
-      const context = visit.mesh.use(ownContext);
-      await using outbox = new AbandonedEvents(kv, clock, this.#reserved);
+    const invocation = core.visit(waitUntil);
+    return await invocation.during(async () => {
+      const context = invocation.mesh.use(contextResource);
+      await using outbox = new AbandonedEvents(kv, clock, this.#reservedUntil);
       await new Relay(outbox, { codecs: core.parts.codecs, context })[Symbol.asyncDispose]();
       const { lanes, next } = await outbox.look(context.brokerName());
       if (lanes.length === 0) return next;
       const { failingSince } = outbox;
-      const pause = failingSince === undefined ? GRACE : pauseAfter(clock.wall() - failingSince);
+      const pause = failingSince === undefined
+        ? PUBLISH_GRACE_PERIOD
+        : pauseAfter(clock.wall() - failingSince);
       return Math.min(next, clock.wall() + pause);
     });
   }
 }
 
-/** An outbox without the events that requests are publishing. */
+/** A view of the outbox that hides the events that requests are still publishing. */
 class AbandonedEvents extends KvOutbox {
-  readonly #reserved: ReadonlyMap<string, number>;
+  readonly #reservedUntil: ReadonlyMap<string, number>;
   #oldestTime: number | undefined;
   #hasPublished = false;
 
-  constructor(kv: Kv, clock: Clock, reserved: ReadonlyMap<string, number>) {
+  constructor(kv: Kv, clock: Clock, reservedUntil: ReadonlyMap<string, number>) {
     super(() => Promise.resolve(kv), clock);
-    this.#reserved = reserved;
+    this.#reservedUntil = reservedUntil;
   }
 
-  /** The time of the oldest event, if the relay has read events and could publish none. */
+  /** The time of the oldest event, if the relay has read events but could not publish any. */
   get failingSince(): number | undefined {
     return this.#hasPublished ? undefined : this.#oldestTime;
   }
@@ -119,7 +132,7 @@ class AbandonedEvents extends KvOutbox {
     page?: PageOptions,
   ): Promise<readonly OutboxEntry[]> {
     const entries = (await super.oldest(lane, skip, page)).filter(({ position }) =>
-      !this.#reserved.has(position)
+      !this.#reservedUntil.has(position)
     );
     this.#oldestTime ??= entries[0]?.event?.time;
     return entries;
@@ -130,6 +143,9 @@ class AbandonedEvents extends KvOutbox {
     return super.settle(relayed);
   }
 
-  /** Commits set the alarm. A watch would keep the object awake, and that time is billed. */
+  /**
+   * Does nothing, because commits set the alarm instead. A watch would keep the object awake, and Cloudflare bills that
+   * time.
+   */
   override watch(): void {}
 }

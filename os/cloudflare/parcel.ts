@@ -1,6 +1,6 @@
 /**
- * An event as a message of Cloudflare Queues.
- * Source: {@link https://developers.cloudflare.com/queues/platform/limits/ | limits of Queues}.
+ * Encodes an event as a message of Cloudflare Queues, and sends it. Source:
+ * {@link https://developers.cloudflare.com/queues/platform/limits/ | limits of Queues}.
  *
  * @module
  */
@@ -12,92 +12,103 @@ import { isBytes } from "../../runtime/util/bytes.ts";
 import type { QueueBinding } from "./bindings.ts";
 import { decode, encode } from "./link.ts";
 
-/** Most bytes of an event with its headers. A message has 128,000; the rest is for the name of a subscription. */
+/**
+ * The maximum size of an event with its headers, in bytes. A queue message may have 128,000 bytes, and the remainder is
+ * reserved for the name of a subscription.
+ */
 export const MAX_EVENT = 126_000;
-/** The longest delay of a message, in seconds. */
+/** The longest delay that Cloudflare Queues allow for a message, in seconds. */
 export const MAX_DELAY = 86_400;
 
-/** An event on its way. */
+/** The content of a queue message: an event, with its destination and its delivery state. */
 export interface Parcel {
-  /** The namespace of its publisher. */
+  /** The namespace of the publisher. */
   readonly namespace?: string | undefined;
-  /** Its topic. */
+  /** The topic of the event. */
   readonly topic: string;
   /** The event. */
   readonly message: Message;
-  /** The subscription that it is for. @default {all of the Worker that gets it} */
+  /** The name of the subscription that the event is addressed to. @default {all subscriptions of the receiving Worker} */
   readonly to?: string | undefined;
-  /** Number of its next delivery. @default {1} */
+  /** The attempt number of the next delivery. @default {1} */
   readonly attempt?: number | undefined;
-  /** When to deliver it, in ms since the epoch, if that is beyond the longest delay. @default {when it arrives} */
+  /**
+   * When to deliver the event, in ms since the epoch. Set only if that is further away than the longest delay of a
+   * queue. @default {on arrival}
+   */
   readonly due?: number | undefined;
-  /** Since when it waits for a deployment that can handle it, in ms since the epoch. @default {it does not} */
+  /**
+   * When the event began to wait for a deployment that can handle it, in ms since the epoch.
+   * @default {the event is not waiting}
+   */
   readonly stalled?: number | undefined;
 }
 
-/** Encodes a parcel. */
-export function pack(parcel: Parcel): Uint8Array {
-  return encode({ muon: 1, ...parcel });
+/** Encodes an event as the body of a queue message. */
+export function pack(queuedEvent: Parcel): Uint8Array {
+  return encode({ muon: 1, ...queuedEvent });
 }
 
 /**
- * Encodes a new event.
+ * Encodes a newly published event, and checks its size.
  *
- * @throws {RefusedMessage} If it is too large.
+ * @throws {RefusedMessage} If the event is too large.
  */
-export function packNew(parcel: Parcel): Uint8Array {
-  const bytes = pack(parcel);
+export function packNew(queuedEvent: Parcel): Uint8Array {
+  const bytes = pack(queuedEvent);
   if (bytes.length <= MAX_EVENT) return bytes;
   throw new RefusedMessage(
-    `the event for "${parcel.topic}" has ${bytes.length} bytes with its headers, and Cloudflare Queues take at most ` +
+    `the event for "${queuedEvent.topic}" has ${bytes.length} bytes with its headers, and Cloudflare Queues take at most ` +
       `${MAX_EVENT}: store the data, and publish its key`,
   );
 }
 
 /**
- * Decodes the body of a message. Returns `undefined` if it is no parcel.
+ * Decodes the body of a queue message. Returns `undefined` if the body is not an event of muon.
  *
- * @throws {MuonError} If a later version of muon has written it.
+ * @throws {MuonError} If a later version of muon has written the message.
  */
 export function unpack(body: unknown): Parcel | undefined {
-  let found: Parcel & { readonly muon?: number };
+  let decoded: Parcel & { readonly muon?: number };
   try {
-    found = Object(body instanceof ArrayBuffer || isBytes(body) ? decode(body) : undefined);
+    decoded = Object(body instanceof ArrayBuffer || isBytes(body) ? decode(body) : undefined);
   } catch {
     return undefined;
   }
-  const { muon, ...parcel } = found;
-  checkFormat("a message of the queue", muon);
-  return muon === 1 && typeof parcel.topic === "string" && isBytes(parcel.message?.body) ? parcel : undefined;
+  const { muon: formatVersion, ...queuedEvent } = decoded;
+  checkFormat("a message of the queue", formatVersion);
+  return formatVersion === 1 && typeof queuedEvent.topic === "string" && isBytes(queuedEvent.message?.body)
+    ? queuedEvent
+    : undefined;
 }
 
 /**
- * Decodes the body of a message that a Worker has received.
+ * Decodes the body of a message that a Worker has received, which must be an event of muon.
  *
- * @throws {MuonError} If it is no parcel, or a later version of muon has written it.
+ * @throws {MuonError} If the body is not an event of muon, or a later version of muon has written it.
  */
 export function parcelOf(body: unknown): Parcel {
-  const parcel = unpack(body);
-  if (parcel !== undefined) return parcel;
+  const queuedEvent = unpack(body);
+  if (queuedEvent !== undefined) return queuedEvent;
   const text =
     "The message is no event of muon. If this Worker consumes other queues, export a queue() of your " +
     "own, and pass only the batches of muon's queue to app.queue";
   throw new MuonError("failed_precondition", text, { id: "muon.broker" });
 }
 
-/** Converts a delay in ms to the seconds that a queue takes. */
+/** Converts a delay in ms to whole seconds, within the range that a queue accepts. */
 export function secondsOf(delay: number): number {
   return Math.max(0, Math.min(MAX_DELAY, Math.ceil(delay / 1_000)));
 }
 
 /**
- * Sends a message.
+ * Sends a message to a queue.
  *
- * @throws {MuonError} `unavailable`, also if the queue is full or gets too many messages.
+ * @throws {MuonError} `unavailable`, for any failure. That includes a queue that is full or gets too many messages.
  */
 export async function send(queue: QueueBinding, bytes: Uint8Array, delaySeconds = 0): Promise<void> {
   try {
-    // workerd takes the buffer away from its sender.
+    // Send a copy, because workerd detaches the buffer that it is given.
     await queue.send(bytes.slice(), { contentType: "bytes", delaySeconds });
   } catch (cause) {
     const text = `Cloudflare Queues have not taken an event: ${messageOf(cause)}`;

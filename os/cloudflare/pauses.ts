@@ -1,16 +1,17 @@
 /**
- * The pauses before muon repeats what has failed on Cloudflare. Each try is billed, so the pauses grow.
+ * The delays before muon retries failed work on Cloudflare. They grow, because Cloudflare bills each attempt.
  *
  * @module
  */
 
-/** The first pause, in ms. */
+/** The delay before the first retry, in ms. */
 export const SHORTEST_PAUSE = 5_000;
-/** The longest pause, in ms. The 100 retries of a queue last 16 hours with it. */
+/** The longest retry delay, in ms. At this delay, the 100 retries of a queue last 16 hours. */
 export const LONGEST_PAUSE = 600_000;
 
 /**
- * Returns the pause after a failure, in ms. It is as long as the trouble has lasted, so it doubles with each try.
+ * Returns the delay before the next retry, in ms. The delay equals the time since the first failure, so it doubles with
+ * each attempt.
  *
  * @param failingFor The time since the first failure, in ms.
  */

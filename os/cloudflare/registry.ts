@@ -1,5 +1,6 @@
 /**
- * The registry `cloudflare`, and calls over service bindings. Each binding is a node, which tells its own records.
+ * The registry `cloudflare`, and calls over service bindings. Each binding counts as a node, and the Worker behind it
+ * reports its own service records.
  *
  * @module
  */
@@ -11,23 +12,29 @@ import { definePlugin, type PluginDefinition } from "../../runtime/plugin/plugin
 import { createFollowedRegistry, type FollowedBackend } from "../../runtime/registry/followed.ts";
 import { bindingOf, bindingsOf, type Fetcher, missingService, SERVICES } from "./bindings.ts";
 
-/** Where the entry point `internal` tells the namespace and the records of its Worker. */
+/** The path at which the entry point `internal` reports the namespace and the service records of its Worker. */
 export const RECORDS = "/.muon/records";
 
 /** The response at {@link RECORDS}. */
 export interface WorkerRecords {
   /** The namespace of the Worker. */
   readonly namespace?: string | undefined;
-  /** Its services, with the host of the request as their address. */
+  /** The Worker's services. Their address is the host of the request. */
   readonly records: readonly ServiceRecord[];
 }
 
-/** No request for such a host leaves through the network. */
+/**
+ * Returns the host name that represents a binding. It ends in `.invalid`, so a request for it can never reach the
+ * network.
+ */
 function hostOf(binding: string): string {
   return `${binding.toLowerCase().replaceAll("_", "-")}.invalid`;
 }
 
-/** Returns a `fetch` that sends the requests for the nodes of this registry through their bindings. */
+/**
+ * Returns a `fetch` that sends requests for this registry's nodes through their service bindings, and all other
+ * requests through the network.
+ */
 export function fetchOver(environment: EdgeEnvironment): typeof fetch {
   const workers = new Map(
     Array.from(
@@ -40,7 +47,10 @@ export function fetchOver(environment: EdgeEnvironment): typeof fetch {
   return send as typeof fetch;
 }
 
-/** The services behind the bindings `MUON_SERVICE_NAME`, and `MUON_SERVICE_NAME__ANY` for further nodes. */
+/**
+ * Finds services through the bindings `MUON_SERVICE_NAME`. Further nodes of a service have the bindings
+ * `MUON_SERVICE_NAME__ANY`, with any suffix.
+ */
 export class BindingsBackend implements FollowedBackend {
   readonly name = "cloudflare";
   readonly writer = "add and remove service bindings in the wrangler configuration";
@@ -53,45 +63,50 @@ export class BindingsBackend implements FollowedBackend {
   }
 
   async read(service: string | undefined): Promise<readonly ServiceRecord[]> {
-    const results = await Promise.allSettled(this.bindingsTo(service).map((one) => this.#recordsOf(...one)));
-    const found = results.flatMap((result) => result.status === "fulfilled" ? result.value : []);
+    const results = await Promise.allSettled(
+      this.bindingsTo(service).map((binding) => this.#recordsOf(...binding)),
+    );
+    const records = results.flatMap((result) => result.status === "fulfilled" ? result.value : []);
     const failure = results.find((result) => result.status === "rejected");
-    if (failure !== undefined && found.length === 0) throw failure.reason;
-    return found;
+    if (failure !== undefined && records.length === 0) throw failure.reason;
+    return records;
   }
 
-  /** Returns the bindings of a service, or of all. */
+  /** Returns the bindings of a service, or all service bindings if `service` is `undefined`. */
   bindingsTo(service: string | undefined): readonly [string, Fetcher][] {
     return [...bindingsOf<Fetcher>(this.#environment, SERVICES, "fetch")]
-      .filter(([name]) => service === undefined || isFor(name, service));
+      .filter(([name]) => service === undefined || isBindingFor(name, service));
   }
 
   async #recordsOf(binding: string, worker: Fetcher): Promise<readonly ServiceRecord[]> {
-    const fail = (status: "unavailable" | "failed_precondition", why: string): never => {
-      throw new MuonError(status, `The Worker behind ${binding} ${why}`, {
+    const fail = (status: "unavailable" | "failed_precondition", problem: string): never => {
+      throw new MuonError(status, `The Worker behind ${binding} ${problem}`, {
         id: "muon.registry",
         notProcessed: true,
       });
     };
     const response = await worker.fetch(`http://${hostOf(binding)}${RECORDS}`)
       .catch((error) => fail("unavailable", `does not respond: ${messageOf(error)}`));
-    const said = await response.json().catch(() => {}) as Partial<WorkerRecords> | undefined;
+    const body = await response.json().catch(() => {}) as Partial<WorkerRecords> | undefined;
     if (response.status >= 500) fail("unavailable", `responds with status ${response.status}`);
-    const records = Array.isArray(said?.records) ? said.records as readonly ServiceRecord[] : fail(
+    const records = Array.isArray(body?.records) ? body.records as readonly ServiceRecord[] : fail(
       "failed_precondition",
       'lists no services: it must export internal, and the binding needs "entrypoint": "internal"',
     );
-    if (said!.namespace !== this.#namespace) fail("failed_precondition", "is in another namespace");
-    return records.filter(({ name }) => isFor(binding, name))
+    if (body!.namespace !== this.#namespace) fail("failed_precondition", "is in another namespace");
+    return records.filter(({ name }) => isBindingFor(binding, name))
       .map((record) => ({ ...record, nodes: record.nodes.map((node) => ({ ...node, id: binding })) }));
   }
 }
 
-function isFor(binding: string, service: string): boolean {
+function isBindingFor(binding: string, service: string): boolean {
   return `${binding}__`.startsWith(`${bindingOf(service)}__`);
 }
 
-/** A service without a binding will not appear later, so its callers are told what to add. */
+/**
+ * A backend that throws for a service without a binding, and says which binding to add. Waiting would not help, because
+ * a binding cannot appear later.
+ */
 class StrictBackend extends BindingsBackend {
   override async read(service: string | undefined): Promise<readonly ServiceRecord[]> {
     if (service !== undefined && this.bindingsTo(service).length === 0) throw missingService(service);
@@ -99,7 +114,7 @@ class StrictBackend extends BindingsBackend {
   }
 }
 
-/** The plugin for `MUON_REGISTRY`. */
+/** The registry plugin `cloudflare`, for `MUON_REGISTRY`. */
 export const REGISTRY: PluginDefinition = definePlugin({
   kind: "registry",
   name: "cloudflare",

@@ -20,10 +20,10 @@ import { Watches, type WatchSession } from "../store/watches.ts";
 import { OBJECTS, objectsOf } from "./bindings.ts";
 import { type Link, linkTo } from "./link.ts";
 
-/** Most bytes of a key. With its value, it must fit in a row of 2 MB. */
+/** The maximum size of a key, in bytes. A key and its value must together fit in a row of 2 MB. */
 export const MAX_KEY = 8_000;
 /** The longest pause before a failed watch starts again, in ms. */
-const WATCH_PAUSE = 30_000;
+const MAX_WATCH_RETRY_DELAY = 30_000;
 
 /** A store in a Durable Object. */
 export class ObjectStore implements Db {
@@ -39,46 +39,47 @@ export class ObjectStore implements Db {
   };
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
-  readonly #link: Link;
+  readonly #client: Link;
   readonly #watches: Watches;
 
-  constructor(link: Link, clock: Clock) {
-    this.#link = link;
-    this.#watches = new Watches(clock, { longestPause: WATCH_PAUSE });
+  constructor(client: Link, clock: Clock) {
+    this.#client = client;
+    this.#watches = new Watches(clock, { longestPause: MAX_WATCH_RETRY_DELAY });
   }
 
   get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    return this.#link("get", key, options?.signal);
+    return this.#client("get", key, options?.signal);
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     if (steps.some(({ key }) => utf8(key).length > MAX_KEY)) {
-      throw beyond(`A key in a Durable Object may have at most ${MAX_KEY} bytes`);
+      throw sizeLimitError(`A key in a Durable Object may have at most ${MAX_KEY} bytes`);
     }
     if (steps.some(({ value }) => (value?.length ?? 0) > this.can.maxValue)) {
-      throw beyond(`A value in a Durable Object may have at most ${this.can.maxValue} bytes`);
+      throw sizeLimitError(`A value in a Durable Object may have at most ${this.can.maxValue} bytes`);
     }
-    return await this.#link("commit", steps, options?.signal);
+    return await this.#client("commit", steps, options?.signal);
   }
 
   async *list(
     prefix: string,
     { after, before, limit, signal }: KvListOptions = {},
   ): AsyncGenerator<KvEntry, void> {
-    // Cloudflare charges for each row that is read, and many callers need only the first.
-    let size = limit ?? 16;
-    for (let left = limit ?? Infinity; left > 0; size *= 4) {
-      const page = { prefix, after, before, limit: Math.min(size, left, 1_024) };
-      const { entries, more } = await this.#link("list", page, signal);
+    // Begin with a small page, because Cloudflare bills each row that is read, and many callers need only the first
+    // entry.
+    let pageSize = limit ?? 16;
+    for (let remaining = limit ?? Infinity; remaining > 0; pageSize *= 4) {
+      const page = { prefix, after, before, limit: Math.min(pageSize, remaining, 1_024) };
+      const { entries, more } = await this.#client("list", page, signal);
       yield* entries;
       if (!more) return;
-      left -= entries.length;
+      remaining -= entries.length;
       after = entries.at(-1)!.key;
     }
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#follow(prefix, session), options);
+    return this.#watches.run((session) => this.#pollChanges(prefix, session), options);
   }
 
   async [READ_CHANGES](
@@ -86,16 +87,16 @@ export class ObjectStore implements Db {
     options?: KvOptions,
   ): Promise<ChangeReport | undefined> {
     try {
-      return await this.#link("report", queries, options?.signal);
+      return await this.#client("report", queries, options?.signal);
     } catch (error) {
-      // The object belongs to a Worker of an earlier release.
+      // A Worker of an earlier release lacks this operation, so report that change reports are unsupported.
       if (error instanceof MuonError && error.status === "unimplemented") return undefined;
       throw error;
     }
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
-    const page = await this.#link(
+    const page = await this.#client(
       query.has?.length || query.offset ? "findWithOptions" : "find",
       query.where.length === 0 && !query.has?.length ? query : { ...query, withRowsRead: true },
       options?.signal,
@@ -104,36 +105,36 @@ export class ObjectStore implements Db {
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
-    return await this.#link(filter.has?.length ? "countWithOptions" : "count", filter, options?.signal);
+    return await this.#client(filter.has?.length ? "countWithOptions" : "count", filter, options?.signal);
   }
 
   async index(table: string, field: string): Promise<void> {
     if (compoundOf(field) !== undefined) return await this.#indexCompound({ table, field });
-    while (!await this.#link(listOf(field) === undefined ? "index" : "indexList", { table, field }));
+    while (!await this.#client(listOf(field) === undefined ? "index" : "indexList", { table, field }));
   }
 
   async #indexCompound(index: DbField): Promise<void> {
     try {
-      while (!await this.#link("indexCompound", index));
+      while (!await this.#client("indexCompound", index));
     } catch (error) {
       if (!(error instanceof MuonError && error.status === "unimplemented")) throw error;
-      // The object belongs to a Worker of an earlier release.
+      // A Worker of an earlier release has no compound indexes, so index each field separately.
       await indexEachField(this, index);
     }
   }
 
   async addUnique(unique: DbField): Promise<void> {
-    // The index of a large table takes more time than one request has.
+    // Build the index first, in several requests, because for a large table that takes more time than one request has.
     await this.index(unique.table, unique.field);
-    await this.#link("addUnique", unique);
+    await this.#client("addUnique", unique);
   }
 
   listUnique(): Promise<readonly DbField[]> {
-    return this.#link("listUnique", undefined);
+    return this.#client("listUnique", undefined);
   }
 
   dropUnique(unique: DbField): Promise<boolean> {
-    return this.#link("dropUnique", unique);
+    return this.#client("dropUnique", unique);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -141,21 +142,21 @@ export class ObjectStore implements Db {
     return Promise.resolve();
   }
 
-  async *#follow(prefix: string, { signal }: WatchSession): AsyncGenerator<KvChange, void> {
+  async *#pollChanges(prefix: string, { signal }: WatchSession): AsyncGenerator<KvChange, void> {
     for (let since = -1;;) {
-      const { changes, revision } = await this.#link("changes", { prefix, since }, signal);
+      const { changes, revision } = await this.#client("changes", { prefix, since }, signal);
       since = revision;
-      // What changes during the list is reported afterwards.
+      // If the changes are unknown, list all entries instead. The next request reports what changes during the listing.
       yield* changes ?? [{ type: "sync", entries: await Array.fromAsync(this.list(prefix, { signal })) }];
     }
   }
 }
 
-function beyond(limit: string): MuonError {
-  return new MuonError("invalid_argument", limit, { id: "muon.cloudflare", notProcessed: true });
+function sizeLimitError(message: string): MuonError {
+  return new MuonError("invalid_argument", message, { id: "muon.cloudflare", notProcessed: true });
 }
 
-function create(
+function createStore(
   { address = "", namespace, system, log }: Pick<PluginContext, "address" | "namespace" | "system" | "log">,
 ): Db {
   const { binding, name } = objectAt(address, namespace);
@@ -178,7 +179,7 @@ export function objectAt(address: string, namespace: string | undefined): { bind
   return { binding: binding || OBJECTS, name: nameIn(namespace, `store/${object}`) };
 }
 
-/** The plugins for `MUON_KV` and `MUON_DB`. */
+/** The store plugins `cloudflare`, for `MUON_KV` and `MUON_DB`. */
 export const STORES: readonly PluginDefinition[] = (["kv", "db"] as const).map((kind) =>
-  definePlugin({ kind, name: "cloudflare", namespaces: true, create })
+  definePlugin({ kind, name: "cloudflare", namespaces: true, create: createStore })
 );

@@ -1,6 +1,7 @@
 /**
- * The messages that one queue has refused while other queues took their event. They wait in a Durable Object, under
- * `muon.events.unsent/BINDING/TIME/UUID`. Publishing the event again would repeat it for all other subscribers.
+ * Resends the messages that one queue has refused while other queues accepted the same event. They wait in a Durable
+ * Object, under `muon.events.unsent/BINDING/TIME/UUID`. Publishing the whole event again would duplicate it for all
+ * other subscribers.
  *
  * @module
  */
@@ -14,17 +15,17 @@ import type { ObjectSql } from "./object_sql.ts";
 import { send } from "./parcel.ts";
 import { pauseAfter, SHORTEST_PAUSE } from "./pauses.ts";
 
-const UNSENT = "muon.events.unsent/";
-/** How long a message waits for its queue, in ms: as long as a dead letter is kept. */
-const KEEP = 30 * 86_400_000;
-/** Most messages that one alarm sends to one queue. */
-const BATCH = 100;
+const UNSENT_PREFIX = "muon.events.unsent/";
+/** How long an unsent message is stored, in ms. Dead letters are stored equally long. */
+const UNSENT_MESSAGE_TTL = 30 * 86_400_000;
+/** The maximum number of messages that one alarm sends to one queue. */
+const MAX_MESSAGES_PER_ALARM = 100;
 
-/** A message that its queue has not taken. */
+/** A message that its queue has refused. */
 export interface Refusal {
-  /** What was sent, and to which queue. */
+  /** The message, with the binding of its queue. */
   readonly message: OutgoingMessage;
-  /** Why it was not taken. */
+  /** The error with which sending failed. */
   readonly error: unknown;
 }
 
@@ -46,17 +47,17 @@ export async function sendEach(
   return refusals;
 }
 
-/** Logs that a message waits for its queue. */
+/** Logs that a queue has refused a message, and that the message will be resent. */
 export function logRefusal(log: Logger, { message, error }: Refusal): void {
   log.warn("a queue has refused an event, and gets it later", { binding: message.binding, error });
 }
 
-/** Keeps and resends the unsent messages, inside their object. Times are in ms since the epoch. */
+/** Stores and resends the unsent messages. Runs inside their Durable Object. Times are in ms since the epoch. */
 export class UnsentMessages {
   readonly #sql: ObjectSql;
   readonly #system: System;
   readonly #log: Logger;
-  /** When each binding may be tried again. The alarm also runs for other reasons. */
+  /** The earliest time of the next attempt, by binding. It is needed because the alarm also runs for other reasons. */
   readonly #retryAt = new Map<string, number>();
 
   constructor(sql: ObjectSql, system: System, log: Logger) {
@@ -71,7 +72,7 @@ export class UnsentMessages {
     const now = Math.floor(clock.wall());
     this.#sql.commit(
       messages.map(({ binding, body }) => (
-        { key: `${UNSENT}${binding}/${now}/${uuid(entropy)}`, value: body, ttl: KEEP }
+        { key: `${UNSENT_PREFIX}${binding}/${now}/${uuid(entropy)}`, value: body, ttl: UNSENT_MESSAGE_TTL }
       )),
     );
     for (const { binding } of messages) {
@@ -80,13 +81,13 @@ export class UnsentMessages {
     return Math.min(...messages.map(({ binding }) => this.#retryAt.get(binding)!));
   }
 
-  /** Sends a batch to each queue whose pause has ended. Returns when to go on. */
+  /** Sends a batch to each queue whose retry delay has passed. Returns when to call this method again. */
   async resend(queues: ReadonlyMap<string, QueueBinding>): Promise<number> {
     let next = Infinity;
-    for (let entry = this.#first(UNSENT); entry !== undefined;) {
+    for (let entry = this.#firstEntry(UNSENT_PREFIX); entry !== undefined;) {
       const binding = entry.key.split("/")[1]!;
       next = Math.min(next, await this.#resendTo(binding, queues));
-      entry = this.#first(UNSENT, `${UNSENT}${binding}/${LAST}`);
+      entry = this.#firstEntry(UNSENT_PREFIX, `${UNSENT_PREFIX}${binding}/${LAST}`);
     }
     return next;
   }
@@ -96,13 +97,13 @@ export class UnsentMessages {
     const pausedUntil = this.#retryAt.get(binding) ?? 0;
     if (clock.wall() < pausedUntil) return pausedUntil;
     this.#retryAt.delete(binding);
-    for (let count = 0; count < BATCH; count++) {
-      const entry = this.#first(`${UNSENT}${binding}/`);
+    for (let count = 0; count < MAX_MESSAGES_PER_ALARM; count++) {
+      const entry = this.#firstEntry(`${UNSENT_PREFIX}${binding}/`);
       if (entry === undefined) return Infinity;
       const [refusal] = await sendEach([{ binding, body: entry.value }], queues);
       if (refusal !== undefined) {
         logRefusal(this.#log, refusal);
-        // A queue that has just taken messages is only busy.
+        // Use the shortest delay if the queue has just accepted messages: it is only busy, and not broken.
         const failingFor = count > 0 ? 0 : clock.wall() - Number(entry.key.split("/")[2]);
         const retryAt = clock.wall() + pauseAfter(failingFor);
         this.#retryAt.set(binding, retryAt);
@@ -113,7 +114,7 @@ export class UnsentMessages {
     return clock.wall();
   }
 
-  #first(prefix: string, after?: string): KvEntry | undefined {
+  #firstEntry(prefix: string, after?: string): KvEntry | undefined {
     return this.#sql.list({ prefix, after, limit: 1 }).entries[0];
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Adds buckets, tables and logins to the warm-up of a Worker: see `runtime/edge/warm_up.ts`. An empty stand-in takes the
- * place of the Durable Objects.
+ * Adds buckets, tables and logins to the warm-up of a Worker: see `runtime/edge/warm_up.ts`. During the warm-up, a fake
+ * with no entries replaces the Durable Objects.
  *
  * @module
  */
@@ -21,19 +21,21 @@ const EMPTY_OBJECTS = {
     fetch(url: string, { body }: { readonly body: Uint8Array }): Pick<Response, "status" | "arrayBuffer"> {
       const output = url.endsWith("/report")
         ? { changes: decode<ChangeQuery[]>(body).map(() => [{ type: "sync", entries: [] }]), revision: 0 }
-        // A store asks again until an index is complete.
+        // Report an index as complete, because the store would otherwise repeat the request forever.
         : url.endsWith("/index") || undefined;
-      // workerd creates no `Response` with a body in global scope.
+      // Return a plain object, because workerd cannot create a `Response` with a body in global scope.
       return { status: 200, arrayBuffer: () => Promise.resolve(encode(output).buffer) };
     },
   }),
 };
 
-/** Returns the warm-up for those of muon's resources that some services use. */
+/** Returns the warm-up for the built-in resources that these services use. */
 export function warmUpFor(definitions: readonly ServiceDefinition[], host: EdgeHost): HostWarmUp {
-  const all = definitions.flatMap((one) => [...one.uses ?? [], ...checkGuards(one, { log: SILENT })]);
-  // Resources of one kind have the same code, so one of each kind is enough.
-  const byKind = new Map(all.map((resource) => [warmUpOf(resource), resource]));
+  const resources = definitions.flatMap((
+    definition,
+  ) => [...definition.uses ?? [], ...checkGuards(definition, { log: SILENT })]);
+  // Warm up only one resource of each kind, because resources of the same kind run the same code.
+  const byKind = new Map(resources.map((resource) => [warmUpOf(resource), resource]));
   byKind.delete(undefined);
   return {
     options: { uses: [...byKind.values()], [HOST]: host },

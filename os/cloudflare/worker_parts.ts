@@ -1,5 +1,5 @@
 /**
- * The result of `cloudflare`, and what that result gives to `withAdmin`.
+ * The type of the Worker that `cloudflare` returns, and the internals that `withAdmin` reads from it.
  *
  * @module
  */
@@ -10,26 +10,26 @@ import type { EdgeEnvironment, HostedOptions } from "../../runtime/edge/options.
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import type { MuonObjectClass, ObjectHost } from "./object.ts";
 
-/** A Worker: its default export, with the other two exports as properties. */
+/** A Cloudflare Worker. Use it as the default export, and also export its properties `internal` and `MuonObject`. */
 export interface CloudflareWorker extends Edge {
   /** Runs the handlers of `@Subscribe` for a batch of the Worker's queue. */
   queue(batch: unknown, environment: unknown, context: unknown): Promise<void>;
-  /** The entry point for service bindings, at which all methods are open. Export it under this name. */
+  /** The entry point for service bindings, through which all methods can be called. Export it under this name. */
   readonly internal: Pick<Edge, "fetch">;
   /** The class of the Durable Objects. Export it under this name. */
   readonly MuonObject: MuonObjectClass;
 }
 
-/** The key of the {@link WorkerParts}. */
+/** The property key under which a Worker holds its {@link WorkerParts}. */
 export const WORKER_PARTS: unique symbol = Symbol("worker parts");
 
-/** The inside of a Worker. */
+/** The internals of a Worker that `withAdmin` uses. */
 export interface WorkerParts {
-  /** What its Durable Objects need. */
+  /** What the Worker's Durable Objects need from it. */
   readonly objectHost: ObjectHost;
-  /** Returns its options for an environment. */
+  /** Returns the Worker's options for an environment. */
   options(environment: EdgeEnvironment): HostedOptions;
-  /** Starts its services for an invocation. */
+  /** Starts the Worker's services for an invocation, unless they are already running. */
   enter(
     environment: unknown,
     context: unknown,

@@ -1,7 +1,7 @@
 /**
- * Lets a store's object wake the objects that work on workflows. The time of a due run is noted with its commit, so no run is
- * forgotten if the request that has written it ends early. A request only stores the start of a run, or a signal, and
- * runs no step.
+ * Lets the Durable Object of a store wake the Durable Objects that execute workflows. A run's due time is recorded
+ * together with the commit that sets it, so no run is forgotten if the writing request ends early. A request only
+ * stores the start of a run, or a signal, and executes no step.
  *
  * @module
  */
@@ -12,17 +12,20 @@ import { DUE, timeOf, workflowOf } from "../workflow/store/keys.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
 /** Times in ms since the epoch, by `service/method`. */
-type Times = Map<string, number>;
+type DueTimes = Map<string, number>;
 
 /**
- * When the object of each workflow must look for due runs. Only the earliest time is noted: after its look, that object
- * knows all later times, and sets its own alarm.
+ * Records when the Durable Object of each workflow must scan for due runs. Only the earliest time is recorded: after a
+ * scan, that object knows all later times, and sets its own alarm.
  */
 export class WorkflowAlarms {
   readonly #sql: Pick<ObjectSql, "note" | "setNote" | "list">;
   readonly #jobs: readonly string[];
-  /** What commits have added since the last wake was sent. The look of the woken object may have come too early for that. */
-  readonly #sinceWake: Times = new Map();
+  /**
+   * The earliest due time that commits have added to each workflow since it was last woken. The woken object may have
+   * scanned too early to see those commits.
+   */
+  readonly #dueSinceWake: DueTimes = new Map();
 
   /** @param jobs The jobs and workflows of the Worker that exports the object's class. */
   constructor(sql: Pick<ObjectSql, "note" | "setNote" | "list">, jobs: readonly string[]) {
@@ -31,10 +34,11 @@ export class WorkflowAlarms {
   }
 
   /**
-   * Notes the due runs of a commit that follows in the same turn. Returns the earliest of their times.
+   * Records the due times in a commit, and returns the earliest. The commit must follow in the same tick of the event
+   * loop.
    *
-   * @throws {MuonError} `failed_precondition`, if this object cannot wake their workflow. A restore may bring the runs of a
-   * workflow that was removed.
+   * @throws {MuonError} `failed_precondition`, if this object cannot wake the workflow of a run. A restore is exempt,
+   *   because it may contain runs of a workflow that was removed.
    */
   note(steps: readonly KvStep[], { isRestore = false }: { readonly isRestore?: boolean } = {}): number {
     let earliest = Infinity;
@@ -48,37 +52,42 @@ export class WorkflowAlarms {
       }
       const time = timeOf(key);
       earliest = Math.min(earliest, time);
-      this.#sinceWake.set(job, Math.min(time, this.#sinceWake.get(job) ?? Infinity));
-      if (time < (this.#read().get(job) ?? Infinity)) this.#write(job, time);
+      this.#dueSinceWake.set(job, Math.min(time, this.#dueSinceWake.get(job) ?? Infinity));
+      if (time < (this.#readDueTimes().get(job) ?? Infinity)) this.#writeDueTime(job, time);
     }
     return earliest;
   }
 
-  /** Wakes the workflows whose time has come. Returns the next time. */
+  /** Wakes the workflows that have due runs. Returns the next time at which a workflow is due. */
   async wakeDue(now: number, wake: (job: string) => Promise<void>): Promise<number> {
-    for (const [job, time] of this.#read()) {
+    for (const [job, time] of this.#readDueTimes()) {
       if (time > now) continue;
-      this.#sinceWake.delete(job);
-      // A deployment that brings a removed workflow back wakes it with its first request.
-      const due = this.#jobs.includes(job) ? this.#earliestOf(job) : undefined;
-      // Most noted times are the ends of leases, whose runs have moved on since.
-      const isDue = due !== undefined && due <= now;
+      this.#dueSinceWake.delete(job);
+      // Forget the due time of a workflow that was removed. If a deployment brings the workflow back, its first request
+      // wakes it.
+      const dueAt = this.#jobs.includes(job) ? this.#earliestDueTimeOf(job) : undefined;
+      // Wake the workflow only if a run is really due. Most recorded times are lease expiries of runs that have made
+      // progress since.
+      const isDue = dueAt !== undefined && dueAt <= now;
       if (isDue) await wake(job);
-      this.#write(job, isDue ? this.#sinceWake.get(job) : due);
+      this.#writeDueTime(job, isDue ? this.#dueSinceWake.get(job) : dueAt);
     }
-    return Math.min(...this.#read().values());
+    return Math.min(...this.#readDueTimes().values());
   }
 
-  #earliestOf(job: string): number | undefined {
+  #earliestDueTimeOf(job: string): number | undefined {
     const [first] = this.#sql.list({ prefix: `${DUE}${job}/`, limit: 1 }).entries;
     return first && timeOf(first.key);
   }
 
-  #read(): Times {
+  #readDueTimes(): DueTimes {
     return new Map(Object.entries<number>(JSON.parse(this.#sql.note("workflows") ?? "{}")));
   }
 
-  #write(job: string, time: number | undefined): void {
-    this.#sql.setNote("workflows", JSON.stringify({ ...Object.fromEntries(this.#read()), [job]: time }));
+  #writeDueTime(job: string, time: number | undefined): void {
+    this.#sql.setNote(
+      "workflows",
+      JSON.stringify({ ...Object.fromEntries(this.#readDueTimes()), [job]: time }),
+    );
   }
 }

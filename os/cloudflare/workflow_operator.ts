@@ -1,5 +1,5 @@
 /**
- * The path at which an operator sees and steers the runs of a Worker's workflows.
+ * The HTTP endpoint through which an operator inspects and manages the runs of a Worker's workflows.
  *
  * @module
  */
@@ -22,18 +22,24 @@ import {
 } from "../workflow/inspect/messages.ts";
 import { valuesOf } from "../workflow/inspect/values.ts";
 
-/** Each store operation is a subrequest, which Cloudflare limits. These keep a request at some hundred of them. */
-const LIMITS = { counted: 600, searches: 4, selections: 30, changed: 50 } as const;
+/**
+ * Limits on the work of one request, which keep it to a few hundred store operations. Each store operation is a
+ * subrequest, and Cloudflare limits their number.
+ */
+const REQUEST_LIMITS = { counted: 600, searches: 4, selections: 30, changed: 50 } as const;
 
-/** Responds to a request whose query has `service`, and the input of `Debug.Workflows`. An empty query lists the workflows. */
+/**
+ * Handles an operator's request. Its query has `service`, and the input fields of `Debug.Workflows`. An empty query
+ * lists the workflows.
+ */
 export async function manageWorkflows(
   request: Request,
   services: readonly ServiceDefinition[],
-  visit: Visit,
+  invocation: Visit,
 ): Promise<Response> {
   try {
-    const result = await visit.during(() => resultOf(request, services, visit));
-    return new Response(JSON.stringify(result, nearestJson), {
+    const result = await invocation.during(() => performRequest(request, services, invocation));
+    return new Response(JSON.stringify(result, toJsonCompatible), {
       headers: { "content-type": "application/json" },
     });
   } catch (thrown) {
@@ -42,8 +48,8 @@ export async function manageWorkflows(
   }
 }
 
-/** The values of a run may have types that JSON lacks. */
-function nearestJson(_: string, value: unknown): unknown {
+/** A replacer for `JSON.stringify` that converts types that JSON lacks, because the values of a run may have such types. */
+function toJsonCompatible(_: string, value: unknown): unknown {
   if (typeof value === "bigint" || (typeof value === "number" && !Number.isFinite(value))) {
     return String(value);
   }
@@ -53,10 +59,10 @@ function nearestJson(_: string, value: unknown): unknown {
     : value;
 }
 
-async function resultOf(
+async function performRequest(
   request: Request,
   services: readonly ServiceDefinition[],
-  visit: Visit,
+  invocation: Visit,
 ): Promise<unknown> {
   const { method, url } = request;
   const { searchParams, search } = new URL(url);
@@ -64,31 +70,35 @@ async function resultOf(
     searchParams,
   );
   const { action = query.id === undefined ? "list" : "show" } = query;
-  const expected = CHANGES.includes(action) ? "POST" : "GET";
-  if (method !== expected) throw ownError("invalid_argument", `The action ${action} needs ${expected}`);
+  const expectedMethod = CHANGES.includes(action) ? "POST" : "GET";
+  if (method !== expectedMethod) {
+    throw ownError("invalid_argument", `The action ${action} needs ${expectedMethod}`);
+  }
   const workflows = services.flatMap(({ name, jobs = [] }) =>
     jobs.filter((job) => job.workflow !== undefined).map((job) => ({
       service: name,
       workflow: storedNameOf(job),
-      ask: (async (asked) =>
-        await joined((await job.workflow!.inspect(visit.mesh, name)).respond(asked))) as Ask,
+      ask: (async (operatorRequest) =>
+        await joined((await job.workflow!.inspect(invocation.mesh, name)).respond(operatorRequest))) as Ask,
     }))
   );
   if (search === "") {
-    const pageSize = Math.min(PAGE_SIZE.most, Math.ceil(LIMITS.counted / workflows.length));
-    const searches = Math.ceil(LIMITS.searches / workflows.length);
-    return await Promise.all(workflows.map(async ({ ask, ...names }) => ({
+    const pageSize = Math.min(PAGE_SIZE.most, Math.ceil(REQUEST_LIMITS.counted / workflows.length));
+    const searches = Math.ceil(REQUEST_LIMITS.searches / workflows.length);
+    return await Promise.all(workflows.map(async ({ ask: sendRequest, ...names }) => ({
       ...names,
-      ...await ask({ action: "summary", limit: Math.ceil(pageSize / 4) }),
-      ...await countFailures(ask, { searches, pages: 1, pageSize }),
+      ...await sendRequest({ action: "summary", limit: Math.ceil(pageSize / 4) }),
+      ...await countFailures(sendRequest, { searches, pages: 1, pageSize }),
     })));
   }
-  const found = workflows.find((one) => one.service === service && one.workflow === workflow);
-  if (found === undefined) {
+  const target = workflows.find((candidate) =>
+    candidate.service === service && candidate.workflow === workflow
+  );
+  if (target === undefined) {
     throw ownError("not_found", "Name a workflow of this Worker: ?service=NAME&workflow=METHOD");
   }
-  // The inspector checks the fields.
-  const asked = {
+  // The fields are not validated here, because the workflow's inspector validates them.
+  const operatorRequest = {
     ...query,
     action,
     limit: limit && Number(limit),
@@ -96,18 +106,24 @@ async function resultOf(
     latest: latest === "true" || latest,
     olderThan: olderThan && Number(olderThan),
   } as OperatorRequest;
-  if (action === "values") return valuesOf(await found.ask({ ...asked, action: "export" }));
-  if (action === "select") return await select(found.ask, asked);
+  if (action === "values") return valuesOf(await target.ask({ ...operatorRequest, action: "export" }));
+  if (action === "select") return await selectRuns(target.ask, operatorRequest);
   const isBulk = query.id === undefined && BULK_ACTIONS.some((name) => name === action);
-  return isBulk ? await changeSome(found.ask, asked, request) : await found.ask(asked);
+  return isBulk
+    ? await changeFirstRuns(target.ask, operatorRequest, request)
+    : await target.ask(operatorRequest);
 }
 
-/** Returns the runs that fit a filter, with their count. */
-async function select(ask: Ask, filter: OperatorRequest): Promise<unknown> {
+/** Returns the runs that match a filter, with their count. */
+async function selectRuns(sendRequest: Ask, filter: OperatorRequest): Promise<unknown> {
   const runs: SelectedRun[] = [];
   let { after } = filter;
-  for (let requests = 0; requests < (filter.limit === undefined ? LIMITS.selections : 1); requests++) {
-    const page = await ask({ ...filter, action: "select", after });
+  for (
+    let requests = 0;
+    requests < (filter.limit === undefined ? REQUEST_LIMITS.selections : 1);
+    requests++
+  ) {
+    const page = await sendRequest({ ...filter, action: "select", after });
     runs.push(...page.runs);
     after = page.next;
     if (after === undefined) break;
@@ -115,15 +131,26 @@ async function select(ask: Ask, filter: OperatorRequest): Promise<unknown> {
   return { count: runs.length, runs, next: after };
 }
 
-/** Changes the first runs of the body. The response has the other runs, so it can be the body of the next request. */
-async function changeSome(ask: Ask, asked: OperatorRequest, request: Request): Promise<unknown> {
+/**
+ * Applies a bulk action to the first runs that the request body lists. The response lists the remaining runs, so it can
+ * be the body of the next request.
+ */
+async function changeFirstRuns(
+  sendRequest: Ask,
+  operatorRequest: OperatorRequest,
+  request: Request,
+): Promise<unknown> {
   const { runs } = Object(await request.json().catch(() => undefined));
   if (!Array.isArray(runs)) {
     throw ownError(
       "invalid_argument",
-      `The action ${asked.action} needs the id of a run, or as its body the response to action=select&for=${asked.action}`,
+      `The action ${operatorRequest.action} needs the id of a run, or as its body the response to action=select&for=${operatorRequest.action}`,
     );
   }
-  const left = runs.slice(LIMITS.changed);
-  return { ...await ask({ ...asked, runs: runs.slice(0, LIMITS.changed) }), count: left.length, runs: left };
+  const remainingRuns = runs.slice(REQUEST_LIMITS.changed);
+  return {
+    ...await sendRequest({ ...operatorRequest, runs: runs.slice(0, REQUEST_LIMITS.changed) }),
+    count: remainingRuns.length,
+    runs: remainingRuns,
+  };
 }

@@ -1,5 +1,6 @@
 /**
- * The paths under `/.muon/admin/`, for requests whose proof has been checked.
+ * The admin endpoints of a Worker, under `/.muon/admin/`. The caller must already have checked that the request proves
+ * the admin secret.
  *
  * @module
  */
@@ -26,17 +27,20 @@ import { OBJECTS, objectsOf } from "../bindings.ts";
 import { decode, encode, FOR_ADMIN } from "../link.ts";
 import { objectAt } from "../store.ts";
 
-/** What the endpoints need of an invocation. */
+/** What the admin endpoints need from the current invocation of the Worker. */
 export interface AdminInvocation {
-  /** Options and variables. */
+  /** The Worker's settings, from its options and its environment variables. */
   readonly settings: EdgeSettings;
-  /** Variables and bindings. */
+  /** The Worker's environment variables and bindings. */
   readonly environment: EdgeEnvironment;
-  /** Starts the services. Their start may need the store, so a restore must work without them. */
+  /**
+   * Starts the Worker's services. A restore must work without calling this, because the services may need the store in
+   * order to start.
+   */
   start(): Promise<{ readonly core: EdgeCore; readonly waitUntil: WaitUntil }>;
 }
 
-/** Returns the response to a request. */
+/** Handles a request to an admin endpoint, and returns the response. */
 export async function respondToAdmin(request: Request, invocation: AdminInvocation): Promise<Response> {
   const { pathname, searchParams } = new URL(request.url);
   const body = await readBody(request, { limit: MAX_ADMIN_REQUEST, what: "input", id: "muon.cloudflare" });
@@ -72,21 +76,22 @@ async function withBroker(
 }
 
 function workerSettings(settings: EdgeSettings): WorkerSettings {
-  const listOf = (kind: "kv" | "db"): string =>
-    storesOf(settings, kind).map(([bucket, url]) => bucket === "" ? url : `${bucket}=${url}`).join();
+  const urlListOf = (kind: "kv" | "db"): string =>
+    storeUrlsOf(settings, kind).map(([bucket, url]) => bucket === "" ? url : `${bucket}=${url}`).join();
   const { name, address } = settings.choice("broker", { registry: {}, broker: {} }) ??
     settings.options.broker as Broker;
   return {
     namespace: settings.options.namespace,
-    kv: listOf("kv"),
-    db: listOf("db"),
+    kv: urlListOf("kv"),
+    db: urlListOf("db"),
     broker: placeName(name, address),
   };
 }
 
-function storesOf(settings: EdgeSettings, kind: "kv" | "db"): (readonly [bucket: string, url: string])[] {
+function storeUrlsOf(settings: EdgeSettings, kind: "kv" | "db"): (readonly [bucket: string, url: string])[] {
   const urls = new Map(parseUrls({ setting: () => settings.setting(kind)?.value as string }, kind));
-  // A process would otherwise use its own default, a file on its machine.
+  // Report a default store even if none is set. The calling process would otherwise use its own default, which is a
+  // file on its machine.
   if (kind === "kv" && !urls.has("")) urls.set("", OTHER_STORE);
   return Array.from(
     urls,
@@ -94,7 +99,10 @@ function storesOf(settings: EdgeSettings, kind: "kv" | "db"): (readonly [bucket:
   );
 }
 
-/** Passes the bytes on as they are, because a Worker may have only 10 ms of CPU time for a request. */
+/**
+ * Forwards a store operation to the store's Durable Object. The body is not decoded, because a Worker may have only 10
+ * ms of CPU time for a request.
+ */
 async function forwardToStore(
   query: URLSearchParams,
   body: Uint8Array,
@@ -113,8 +121,9 @@ async function forwardToStore(
   }
   const { binding, name } = objectAt(address, namespace || undefined);
   const isUsed = namespace === (settings.options.namespace ?? "") &&
-    [...storesOf(settings, "kv"), ...storesOf(settings, "db")].some(([, used]) => used === url);
-  // Another binding may lead to the program's own class, or to the other stores of another Worker.
+    [...storeUrlsOf(settings, "kv"), ...storeUrlsOf(settings, "db")].some(([, usedUrl]) => usedUrl === url);
+  // Allow a binding other than `MUON` only for a store that this Worker uses. Such a binding may lead to the program's
+  // own Durable Object class, or to the other stores of another Worker.
   if (binding !== OBJECTS && !isUsed) {
     throw ownError("permission_denied", `The Worker does not use the store ${url}`);
   }

@@ -1,5 +1,6 @@
 /**
- * What a Durable Object does for the owner of its Worker. Most of these operations also work during a restore.
+ * The operations that a Durable Object offers to the administrator of its Worker. Most of them also work during a
+ * restore.
  *
  * @module
  */
@@ -13,66 +14,66 @@ import { PAGE, readSnapshot, type SnapshotRequest, type SnapshotResponse } from 
 
 /** The result of one commit in a batch. */
 export interface CommitOutcome {
-  /** What the commit has returned. */
+  /** The revision that the commit returned. */
   readonly revision?: number | undefined;
-  /** Why it has failed. */
+  /** The error, if the commit failed. */
   readonly failure?: Pick<MuonError, "status" | "detail" | "id" | "details">;
 }
 
-/** A part of a dump. */
+/** One page of a store's dump. */
 export interface DumpPage {
-  /** The entries. */
+  /** The entries of this page. */
   readonly entries: readonly KvDumped[];
-  /** Whether more may follow. */
+  /** Whether more pages may follow. */
   readonly more: boolean;
-  /** The last revision of the store. */
+  /** The store's latest revision when the page was read. */
   readonly revision: number;
 }
 
-/** The operations of a store, and those for moving its entries. */
+/** The ordinary operations of a store, plus those for backing up, copying and restoring its entries. */
 export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
-  /** Performs commits one after the other. Each succeeds or fails alone. */
+  /** Performs several commits in order. Each commit succeeds or fails independently of the others. */
   commitEach(commits: readonly (readonly KvStep[])[]): Promise<readonly CommitOutcome[]>;
-  /** Returns the entries after a key, with the time that they have left. */
+  /** Returns a page of the entries after a key, each with its remaining time to live. */
   dump(after: string): DumpPage;
-  /** As `dump`, with the changes of the earlier pages. */
+  /** Returns a page as `dump` does, together with the changes to the entries of earlier pages. */
   snapshot(request: SnapshotRequest): SnapshotResponse;
-  /** Performs another of these operations, unless a restore has not ended. */
+  /** Performs the named operation, but fails if a restore is unfinished and the store is therefore incomplete. */
   ifWhole(request: { readonly operation: string; readonly input: unknown }): unknown;
-  /** See `LiveStore`. */
+  /** Returns the id of the unfinished restore, if there is one. */
   restoring(): string | undefined;
-  /** See `LiveStore`. */
+  /** Closes the store to services and suspends its alarms, until the restore with this id ends. */
   beginRestore(id: string): void;
-  /** See `LiveStore`. */
+  /** Opens the store again. Fails with `aborted` if another restore has begun meanwhile. */
   endRestore(id: string): void;
 }
 
-/** Performs one of these operations in an object. */
+/** A client function that performs an admin operation in a Durable Object. */
 export type AdminLink = <K extends keyof AdminOperations>(
   operation: K,
   input: Parameters<AdminOperations[K]>[0],
   signal?: AbortSignal,
 ) => Promise<Awaited<ReturnType<AdminOperations[K]>>>;
 
-/** Returns the operations of one object. */
+/** Creates the admin operations of one Durable Object. */
 export function adminOperations({ operations, sql, wake, log }: ObjectParts): AdminOperations {
-  const { wake: _wake, resend: _resend, ...ofStore } = operations;
-  const mustBeWhole = (): void => {
+  const { wake: _wake, resend: _resend, ...storeOperations } = operations;
+  const checkNoUnfinishedRestore = (): void => {
     if (sql.restoring === undefined) return;
     throw ownError(
       "failed_precondition",
       "The store has only a part of its entries, because a restore has not ended",
     );
   };
-  const beforePage = (after: string): void => {
-    mustBeWhole();
+  const checkAndLogPageRead = (after: string): void => {
+    checkNoUnfinishedRestore();
     if (after === "") log.info("a backup or a copy reads the store");
   };
-  const all: AdminOperations = {
-    ...ofStore,
+  const allOperations: AdminOperations = {
+    ...storeOperations,
     ifWhole({ operation, input }) {
-      mustBeWhole();
-      if (Object.hasOwn(all, operation)) return Reflect.get(all, operation)(input);
+      checkNoUnfinishedRestore();
+      if (Object.hasOwn(allOperations, operation)) return Reflect.get(allOperations, operation)(input);
       throw ownError(
         "unimplemented",
         `The Durable Object has no operation "${operation}": update its Worker`,
@@ -90,11 +91,11 @@ export function adminOperations({ operations, sql, wake, log }: ObjectParts): Ad
       return outcomes;
     },
     snapshot(request) {
-      beforePage(request.after);
+      checkAndLogPageRead(request.after);
       return readSnapshot(sql, request);
     },
     dump(after) {
-      beforePage(after);
+      checkAndLogPageRead(after);
       return { ...sql.list({ prefix: "", after, limit: PAGE }, { withTtl: true }), revision: sql.revision() };
     },
     restoring: () => sql.restoring,
@@ -114,5 +115,5 @@ export function adminOperations({ operations, sql, wake, log }: ObjectParts): Ad
       wake();
     },
   };
-  return all;
+  return allOperations;
 }

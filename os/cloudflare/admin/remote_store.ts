@@ -1,5 +1,5 @@
 /**
- * The store `cloudflare` of a process that reaches a Worker by its URL.
+ * The store `cloudflare` for a process outside Cloudflare, which reaches the store through the URL of its Worker.
  *
  * @module
  */
@@ -23,32 +23,35 @@ import type { AdminLink, CommitOutcome } from "./operations.ts";
 import { repeatingLink } from "./repeating_link.ts";
 import type { LogPosition } from "./snapshot.ts";
 
-/** The most commits in one request. */
-const BATCH = 256;
-/** After this many responses in a row with changes alone, the writers count as faster than the snapshot. */
-const CATCH_UP = 100;
+/** The maximum number of commits in one request. */
+const MAX_COMMITS_PER_REQUEST = 256;
+/**
+ * After this many consecutive responses that contain only changes and no new entries, the snapshot stops trying to
+ * catch up with the writers.
+ */
+const MAX_CATCH_UP_RESPONSES = 100;
 
 class RemoteStore extends ObjectStore {
-  readonly #link: AdminLink;
+  readonly #client: AdminLink;
   readonly #clock: Clock;
-  readonly #adding = new SharedWork<void>();
+  readonly #pendingUniqueFields = new SharedWork<void>();
   readonly #closed: AbortController;
-  #hasChanged = false;
+  #hasChangedDuringDump = false;
   #fence: KvStep | undefined;
 
   readonly [LIVE]: LiveStore = {
     maxKey: MAX_KEY,
-    changedDuringDump: () => this.#hasChanged,
+    changedDuringDump: () => this.#hasChangedDuringDump,
     snapshot: (options) => this.#snapshot(options),
     fence: (entry) => void (this.#fence = entry),
-    restoring: (options) => this.#link("restoring", undefined, options?.signal),
-    beginRestore: (id, options) => this.#link("beginRestore", id, options?.signal),
-    endRestore: (id, options) => this.#link("endRestore", id, options?.signal),
+    restoring: (options) => this.#client("restoring", undefined, options?.signal),
+    beginRestore: (id, options) => this.#client("beginRestore", id, options?.signal),
+    endRestore: (id, options) => this.#client("endRestore", id, options?.signal),
   };
 
-  constructor(link: AdminLink, system: System, closed: AbortController) {
-    super(withBatches(link, system), system.clock);
-    this.#link = link;
+  constructor(client: AdminLink, system: System, closed: AbortController) {
+    super(withBatchedCommits(client, system), system.clock);
+    this.#client = client;
     this.#clock = system.clock;
     this.#closed = closed;
   }
@@ -71,21 +74,25 @@ class RemoteStore extends ObjectStore {
     return super[Symbol.asyncDispose]();
   }
 
-  /** Each of a table's first writes asks for this, and a script may begin with thousands at once. */
+  /**
+   * Adds a unique constraint. Concurrent calls for the same field share one request: each of a table's first writes
+   * calls this method, and a script may begin with thousands of writes at once.
+   */
   override addUnique(unique: DbField): Promise<void> {
-    return this.#adding.run(`${unique.table}/${unique.field}`, () => super.addUnique(unique));
+    return this.#pendingUniqueFields.run(`${unique.table}/${unique.field}`, () => super.addUnique(unique));
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    let first: number | undefined;
+    let firstRevision: number | undefined;
     for (let after = "";;) {
-      const { entries, more, revision } = await this.#link("dump", after, options?.signal);
-      first ??= revision;
-      this.#hasChanged = revision !== first;
-      const read = this.#clock.now();
+      const { entries, more, revision } = await this.#client("dump", after, options?.signal);
+      firstRevision ??= revision;
+      this.#hasChangedDuringDump = revision !== firstRevision;
+      const readAt = this.#clock.now();
       for (const { ttl, ...entry } of entries) {
-        // A slow reader, such as a pipe, must not extend the life of an entry.
-        yield typeof ttl === "number" ? { ...entry, ttl: ttl - (this.#clock.now() - read) } : entry;
+        // Subtract the time since the page was read, so that a slow reader, such as a pipe, does not extend the life of
+        // an entry.
+        yield typeof ttl === "number" ? { ...entry, ttl: ttl - (this.#clock.now() - readAt) } : entry;
       }
       if (!more) return;
       after = entries.at(-1)!.key;
@@ -94,32 +101,32 @@ class RemoteStore extends ObjectStore {
 
   async *#snapshot(options?: KvOptions): AsyncGenerator<SnapshotPage, void> {
     let since: LogPosition | undefined;
-    let behind = 0;
+    let catchUpResponses = 0;
     for (let after = "";;) {
-      const page = await this.#link("snapshot", { after, since }, options?.signal);
-      behind = page.since.key === undefined ? 0 : behind + 1;
-      const givesUp = behind >= CATCH_UP;
-      yield { ...page, lacksChanges: page.lacksChanges || givesUp };
+      const page = await this.#client("snapshot", { after, since }, options?.signal);
+      catchUpResponses = page.since.key === undefined ? 0 : catchUpResponses + 1;
+      const stopsCatchingUp = catchUpResponses >= MAX_CATCH_UP_RESPONSES;
+      yield { ...page, lacksChanges: page.lacksChanges || stopsCatchingUp };
       if (!page.more) return;
-      since = givesUp ? undefined : page.since;
+      since = stopsCatchingUp ? undefined : page.since;
       after = page.entries.at(-1)?.key ?? after;
     }
   }
 }
 
-/** Commits that arrive together share a request, as those of a restore or a rewrite do. */
-function withBatches(link: AdminLink, { platform }: System): Link {
+/** Wraps a client so that concurrent commits share one request. A restore or a rewrite makes many commits at once. */
+function withBatchedCommits(client: AdminLink, { platform }: System): Link {
   const batches = new OrderedBatches<{ readonly steps: readonly KvStep[] }, CommitOutcome>({
     platform,
-    most: BATCH,
+    most: MAX_COMMITS_PER_REQUEST,
     sizeOf: ({ steps }) => steps.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0),
     async send(commits) {
-      const outcomes = await link("commitEach", commits.map(({ steps }) => steps));
+      const outcomes = await client("commitEach", commits.map(({ steps }) => steps));
       return (commit) => outcomes[commits.indexOf(commit)]!;
     },
   });
   return async (operation, input, signal): Promise<never> => {
-    if (operation !== "commit") return await (link as Link)(operation, input, signal) as never;
+    if (operation !== "commit") return await (client as Link)(operation, input, signal) as never;
     const { revision, failure } = await untilAborted(
       batches.add({ steps: input as KvStep[] }, signal),
       signal,
@@ -140,12 +147,17 @@ export default definePlugin({
       readonly mayRestore: boolean;
     };
     const query = new URLSearchParams({ address, namespace });
-    const link: AdminLink = (operation, input, signal) =>
+    const client: AdminLink = (operation, input, signal) =>
       mayRestore
         ? worker.request(`store?${query}&operation=${operation}`, input, signal)
         : worker.request(`store?${query}&operation=ifWhole`, { operation, input }, signal);
     const closed = new AbortController();
-    // A script shares the store with services, so it cannot learn whether a lost write has taken effect.
-    return new RemoteStore(mayRestore ? repeatingLink(link, worker, closed.signal) : link, system, closed);
+    // Retry failed requests only for `muon store`. A script shares the store with running services, so it cannot find
+    // out whether a write whose response was lost has taken effect.
+    return new RemoteStore(
+      mayRestore ? repeatingLink(client, worker, closed.signal) : client,
+      system,
+      closed,
+    );
   },
 });

@@ -1,6 +1,7 @@
 /**
- * Repeats the failed requests of `muon store`. A request may have taken effect although its response was lost. Most
- * operations then have the same result again, and this module finds the result of the others.
+ * Retries the failed requests of `muon store`. A request may have taken effect although its response was lost. Most
+ * operations return the same result when they are repeated. For the others, this module works out what the first
+ * attempt returned.
  *
  * @module
  */
@@ -11,45 +12,51 @@ import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import type { AdminLink, CommitOutcome } from "./operations.ts";
 
-/** Returns a link that repeats the requests of another. `closed` ends the requests that have no signal. */
-export function repeatingLink(link: AdminLink, worker: WorkerConnection, closed: AbortSignal): AdminLink {
+/**
+ * Wraps a client so that it retries failed requests. The signal `closed` aborts the requests that have no signal of
+ * their own.
+ */
+export function repeatingLink(client: AdminLink, worker: WorkerConnection, closed: AbortSignal): AdminLink {
   return (operation, input, signal = closed) =>
     worker.repeating(async (isRepeat): Promise<never> => {
-      const sending = link(operation, input, signal);
-      if (!isRepeat) return await sending as never;
+      const pendingResult = client(operation, input, signal);
+      if (!isRepeat) return await pendingResult as never;
       switch (operation) {
         case "commitEach": {
-          const outcomes = await sending as readonly CommitOutcome[];
-          const checked: CommitOutcome[] = [];
-          for (const [at, steps] of (input as readonly KvStep[][]).entries()) {
-            const { revision, failure } = outcomes[at]!;
-            checked.push(
-              failure ? { failure } : { revision: revision ?? await revisionOf(steps, link, signal) },
+          const outcomes = await pendingResult as readonly CommitOutcome[];
+          const verifiedOutcomes: CommitOutcome[] = [];
+          for (const [index, steps] of (input as readonly KvStep[][]).entries()) {
+            const { revision, failure } = outcomes[index]!;
+            verifiedOutcomes.push(
+              failure
+                ? { failure }
+                : { revision: revision ?? await revisionIfApplied(steps, client, signal) },
             );
           }
-          return checked as never;
+          return verifiedOutcomes as never;
         }
         case "endRestore":
-          return await sending.catch(async (error) => {
-            const isOther = !(error instanceof MuonError && error.status === "aborted");
-            if (isOther || await link("restoring", undefined, signal) !== undefined) throw error;
+          return await pendingResult.catch(async (error) => {
+            const isOtherError = !(error instanceof MuonError && error.status === "aborted");
+            if (isOtherError || await client("restoring", undefined, signal) !== undefined) throw error;
           }) as never;
         case "dropUnique":
-          await sending;
+          await pendingResult;
           return true as never;
         default:
-          return await sending as never;
+          return await pendingResult as never;
       }
     }, signal);
 }
 
 /**
- * The conditions of a commit fail if it has been performed before. Returns a revision if the store has all that the commit
- * writes. That is 0 if the commit only deletes.
+ * Checks whether an earlier attempt has already applied a commit, which would explain why the conditions of the retry
+ * failed. Returns a revision if the store contains everything that the commit writes, and otherwise `undefined`. The
+ * revision is 0 if the commit only deletes.
  */
-async function revisionOf(
+async function revisionIfApplied(
   steps: readonly KvStep[],
-  link: AdminLink,
+  client: AdminLink,
   signal: AbortSignal,
 ): Promise<number | undefined> {
   let revision = 0;
@@ -58,7 +65,7 @@ async function revisionOf(
       steps.flatMap(({ key, value }) => value === undefined ? [] : [[key, value]]),
     )
   ) {
-    const entry = await link("get", key, signal);
+    const entry = await client("get", key, signal);
     const isWritten = value === null
       ? entry === undefined
       : entry?.value.length === value.length && hasAt(entry.value, 0, value, value.length);

@@ -1,6 +1,6 @@
 /**
- * Reads a Durable Object page by page while it changes. Each response first brings the earlier pages up to date from the
- * change log, so the log must only reach back to the previous request.
+ * Reads a snapshot of a Durable Object page by page, while services go on writing to it. Each response first updates
+ * the entries of earlier pages from the change log, so the log only has to reach back to the previous request.
  *
  * @module
  */
@@ -9,50 +9,65 @@ import { byUtf8, type KvDumped } from "../../store/kv.ts";
 import type { SnapshotPage } from "../../store/live_store.ts";
 import { type ObjectSql, PAGE_BYTES } from "../object_sql.ts";
 
-/** The most entries in a page, and the most rows of the change log that one request reads. */
+/** The maximum number of entries in a page, and of change log rows that one request reads. */
 export const PAGE = 1_000;
 
-/** Up to where the change log has been read. */
+/** The position up to which the change log has been read. */
 export interface LogPosition {
-  /** The revision of the last change. */
+  /** The revision of the last change that was read. */
   readonly revision: number;
-  /** Its key. @default {all keys of that revision have been read} */
+  /** The key of the last change that was read. @default {all keys of that revision have been read} */
   readonly key?: string | undefined;
 }
 
-/** What the reader has so far. */
+/** A request for the next page of a snapshot. It says how much the reader already has. */
 export interface SnapshotRequest {
-  /** The last key of its pages. */
+  /** The last key of the pages that the reader has received. */
   readonly after: string;
-  /** The changes that it knows. @default {it needs no changes} */
+  /** The position up to which the reader has received changes. @default {the reader needs no changes} */
   readonly since?: LogPosition | undefined;
 }
 
-/** A page, and how to go on. */
+/** A page of a snapshot, with the position at which to continue. */
 export interface SnapshotResponse extends SnapshotPage {
-  /** The position for the next request. If that has a key, more changes follow, and the page has no entries. */
+  /**
+   * The change log position for the next request. If the position has a key, more changes follow, and this page has no
+   * entries.
+   */
   readonly since: LogPosition;
-  /** Whether more may follow. */
+  /** Whether more pages may follow. */
   readonly more: boolean;
 }
 
-/** Responds without a pause, so that no write comes between the changes and the entries. */
+/**
+ * Reads the next page of a snapshot. The function is synchronous, so that no write can happen between reading the
+ * changes and reading the entries.
+ */
 export function readSnapshot(sql: ObjectSql, { after, since }: SnapshotRequest): SnapshotResponse {
-  const lacksChanges = since !== undefined && !reachesBack(sql, since);
-  const { changed = [], stop } = since === undefined || lacksChanges ? {} : changesOf(sql, { after, since });
+  const lacksChanges = since !== undefined && !logReachesBackTo(sql, since);
+  const { changed = [], stop } = since === undefined || lacksChanges
+    ? {}
+    : readChangedEntries(sql, { after, since });
   if (stop !== undefined) return { entries: [], more: true, changed, lacksChanges, since: stop };
   const page = sql.list({ prefix: "", after, limit: PAGE }, { withTtl: true });
   return { ...page, changed, lacksChanges, since: { revision: sql.revision() } };
 }
 
-function reachesBack(sql: ObjectSql, { revision, key }: LogPosition): boolean {
-  const forgotten = Number(sql.database.prepare("SELECT max(revision) AS last FROM forgotten").get()!.last);
-  // Cloudflare can take an object back to an earlier time.
-  return revision <= sql.revision() && (key === undefined ? forgotten <= revision : forgotten < revision);
+function logReachesBackTo(sql: ObjectSql, { revision, key }: LogPosition): boolean {
+  const lastPrunedRevision = Number(
+    sql.database.prepare("SELECT max(revision) AS last FROM forgotten").get()!.last,
+  );
+  // The reader's revision may be ahead of the store's, because Cloudflare can restore an object to an earlier point in
+  // time.
+  return revision <= sql.revision() &&
+    (key === undefined ? lastPrunedRevision <= revision : lastPrunedRevision < revision);
 }
 
-/** `stop` is the position at which a limit has ended the changes. */
-function changesOf(
+/**
+ * Reads the changes to the entries of earlier pages. If a size limit cuts the changes short, `stop` is the log position
+ * at which to continue.
+ */
+function readChangedEntries(
   sql: ObjectSql,
   { after, since }: { readonly after: string; readonly since: LogPosition },
 ): { readonly changed?: readonly KvDumped[]; readonly stop?: LogPosition | undefined } {
@@ -62,7 +77,7 @@ function changesOf(
   const changed = new Map<string, KvDumped>();
   let bytes = 0;
   for (const { revision, key } of rows) {
-    // A later page has the present state of the other keys.
+    // Skip duplicates, and keys beyond the pages read so far: a later page will have their current state.
     if (changed.has(key) || byUtf8(key, after) > 0) continue;
     const [found] = sql.list({ prefix: key, limit: 1 }, { withTtl: true }).entries;
     const entry = found?.key === key ? found : { key, value: new Uint8Array(), revision, ttl: 0 };

@@ -1,5 +1,5 @@
 /**
- * Opens a Worker to those who know its `MUON_ADMIN_SECRET`.
+ * Gives admin access to a Worker to callers that know its `MUON_ADMIN_SECRET`.
  *
  * @module
  */
@@ -38,39 +38,52 @@ import { adminOperations } from "./operations.ts";
  * ```
  */
 export function withAdmin(app: CloudflareWorker): CloudflareWorker {
-  const parts: WorkerParts | undefined = Object(app)[WORKER_PARTS];
-  if (parts === undefined) throw new TypeError("withAdmin takes the result of cloudflare()");
+  const internals: WorkerParts | undefined = Object(app)[WORKER_PARTS];
+  if (internals === undefined) throw new TypeError("withAdmin takes the result of cloudflare()");
   let secrets: SecretReader | undefined;
-  const guarded = (entry: Pick<Edge, "fetch">): Edge["fetch"] => async (request, beside, context) => {
-    const proof = request.headers.get(ADMIN_PROOF);
-    const isEndpoint = new URL(request.url).pathname.startsWith(ADMIN_PATH);
-    if (proof === null) return isEndpoint ? refusal() : await entry.fetch(request, beside, context);
+  const withAdminCheck =
+    (entryPoint: Pick<Edge, "fetch">): Edge["fetch"] => async (request, rawEnvironment, context) => {
+      const proof = request.headers.get(ADMIN_PROOF);
+      const isAdminEndpoint = new URL(request.url).pathname.startsWith(ADMIN_PATH);
+      if (proof === null) {
+        return isAdminEndpoint
+          ? permissionDeniedResponse()
+          : await entryPoint.fetch(request, rawEnvironment, context);
+      }
 
-    const environment = (beside ?? {}) as EdgeEnvironment;
-    secrets ??= new SecretReader(system().clock);
-    const { view } = new WatchedEnvironment(environment, await secrets.read(environment));
-    const settings = new EdgeSettings(parts.options(view), view);
-    const key = adminKey(settings.setting(ADMIN_SECRET)?.value, (settings.options.system ?? system()).clock);
-    if (key === undefined || await key.problemOf(proof, ADMIN_SUBJECT) !== undefined) return refusal();
+      const environment = (rawEnvironment ?? {}) as EdgeEnvironment;
+      secrets ??= new SecretReader(system().clock);
+      const { view } = new WatchedEnvironment(environment, await secrets.read(environment));
+      const settings = new EdgeSettings(internals.options(view), view);
+      const key = adminKey(
+        settings.setting(ADMIN_SECRET)?.value,
+        (settings.options.system ?? system()).clock,
+      );
+      if (key === undefined || await key.problemOf(proof, ADMIN_SUBJECT) !== undefined) {
+        return permissionDeniedResponse();
+      }
 
-    if (!isEndpoint) return await app.internal.fetch(withoutProof(request), beside, context);
-    const { body, status } = await respondToAdmin(request, {
-      settings,
-      environment,
-      start: () => parts.enter(beside, context),
-    }).catch((error) => new Response(encode(failureOf(error)), { status: 500 }));
-    return new Response(body, { status, headers: { [ADMIN_RESPONSE]: "1", "cache-control": "no-store" } });
-  };
+      if (!isAdminEndpoint) return await app.internal.fetch(withoutProof(request), rawEnvironment, context);
+      const { body, status } = await respondToAdmin(request, {
+        settings,
+        environment,
+        start: () => internals.enter(rawEnvironment, context),
+      }).catch((error) => new Response(encode(failureOf(error)), { status: 500 }));
+      return new Response(body, { status, headers: { [ADMIN_RESPONSE]: "1", "cache-control": "no-store" } });
+    };
   return {
     ...app,
-    fetch: guarded(app),
-    internal: { fetch: guarded(app.internal) },
-    MuonObject: objectClass({ ...parts.objectHost, adminOperations }),
+    fetch: withAdminCheck(app),
+    internal: { fetch: withAdminCheck(app.internal) },
+    MuonObject: objectClass({ ...internals.objectHost, adminOperations }),
   };
 }
 
-/** In the form of Connect's errors. It does not tell a stranger whether the Worker has a secret. */
-function refusal(): Response {
+/**
+ * Returns the 403 response, in the error format of the Connect protocol. The message does not reveal whether the Worker
+ * has a secret.
+ */
+function permissionDeniedResponse(): Response {
   const message = "The Worker and its caller need the same MUON_ADMIN_SECRET, of at least 16 characters, " +
     "and clocks that differ by less than 5 minutes";
   return Response.json({ code: "permission_denied", message }, {
@@ -79,7 +92,10 @@ function refusal(): Response {
   });
 }
 
-/** Handlers and middleware may log their headers, or pass them on. */
+/**
+ * Copies a request without the header that proves the admin secret, because handlers and middleware may log or forward
+ * their headers.
+ */
 function withoutProof(request: Request): Request {
   const copy = new Request(request);
   copy.headers.delete(ADMIN_PROOF);
