@@ -1,6 +1,6 @@
 /**
- * Works out what `rewrite` stores: the stored JSON, with the parts that the schema adds or converts. A part is taken only if the
- * value then still reads the same, so no transform is applied twice.
+ * Computes the value that `rewrite` stores: the stored JSON, plus the parts that the schema adds or converts. A part is
+ * included only if the value still parses to the same result afterwards, so that no transform is applied twice.
  *
  * @module
  */
@@ -12,101 +12,130 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isContainer, isSame, type StoredValue } from "../kv/stored_value.ts";
 import { viewOf } from "./row_values.ts";
 
-/** A part that reads otherwise than it is stored. All items of a list have the same path. */
+/**
+ * A part of a value that the schema parses to something other than what is stored. All items of a list have the same
+ * path.
+ */
 interface ChangedPart {
   readonly path: string;
-  /** `lossy`: storing the part would remove a field. */
+  /** How the part differs. `lossy` means that storing the parsed part would remove a field. */
   readonly kind: "added" | "converted" | "lossy";
 }
 
-type Choice = (part: ChangedPart) => boolean;
+type PartFilter = (part: ChangedPart) => boolean;
 
 /**
- * Returns a value with its defaults and conversions, and with all fields that it had.
+ * Returns a stored value with the schema's defaults and conversions applied. All fields that the value had are
+ * retained.
  *
  * @throws {MuonError} `invalid_argument`, if the value does not fit the schema, or its conversion would remove a field.
  */
 export async function currentForm(schema: StandardSchemaV1, json: string, key: string): Promise<StoredValue> {
   const forms = new StoredForms(schema, `value of ${key}`);
-  // A schema may change its input, so each call gets a copy.
+  // Parse the JSON again for each call, because a schema may modify its input.
   const parse = (text: string): unknown =>
     typeOf(schema)?.restore?.(JSON.parse(text)) ?? forms.validate(decodedJson(text));
-  const read = await parse(json);
-  const readsTheSame = async (text: string): Promise<boolean> => {
+  const parsedValue = await parse(json);
+  const parsesToSameValue = async (text: string): Promise<boolean> => {
     try {
-      return isSame(await parse(text), read, (a, b) => viewOf(a) === viewOf(b));
+      return isSame(await parse(text), parsedValue, (a, b) => viewOf(a) === viewOf(b));
     } catch {
       return false;
     }
   };
-  let best: StoredValue = { json, stored: JSON.parse(json), read, isInput: true };
-  const take = async (chooses: Choice): Promise<void> => {
-    const changed = withParts(best.stored, read, {
-      chooses: (part) => part.kind !== "lossy" && chooses(part),
+  let best: StoredValue = { json, stored: JSON.parse(json), read: parsedValue, isInput: true };
+  const tryStoreParts = async (selects: PartFilter): Promise<void> => {
+    const changed = withParsedParts(best.stored, parsedValue, {
+      chooses: (part) => part.kind !== "lossy" && selects(part),
     });
     if (changed === best.stored) return;
     const text = JSON.stringify(changed);
-    if (await readsTheSame(text)) best = { ...best, json: text, stored: JSON.parse(text) };
+    if (await parsesToSameValue(text)) best = { ...best, json: text, stored: JSON.parse(text) };
   };
-  await take(() => true);
-  if (isSame(best.stored, read)) return { ...best, isInput: false };
-  // Random defaults read the same only if all are stored together.
-  await take(({ kind }) => kind === "added");
-  for (const path of changedPaths(best)) await take((part) => part.path === path);
+  await tryStoreParts(() => true);
+  if (isSame(best.stored, parsedValue)) return { ...best, isInput: false };
+  // Try all added parts at once, because random defaults parse to the same result only if all of them are stored
+  // together.
+  await tryStoreParts(({ kind }) => kind === "added");
+  for (const path of changedPaths(best)) await tryStoreParts((part) => part.path === path);
   const [path] = changedPaths(best);
-  if (path === undefined || !isStorable(read) || !await readsTheSame(JSON.stringify(read))) return best;
+  if (
+    path === undefined || !isStorable(parsedValue) || !await parsesToSameValue(JSON.stringify(parsedValue))
+  ) return best;
   const message =
     `To store value${path} of ${key} could remove or misplace a field: pass rewrite a function that converts it`;
   throw new MuonError("invalid_argument", message, { id: "muon.kv" });
 }
 
-function changedPaths({ stored, read }: StoredValue): ReadonlySet<string> {
+function changedPaths({ stored, read: parsedValue }: StoredValue): ReadonlySet<string> {
   const paths = new Set<string>();
-  withParts(stored, read, { chooses: ({ path }) => (paths.add(path), false) });
+  withParsedParts(stored, parsedValue, { chooses: ({ path }) => (paths.add(path), false) });
   return paths;
 }
 
-/** Returns a stored value with the chosen parts of what is read; the same object if there are none. */
-function withParts(
+/**
+ * Returns a stored value in which the selected parts are replaced by their parsed values. Returns the same object if
+ * nothing is replaced.
+ */
+function withParsedParts(
   stored: unknown,
-  read: unknown,
-  { chooses, path = "", isLossy = false }: {
-    readonly chooses: Choice;
+  parsedValue: unknown,
+  { chooses: selects, path = "", isLossy = false }: {
+    readonly chooses: PartFilter;
     readonly path?: string;
     readonly isLossy?: boolean;
   },
 ): unknown {
-  if (stored === read) return stored;
-  if (Array.isArray(stored) && Array.isArray(read) && stored.length === read.length) {
-    // The schema may have sorted the items, and their unknown fields would then end up in other items.
-    const inList = { chooses, path: `${path}[]`, isLossy: isLossy || losesField(stored, read) };
-    const items = stored.map((item, at) => withParts(item, read[at], inList));
-    return items.every((item, at) => item === stored[at]) ? stored : items;
+  if (stored === parsedValue) return stored;
+  if (Array.isArray(stored) && Array.isArray(parsedValue) && stored.length === parsedValue.length) {
+    // If the schema drops a field of any item, treat all conversions in the list as lossy. The schema may have sorted
+    // the items, so unknown fields could end up in the wrong item.
+    const itemOptions = {
+      chooses: selects,
+      path: `${path}[]`,
+      isLossy: isLossy || losesField(stored, parsedValue),
+    };
+    const items = stored.map((item, index) => withParsedParts(item, parsedValue[index], itemOptions));
+    return items.every((item, index) => item === stored[index]) ? stored : items;
   }
-  if (isRecord(stored) && isRecord(read)) {
+  if (isRecord(stored) && isRecord(parsedValue)) {
     let result = stored;
-    for (const name of Object.keys(read)) {
-      const old = Object.hasOwn(stored, name) ? stored[name] : undefined;
-      // With `$typeName`, earlier releases would take a protobuf message for complete.
-      if (old === read[name] || name === "$typeName") continue;
-      const part = withParts(old, read[name], { chooses, path: `${path}.${name}`, isLossy });
-      if (part !== old) result = { ...result, [name]: part };
+    for (const name of Object.keys(parsedValue)) {
+      const storedField = Object.hasOwn(stored, name) ? stored[name] : undefined;
+      // Never store `$typeName`: earlier releases would then assume that a protobuf message has all its fields.
+      if (storedField === parsedValue[name] || name === "$typeName") continue;
+      const part = withParsedParts(storedField, parsedValue[name], {
+        chooses: selects,
+        path: `${path}.${name}`,
+        isLossy,
+      });
+      if (part !== storedField) result = { ...result, [name]: part };
     }
     return result;
   }
-  if (!isStorable(read) || read instanceof Date && read.toJSON() === stored) return stored;
-  const kind = stored === undefined ? "added" : isLossy || losesField(stored, read) ? "lossy" : "converted";
-  return chooses({ path, kind }) ? read : stored;
+  if (!isStorable(parsedValue) || parsedValue instanceof Date && parsedValue.toJSON() === stored) {
+    return stored;
+  }
+  const kind = stored === undefined
+    ? "added"
+    : isLossy || losesField(stored, parsedValue)
+    ? "lossy"
+    : "converted";
+  return selects({ path, kind }) ? parsedValue : stored;
 }
 
-function losesField(stored: unknown, read: unknown): boolean {
+function losesField(stored: unknown, parsedValue: unknown): boolean {
   return isContainer(stored) &&
     Object.entries(stored).some(([name, part]) =>
-      isRecord(stored) && Object(read)[name] === undefined || losesField(part, Object(read)[name])
+      isRecord(stored) && Object(parsedValue)[name] === undefined ||
+      losesField(part, Object(parsedValue)[name])
     );
 }
 
-/** The JSON of any other instance may lack its state, as that of a secret does. */
+/**
+ * Whether a value consists only of plain JSON data and valid dates. Other class instances are not stored, because their
+ * JSON may omit their state, as the JSON of a secret does.
+ */
 function isStorable(value: unknown): boolean {
   if (isContainer(value)) return Object.values(value).every((part) => part === undefined || isStorable(part));
   return value === null || typeof value === "string" || typeof value === "boolean" ||

@@ -1,5 +1,5 @@
 /**
- * The stores of tables: those that `--db` chooses, and by default those of `--kv`.
+ * Opens the stores that hold tables: those that `--db` chooses, and by default those of `--kv`.
  *
  * @module
  */
@@ -19,20 +19,20 @@ import { parseUrls } from "../kv/urls.ts";
 import { type Db, DB_METHODS } from "../store/db.ts";
 import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
 
-const asDb = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
+const asDbPlugin = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
   default: definePlugin({ ...plugin, name: plugin.name, kind: "db" }),
 });
 
-/** The stores of `--db`. */
+/** Describes the stores of `--db`: the methods that they must have, and the built-in drivers. */
 export const KIND: StoreKind = {
   kind: "db",
   methods: [...KV_METHODS, ...DB_METHODS],
   builtIn: {
-    memory: () => import("../store/drivers/memory.ts").then(asDb),
-    sqlite: () => import("../store/drivers/sqlite/sqlite.ts").then(asDb),
-    postgres: () => import("../../engines/postgres/store/postgres.ts").then(asDb),
-    mysql: () => import("../../engines/mysql/store/mysql.ts").then(asDb),
-    mariadb: () => import("../../engines/mysql/store/mysql.ts").then(asDb),
+    memory: () => import("../store/drivers/memory.ts").then(asDbPlugin),
+    sqlite: () => import("../store/drivers/sqlite/sqlite.ts").then(asDbPlugin),
+    postgres: () => import("../../engines/postgres/store/postgres.ts").then(asDbPlugin),
+    mysql: () => import("../../engines/mysql/store/mysql.ts").then(asDbPlugin),
+    mariadb: () => import("../../engines/mysql/store/mysql.ts").then(asDbPlugin),
     cassandra: () => import("../../engines/cassandra/store/cassandra.ts"),
     elasticsearch: () => import("../../engines/elasticsearch/store/elasticsearch.ts"),
     opensearch: () => import("../../engines/elasticsearch/store/elasticsearch.ts"),
@@ -42,35 +42,36 @@ export const KIND: StoreKind = {
   },
 };
 
-/** The stores of the tables of a mesh or a service. */
+/** The stores that hold the tables of a mesh or a service. */
 export class Databases implements AsyncDisposable {
-  readonly #kv: Stores;
+  readonly #kvStores: Stores;
   readonly #urls: ReadonlyMap<string, string>;
-  readonly #own = new Map<string, Store>();
+  readonly #dbStores = new Map<string, Store>();
 
-  /** @throws {TypeError} If the setting is invalid. */
+  /** @throws {TypeError} If the setting `db` is invalid. */
   constructor(context: ResourceContext) {
-    this.#kv = context.use(stores);
+    this.#kvStores = context.use(stores);
     this.#urls = parseUrls(context, "db");
   }
 
-  /** Returns the URL of a table's store, with its password. */
+  /** Returns the URL of a table's store, including its password. */
   urlOf(table: string): string {
-    return this.#urls.get(table) ?? this.#urls.get("") ?? this.#kv.urlOf(table);
+    return this.#urls.get(table) ?? this.#urls.get("") ?? this.#kvStores.urlOf(table);
   }
 
   /** Returns the store of a table. */
   of(table: string): Store {
-    const shared = this.#kv.urlOf(table);
+    const kvUrl = this.#kvStores.urlOf(table);
     const url = this.urlOf(table);
-    // For a table, `muon:` is the service muon.db, not muon.kv.
-    if (url === shared && !/^muon(:|$)/.test(url)) return this.#kv.of(table);
-    if (!this.#own.has(url)) this.#own.set(url, this.#kv.create(url, KIND));
-    return this.#own.get(url)!;
+    // Reuse the key-value store if it has the same URL. `muon:` is the exception, because for a table it means the
+    // service `muon.db`, and not `muon.kv`.
+    if (url === kvUrl && !/^muon(:|$)/.test(url)) return this.#kvStores.of(table);
+    if (!this.#dbStores.has(url)) this.#dbStores.set(url, this.#kvStores.create(url, KIND));
+    return this.#dbStores.get(url)!;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all([...this.#own.values()].map((store) => store.close()));
+    await Promise.all([...this.#dbStores.values()].map((store) => store.close()));
   }
 }
 
@@ -79,10 +80,14 @@ export const databases: Resource<Databases> & BuiltIn = {
   name: "db",
   isBuiltIn: true,
   open: (context) => new Databases(context),
-  ready: (all) => all.of("").ready(),
+  ready: (tableStores) => tableStores.of("").ready(),
 };
 
-/** @throws {MuonError} `unimplemented`, if the store cannot search. */
+/**
+ * Returns a store as a {@link Db}, after checking that it can search tables.
+ *
+ * @throws {MuonError} `unimplemented`, if the store cannot search.
+ */
 export function searchable(kv: Kv): Db {
   if (DB_METHODS.every((method) => method in kv)) return kv as Db;
   throw new MuonError(

@@ -1,5 +1,5 @@
 /**
- * Tells from the schema of a table which fields are dates.
+ * Determines from the schema of a table which fields are dates.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { type Shape, typesOf, valuesOf } from "../../runtime/model/schema/json_s
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { DateFields } from "../store/query.ts";
 
-/** Returns what a query needs to know of the dates in a schema. */
+/** Returns the functions with which a query finds out which fields of a schema are dates. */
 export function dateFieldsOf(
   schema: StandardSchemaV1,
   onInvalidBound: NonNullable<DateFields["onInvalidBound"]>,
@@ -19,36 +19,43 @@ export function dateFieldsOf(
   return {
     mayBeDate: (field) => mayHaveDates(schema, field),
     isDate: (field) => isDateField(schema, field),
-    hasDatesWithoutNumbers: (field) => isDateField(schema, field) && !takesNumber(schema, field),
+    hasDatesWithoutNumbers: (field) => isDateField(schema, field) && !acceptsNumber(schema, field),
     onInvalidBound,
   };
 }
 
-function takesNumber(schema: StandardSchemaV1, field: string): boolean {
+function acceptsNumber(schema: StandardSchemaV1, field: string): boolean {
   const row = inputShapeOf(schema);
   const shape = row.field(field) ?? row.others;
   return shape === undefined || shape.isAny || shape.types.has("number") || shape.types.has("integer");
 }
 
-/** Whether a field may store the text of a date. A query with a `Date` would silently find nothing among numbers. */
+/**
+ * Whether a field may store a date as text. This is checked because a query with a `Date` would silently find nothing
+ * in a field of numbers.
+ */
 function mayHaveDates(schema: StandardSchemaV1, field: string): boolean {
   const shape = inputShapeOf(schema).field(field);
   return shape === undefined || shape.isAny || shape.types.has("Date") ||
     shape.types.has("string") && shape.members.every(({ format = "date-time" }) => format === "date-time");
 }
 
-/** Whether a schema takes a date in a field, and no text except listed ones. */
+/** Whether a schema accepts a `Date` as the input of a field, and accepts no strings there except listed literals. */
 export function takesDate(schema: StandardSchemaV1, field: string): boolean {
-  return isDate(inputShapeOf(schema), field);
+  return hasDateShape(inputShapeOf(schema), field);
 }
 
-/** A codec takes a text and returns a date. */
+/**
+ * Whether a field is a date in the schema's input or in its output. The output counts too, because a codec accepts a
+ * string and returns a date.
+ */
 function isDateField(schema: StandardSchemaV1, field: string): boolean {
-  return dateUseOf(schema).hasDates && (takesDate(schema, field) || isDate(outputShapeOf(schema), field));
+  return dateUseOf(schema).hasDates &&
+    (takesDate(schema, field) || hasDateShape(outputShapeOf(schema), field));
 }
 
-function isDate(row: Shape, field: string): boolean {
+function hasDateShape(row: Shape, field: string): boolean {
   const shape = row.field(field) ?? row.others;
   return shape !== undefined && shape.types.has("Date") && !shape.isAny &&
-    shape.members.every((one) => valuesOf(one) !== undefined || !typesOf(one).includes("string"));
+    shape.members.every((member) => valuesOf(member) !== undefined || !typesOf(member).includes("string"));
 }

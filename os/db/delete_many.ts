@@ -1,5 +1,5 @@
 /**
- * Deletes many entries of a bucket or table, beside live writers.
+ * Deletes many entries of a bucket or table while other processes go on writing.
  *
  * @module
  */
@@ -20,21 +20,25 @@ import { keyIn } from "../store/names.ts";
 import type { AnyQuery, Query } from "../store/query.ts";
 import { type Table, TableCore } from "./table.ts";
 
-/** The most entries in one commit. Other writes of this process wait for each commit. */
-const BATCH = 500;
-/** Number of entries that are deleted at once if each needs a commit of its own. */
-const AT_ONCE = 50;
+/**
+ * The maximum number of entries in one commit. It is limited because the other writes of this process wait for each
+ * commit.
+ */
+const MAX_ENTRIES_PER_COMMIT = 500;
+/** The number of entries that are deleted concurrently if each entry needs its own commit. */
+const CONCURRENT_DELETES = 50;
 
-/** An entry as it was read. */
-type Found = Pick<KvEntry, "key" | "revision">;
+/** The key of an entry, with the revision at which it was read. */
+type KeyAndRevision = Pick<KvEntry, "key" | "revision">;
 
 /**
  * Deletes the rows of a table that match `where`, and returns their number.
  *
- * It works in batches, and is no transaction: after an error, call it again. A row that changes meanwhile is deleted only if it
- * still matches. A row that is written meanwhile may stay. Rows that do not fit the schema are deleted, too.
+ * It deletes in batches, and is not a transaction: after an error, call it again. A row that changes meanwhile is
+ * deleted only if it still matches. A row that is written meanwhile may remain. Rows that do not fit the schema are
+ * deleted, too.
  *
- * @throws {MuonError} `invalid_argument`, if `where` is empty or invalid, or if a bound of a date field is no date.
+ * @throws {MuonError} `invalid_argument`, if `where` is empty or invalid, or if a bound of a date field is not a date.
  *
  * @example
  * ```ts
@@ -65,24 +69,29 @@ export async function deleteMany(
     );
   }
   const core = coreOf(bucket, "deleteMany(ctx.use(bucket), { prefix })");
-  const { where, prefix } = checked(which);
+  const { where, prefix } = checkedSelection(which);
   const deleter = new Deleter(core);
-  const work = deleter.call === undefined ? deleter : counted(deleter, deleter.call);
-  if (prefix !== undefined) return await work.byPrefix(prefix);
-  if (core instanceof TableCore) return await work.byWhere(core, where as AnyQuery["where"]);
+  const trackedDeleter = deleter.call === undefined ? deleter : counted(deleter, deleter.call);
+  if (prefix !== undefined) return await trackedDeleter.byPrefix(prefix);
+  if (core instanceof TableCore) return await trackedDeleter.byWhere(core, where as AnyQuery["where"]);
   throw new TypeError("Only a table can be searched with where. For a bucket, pass a prefix to deleteMany");
 }
 
-/** A condition that is missing or misspelt must not delete more than was meant. */
-function checked<Which extends { readonly where?: object; readonly prefix?: string }>(which: Which): Which {
-  const [[name, value] = [], other] = Object.entries(Object(which));
+/**
+ * Checks that exactly one of `where` and `prefix` is given, and is not empty. A missing or misspelt condition must not
+ * delete more than was meant.
+ */
+function checkedSelection<Selection extends { readonly where?: object; readonly prefix?: string }>(
+  selection: Selection,
+): Selection {
+  const [[name, value] = [], extraOption] = Object.entries(Object(selection));
   const isPrefix = name === "prefix" && typeof value === "string" && value !== "";
   const isWhere = name === "where" && typeof value === "object" && Object.keys(value ?? {}).length > 0;
-  if (other === undefined && (isPrefix || isWhere)) return which;
-  const got = other === undefined && (name === "where" || name === "prefix")
+  if (extraOption === undefined && (isPrefix || isWhere)) return selection;
+  const description = extraOption === undefined && (name === "where" || name === "prefix")
     ? `a ${name} that is empty or of another type`
-    : Object.keys(Object(which)).join(" and ").slice(0, 100) || "neither";
-  throw new MuonError("invalid_argument", `deleteMany takes either where or prefix, and got ${got}`, {
+    : Object.keys(Object(selection)).join(" and ").slice(0, 100) || "neither";
+  throw new MuonError("invalid_argument", `deleteMany takes either where or prefix, and got ${description}`, {
     id: "muon.kv",
   });
 }
@@ -92,7 +101,7 @@ class Deleter {
   readonly #bucket: BucketOptions;
   readonly #fences: readonly Fence[];
   #filter: DbFilter | undefined;
-  #deleted = 0;
+  #deletedCount = 0;
 
   constructor(bucket: BucketCore) {
     ({ options: this.#bucket, call: this.call } = bucket.binding());
@@ -109,40 +118,44 @@ class Deleter {
 
   async byPrefix(prefix: string): Promise<number> {
     const { name, store } = this.#bucket;
-    const batch: Found[] = [];
+    const batch: KeyAndRevision[] = [];
     for await (const { key, revision } of store.list(keyIn(name, prefix), { call: this.call })) {
-      if (batch.push({ key, revision }) === BATCH) await this.#delete(batch.splice(0));
+      if (batch.push({ key, revision }) === MAX_ENTRIES_PER_COMMIT) await this.#delete(batch.splice(0));
     }
     await this.#delete(batch);
-    return this.#deleted;
+    return this.#deletedCount;
   }
 
   async byWhere(table: TableCore, where: AnyQuery["where"]): Promise<number> {
     const filter = this.#filter = await table.compile({ where: where! }, { deletes: true });
     const order = await table.pages.fastestOrder(filter);
-    // A write may move a row behind the cursor of that order. The order of keys then finds the few rows that are left.
+    // Follow a pass in index order with a pass in key order. A concurrent write may move a row behind the cursor of the
+    // first pass, and the second finds the few such rows.
     for (const query of order === undefined ? [filter] : [{ ...filter, order }, filter]) {
       for await (const page of table.pages.find(query)) await this.#delete(page);
     }
-    return this.#deleted;
+    return this.#deletedCount;
   }
 
-  async #delete(entries: readonly Found[]): Promise<void> {
+  async #delete(entries: readonly KeyAndRevision[]): Promise<void> {
     const { can } = await this.#bucket.store.use((kv) => Promise.resolve(kv), this.call);
-    const room = Math.min(BATCH, can.steps - this.#fences.length);
-    const size = room > 1 ? room : AT_ONCE;
-    for (let at = 0; at < entries.length; at += size) {
+    const commitCapacity = Math.min(MAX_ENTRIES_PER_COMMIT, can.steps - this.#fences.length);
+    const batchSize = commitCapacity > 1 ? commitCapacity : CONCURRENT_DELETES;
+    for (let start = 0; start < entries.length; start += batchSize) {
       this.call?.signal.throwIfAborted();
-      const batch = entries.slice(at, at + size);
-      if (room > 1) await this.#deleteTogether(batch);
+      const batch = entries.slice(start, start + batchSize);
+      if (commitCapacity > 1) await this.#deleteTogether(batch);
       else await this.#deleteEach(batch);
     }
   }
 
-  /** If an entry has changed, the store refuses the whole commit. Halves find that entry in a few commits. */
-  async #deleteTogether(entries: readonly Found[]): Promise<void> {
+  /**
+   * Deletes entries in one commit. If any entry has changed, the store refuses the whole commit, so the batch is then
+   * halved repeatedly, which finds that entry in a few commits.
+   */
+  async #deleteTogether(entries: readonly KeyAndRevision[]): Promise<void> {
     if (entries.length === 1) return await this.#deleteEach(entries);
-    const [bucket, fences, steps] = [this.#bucket, this.#fences, entries.map(stepOf)];
+    const [bucket, fences, steps] = [this.#bucket, this.#fences, entries.map(deleteStepOf)];
     const revision = await bucket.store.use(
       (kv, options) => {
         checkWrite(kv, { bucket, step: steps[0]!, fences });
@@ -151,23 +164,23 @@ class Deleter {
       this.call,
       `delete ${bucket.name}`,
     );
-    if (revision !== undefined) return void (this.#deleted += entries.length);
+    if (revision !== undefined) return void (this.#deletedCount += entries.length);
     const half = Math.ceil(entries.length / 2);
     for (const part of [entries.slice(0, half), entries.slice(half)]) await this.#deleteTogether(part);
   }
 
-  /** Ends only when no deletion is under way, also after an error. */
-  async #deleteEach(entries: readonly Found[]): Promise<void> {
+  /** Deletes each entry in its own commit. Waits for all deletions to finish before it returns or throws. */
+  async #deleteEach(entries: readonly KeyAndRevision[]): Promise<void> {
     const outcomes = await Promise.allSettled(entries.map((entry) => this.#deleteOne(entry)));
     for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
   }
 
-  async #deleteOne(found: Found): Promise<void> {
-    if (await this.#attempt(found) !== CONFLICT) return;
+  async #deleteOne(listed: KeyAndRevision): Promise<void> {
+    if (await this.#tryDelete(listed) !== CONFLICT) return;
     const { store } = this.#bucket;
-    await store.turns.retry([found.key], async () => {
-      const entry = await store.use((kv, options) => kv.get(found.key, options), this.call);
-      return entry !== undefined && this.#matches(entry) ? await this.#attempt(entry) : undefined;
+    await store.turns.retry([listed.key], async () => {
+      const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
+      return entry !== undefined && this.#matches(entry) ? await this.#tryDelete(entry) : undefined;
     }, this.call?.signal);
   }
 
@@ -175,10 +188,10 @@ class Deleter {
     return this.#filter === undefined || search([entry], { ...this.#filter, limit: 1 }).length === 1;
   }
 
-  async #attempt(entry: Found): Promise<typeof CONFLICT | undefined> {
+  async #tryDelete(entry: KeyAndRevision): Promise<typeof CONFLICT | undefined> {
     try {
-      await commitWrite({ bucket: this.#bucket, step: stepOf(entry), fences: this.#fences }, this.call);
-      this.#deleted++;
+      await commitWrite({ bucket: this.#bucket, step: deleteStepOf(entry), fences: this.#fences }, this.call);
+      this.#deletedCount++;
     } catch (error) {
       if (isConflict(error)) return CONFLICT;
       throw error;
@@ -186,6 +199,6 @@ class Deleter {
   }
 }
 
-function stepOf({ key, revision }: Found): KvStep {
+function deleteStepOf({ key, revision }: KeyAndRevision): KvStep {
   return { key, value: null, revision };
 }

@@ -1,5 +1,5 @@
 /**
- * Finds the index or the order that would serve a slow query of a table.
+ * Finds the index or the sort order that would speed up a slow query of a table.
  *
  * @module
  */
@@ -10,27 +10,28 @@ import { isList } from "../store/sql_search.ts";
 
 /** The indexes that a table declares. */
 export interface DeclaredIndexes {
-  /** The fields with an index of their own. */
+  /** The fields that have a single-field index. */
   readonly index: readonly string[];
-  /** The fields of each index that has several. @default {none} */
+  /** The fields of each compound index. @default {none} */
   readonly compound?: readonly (readonly string[])[] | undefined;
 }
 
-/** A query, or without `limit` a count. */
+/** A query for a page of rows, or for a count if it has no `limit`. */
 export type Search = DbFilter & Partial<DbQuery>;
 
-/** What a program should add: an item of the table's option `index`, or the query's option `order`. */
+/** What a program should add to speed up a query: an item in the table's option `index`, or the query's option `order`. */
 export interface Advice {
   /** The name of the option. */
   readonly option: "index" | "order";
-  /** The value, as a program writes it. */
+  /** The value to add, as source code. */
   readonly value: string;
 }
 
 /**
- * Returns `undefined` if nothing is missing. An index that is declared is still being built, or has a warning of its own.
+ * Returns the index or the order that would speed up a search, or `undefined` if nothing is missing. A declared index
+ * is never suggested: if the query is slow anyway, the index is still being built, or has its own warning.
  *
- * @param store `indexesLists`: whether the store builds the indexes of lists.
+ * @param store `indexesLists`: whether the store builds indexes for fields that hold lists.
  */
 export function adviceFor(
   search: Search,
@@ -38,48 +39,56 @@ export function adviceFor(
 ): Advice | undefined {
   const { where, has = [], order } = search;
   if (where.length + has.length === 0) return undefined;
-  const lists = has.map(({ field }) => `${field}[]`);
-  const lacksList = indexesLists && lists.length > 0 && !lists.some((list) => declared.index.includes(list));
-  const forList = lacksList ? indexAdvice([lists[0]!]) : undefined;
-  if (order !== undefined) return forSorted(where, { ...declared, sortedBy: order.field }) ?? forList;
-  return forList ?? (where.length === 0 ? undefined : forUnsorted(search, declared));
+  const listIndexes = has.map(({ field }) => `${field}[]`);
+  const lacksListIndex = indexesLists && listIndexes.length > 0 &&
+    !listIndexes.some((list) => declared.index.includes(list));
+  const listAdvice = lacksListIndex ? indexAdvice([listIndexes[0]!]) : undefined;
+  if (order !== undefined) {
+    return adviceForSorted(where, { ...declared, sortedBy: order.field }) ?? listAdvice;
+  }
+  return listAdvice ?? (where.length === 0 ? undefined : adviceForUnsorted(search, declared));
 }
 
-function forSorted(
+function adviceForSorted(
   where: readonly DbCondition[],
   { index, compound = [], sortedBy }: DeclaredIndexes & { readonly sortedBy: string },
 ): Advice | undefined {
-  const equal = equalFieldsOf(where).filter((field) => field !== sortedBy);
-  if (equal.length === 0) return index.includes(sortedBy) ? undefined : indexAdvice([sortedBy]);
-  const first = equal.slice(0, 2);
+  const equalFields = equalFieldsOf(where).filter((field) => field !== sortedBy);
+  if (equalFields.length === 0) return index.includes(sortedBy) ? undefined : indexAdvice([sortedBy]);
+  const leadingFields = equalFields.slice(0, 2);
   const isDeclared = compound.flatMap(storedIndexesOf).some((fields) =>
-    fields.length > first.length && fields.at(-1) === sortedBy &&
-    fields.slice(0, -1).every((field) => equal.includes(field))
+    fields.length > leadingFields.length && fields.at(-1) === sortedBy &&
+    fields.slice(0, -1).every((field) => equalFields.includes(field))
   );
-  return isDeclared ? undefined : indexAdvice([...first, sortedBy]);
+  return isDeclared ? undefined : indexAdvice([...leadingFields, sortedBy]);
 }
 
-/** Without an order, rows come in the order of their keys. An index has that order only among the rows with equal values. */
-function forUnsorted(
+/**
+ * Returns the advice for a search without an order. Its rows come in key order, and an index has that order only among
+ * rows with equal values.
+ */
+function adviceForUnsorted(
   { where, limit }: Search,
   { index, compound = [] }: DeclaredIndexes,
 ): Advice | undefined {
-  const equal = equalFieldsOf(where);
-  const range = where.find(({ field }) => !equal.includes(field))?.field;
-  const wanted = range === undefined ? equal.slice(0, 3) : [...equal.slice(0, 2), range];
-  const declared = [
+  const equalFields = equalFieldsOf(where);
+  const rangeField = where.find(({ field }) => !equalFields.includes(field))?.field;
+  const neededFields = rangeField === undefined
+    ? equalFields.slice(0, 3)
+    : [...equalFields.slice(0, 2), rangeField];
+  const matchingIndex = [
     ...index.map((field) => [field]),
     ...plansFor(compound.flatMap(storedIndexesOf), { where }).map(({ fields }) => fields),
-  ].find((fields) => wanted.every((field) => fields.includes(field)));
-  if (declared === undefined) return indexAdvice(wanted);
-  const last = declared.at(-1)!;
+  ].find((fields) => neededFields.every((field) => fields.includes(field)));
+  if (matchingIndex === undefined) return indexAdvice(neededFields);
+  const lastField = matchingIndex.at(-1)!;
   const hasOneValue = where.some((condition) =>
-    condition.field === last && "in" in condition && !isList(condition)
+    condition.field === lastField && "in" in condition && !isList(condition)
   );
-  return limit === undefined || hasOneValue ? undefined : { option: "order", value: `"${last}"` };
+  return limit === undefined || hasOneValue ? undefined : { option: "order", value: `"${lastField}"` };
 }
 
-/** Returns the fields that must have given values, those with a single value first. */
+/** Returns the fields with an equality condition. Fields with a single value come before fields with a list of values. */
 function equalFieldsOf(where: readonly DbCondition[]): string[] {
   return where.filter((condition) => "in" in condition)
     .sort((a, b) => Number(isList(a)) - Number(isList(b))).map(({ field }) => field);

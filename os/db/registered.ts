@@ -1,6 +1,6 @@
 /**
- * The store `registry`: a database that is found in the registry, and followed when it moves.
- * Source: the record `go.micro.db.NAME` and its metadata `driver` are those of Micro's DB service.
+ * The store `registry`: it looks up a database in the registry, and reconnects when the database moves. Source: the
+ * record `go.micro.db.NAME` and its metadata `driver` are those of Micro's DB service.
  *
  * @module
  */
@@ -33,69 +33,74 @@ interface Options extends Pick<RecordWatchOptions, "registry" | "clock" | "rando
   readonly open: (url: string) => Promise<Db>;
 }
 
-/** Where the database is at a time. */
-interface Place {
+/** One location of the database: its nodes, the connection to them, and what has been set up there. */
+interface DbLocation {
   readonly nodes: readonly DbNode[];
-  /** Why no node may be used. */
+  /** The reason why none of the nodes may be used. */
   readonly refusal?: string;
-  /** Aborted when the database has moved on. */
+  /** Aborted when the database has moved to another location. */
   readonly left: AbortController;
   opening?: Promise<Db> | undefined;
-  /** The indexes that were asked for here, by `table/field`. */
+  /** The indexes that have been requested at this location, by `table/field`. */
   readonly indexes: Map<string, Promise<void>>;
-  /** The fields that are known to be unique here, as `table/field`. */
+  /** The fields that are known to be unique at this location, as `table/field`. */
   readonly unique: Set<string>;
 }
 
-/** Passes each operation to the store at the current place. */
+/** Forwards each operation to the store at the database's current location. */
 class RegisteredDb implements Db {
-  /** The store at each place gets such an index in the form that it can take. */
+  /** Compound indexes are always accepted: they are converted to a format that the store at each location supports. */
   readonly [COMPOUND_INDEXES] = true;
   readonly #options: Options;
-  readonly #records: RecordWatch;
+  readonly #recordWatch: RecordWatch;
   readonly #watches: Watches;
   /** The fields with an index, by table. */
-  readonly #indexed = new Map<string, Set<string>>();
+  readonly #indexedFields = new Map<string, Set<string>>();
   /** The fields that this process has made unique, by `table/field`. */
-  readonly #unique = new Map<string, DbField>();
-  #place: Place | undefined;
-  /** The store that was opened last. */
-  #latest!: Db;
-  #warned = "";
+  readonly #uniqueFields = new Map<string, DbField>();
+  #location: DbLocation | undefined;
+  /** The most recently opened store. */
+  #latestDb!: Db;
+  #lastWarnedRefusal = "";
 
   constructor(options: Options) {
     this.#options = options;
     this.#watches = new Watches(options.clock, { keepsAlive: true });
     const { service } = options.address;
-    this.#records = new RecordWatch({ ...options, service, changed: (_, records) => this.#changed(records) });
+    this.#recordWatch = new RecordWatch({
+      ...options,
+      service,
+      changed: (_, records) => this.#onRecordsChanged(records),
+    });
   }
 
   get name(): string {
-    return this.#latest.name;
+    return this.#latestDb.name;
   }
 
   get can(): Db["can"] {
-    return this.#latest.can;
+    return this.#latestDb.can;
   }
 
   get queryOptions(): Db["queryOptions"] {
-    return this.#latest.queryOptions;
+    return this.#latestDb.queryOptions;
   }
 
   get dump(): Db["dump"] {
-    return this.#latest.dump && ((options): AsyncIterable<KvDumped> => this.#read((db) => db.dump!(options)));
+    return this.#latestDb.dump &&
+      ((options): AsyncIterable<KvDumped> => this.#read((db) => db.dump!(options)));
   }
 
   get migrate(): Db["migrate"] {
-    return this.#latest.migrate &&
+    return this.#latestDb.migrate &&
       ((options?: KvMigrateOptions): Promise<KvMigration> =>
         this.#use((db) => db.migrate!(options), options));
   }
 
-  /** Resolves when the database is found and open. */
+  /** Resolves when the database has been found and opened. */
   async start(): Promise<void> {
-    await this.#records.first.catch((cause) => {
-      throw this.#unavailable(`cannot be looked up: ${messageOf(cause)}`);
+    await this.#recordWatch.first.catch((cause) => {
+      throw this.#unavailableError(`cannot be looked up: ${messageOf(cause)}`);
     });
     await this.#use(() => Promise.resolve());
   }
@@ -105,11 +110,13 @@ class RegisteredDb implements Db {
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return this.#use(async (db, place) => {
-      // A new place may have the rows without their unique indexes.
-      for (const [id, unique] of this.#unique) {
+    return this.#use(async (db, location) => {
+      // Create any missing unique index before the write, because a new location may have the rows but not their unique
+      // indexes.
+      for (const [id, unique] of this.#uniqueFields) {
         if (
-          place.unique.has(id) || !steps.some(({ key, value }) => value && key.startsWith(`${unique.table}/`))
+          location.unique.has(id) ||
+          !steps.some(({ key, value }) => value && key.startsWith(`${unique.table}/`))
         ) continue;
         await this.addUnique(unique);
       }
@@ -121,7 +128,10 @@ class RegisteredDb implements Db {
     return this.#read((db) => db.list(prefix, options));
   }
 
-  /** The watch of a store ends when that is closed. The next one begins with all entries. */
+  /**
+   * Watches a prefix across moves of the database. Closing the old store ends its watch, and the watch on the new store
+   * begins by reporting all entries.
+   */
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
     return this.#watches.run(({ signal }) => this.#read((db) => db.watch(prefix, { signal })), options);
   }
@@ -136,10 +146,10 @@ class RegisteredDb implements Db {
 
   addUnique(unique: DbField): Promise<void> {
     const id = `${unique.table}/${unique.field}`;
-    return this.#use(async (db, place) => {
+    return this.#use(async (db, location) => {
       await addUnique(db, unique);
-      this.#unique.set(id, unique);
-      place.unique.add(id);
+      this.#uniqueFields.set(id, unique);
+      location.unique.add(id);
     });
   }
 
@@ -148,16 +158,16 @@ class RegisteredDb implements Db {
   }
 
   dropUnique(unique: DbField): Promise<boolean> {
-    this.#unique.delete(`${unique.table}/${unique.field}`);
+    this.#uniqueFields.delete(`${unique.table}/${unique.field}`);
     return this.#use(async (db) => await db.dropUnique?.(unique) ?? false);
   }
 
   index(table: string, field: string): Promise<void> {
-    this.#indexed.set(table, (this.#indexed.get(table) ?? new Set<string>()).add(field));
+    this.#indexedFields.set(table, (this.#indexedFields.get(table) ?? new Set<string>()).add(field));
     return this.#use((db, { indexes }) => {
       const indexing = addIndex(db, { table, field });
       indexes.set(`${table}/${field}`, indexing);
-      // Only a refusal is final.
+      // Forget the attempt if the store was unavailable, so that it is repeated. Any other error is final.
       indexing.catch((error) => isUnavailable(error) && indexes.delete(`${table}/${field}`));
       return indexing;
     });
@@ -165,81 +175,89 @@ class RegisteredDb implements Db {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    await this.#records[Symbol.asyncDispose]();
-    await close(this.#place);
+    await this.#recordWatch[Symbol.asyncDispose]();
+    await closeLocation(this.#location);
   }
 
   /**
-   * Stays while all nodes in use are listed, so that a new node beside them divides no processes. It also stays if none is
-   * listed: a record may have expired while its database runs.
+   * Switches to a new location if the registry's records require it. The location stays while all nodes in use are
+   * still listed, so that an added node does not split the processes between servers. It also stays if no node is
+   * listed, because a record may expire while its database runs.
    */
-  #changed(records: readonly ServiceRecord[]): void {
+  #onRecordsChanged(records: readonly ServiceRecord[]): void {
     const { address, log } = this.#options;
     const { nodes, refusals } = address.nodesIn(records);
-    const [old, refusal] = [this.#place, refusals.join("; ")];
-    const about = { database: address.service };
-    if (refusal !== "" && refusal !== this.#warned) {
-      log.warn("a node is not used", { ...about, reason: refusal });
+    const [oldLocation, refusal] = [this.#location, refusals.join("; ")];
+    const logFields = { database: address.service };
+    if (refusal !== "" && refusal !== this.#lastWarnedRefusal) {
+      log.warn("a node is not used", { ...logFields, reason: refusal });
     }
-    this.#warned = refusal;
+    this.#lastWarnedRefusal = refusal;
     if (nodes.length === 0 && refusal === "") {
-      if (old !== undefined) {
-        log.warn("the database is no longer registered, so its last nodes are used", about);
+      if (oldLocation !== undefined) {
+        log.warn("the database is no longer registered, so its last nodes are used", logFields);
       }
       return;
     }
-    const isListed = (own: DbNode) =>
-      nodes.some((one) => one.address === own.address && one.driver === own.driver);
-    const isKept = old?.opening !== undefined || old?.nodes.length === nodes.length;
-    if (isKept && old!.nodes.length > 0 && old!.nodes.every(isListed)) return;
-    this.#place = {
+    const isListed = (usedNode: DbNode) =>
+      nodes.some((listedNode) =>
+        listedNode.address === usedNode.address && listedNode.driver === usedNode.driver
+      );
+    const mayStay = oldLocation?.opening !== undefined || oldLocation?.nodes.length === nodes.length;
+    if (mayStay && oldLocation!.nodes.length > 0 && oldLocation!.nodes.every(isListed)) return;
+    this.#location = {
       nodes,
       ...(nodes.length === 0 && { refusal }),
       left: new AbortController(),
       indexes: new Map(),
       unique: new Set(),
     };
-    if (old !== undefined && nodes.length > 0) {
-      log.info("the database has moved", { ...about, to: nodes.map((node) => node.address).join() });
+    if (oldLocation !== undefined && nodes.length > 0) {
+      log.info("the database has moved", { ...logFields, to: nodes.map((node) => node.address).join() });
     }
-    old?.left.abort(this.#unavailable("has moved. If this was a write, it may have happened"));
-    close(old).catch((error) => log.debug("a database did not close", { ...about, error }));
+    oldLocation?.left.abort(this.#unavailableError("has moved. If this was a write, it may have happened"));
+    closeLocation(oldLocation).catch((error) =>
+      log.debug("a database did not close", { ...logFields, error })
+    );
   }
 
-  #current(): Place {
-    const place = this.#place;
-    if (place === undefined) throw this.#unavailable("is not in the registry. See: muon help register");
-    if (place.refusal !== undefined) throw this.#options.address.refusal(place.refusal);
+  #currentLocation(): DbLocation {
+    const location = this.#location;
+    if (location === undefined) {
+      throw this.#unavailableError("is not in the registry. See: muon help register");
+    }
+    if (location.refusal !== undefined) throw this.#options.address.refusal(location.refusal);
     if (this.#watches.closed) throw new MuonError("canceled", "The store is closed", { id: "muon.db" });
-    return place;
+    return location;
   }
 
-  #open(place: Place): Promise<Db> {
+  #open(location: DbLocation): Promise<Db> {
     const { address, open } = this.#options;
-    const url = place.opening === undefined ? address.urlOf(place.nodes) : "";
-    return place.opening ??= open(url).then(
-      (db) => place === this.#place ? this.#latest = db : db,
+    const url = location.opening === undefined ? address.urlOf(location.nodes) : "";
+    return location.opening ??= open(url).then(
+      (db) => location === this.#location ? this.#latestDb = db : db,
       (error) => {
-        place.opening = undefined;
+        location.opening = undefined;
         throw error?.cause instanceof MuonError ? error.cause : address.refusal(messageOf(error));
       },
     );
   }
 
-  async #use<T>(work: (db: Db, place: Place) => Promise<T>, { signal }: KvOptions = {}): Promise<T> {
-    const place = this.#current();
+  async #use<T>(work: (db: Db, location: DbLocation) => Promise<T>, { signal }: KvOptions = {}): Promise<T> {
+    const location = this.#currentLocation();
     try {
-      const db = await untilAborted(this.#open(place), signal);
-      // Nothing is sent yet.
-      if (place === this.#place) return await work(db, place);
+      const db = await untilAborted(this.#open(location), signal);
+      // Do the work only if the database has not moved meanwhile. Otherwise starting again is safe, because nothing has
+      // been sent yet.
+      if (location === this.#location) return await work(db, location);
     } catch (error) {
-      throw place.left.signal.reason ?? error;
+      throw location.left.signal.reason ?? error;
     }
     return await this.#use(work, { signal });
   }
 
   async *#read<T>(items: (db: Db) => AsyncIterable<T>): AsyncGenerator<T, void> {
-    const [db, { left }] = await this.#use((db, place) => Promise.resolve([db, place] as const));
+    const [db, { left }] = await this.#use((db, location) => Promise.resolve([db, location] as const));
     try {
       yield* items(db);
     } catch (error) {
@@ -247,30 +265,31 @@ class RegisteredDb implements Db {
     }
   }
 
-  /** Asks a new place for the indexes that the table had at the old one. */
+  /** Runs a search, after requesting from a new location the indexes that the table had at the old one. */
   #search<T>(filter: DbFilter, work: (db: Db) => Promise<T>, options?: KvOptions): Promise<T> {
     const { table } = filter;
     return this.#use(async (db, { indexes }) => {
-      // The new place may have another driver than the one that the query was checked for.
+      // Check the query again, because the new location may have a different driver than the one that it was checked
+      // for.
       checkQuery(db, filter);
-      for (const field of this.#indexed.get(table) ?? []) {
+      for (const field of this.#indexedFields.get(table) ?? []) {
         const indexing = indexes.get(`${table}/${field}`) ?? this.index(table, field);
         if (db.can.unindexed === false) await untilAborted(indexing, options?.signal);
-        else indexing.catch(() => {}); // The table's readiness check reports it.
+        else indexing.catch(() => {}); // The table's readiness check reports the error.
       }
       return await work(db);
     }, options);
   }
 
-  #unavailable(problem: string): MuonError {
+  #unavailableError(problem: string): MuonError {
     return new MuonError("unavailable", `The database ${this.#options.address.service} ${problem}`, {
       id: "muon.db",
     });
   }
 }
 
-async function close(place: Place | undefined): Promise<void> {
-  const db = await place?.opening?.catch((): undefined => undefined);
+async function closeLocation(location: DbLocation | undefined): Promise<void> {
+  const db = await location?.opening?.catch((): undefined => undefined);
   await db?.[Symbol.asyncDispose]();
 }
 

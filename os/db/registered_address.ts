@@ -1,8 +1,8 @@
 /**
- * Makes the URL of a database from its nodes in the registry.
+ * Builds the URL of a database from its nodes in the registry.
  *
- * Anyone who may register could name a server of their own, and would get the password and the data. So a record says only
- * where the database is and which engine it has, and the process decides whether it trusts that.
+ * A record says only where the database is and which engine it has, and the process decides whether to trust it.
+ * Otherwise anyone who may register could name their own server, and would receive the password and the data.
  *
  * @module
  */
@@ -12,48 +12,49 @@ import { DATABASES } from "../../runtime/model/record/foreign_nodes.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 
-/** The built-in stores that have no server of their own. No record may choose one. */
-const WITHOUT_SERVER: readonly string[] = ["memory", "sqlite", "muon", "registry"];
+/** The built-in stores that have no server of their own. A registry record must not choose any of them. */
+const STORES_WITHOUT_SERVER: readonly string[] = ["memory", "sqlite", "muon", "registry"];
 
-const hasAuthority = (options: URLSearchParams): boolean => Boolean(options.get("ca"));
-const hasMysqlAuthority = (options: URLSearchParams): boolean => Boolean(options.get("ssl-ca"));
+const hasCaFile = (options: URLSearchParams): boolean => Boolean(options.get("ca"));
+const hasMysqlCaFile = (options: URLSearchParams): boolean => Boolean(options.get("ssl-ca"));
 /**
- * Whether the options of an engine make it check the server's certificate against a file. The system's authorities do not
- * count, as they certify anybody's host, and neither do those of the services.
+ * For each engine, tests whether the URL options make it verify the server's certificate against a CA file. The
+ * system's certificate authorities do not count, because they certify anybody's host. Neither do the authorities of the
+ * services.
  */
-const VERIFIES: Readonly<Record<string, (options: URLSearchParams) => boolean>> = {
+const VERIFIES_CERTIFICATE: Readonly<Record<string, (options: URLSearchParams) => boolean>> = {
   postgres: (options) =>
     /^verify-(ca|full)$/.test(options.get("sslmode") ?? "") &&
     !["", "system"].includes(options.get("sslrootcert") ?? ""),
-  mysql: hasMysqlAuthority,
-  mariadb: hasMysqlAuthority,
-  cassandra: hasAuthority,
-  elasticsearch: hasAuthority,
-  opensearch: hasAuthority,
+  mysql: hasMysqlCaFile,
+  mariadb: hasMysqlCaFile,
+  cassandra: hasCaFile,
+  elasticsearch: hasCaFile,
+  opensearch: hasCaFile,
 };
 
-const ADDRESS = /^(?:([^/?#]*)@)?([\w.-]+)(?:\/([^?#@]*))?(?:\?([^#]*))?$/;
-const NODE = /^([\w.-]+|\[[\da-f:.]+\]):(\d{1,5})$/;
-const HOST = /^(\*|(?:\*\.)?[\w.-]+|(?:\d+\.){1,3}\*|\[[\da-f:.]+\])(?::(\d{1,5}))?$/;
+const ADDRESS_PATTERN = /^(?:([^/?#]*)@)?([\w.-]+)(?:\/([^?#@]*))?(?:\?([^#]*))?$/;
+const NODE_ADDRESS_PATTERN = /^([\w.-]+|\[[\da-f:.]+\]):(\d{1,5})$/;
+const TRUSTED_HOST_PATTERN = /^(\*|(?:\*\.)?[\w.-]+|(?:\d+\.){1,3}\*|\[[\da-f:.]+\])(?::(\d{1,5}))?$/;
 
 /** A node of a database. */
 export interface DbNode {
-  /** The engine. */
+  /** The name of the database engine, such as `postgres`. */
   readonly driver: string;
-  /** `host:port`. */
+  /** The address of the node, as `host:port`. */
   readonly address: string;
 }
 
-/** What `--db registry:…` and the settings say. */
+/** The parsed address of `--db registry:…`, with the settings that say which nodes to trust. */
 export class RegisteredAddress {
-  /** Name of the record. */
+  /** The name of the database's record in the registry. */
   readonly service: string;
   readonly #login: string;
-  /** The path and the options. */
-  readonly #rest: string;
+  /** The end of the database's URL: the path and the query. */
+  readonly #pathAndQuery: string;
   readonly #options: URLSearchParams;
-  readonly #hosts: readonly string[];
-  readonly #drivers: readonly string[];
+  readonly #trustedHosts: readonly string[];
+  readonly #allowedDrivers: readonly string[];
 
   /**
    * @param from `builtIn`: the names of the built-in stores.
@@ -63,28 +64,34 @@ export class RegisteredAddress {
     address: string,
     { setting, builtIn }: Pick<ResourceContext, "setting"> & { readonly builtIn: readonly string[] },
   ) {
-    const [, login, name, path = name, query = ""] = ADDRESS.exec(address) ?? [];
+    const [, login, name, path = name, query = ""] = ADDRESS_PATTERN.exec(address) ?? [];
     if (name === undefined) {
       throw new TypeError(
         "A database in the registry must be registry:NAME, or registry://user:password@NAME/database?options",
       );
     }
     this.service = DATABASES + name;
-    const own = [setting("db_user", ""), setting("db_password", "")].map(encodeURIComponent).join(":");
-    this.#login = login ?? own.replace(/:$/, "");
-    const passed = query.split("&").filter((option) => !/^(driver=|$)/.test(option)).join("&");
-    this.#rest = `/${path}${passed && `?${passed}`}`;
+    const loginFromSettings = [setting("db_user", ""), setting("db_password", "")].map(encodeURIComponent)
+      .join(":");
+    this.#login = login ?? loginFromSettings.replace(/:$/, "");
+    const forwardedQuery = query.split("&").filter((option) => !/^(driver=|$)/.test(option)).join("&");
+    this.#pathAndQuery = `/${path}${forwardedQuery && `?${forwardedQuery}`}`;
     this.#options = new URLSearchParams(query);
     const driver = this.#options.get("driver");
-    this.#drivers = (driver === null ? builtIn : [driver]).filter((one) => !WITHOUT_SERVER.includes(one));
-    this.#hosts = setting("db_hosts", "").toLowerCase().split(/[\s,]+/).filter((host) => host !== "");
-    const wrong = this.#hosts.find((host) => !HOST.test(host));
-    if (wrong !== undefined) {
+    this.#allowedDrivers = (driver === null ? builtIn : [driver]).filter((candidate) =>
+      !STORES_WITHOUT_SERVER.includes(candidate)
+    );
+    this.#trustedHosts = setting("db_hosts", "").toLowerCase().split(/[\s,]+/).filter((host) => host !== "");
+    const invalidHost = this.#trustedHosts.find((host) => !TRUSTED_HOST_PATTERN.test(host));
+    if (invalidHost !== undefined) {
       throw new TypeError(
-        `The setting db_hosts must list hosts, as db1:3306,*.db.internal,10.0.3.*: current value has "${wrong}"`,
+        `The setting db_hosts must list hosts, as db1:3306,*.db.internal,10.0.3.*: current value has "${invalidHost}"`,
       );
     }
-    if (this.#hosts.length === 0 && !this.#drivers.some((one) => this.#verifies(one))) {
+    if (
+      this.#trustedHosts.length === 0 &&
+      !this.#allowedDrivers.some((candidate) => this.#verifiesCertificate(candidate))
+    ) {
       throw new TypeError(
         `Anyone who can register ${this.service} would get the password and the data. List the hosts that you trust, ` +
           "as in --setting db_hosts=db1:3306,db2:3306, or name the authority of their certificates, as in ?ssl-ca=FILE",
@@ -92,7 +99,7 @@ export class RegisteredAddress {
     }
   }
 
-  /** Returns the nodes that may be used, sorted, and why the others may not. */
+  /** Returns the nodes that may be used, sorted, and the reason for each node that may not. */
   nodesIn(records: readonly ServiceRecord[]): { readonly nodes: DbNode[]; readonly refusals: string[] } {
     const [nodes, refusals] = [new Map<string, DbNode>(), [] as string[]];
     for (const record of records) {
@@ -110,15 +117,15 @@ export class RegisteredAddress {
   }
 
   /**
-   * Returns the URL of a store on some nodes.
+   * Returns the URL of the store that runs on these nodes.
    *
-   * @throws {MuonError} `failed_precondition`, if they have different engines.
+   * @throws {MuonError} `failed_precondition`, if the nodes have different engines.
    */
   urlOf(nodes: readonly DbNode[]): string {
     const drivers = [...new Set(nodes.map(({ driver }) => driver))];
     if (drivers.length > 1) throw this.refusal(`its nodes have different drivers: ${drivers.join(", ")}`);
     const servers = nodes.map(({ address }) => address).join();
-    return `${drivers[0]}://${this.#login && `${this.#login}@`}${servers}${this.#rest}`;
+    return `${drivers[0]}://${this.#login && `${this.#login}@`}${servers}${this.#pathAndQuery}`;
   }
 
   /** Returns the error for a record that cannot be used. */
@@ -129,30 +136,34 @@ export class RegisteredAddress {
   }
 
   #problemOf({ driver, address }: DbNode): string | undefined {
-    const [, host, port] = NODE.exec(address) ?? [];
+    const [, host, port] = NODE_ADDRESS_PATTERN.exec(address) ?? [];
     if (host === undefined) return "has no address of the form host:port";
-    // Any other name could be that of a file or a package, which would be loaded.
-    if (!this.#drivers.includes(driver)) {
+    // Accept only the allowed drivers, because any other name could be a file or a package, which would then be loaded.
+    if (!this.#allowedDrivers.includes(driver)) {
       return `has the driver ${JSON.stringify(driver)}; its metadata must name one of: ${
-        this.#drivers.join(", ")
+        this.#allowedDrivers.join(", ")
       }`;
     }
-    if (this.#hosts.length === 0) {
-      return this.#verifies(driver) ? undefined : `has the driver ${driver}, for which no authority is named`;
+    if (this.#trustedHosts.length === 0) {
+      return this.#verifiesCertificate(driver)
+        ? undefined
+        : `has the driver ${driver}, for which no authority is named`;
     }
-    return this.#hosts.some((allowed) => allows(allowed, host, port!)) ? undefined : "is not in db_hosts";
+    return this.#trustedHosts.some((allowed) => matchesTrustedHost(allowed, host, port!))
+      ? undefined
+      : "is not in db_hosts";
   }
 
-  #verifies(driver: string): boolean {
-    return Object.hasOwn(VERIFIES, driver) && VERIFIES[driver]!(this.#options);
+  #verifiesCertificate(driver: string): boolean {
+    return Object.hasOwn(VERIFIES_CERTIFICATE, driver) && VERIFIES_CERTIFICATE[driver]!(this.#options);
   }
 }
 
-function allows(allowed: string, host: string, port: string): boolean {
-  const [, pattern = "", only = port] = HOST.exec(allowed)!;
-  if (only !== port) return false;
+function matchesTrustedHost(allowed: string, host: string, port: string): boolean {
+  const [, pattern = "", allowedPort = port] = TRUSTED_HOST_PATTERN.exec(allowed)!;
+  if (allowedPort !== port) return false;
   if (pattern.startsWith("*")) return host.endsWith(pattern.slice(1));
-  // A name may begin as an address does: 10.0.3.example.com.
+  // Require a real IPv4 address, because a host name may begin like an address: 10.0.3.example.com.
   if (pattern.endsWith("*")) return host.startsWith(pattern.slice(0, -1)) && /^\d+(\.\d+){3}$/.test(host);
   return host === pattern;
 }

@@ -1,5 +1,5 @@
 /**
- * Brings the stored values of a bucket or table to today's schema, beside live writers.
+ * Migrates the stored values of a bucket or table to the current schema, while other processes go on writing.
  *
  * @module
  */
@@ -22,29 +22,32 @@ import { duplicateField } from "../store/unique.ts";
 import { currentForm } from "./current_form.ts";
 import { countReplaced } from "./replaced_fields.ts";
 
-/** Number of values that are written at once. The stores combine such writes. */
-const AT_ONCE = 100;
-/** Number of values between two reports of the progress. */
-const REPORT_EVERY = 1_000;
+/** The number of values that are written concurrently. The stores combine concurrent writes. */
+const CONCURRENT_WRITES = 100;
+/** The number of values between two progress reports. */
+const VALUES_PER_REPORT = 1_000;
 
-/** How far {@link rewrite} has come. */
+/** The progress of {@link rewrite}. */
 export interface RewriteProgress {
-  /** Number of values that it has looked at. */
+  /** The number of values that have been read. */
   readonly read: number;
-  /** Number of values that it has changed. */
+  /** The number of values that have been changed. */
   readonly written: number;
-  /** Number of values that it cannot convert. They stay as they are. */
+  /** The number of values that cannot be converted. They stay as they are. */
   readonly invalid: number;
   /**
-   * For each top-level field, the number of stored values that it has replaced or removed. An added default does not count.
-   * This member is enumerable only with `dryRun`.
+   * For each top-level field, the number of stored values in which that field was replaced or removed. An added default
+   * does not count. This property is enumerable only with `dryRun`.
    */
   readonly replaced?: Readonly<Record<string, number>>;
 }
 
 /** Options of {@link rewrite}. */
 export interface RewriteOptions {
-  /** Reports what it would do, and writes nothing. It cannot see that two values would become duplicates. @default {false} */
+  /**
+   * Reports what the rewrite would do, and writes nothing. A dry run cannot detect that two values would become
+   * duplicates. @default {false}
+   */
   readonly dryRun?: boolean;
   /** Called and awaited after about every 1,000 values, and at the end. @default {a line in the log} */
   readonly onProgress?: (progress: RewriteProgress) => unknown;
@@ -56,16 +59,17 @@ export interface RewriteOptions {
   readonly onInvalid?: (entry: InvalidEntry) => unknown;
 }
 
-type Convert = (stored: never) => unknown;
+type ConvertFunction = (stored: never) => unknown;
 
 /**
- * Stores the defaults and conversions of today's schema in all values of a bucket or table, so that queries see them. It
- * keeps expiries and unknown fields, loses no concurrent write, and can safely run again.
+ * Stores the defaults and conversions of the current schema in all values of a bucket or table, so that queries see
+ * them. It preserves expiry times and unknown fields, loses no concurrent write, and can safely run again.
  *
- * @param convert Gets a value as it is stored, and returns the new value. It is called several times for each value, and must
- * leave a converted value unchanged.
+ * @param convert Receives a value as it is stored, and returns the new value. It is called several times for each
+ *   value, and must leave an already converted value unchanged.
  * @throws {TypeError} If `convert` changes its own result again.
- * @throws {MuonError} `unimplemented`, if the store cannot keep expiries; `failed_precondition`, see `onInvalid`.
+ * @throws {MuonError} `unimplemented`, if the store cannot preserve expiry times; `failed_precondition`, if some values
+ *   cannot be converted and there is no `onInvalid`.
  *
  * @example
  * ```ts
@@ -77,7 +81,8 @@ export async function rewrite<Stored = Record<string, unknown>>(
   convert?: (stored: Stored) => unknown,
   options: RewriteOptions = {},
 ): Promise<RewriteProgress> {
-  // A warning would come too late.
+  // Throw for a misspelt `dryRun`, instead of the usual warning: by the time that a warning is read, the values have
+  // been rewritten.
   const misspelt = Object.entries(Object(options)).find(([name, value]) => /^dry/i.test(name) && value);
   if (misspelt !== undefined && !options.dryRun) {
     throw new TypeError(`rewrite has no option ${misspelt[0]}: write dryRun`);
@@ -96,22 +101,25 @@ export async function rewrite<Stored = Record<string, unknown>>(
   return await (rewriter.call === undefined ? rewriter : counted(rewriter, rewriter.call)).run(options);
 }
 
-/** Ends the whole rewrite, unlike an error about one value. */
+/**
+ * The error for a `convert` function that changes its own result again. It aborts the whole rewrite, unlike an error
+ * about one value.
+ */
 class UnstableConversion extends TypeError {}
 
 class Rewriter {
   readonly call: StoreCall | undefined;
   readonly #bucket: BucketCore;
   readonly #options: BucketOptions;
-  readonly #convert: Convert | undefined;
-  readonly #isDry: boolean;
-  readonly #replaced = new Map<string, number>();
+  readonly #convert: ConvertFunction | undefined;
+  readonly #isDryRun: boolean;
+  readonly #replacedCounts = new Map<string, number>();
 
-  constructor(bucket: BucketCore, convert: Convert | undefined, isDry: boolean) {
+  constructor(bucket: BucketCore, convert: ConvertFunction | undefined, isDryRun: boolean) {
     ({ options: this.#options, call: this.call } = bucket.binding());
     this.#bucket = bucket;
     this.#convert = convert;
-    this.#isDry = isDry;
+    this.#isDryRun = isDryRun;
   }
 
   async run({ onProgress, onInvalid }: RewriteOptions): Promise<RewriteProgress> {
@@ -123,15 +131,15 @@ class Rewriter {
       }`;
       throw new MuonError("unimplemented", message, { id: "muon.kv" });
     }
-    const about = { bucket: name, store: store.url, ...this.#isDry && { dryRun: true } };
-    if (!this.#isDry) await this.#bucket.explained(Promise.resolve(this.#bucket.prepareWrite()));
+    const logFields = { bucket: name, store: store.url, ...this.#isDryRun && { dryRun: true } };
+    if (!this.#isDryRun) await this.#bucket.explained(Promise.resolve(this.#bucket.prepareWrite()));
     if (this.#convert !== undefined) {
-      await this.#checkAll((checked) =>
-        store.log.info("trying the function of rewrite", { ...about, checked })
+      await this.#checkConvertOnAll((checkedCount) =>
+        store.log.info("trying the function of rewrite", { ...logFields, checked: checkedCount })
       );
     }
     onProgress ??= ({ replaced, ...counts }) =>
-      store.log.info("rewriting", { ...about, ...counts, replaced });
+      store.log.info("rewriting", { ...logFields, ...counts, replaced });
     const reportInvalid = onInvalid ??
       (({ key, error }) =>
         store.log.warn("a value cannot be rewritten", { bucket: name, key, reason: error.detail }));
@@ -146,12 +154,12 @@ class Rewriter {
           firstError ??= outcome.value.error;
           await reportInvalid(outcome.value);
         }
-        if (++progress.read % REPORT_EVERY === 0) await onProgress(this.#report(progress));
+        if (++progress.read % VALUES_PER_REPORT === 0) await onProgress(this.#report(progress));
       }
     }
     await onProgress(this.#report(progress));
     if (progress.read === 0) {
-      store.log.warn("rewrite has found no values: check the store and the namespace", about);
+      store.log.warn("rewrite has found no values: check the store and the namespace", logFields);
     }
     if (firstError === undefined || onInvalid !== undefined) return this.#report(progress);
     const message =
@@ -159,12 +167,15 @@ class Rewriter {
     throw new MuonError("failed_precondition", message, { id: "muon.kv" });
   }
 
-  /** Programs compare the report of a real run with its three numbers, so `replaced` must not show there. */
+  /**
+   * Builds a progress report. `replaced` is enumerable only in a dry run, because programs compare the report of a real
+   * run with an object of just the three counts.
+   */
   #report(counts: RewriteProgress): RewriteProgress {
-    const value = Object.fromEntries(this.#replaced);
+    const value = Object.fromEntries(this.#replacedCounts);
     return Object.defineProperty({ ...counts }, "replaced", {
       value,
-      enumerable: this.#isDry,
+      enumerable: this.#isDryRun,
       writable: true,
     });
   }
@@ -175,7 +186,7 @@ class Rewriter {
     let bytes = 0;
     for await (const entry of store.list(`${name}/`, { call: this.call })) {
       bytes += entry.value.length;
-      if (batch.push(entry) < AT_ONCE && bytes < PAGE_BYTES) continue;
+      if (batch.push(entry) < CONCURRENT_WRITES && bytes < PAGE_BYTES) continue;
       yield batch.splice(0);
       bytes = 0;
       this.call?.signal.throwIfAborted();
@@ -184,50 +195,51 @@ class Rewriter {
   }
 
   /**
-   * Tries the function on all values before the first write. Only an old value shows that a careless rename erases the new
-   * field, and the values before that one would have lost the field already.
+   * Tries `convert` on all values before the first write. A careless rename erases the new field of values that already
+   * have it, but only a value in the old format reveals that bug. By then, the values before it would have lost the
+   * field.
    */
-  async #checkAll(report: (checked: number) => void): Promise<void> {
-    let checked = 0;
+  async #checkConvertOnAll(report: (checkedCount: number) => void): Promise<void> {
+    let checkedCount = 0;
     for await (const batch of this.#batches()) {
       for (const entry of batch) {
         try {
-          const { json } = await this.#converted(entry.key, parse(entry.key, entry.value));
+          const { json } = await this.#applyConvert(entry.key, parse(entry.key, entry.value));
           if (!await this.#leavesUnchanged(entry.key, json)) await this.#newValue(entry);
         } catch (error) {
           if (error instanceof UnstableConversion) throw error;
         }
-        if (++checked % REPORT_EVERY === 0) report(checked);
+        if (++checkedCount % VALUES_PER_REPORT === 0) report(checkedCount);
       }
     }
   }
 
   async #rewrite(kv: Kv, listed: KvEntry): Promise<"written" | "skipped" | InvalidEntry> {
-    const outcome = await this.#attempt(kv, listed);
+    const outcome = await this.#tryRewrite(kv, listed);
     if (outcome !== CONFLICT) return outcome;
     const { store } = this.#options;
     return await store.turns.retry([listed.key], async () => {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
-      return entry === undefined ? "skipped" : await this.#attempt(kv, entry);
+      return entry === undefined ? "skipped" : await this.#tryRewrite(kv, entry);
     }, this.call?.signal);
   }
 
-  async #attempt(kv: Kv, entry: KvEntry): Promise<"written" | "skipped" | InvalidEntry | typeof CONFLICT> {
+  async #tryRewrite(kv: Kv, entry: KvEntry): Promise<"written" | "skipped" | InvalidEntry | typeof CONFLICT> {
     const [bucket, key] = [this.#options, entry.key.slice(this.#options.name.length + 1)];
     const fences = fencesFor(bucket, this.call);
     let isSent = false;
     try {
       const value = await this.#newValue(entry);
-      // `storedInput` may create an index.
-      const row = value.isInput && !this.#isDry ? await this.#bucket.storedInput(key, value) : value;
+      // Skip `storedInput` in a dry run, because it may create an index.
+      const row = value.isInput && !this.#isDryRun ? await this.#bucket.storedInput(key, value) : value;
       this.#bucket.checkValue(key, row.stored);
       const stored = parse(entry.key, entry.value);
       if (isSame(row.stored, stored)) return "skipped";
       const step = { key: entry.key, value: utf8(row.json), revision: entry.revision, keepTtl: true };
       checkWrite(kv, { bucket, step, fences });
       isSent = true;
-      if (!this.#isDry) await this.#bucket.explained(commitWrite({ bucket, step, fences }, this.call));
-      countReplaced(this.#replaced, stored, row.stored);
+      if (!this.#isDryRun) await this.#bucket.explained(commitWrite({ bucket, step, fences }, this.call));
+      countReplaced(this.#replacedCounts, stored, row.stored);
       return "written";
     } catch (error) {
       if (isSent && isConflict(error)) return CONFLICT;
@@ -239,29 +251,32 @@ class Rewriter {
   async #newValue({ key, value }: KvEntry): Promise<StoredValue> {
     const stored = parse(key, value);
     if (this.#convert === undefined) return await currentForm(this.#options.schema, text(value), key);
-    const result = await this.#convertedForm(key, stored);
+    const result = await this.#applyConvertAndSchema(key, stored);
     if (await this.#leavesUnchanged(key, result.json)) return result;
-    // The function may leave out what the schema then adds again.
-    const again = await this.#convertedForm(key, JSON.parse(result.json)).catch((): undefined => undefined);
-    if (isSame(again?.stored, result.stored)) return result;
+    // Compare again with the schema applied, because `convert` may omit a field that the schema then adds back.
+    const secondResult = await this.#applyConvertAndSchema(key, JSON.parse(result.json)).catch(
+      (): undefined => undefined,
+    );
+    if (isSame(secondResult?.stored, result.stored)) return result;
     throw new UnstableConversion(
       `The function of rewrite must leave a converted value unchanged, but it changes or refuses its own result for ${key}`,
     );
   }
 
   async #leavesUnchanged(key: string, json: string): Promise<boolean> {
-    const again = await this.#converted(key, JSON.parse(json)).catch((): undefined => undefined);
-    return again !== undefined && (again.json === json || isSame(JSON.parse(again.json), JSON.parse(json)));
+    const secondResult = await this.#applyConvert(key, JSON.parse(json)).catch((): undefined => undefined);
+    return secondResult !== undefined &&
+      (secondResult.json === json || isSame(JSON.parse(secondResult.json), JSON.parse(json)));
   }
 
-  async #convertedForm(key: string, stored: unknown): Promise<StoredValue> {
-    const { value, json } = await this.#converted(key, stored);
+  async #applyConvertAndSchema(key: string, stored: unknown): Promise<StoredValue> {
+    const { value, json } = await this.#applyConvert(key, stored);
     const result = await currentForm(this.#options.schema, json, key);
     if (json.includes("null")) checkInvalidDates(invalidDates(value), result.read, key);
     return result;
   }
 
-  async #converted(
+  async #applyConvert(
     key: string,
     stored: unknown,
   ): Promise<{ readonly value: unknown; readonly json: string }> {

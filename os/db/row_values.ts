@@ -1,6 +1,7 @@
 /**
- * What a table stores and searches for if its schema changes values. Indexes see the stored JSON, and programs what the
- * schema makes of it, so the two must agree as far as they can.
+ * Decides what a table stores and searches for if its schema transforms values. Indexes see the stored JSON, while
+ * programs see the schema's output, so the two must agree as far as possible. A variant of a value is a value that the
+ * schema may turn it into, such as its lower-case spelling.
  *
  * @module
  */
@@ -24,154 +25,188 @@ import { type FieldParsers, ownParserOf, parsersOf, WHOLE_ROW } from "./field_pa
 type Fields = Readonly<Record<string, unknown>>;
 
 /** The schema of a table, and its unique fields. */
-interface Shape {
+interface TableSchema {
   readonly schema: StandardSchemaV1;
   readonly unique?: readonly string[];
 }
 
-/** Ends the name of the field that has the digest of a unique field. */
-const DIGEST = "__sha256";
+/** The suffix of the extra field that holds the digest of a unique field. */
+const DIGEST_SUFFIX = "__sha256";
 
-/** Returns the field that stands in for a unique field whose value cannot be stored as it is read. */
+/** Returns the name of the digest field, which enforces uniqueness for a field whose parsed value cannot be stored. */
 export function digestFieldOf(field: string): string {
-  return field + DIGEST;
+  return field + DIGEST_SUFFIX;
 }
 
-/** Whether a stored value of a field is the one that is read, as an index compares them. */
+/** Whether a field's stored value equals its parsed value, in the way that an index compares values. */
 export function isStoredAsRead({ stored, read }: StoredValue, field: string): boolean {
   return viewOf(Object(stored)[field] ?? null) === viewOf(Object(read)[field] ?? null);
 }
 
 /**
- * Improves a row that would be stored as its input. Each default and each unique field gets the value that is read. A unique
- * field for which that is no input gets its digest beside it. A change is made only if the row still reads the same.
+ * Adjusts a row that would be stored as the schema's input, so that indexes see its parsed values. Each default and
+ * each unique field is stored with its parsed value. If that value is not a valid input, a unique field gets a digest
+ * field instead. A change is made only if the row still parses to the same result.
  */
 export async function comparableRow(
   row: StoredValue,
-  { schema, unique = [] }: Shape,
+  { schema, unique = [] }: TableSchema,
 ): Promise<StoredValue> {
   if (typeof row.stored !== "object" || row.stored === null || Array.isArray(row.stored)) return row;
-  const read: Fields = Object(row.read);
-  const isDate = (field: string): boolean => read[field] instanceof Date && takesDate(schema, field);
-  // With `$typeName`, earlier releases would take a protobuf message for complete.
-  const defaults = Object.keys(read).filter((field) =>
-    field !== "$typeName" && !(field in Object(row.stored)) && (fitsIndex(read[field]) || isDate(field))
+  const parsedRow: Fields = Object(row.read);
+  const isDate = (field: string): boolean => parsedRow[field] instanceof Date && takesDate(schema, field);
+  // Never store `$typeName`: earlier releases would then assume that a protobuf message has all its fields.
+  const defaults = Object.keys(parsedRow).filter((field) =>
+    field !== "$typeName" && !(field in Object(row.stored)) && (fitsIndex(parsedRow[field]) || isDate(field))
   );
   const changed = [...new Set([...defaults, ...unique])].filter((field) => !isStoredAsRead(row, field));
   if (changed.length === 0) return row;
-  const again: Fields = Object(await parsed(schema, JSON.parse(row.json)));
+  const reparsedRow: Fields = Object(await tryParseWith(schema, JSON.parse(row.json)));
   let best = row;
-  const change = async (field: string, value: unknown): Promise<boolean> => {
+  const trySetField = async (field: string, value: unknown): Promise<boolean> => {
     const json = JSON.stringify({ ...best.stored as Fields, [field]: value });
-    // 1fa12b9b converts only a row that the schema refuses, and must read the same.
-    const asText = defaults.includes(field) && isDate(field)
-      ? await parsed(schema, JSON.parse(json), (_, row) => runSchema(schema, row.value))
+    // For a default date, first parse the row without converting date strings. The release 1fa12b9b converts them only
+    // if the schema refuses the row, and must get the same result.
+    const withoutDateConversion = defaults.includes(field) && isDate(field)
+      ? await tryParseWith(schema, JSON.parse(json), (_, row) => runSchema(schema, row.value))
       : undefined;
-    const result = asText ?? await parsed(schema, JSON.parse(json));
+    const result = withoutDateConversion ?? await tryParseWith(schema, JSON.parse(json));
     if (result === undefined) return false;
-    // Another field that differs at each read, such as a random default, says nothing about this change.
-    const isSame = [...Object.keys(read), ...Object.keys(Object(result)), ...unique, field].every((name) =>
-      viewOf(Object(result)[name]) === viewOf(read[name]) ||
-      name !== field && viewOf(again[name]) !== viewOf(read[name])
+    // Ignore any other field that differs on each parse, such as a random default: it says nothing about this change.
+    const isSame = [...Object.keys(parsedRow), ...Object.keys(Object(result)), ...unique, field].every((
+      name,
+    ) =>
+      viewOf(Object(result)[name]) === viewOf(parsedRow[name]) ||
+      name !== field && viewOf(reparsedRow[name]) !== viewOf(parsedRow[name])
     );
     if (isSame) best = { ...row, json, stored: JSON.parse(json) };
     return isSame;
   };
   for (const field of changed) {
-    const value = read[field];
-    if ((value === undefined || fitsIndex(value) || defaults.includes(field)) && await change(field, value)) {
+    const value = parsedRow[field];
+    if (
+      (value === undefined || fitsIndex(value) || defaults.includes(field)) && await trySetField(field, value)
+    ) {
       continue;
     }
     if (!unique.includes(field) || (value ?? null) === null || !isField(digestFieldOf(field))) continue;
-    // Any number of rows may leave a 64-bit field of a protobuf message out, as earlier releases have stored them.
-    if (isMessage(read) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
-    await change(digestFieldOf(field), toHex(sha256(utf8(viewOf(value)))));
+    // Add no digest for an omitted 64-bit field of a protobuf message. Any number of rows may omit such a field,
+    // because earlier releases have stored rows that way.
+    if (isMessage(parsedRow) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
+    await trySetField(digestFieldOf(field), toHex(sha256(utf8(viewOf(value)))));
   }
   return best;
 }
 
 /** Reads the stored rows of a table. */
 interface StoredRows {
-  /** Returns those that have one of some values in a unique field. */
+  /** Returns the rows that have any of these values in a unique field. */
   having(field: string, values: readonly DbValue[]): Promise<readonly Pick<KvEntry, "value">[]>;
-  /** Returns any row, which may have been deleted since; `undefined` if the table is empty. */
+  /** Returns an arbitrary row, which may have been deleted since, or `undefined` if the table is empty. */
   sample(): Promise<Pick<KvEntry, "value"> | undefined>;
 }
 
 /**
- * Adds to the values in conditions what a write would store for them. The given values stay, because rows may have been written
- * by an earlier release or with another schema. So a list may become longer than a program may make it.
+ * Extends the values in equality conditions with the values that a write would store for them. The given values stay,
+ * because rows may have been written by an earlier release or with another schema. A list may therefore grow beyond the
+ * limit for programs.
  */
 export async function withParsedValues(
-  { schema, unique = [] }: Shape,
+  { schema, unique = [] }: TableSchema,
   where: readonly DbCondition[],
   rows: StoredRows,
 ): Promise<readonly DbCondition[]> {
   return await Promise.all(where.map(async (condition) => {
     if (!("in" in condition)) return condition;
     const { field, in: values } = condition;
-    const forms = unique.includes(field)
-      ? await uniqueForms(schema, condition, rows)
-      : await foldedForms(parsersOf(schema, field), values);
-    return { field, in: [...new Set([...forms, ...values])] };
+    const variants = unique.includes(field)
+      ? await uniqueFieldVariantsOf(schema, condition, rows)
+      : await normalizedVariantsOf(parsersOf(schema, field), values);
+    return { field, in: [...new Set([...variants, ...values])] };
   }));
 }
 
-/** Returns the forms on which all options of a union agree. Any other would also find the rows of another option. */
-async function foldedForms(ways: readonly FieldParsers[], values: readonly DbValue[]): Promise<DbValue[]> {
-  const forms = await Promise.all(values.map((given) => formsOf(given, ways, foldedForm)));
-  return forms.filter((ofValue) => ofValue.length === 1).flat();
+/**
+ * Returns the normalized variant of each value, if all options of a union agree on it. Otherwise the variant would also
+ * find the rows of another option.
+ */
+async function normalizedVariantsOf(
+  parserPaths: readonly FieldParsers[],
+  values: readonly DbValue[],
+): Promise<DbValue[]> {
+  const variants = await Promise.all(
+    values.map((given) => variantsOf(given, parserPaths, normalizedVariantOf)),
+  );
+  return variants.filter((valueVariants) => valueVariants.length === 1).flat();
 }
 
 /**
- * A write parses the whole row to decide what a unique field stores, but a query has only a value. So the parsers of the field
- * propose forms, and the schema of the row decides: a form counts if the row that has it would read the same with the value.
- * A function of the whole row proposes what it makes of the value in some row. In other rows it may do otherwise, so the
- * usual spellings are proposed, too. Such a function may also ignore the value, and then every value reads the same.
+ * Returns the variants under which a unique field may store the values of a query. A write parses the whole row to
+ * decide what the field stores, but a query has only the value. So the field's parsers propose variants, and the row's
+ * schema verifies them: a variant counts if the row that has it would parse to the same result with the query's value.
+ * If a function transforms the whole row, its result for the value in a sample row is proposed. It may behave
+ * differently in other rows, so the usual spellings are proposed, too. Such a function may also ignore the value, and
+ * then every value parses to the same result.
  */
-async function uniqueForms(
+async function uniqueFieldVariantsOf(
   schema: StandardSchemaV1,
   { field, in: values }: { readonly field: string; readonly in: readonly DbValue[] },
   rows: StoredRows,
 ): Promise<DbValue[]> {
-  const [own, ways] = [ownParserOf(schema, field), parsersOf(schema, field)];
-  const forms = own === undefined ? [] : await Promise.all(values.map((given) => storedForm(own, given)));
-  const parsers = ways.flat();
-  if (parsers.every((parser) => parser === own)) return forms;
-  const known = new Set([...values, ...forms]);
-  const proposedFor = new Map<DbValue, DbValue[]>();
-  const parsedForms = new Map<DbValue, readonly DbValue[]>();
-  const sample = parsers.includes(WHOLE_ROW) ? await rows.sample() : undefined;
-  const [ofSample, ...inSample] = sample === undefined
+  const [directParser, parserPaths] = [ownParserOf(schema, field), parsersOf(schema, field)];
+  const variants = directParser === undefined
     ? []
-    : await readsIn(sample, { schema, field, changes: values.map((value) => ({ [field]: value })) });
-  for (const [at, given] of values.entries()) {
-    const proposed = await formsOf(given, ways, storedForm);
-    parsedForms.set(given, [...proposed]);
+    : await Promise.all(values.map((given) => storedVariantOf(directParser, given)));
+  const parsers = parserPaths.flat();
+  if (parsers.every((parser) => parser === directParser)) return variants;
+  const knownValues = new Set([...values, ...variants]);
+  const valuesByVariant = new Map<DbValue, DbValue[]>();
+  const parsedVariants = new Map<DbValue, readonly DbValue[]>();
+  const sample = parsers.includes(WHOLE_ROW) ? await rows.sample() : undefined;
+  const [sampleValue, ...sampleValuesWithGiven] = sample === undefined
+    ? []
+    : await parseFieldWithChanges(sample, {
+      schema,
+      field,
+      changes: values.map((value) => ({ [field]: value })),
+    });
+  for (const [index, given] of values.entries()) {
+    const proposed = await variantsOf(given, parserPaths, storedVariantOf);
+    parsedVariants.set(given, [...proposed]);
     if (sample !== undefined) {
-      const read = inSample[at];
+      const parsedValue = sampleValuesWithGiven[index];
       proposed.push(
         ...proposed.flatMap(spellingsOf),
-        ...fitsIndex(read) && read !== null ? [read as DbValue] : [],
+        ...fitsIndex(parsedValue) && parsedValue !== null ? [parsedValue as DbValue] : [],
       );
     }
-    for (const form of new Set(proposed)) {
-      if (!known.has(form)) proposedFor.set(form, [...proposedFor.get(form) ?? [], given]);
+    for (const variant of new Set(proposed)) {
+      if (!knownValues.has(variant)) {
+        valuesByVariant.set(variant, [...valuesByVariant.get(variant) ?? [], given]);
+      }
     }
   }
-  for (const entry of await rows.having(field, [...proposedFor.keys()])) {
-    const form = fieldOf(entry, field);
-    for (const given of proposedFor.get(form) ?? []) {
-      const [read, withGiven] = await readsIn(entry, { schema, field, changes: [{ [field]: given }] });
-      if (read === undefined || viewOf(withGiven) !== viewOf(read)) continue;
-      // If the value has changed the sample into this form, too, then the form does not come from other fields.
-      const isShown = ofSample !== undefined && ofSample !== form && inSample[values.indexOf(given)] === form;
-      // The parsers of the field see no other field, so their forms come from the value.
-      const isParsed = parsedForms.get(given)!.includes(form);
-      if (isParsed || isShown || await comesFrom(given, { schema, field, entry })) forms.push(form);
+  for (const entry of await rows.having(field, [...valuesByVariant.keys()])) {
+    const variant = fieldOf(entry, field);
+    for (const given of valuesByVariant.get(variant) ?? []) {
+      const [parsedValue, withGiven] = await parseFieldWithChanges(entry, {
+        schema,
+        field,
+        changes: [{ [field]: given }],
+      });
+      if (parsedValue === undefined || viewOf(withGiven) !== viewOf(parsedValue)) continue;
+      // If the query's value has also changed the sample row to this variant, then the variant does not come from other
+      // fields.
+      const isConfirmedBySample = sampleValue !== undefined && sampleValue !== variant &&
+        sampleValuesWithGiven[values.indexOf(given)] === variant;
+      // A variant from the field's own parsers must come from the value, because those parsers see no other field.
+      const isFromFieldParsers = parsedVariants.get(given)!.includes(variant);
+      if (isFromFieldParsers || isConfirmedBySample || await isDerivedFrom(given, { schema, field, entry })) {
+        variants.push(variant);
+      }
     }
   }
-  return forms;
+  return variants;
 }
 
 /** A field, and the schema of its row. */
@@ -181,75 +216,80 @@ interface SchemaField {
 }
 
 /**
- * Returns what a stored row reads in a field: as it is, and then with each of some changes. The row as it is gets parsed last,
- * because a transform may keep what it has seen last, as an identity map does.
+ * Returns the parsed value of a field in a stored row: first for the unchanged row, and then with each of the changes
+ * applied. The unchanged row is parsed last, because a transform may remember its last input, as an identity map does.
  */
-async function readsIn(
+async function parseFieldWithChanges(
   entry: Pick<KvEntry, "value">,
   { schema, field, changes }: SchemaField & { readonly changes: readonly Fields[] },
 ): Promise<unknown[]> {
-  const read = async (change: Fields): Promise<unknown> =>
-    Object(await parsed(schema, { ...rowOf(entry.value), ...change }))[field];
-  const reads: unknown[] = [];
-  for (const change of changes) reads.push(await read(change));
-  return [await read({}), ...reads];
+  const parseField = async (change: Fields): Promise<unknown> =>
+    Object(await tryParseWith(schema, { ...rowOf(entry.value), ...change }))[field];
+  const parsedValues: unknown[] = [];
+  for (const change of changes) parsedValues.push(await parseField(change));
+  return [await parseField({}), ...parsedValues];
 }
 
 /**
- * Whether a value is the reason why a row reads the same with it. A function of the row may instead derive the field from other
- * fields, either always or as the fallback for a value that it cannot use. So a change of the value must change what the row
- * reads, and a change of another field must not, unless the value differs from the row's only in case or surrounding space.
+ * Whether a row's parsed field is really derived from the given value. A function of the whole row may instead derive
+ * the field from other fields, either always or as a fallback for an unusable value. So changing the value must change
+ * the parsed field, and changing another field must not. The second test is skipped if the value differs from the
+ * stored one only in case or surrounding space.
  */
-async function comesFrom(
+async function isDerivedFrom(
   given: DbValue,
   { entry, schema, field }: SchemaField & { readonly entry: Pick<KvEntry, "value"> },
 ): Promise<boolean> {
-  const anyMatters = async (changes: readonly Fields[]): Promise<boolean> => {
-    const [read, ...changed] = await readsIn(entry, { schema, field, changes });
-    return changed.some((other) => other !== undefined && viewOf(other) !== viewOf(read));
+  const anyChangeMatters = async (changes: readonly Fields[]): Promise<boolean> => {
+    const [original, ...changed] = await parseFieldWithChanges(entry, { schema, field, changes });
+    return changed.some((other) => other !== undefined && viewOf(other) !== viewOf(original));
   };
-  if (!await anyMatters(neighborsOf(given).map((value) => ({ [field]: value })))) return false;
+  if (!await anyChangeMatters(similarValuesOf(given).map((value) => ({ [field]: value })))) return false;
   const { [field]: stored, ...others } = rowOf(entry.value) ?? {};
   if (fold(String(given)) === fold(String(stored))) return true;
-  return !await anyMatters(neighborsOf(others).map((row) => ({ ...row as Fields, [field]: given })));
+  return !await anyChangeMatters(
+    similarValuesOf(others).map((row) => ({ ...row as Fields, [field]: given })),
+  );
 }
 
 /**
- * Returns other values that are so similar that a schema is likely to accept some. A text differs in one of up to 32 places, an
- * object in one field, and a list in its first item.
+ * Returns values that differ from a value so slightly that a schema is likely to accept some of them. A string differs
+ * in one of up to 32 positions, an object in one field, and a list in its first item.
  */
-function neighborsOf(value: unknown): unknown[] {
+function similarValuesOf(value: unknown): unknown[] {
   if (typeof value === "number") return [value + 1, value * 2];
-  if (Array.isArray(value)) return neighborsOf(value[0]).map((first) => value.with(0, first));
+  if (Array.isArray(value)) return similarValuesOf(value[0]).map((first) => value.with(0, first));
   if (typeof value === "object" && value !== null) {
     return Object.entries(value).flatMap(([name, part]) =>
-      neighborsOf(part).map((other) => ({ ...value, [name]: other }))
+      similarValuesOf(part).map((other) => ({ ...value, [name]: other }))
     );
   }
   if (typeof value !== "string") return [];
   const texts: string[] = [];
-  for (let at = 0; at < value.length; at += Math.ceil(value.length / 32)) {
-    texts.push(value.slice(0, at) + String.fromCharCode(value.charCodeAt(at) ^ 1) + value.slice(at + 1));
+  for (let index = 0; index < value.length; index += Math.ceil(value.length / 32)) {
+    texts.push(
+      value.slice(0, index) + String.fromCharCode(value.charCodeAt(index) ^ 1) + value.slice(index + 1),
+    );
   }
   return texts;
 }
 
-/** Returns what the ways through a schema make of a value, each form once. */
-async function formsOf(
+/** Runs a value through the parsers on each path through a schema, and returns the distinct results. */
+async function variantsOf(
   given: DbValue,
-  ways: readonly FieldParsers[],
-  formOf: (parser: StandardSchemaV1, given: DbValue) => Promise<DbValue>,
+  parserPaths: readonly FieldParsers[],
+  variantOf: (parser: StandardSchemaV1, given: DbValue) => Promise<DbValue>,
 ): Promise<DbValue[]> {
-  const forms = new Set<DbValue>();
-  for (const parsers of ways) {
-    let form = given;
-    for (const parser of parsers) if (parser !== WHOLE_ROW) form = await formOf(parser, form);
-    forms.add(form);
+  const variants = new Set<DbValue>();
+  for (const parsers of parserPaths) {
+    let variant = given;
+    for (const parser of parsers) if (parser !== WHOLE_ROW) variant = await variantOf(parser, variant);
+    variants.add(variant);
   }
-  return [...forms];
+  return [...variants];
 }
 
-/** Returns a text in lower and upper case, with and without its surrounding space. */
+/** Returns a string as it is, in lower case and in upper case, each with and without its surrounding space. */
 function spellingsOf(value: DbValue): DbValue[] {
   if (typeof value !== "string") return [value];
   return [value, value.trim()].flatMap((text) => [text, text.toLowerCase(), text.toUpperCase()]).filter(
@@ -257,22 +297,28 @@ function spellingsOf(value: DbValue): DbValue[] {
   );
 }
 
-/** Returns what a unique field would store for a value, so that a query finds the row with which a write would collide. */
-async function storedForm(schema: StandardSchemaV1, given: DbValue): Promise<DbValue> {
-  const value = await parsed(schema, given);
+/**
+ * Returns the value that a unique field would store for an input, so that a query finds the row with which a write
+ * would collide.
+ */
+async function storedVariantOf(schema: StandardSchemaV1, given: DbValue): Promise<DbValue> {
+  const value = await tryParseWith(schema, given);
   if (typeof value !== "string" && typeof value !== "number") return given;
-  return fitsIndex(value) && await parsed(schema, value) === value ? value : given;
+  return fitsIndex(value) && await tryParseWith(schema, value) === value ? value : given;
 }
 
-/** Follows only a change of case, surrounding space or Unicode form. A fallback would find rows that nobody asked for. */
-async function foldedForm(schema: StandardSchemaV1, given: DbValue): Promise<DbValue> {
+/**
+ * Returns the parsed value if it differs from the input only in case, surrounding space or Unicode normalization, and
+ * otherwise the input. A schema's fallback value would find rows that the query did not ask for.
+ */
+async function normalizedVariantOf(schema: StandardSchemaV1, given: DbValue): Promise<DbValue> {
   if (typeof given !== "string") return given;
-  const text = await parsed(schema, given);
+  const text = await tryParseWith(schema, given);
   return typeof text === "string" && fold(text) === fold(given) ? text : given;
 }
 
-/** Returns what a schema makes of a value, or `undefined` if it refuses the value. */
-async function parsed(schema: StandardSchemaV1, value: unknown, parse = parseStored): Promise<unknown> {
+/** Returns the schema's output for a value, or `undefined` if the schema refuses the value. */
+async function tryParseWith(schema: StandardSchemaV1, value: unknown, parse = parseStored): Promise<unknown> {
   try {
     const json = JSON.stringify(value);
     const result = await parse(schema, { value, again: () => JSON.parse(json) });
@@ -282,13 +328,16 @@ async function parsed(schema: StandardSchemaV1, value: unknown, parse = parseSto
   }
 }
 
-/** Whether any field can have a value, so that storing it makes no write fail. */
+/** Whether a value can be stored in any field, even an indexed one, without making the write fail. */
 function fitsIndex(value: unknown): boolean {
   if (typeof value === "string") return isSearchable(value) && utf8(value).length <= MAX_INDEXED;
   return value === null || typeof value === "boolean" || Number.isFinite(value);
 }
 
-/** Returns all that a value shows of itself, as a text. Instances, such as a `URL`, show their JSON and their text. */
+/**
+ * Returns a string with everything that can be observed of a value, for comparisons. A class instance, such as a `URL`,
+ * contributes its JSON and its string value.
+ */
 export function viewOf(value: unknown): string {
   try {
     return String(JSON.stringify(value, (_, part) => {

@@ -1,5 +1,6 @@
 /**
- * The service `muon.db`, which shares the tables of its process, and the store `muon`, which calls that service.
+ * The service `muon.db`, which gives other processes access to the tables of its process, and the store `muon`, which
+ * calls that service.
  *
  * @module
  */
@@ -37,7 +38,7 @@ import { type AnyQuery, checkedField, compile, decompile } from "../store/query.
 import { TableCore } from "./table.ts";
 import { PAGE } from "./table_pages.ts";
 
-/** Names a row. */
+/** A request that identifies one row. */
 export interface RowRequest {
   /** Name of the table. */
   readonly table: string;
@@ -45,37 +46,40 @@ export interface RowRequest {
   readonly key: string;
 }
 
-/** Writes a row. */
+/** A request to write a row. */
 export interface WriteRequest extends RowRequest {
   /** The whole row. */
   readonly value: object;
-  /** Time after which it expires, in ms. @default {never} */
+  /** The time after which the row expires, in ms. @default {never} */
   readonly ttl?: number;
 }
 
-/** Searches a table. */
+/** A request to search a table. */
 export type SearchRequest = AnyQuery & { readonly table: string };
 
-/** The methods of the service `muon.db`. Other programs use the first six, with JSON. `--db muon:` uses the others. */
+/**
+ * The methods of the service `muon.db`. Other programs use the first six, with JSON. The store `--db muon:` uses the
+ * rest.
+ */
 export interface DbMethods extends StoreMethods {
-  /** Returns a row. Fails with `not_found`. */
+  /** Returns a row. Fails with `not_found` if there is none. */
   read(input: RowRequest, ctx: Context): Promise<Entry<unknown>>;
-  /** Adds a row. Fails with `already_exists`. */
+  /** Adds a row. Fails with `already_exists` if the key is taken. */
   create(input: WriteRequest, ctx: Context): Promise<Entry<unknown>>;
-  /** Replaces a row. Fails with `not_found`, or with `aborted` if it has another `revision`. */
+  /** Replaces a row. Fails with `not_found` if there is none, or with `aborted` if its revision differs from `revision`. */
   update(input: WriteRequest & { readonly revision?: number }, ctx: Context): Promise<Entry<unknown>>;
-  /** Deletes a row, if it exists. Fails with `aborted` if it has another `revision`. */
+  /** Deletes a row, if it exists. Fails with `aborted` if its revision differs from `revision`. */
   delete(input: RowRequest & { readonly revision?: number }, ctx: Context): Promise<void>;
   /** Returns a page of rows: 100 by default, 1,000 at most. Pass `next` as `after` for the next page. */
   search(
     input: SearchRequest,
     ctx: Context,
   ): Promise<{ readonly rows: readonly Entry<unknown>[]; readonly next?: string }>;
-  /** Counts rows. */
+  /** Counts the rows that match a query. */
   count(input: SearchRequest, ctx: Context): Promise<{ readonly count: number }>;
-  /** Returns up to 256 entries as they are stored. */
+  /** Returns up to 256 matching entries, in their stored format. */
   find(input: SearchRequest, ctx: Context): AsyncIterable<KvEntry>;
-  /** Creates an index. That of several fields is written as `customer,at`. */
+  /** Creates an index. The fields of a compound index are separated by commas, as in `customer,at`. */
   index(input: { readonly table: string; readonly field: string }, ctx: Context): Promise<void>;
   /** Makes a field unique. */
   unique(input: DbField, ctx: Context): Promise<void>;
@@ -105,8 +109,8 @@ export const dbDefinition: ServiceDefinition<DbMethods> = {
   subscriptions: [],
 };
 
-/** The service does not know the schemas of tables. */
-const OBJECT: StandardSchemaV1 = {
+/** A schema that accepts any object, because the service does not know the real schemas of tables. */
+const ANY_OBJECT_SCHEMA: StandardSchemaV1 = {
   "~standard": {
     version: 1,
     vendor: "muon",
@@ -121,20 +125,20 @@ const OBJECT: StandardSchemaV1 = {
 export const dbService: DbMethods = {
   ...storeMethods(databases),
   async read(input, ctx) {
-    const entry = await tableOf(input, ctx).entry(keyOf(input));
+    const entry = await tableOf(input, ctx).entry(checkedKey(input));
     if (entry !== undefined) return entry;
     throw new MuonError("not_found", `The table ${input.table} has no row ${input.key}`, { id: "muon.db" });
   },
   async create(input, ctx) {
     const table = tableOf(input, ctx);
-    return await table.set(keyOf(input), input.value ?? null, { ...writeOptionsOf(input), revision: 0 })
+    return await table.set(checkedKey(input), input.value ?? null, { ...writeOptionsOf(input), revision: 0 })
       .catch((error) => {
         throw isConflict(error) ? new MuonError("already_exists", error.detail, { id: "muon.db" }) : error;
       });
   },
   async update(input, ctx) {
-    const name = nameOf(input);
-    return await ctx.use(databases).of(name).turns.run(`${name}/${keyOf(input)}`, async () => {
+    const name = checkedTableName(input);
+    return await ctx.use(databases).of(name).turns.run(`${name}/${checkedKey(input)}`, async () => {
       const { key, revision } = await dbService.read(input, ctx);
       const options = { revision, ...writeOptionsOf(input) };
       return await tableOf(input, ctx).set(key, input.value ?? null, options).catch(
@@ -145,18 +149,18 @@ export const dbService: DbMethods = {
       );
     }, ctx.signal);
   },
-  delete: (input, ctx) => tableOf(input, ctx).delete(keyOf(input), writeOptionsOf(input)),
+  delete: (input, ctx) => tableOf(input, ctx).delete(checkedKey(input), writeOptionsOf(input)),
   async search(input, ctx) {
     const table = tableOf(input, ctx);
     const { limit = 100, ...query } = queryOf(input);
     if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) throw invalid("limit must be 1 to 1000");
-    const found = await Array.fromAsync(table.find({ ...query, limit: limit + 1 }));
-    const rows = found.slice(0, limit).map(({ key, value, revision }) => ({ key, value, revision }));
-    return found.length > limit ? { rows, next: found[limit - 1]!.cursor } : { rows };
+    const foundRows = await Array.fromAsync(table.find({ ...query, limit: limit + 1 }));
+    const rows = foundRows.slice(0, limit).map(({ key, value, revision }) => ({ key, value, revision }));
+    return foundRows.length > limit ? { rows, next: foundRows[limit - 1]!.cursor } : { rows };
   },
   count: async (input, ctx) => ({ count: await tableOf(input, ctx).count(queryOf(input)) }),
   async *find(input, ctx) {
-    const query = compile(nameOf(input), queryOf(input));
+    const query = compile(checkedTableName(input), queryOf(input));
     if (query.limit > PAGE) throw invalid(`limit must be at most ${PAGE}`);
     yield* await ctx.use(databases).of(query.table).use(
       (kv, options) => {
@@ -167,7 +171,7 @@ export const dbService: DbMethods = {
     );
   },
   index: (input, ctx) =>
-    ctx.use(databases).of(nameOf(input)).use(
+    ctx.use(databases).of(checkedTableName(input)).use(
       (kv) => {
         if (compoundOf(input.field) === undefined) checkedField(listOf(input.field) ?? input.field);
         return addIndex(searchable(kv), input);
@@ -175,18 +179,18 @@ export const dbService: DbMethods = {
       ctx,
     ),
   unique: (input, ctx) =>
-    ctx.use(databases).of(nameOf(input)).use(
+    ctx.use(databases).of(checkedTableName(input)).use(
       (kv) => addUnique(searchable(kv), { table: input.table, field: checkedField(input.field) }),
       ctx,
     ),
 };
 
-function nameOf(input: { readonly table: string } | undefined): string {
+function checkedTableName(input: { readonly table: string } | undefined): string {
   if (isName(input?.table) && !input.table.startsWith("muon.")) return input.table;
   throw invalid('table must be 1 to 128 letters, digits, ".", "-" or "_", and not begin with "muon."');
 }
 
-function keyOf({ key }: RowRequest): string {
+function checkedKey({ key }: RowRequest): string {
   if (isKey(key)) return key;
   throw invalid("key must be a text of 1 to 512 bytes without control characters");
 }
@@ -196,13 +200,13 @@ function queryOf({ table: _, ...query }: SearchRequest): AnyQuery {
 }
 
 function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
-  const name = nameOf(input);
+  const name = checkedTableName(input);
   const [store, locks] = [ctx.use(databases).of(name), ctx.use(stores).of(LOCKS)];
-  return new TableCore({ name, schema: OBJECT, index: [], indexed: true, store, locks }, ctx);
+  return new TableCore({ name, schema: ANY_OBJECT_SCHEMA, index: [], indexed: true, store, locks }, ctx);
 }
 
 class ServiceDb extends ServiceKv implements Db {
-  /** The service refuses what the store of a table cannot do. */
+  /** All query options are offered here. The service refuses a query if the table's store does not support it. */
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
   readonly #client: Client<DbMethods>;
@@ -219,37 +223,46 @@ class ServiceDb extends ServiceKv implements Db {
         options?.progressed?.();
         return entry;
       },
-    ).catch(query.has || query.offset ? rethrowNewer : rethrow);
+    ).catch(query.has || query.offset ? rethrowForNewFeature : rethrow);
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
     const input = { table: filter.table, ...decompile({ ...filter, limit: 0 }) };
-    return (await this.#client.count(input, withSignal(options)).catch(filter.has ? rethrowNewer : rethrow))
+    return (await this.#client.count(input, withSignal(options)).catch(
+      filter.has ? rethrowForNewFeature : rethrow,
+    ))
       .count;
   }
 
   async index(table: string, field: string): Promise<void> {
     await this.#client.index({ table, field }).catch((error) => {
-      // An earlier release takes several fields for an invalid name.
-      const isUnknown = compoundOf(field) !== undefined && Object(error).status === "invalid_argument";
-      if (isUnknown) return indexEachField(this, { table, field });
-      return listOf(field) ? rethrowNewer(error) : rethrow(error);
+      // An earlier release rejects a compound index as an invalid field name, so index each field separately instead.
+      const isUnknownFeature = compoundOf(field) !== undefined && Object(error).status === "invalid_argument";
+      if (isUnknownFeature) return indexEachField(this, { table, field });
+      return listOf(field) ? rethrowForNewFeature(error) : rethrow(error);
     });
   }
 
   async addUnique(unique: DbField): Promise<void> {
-    await this.#client.unique(unique).catch(rethrowNewer);
+    await this.#client.unique(unique).catch(rethrowForNewFeature);
   }
 }
 
-/** The code of an unknown endpoint. A store's refusal has the same status, but another code. */
-const NO_ENDPOINT = 404;
+/**
+ * The error code of an unknown endpoint. A store that lacks a feature responds with the same status, `unimplemented`,
+ * but with another code.
+ */
+const UNKNOWN_ENDPOINT_CODE = 404;
 
-/** Throws the error of a valid request that an earlier release takes for invalid, or has no endpoint for. */
-function rethrowNewer(cause: unknown): never {
-  const isUnknown = cause instanceof MuonError &&
-    (cause.status === "invalid_argument" || cause.status === "unimplemented" && cause.code === NO_ENDPOINT);
-  if (!isUnknown) rethrow(cause);
+/**
+ * Rethrows the error of a request that uses a newer feature. If an earlier release has rejected the request as invalid,
+ * or has no endpoint for it, the new error says to update the service.
+ */
+function rethrowForNewFeature(cause: unknown): never {
+  const isUnknownFeature = cause instanceof MuonError &&
+    (cause.status === "invalid_argument" ||
+      cause.status === "unimplemented" && cause.code === UNKNOWN_ENDPOINT_CODE);
+  if (!isUnknownFeature) rethrow(cause);
   const message =
     'The service muon.db is of a release without unique, has and offset. Update "muon os" first';
   throw new MuonError("unimplemented", message, { id: "muon.db", cause });
@@ -258,7 +271,7 @@ function rethrowNewer(cause: unknown): never {
 export default definePlugin({
   kind: "db",
   name: "muon",
-  // It finds its service in the registry, so both have the same namespace.
+  // The store finds its service in the registry, so both already have the same namespace.
   namespaces: true,
   takesAddress: false,
   async create({ caller, system, limits, resources }) {

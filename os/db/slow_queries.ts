@@ -1,5 +1,6 @@
 /**
- * Warns of a page or a count that reads thousands of rows in vain, and names the index or the order that would serve it.
+ * Warns when a query or a count reads thousands of rows that it does not need, and names the index or the order that
+ * would speed it up.
  *
  * @module
  */
@@ -14,98 +15,103 @@ import { MANY_ROWS, rowsReadFor } from "../store/rows_read.ts";
 import { isList } from "../store/sql_search.ts";
 import { type Advice, adviceFor, type DeclaredIndexes, type Search } from "./query_advice.ts";
 
-/** The stores that never tell how many rows they have read. Further queries find that out. */
-const PROBED: readonly string[] = ["mysql", "muon"];
-/** The stores that tell it for each sorted page without `has`, but not for all other searches. */
-const PARTLY_PROBED: readonly string[] = ["postgres", "sqlite"];
+/** The stores that never report how many rows they have read. For them, extra probe queries find that out. */
+const ALWAYS_PROBED_STORES: readonly string[] = ["mysql", "muon"];
+/** The stores that report the rows read for each sorted page without `has`, but not for every other search. */
+const SOMETIMES_PROBED_STORES: readonly string[] = ["postgres", "sqlite"];
 /**
- * When a search is probed: if it has taken at least `slow` ms, and `factor` times as long as the last search of its kind that was
- * probed within `pause` ms.
+ * A search is probed if it took at least `slow` ms, and at least `factor` times as long as the last search of its kind
+ * that was probed in the past `pause` ms.
  */
-const PROBE = { slow: 5, factor: 2, pause: 60_000 } as const;
+const PROBE_THRESHOLDS = { slow: 5, factor: 2, pause: 60_000 } as const;
 
-const CURES = {
+const ADVICE_TEXTS = {
   index: "Add this to the table's option index",
   order: "Give the query this order",
 } as const;
 
-/** A search that a store has answered. */
-interface Answered {
+/** A search that a store has completed, with its result and its duration. */
+interface CompletedSearch {
   readonly query: Search;
-  /** The page, or the count. */
+  /** The page of rows, or the count. */
   readonly result: readonly KvEntry[] | number;
-  /** How long it has taken, in ms. */
+  /** How long the search took, in ms. */
   readonly took: number;
 }
 
-/** The rows that a store would read along one index. */
-interface Way extends Pick<DbQuery, "where" | "has" | "order"> {
-  /** Whether they are in the order of the query, so that the store stops at the end of the page. */
+/** One access path of a search: the rows that a store would read along one index. */
+interface AccessPath extends Pick<DbQuery, "where" | "has" | "order"> {
+  /** Whether the index has the rows in the order of the query, so that the store stops at the end of the page. */
   readonly isOrdered: boolean;
 }
 
-/** Watches the queries of one table. */
+/** Detects the slow queries of one table, and warns of them. */
 export class SlowQueries {
   readonly #store: Store;
   readonly #declared: DeclaredIndexes;
-  /** The advice that a warning has given. */
-  readonly #warned = new Set<string>();
-  /** By advice: the last search that was probed. */
-  readonly #probed = new Map<string, { readonly took: number; readonly until: number }>();
+  /** The ids of the advice that has already been logged. */
+  readonly #warnedAdvice = new Set<string>();
+  /** The last search that was probed, by the id of its advice. */
+  readonly #lastProbes = new Map<string, { readonly took: number; readonly until: number }>();
 
   constructor(store: Store, declared: DeclaredIndexes) {
     this.#store = store;
     this.#declared = declared;
   }
 
-  /** Looks at a page or a count. The caller does not wait for the queries of a probe. */
-  note({ name }: Db, answered: Answered): void {
-    const { query, result, took } = answered;
-    const isSlow = typeof result !== "number" && rowsReadFor(result) - neededRows(answered) >= MANY_ROWS;
-    const isUntold = PROBED.includes(name) ||
-      PARTLY_PROBED.includes(name) && (query.order === undefined || query.has !== undefined);
-    if (!isSlow && !(took >= PROBE.slow && isUntold)) return;
+  /** Examines a completed query or count, and warns if it was slow. Any probe queries run in the background. */
+  note({ name }: Db, completed: CompletedSearch): void {
+    const { query, result, took } = completed;
+    const isSlow = typeof result !== "number" && rowsReadFor(result) - neededRows(completed) >= MANY_ROWS;
+    const needsProbe = ALWAYS_PROBED_STORES.includes(name) ||
+      SOMETIMES_PROBED_STORES.includes(name) && (query.order === undefined || query.has !== undefined);
+    if (!isSlow && !(took >= PROBE_THRESHOLDS.slow && needsProbe)) return;
     const { index, compound } = this.#declared;
     const advice = adviceFor(query, { index, compound, indexesLists: name !== "mysql" });
     if (advice === undefined) return;
-    const id = `${query.table} ${advice.option} ${advice.value}`;
-    if (this.#warned.has(id)) return;
-    if (isSlow) return this.#warn(id, { query, advice });
-    const [last, now] = [this.#probed.get(id), this.#store.system.clock.now()];
-    // On the edge, each request opens the table anew.
-    const inIsolate = this.#store.recent<number>(`probed query ${id}`, PROBE.pause);
-    const lastTook = last !== undefined && now < last.until ? last.took : inIsolate?.get()?.value ?? 0;
-    if (took < PROBE.factor * lastTook) return;
-    this.#probed.set(id, { took, until: now + PROBE.pause });
-    inIsolate?.set(took);
-    this.#store.use((db, options) => this.#readsMany(db as Db, answered, options)).then(
-      (readsMany) => readsMany && this.#warn(id, { query, advice }),
+    const adviceId = `${query.table} ${advice.option} ${advice.value}`;
+    if (this.#warnedAdvice.has(adviceId)) return;
+    if (isSlow) return this.#warn(adviceId, { query, advice });
+    const [lastProbe, now] = [this.#lastProbes.get(adviceId), this.#store.system.clock.now()];
+    // Also remember the probe in the isolate, because on the edge each request opens the table again.
+    const isolateCache = this.#store.recent<number>(`probed query ${adviceId}`, PROBE_THRESHOLDS.pause);
+    const lastDuration = lastProbe !== undefined && now < lastProbe.until
+      ? lastProbe.took
+      : isolateCache?.get()?.value ?? 0;
+    if (took < PROBE_THRESHOLDS.factor * lastDuration) return;
+    this.#lastProbes.set(adviceId, { took, until: now + PROBE_THRESHOLDS.pause });
+    isolateCache?.set(took);
+    this.#store.use((db, options) => this.#probeReadsManyRows(db as Db, completed, options)).then(
+      (readsManyRows) => readsManyRows && this.#warn(adviceId, { query, advice }),
       (error) => this.#store.log.debug("a slow query could not be examined", { table: query.table, error }),
     );
   }
 
-  #warn(id: string, { query, advice }: { readonly query: Search; readonly advice: Advice }): void {
-    const inIsolate = this.#store.recent<true>(`slow query ${id}`, Infinity);
-    if (this.#warned.has(id) || inIsolate?.get() !== undefined) return;
-    this.#warned.add(id);
-    inIsolate?.set(true);
+  #warn(adviceId: string, { query, advice }: { readonly query: Search; readonly advice: Advice }): void {
+    const isolateCache = this.#store.recent<true>(`slow query ${adviceId}`, Infinity);
+    if (this.#warnedAdvice.has(adviceId) || isolateCache?.get() !== undefined) return;
+    this.#warnedAdvice.add(adviceId);
+    isolateCache?.set(true);
     const problem = query.limit === undefined
       ? "a count reads thousands of rows that do not match"
       : "a query reads thousands of rows for one page";
-    this.#store.log.warn(`${problem}. ${CURES[advice.option]}`, {
+    this.#store.log.warn(`${problem}. ${ADVICE_TEXTS[advice.option]}`, {
       table: query.table,
       [advice.option]: advice.value,
     });
   }
 
-  /** Whether each way of a search has thousands of further rows before the end of its result. */
-  async #readsMany(db: Db, answered: Answered, options: KvOptions): Promise<boolean> {
-    const { query: { table, order, after, limit = 0 }, result } = answered;
-    const far = { table, offset: MANY_ROWS + neededRows(answered), limit: 1 };
+  /** Probes whether every access path of a search has thousands of extra rows before the end of its result. */
+  async #probeReadsManyRows(db: Db, completed: CompletedSearch, options: KvOptions): Promise<boolean> {
+    const { query: { table, order, after, limit = 0 }, result } = completed;
+    const probeQuery = { table, offset: MANY_ROWS + neededRows(completed), limit: 1 };
     const isFullPage = typeof result !== "number" &&
       (result.length >= limit || bytesIn(result) >= PAGE_BYTES);
-    for (const { isOrdered, ...way } of this.#waysOf(answered.query)) {
-      const [entry] = await db.find({ ...far, ...way, ...isOrdered && { order, after } }, options);
+    for (const { isOrdered, ...accessPath } of this.#accessPathsOf(completed.query)) {
+      const [entry] = await db.find(
+        { ...probeQuery, ...accessPath, ...isOrdered && { order, after } },
+        options,
+      );
       if (entry === undefined) return false;
       if (!isOrdered || !isFullPage) continue;
       if (search([entry, result.at(-1)!], { table, where: [], order, limit: 1 })[0] !== entry) return false;
@@ -113,28 +119,31 @@ export class SlowQueries {
     return true;
   }
 
-  /** Returns a way for each declared index that fits a search, and for the index of its order or the whole table. */
-  #waysOf(query: Search): Way[] {
+  /**
+   * Returns the access paths of a search: one for each declared index that fits, and one for the index of its order or
+   * else for the whole table.
+   */
+  #accessPathsOf(query: Search): AccessPath[] {
     const { where, has = [], order, limit } = query;
     const { index, compound = [] } = this.#declared;
     const isByKey = order === undefined && limit !== undefined;
-    const isOwn = ({ field }: DbCondition): boolean => field === order?.field;
-    const by = (field: string): DbQuery["order"] => ({ field, descending: false });
+    const isOnOrderField = ({ field }: DbCondition): boolean => field === order?.field;
+    const ascendingBy = (field: string): DbQuery["order"] => ({ field, descending: false });
     const hasOrderIndex = order === undefined ? isByKey : index.includes(order.field);
     return [
       ...plansFor(compound.flatMap(storedIndexesOf), query).map(({ fields, rest, isOrdered }) => (
         {
           where: where.filter((condition) => !rest.includes(condition)),
-          order: by(fields.at(-1)!),
+          order: ascendingBy(fields.at(-1)!),
           isOrdered,
         }
       )),
-      ...where.filter((condition) => index.includes(condition.field) && !isOwn(condition)).map((
+      ...where.filter((condition) => index.includes(condition.field) && !isOnOrderField(condition)).map((
         condition,
       ) => (
         {
           where: [condition],
-          order: by(condition.field),
+          order: ascendingBy(condition.field),
           isOrdered: isByKey && "in" in condition && !isList(condition),
         }
       )),
@@ -143,12 +152,12 @@ export class SlowQueries {
         has: [item],
         isOrdered: false,
       })),
-      { where: hasOrderIndex ? where.filter(isOwn) : [], isOrdered: hasOrderIndex },
+      { where: hasOrderIndex ? where.filter(isOnOrderField) : [], isOrdered: hasOrderIndex },
     ];
   }
 }
 
 /** Returns the number of rows that the best index would read for a search. */
-function neededRows({ query, result }: Answered): number {
+function neededRows({ query, result }: CompletedSearch): number {
   return typeof result === "number" ? result : (query.offset ?? 0) + result.length;
 }

@@ -52,12 +52,12 @@ import {
 } from "../store/query.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
 
-/** How long the first query waits for the indexes, in ms. */
-const INDEXING = 2_000;
+/** How long an operation waits for an index to be built before it goes on without the index, in ms. */
+const INDEX_WAIT_TIMEOUT = 2_000;
 
 /** An entry that a query found. */
 export interface Row<T> extends Entry<T> {
-  /** Pass it as `after` to get the following rows. */
+  /** The position of this row. Pass it as `after` to get the following rows. */
   readonly cursor: string;
 }
 
@@ -72,14 +72,16 @@ export interface Table<T> extends Bucket<T> {
 /** Options of {@link table}. */
 export interface TableOptions<T> {
   /**
-   * Fields that get an index each. Their texts may have up to 1,024 bytes. `tags[]` is the index of a list, for `has`.
+   * The fields that each get an index. A string in such a field may have up to 1,024 bytes. For a list, write `tags[]`:
+   * that index serves `has`.
    *
    * @default {none: a query reads all rows}
    */
   readonly index?: readonly (Field<T> | DateField<T> | `${ListField<T>}[]`)[];
   /**
-   * Fields in each of which no two rows may have the same value, except `null`. They get an index, too. A write of a
-   * duplicate fails with `already_exists`, and `duplicateField` returns the field of that error.
+   * The fields in which no two rows may have the same value, except `null`. Each field is unique by itself, and also
+   * gets an index. Writing a duplicate fails with `already_exists`, and `duplicateField` returns the field of that
+   * error.
    *
    * @default {none}
    */
@@ -87,11 +89,12 @@ export interface TableOptions<T> {
 }
 
 /**
- * Declares a table, in the store that `--db` chooses; by default that of `--kv`.
+ * Declares a table. It is in the store that `--db` chooses, or by default in the store of `--kv`.
  *
  * @param schema Schema of the rows. They are objects, and are stored as JSON.
- * @param options Besides single fields, `index` takes lists of two or three fields. Such an index serves equal values of its
- * first fields, with an order or a range on the next. The texts of its fields may have any length.
+ * @param options Besides single fields, `index` takes lists of two or three fields. Such a compound index serves
+ *   queries for given values of its first fields, with an order or a range on the next field. The strings in its fields
+ *   may have any length.
  * @throws {TypeError} If the name, the schema, an index or a unique field is invalid.
  *
  * @example
@@ -159,36 +162,39 @@ function checkedCompound(table: string, fields: unknown): readonly string[] {
   );
 }
 
-/** Time between two looks at the indexes of a table, in ms. Readiness is checked far more often. */
-const INDEX_CHECK = 60_000;
-/** How long a readiness check waits for that look once the table was ready, in ms. */
-const REBUILD = 250;
+/** The time between two checks that a table's indexes still exist, in ms. Readiness is checked far more often. */
+const INDEX_CHECK_INTERVAL = 60_000;
+/** How long a readiness check waits for the check of the indexes if the table has been ready before, in ms. */
+const REBUILD_WAIT_TIMEOUT = 250;
 
-const NOT_COMPARED = "a unique field is compared as it was given, not as it is read";
+const UNPARSED_UNIQUE_WARNING = "a unique field is compared as it was given, not as it is read";
 
-/** What all handlers of a table share. */
+/** The state of a table that all handlers share. */
 export interface SharedTable extends SearchedTable {
-  /** Until when the store is taken to keep these fields unique, in ms on the steady clock. */
+  /** Until when the store is assumed to enforce the unique fields without a new check, in ms on the monotonic clock. */
   uniqueUntil?: number;
-  /** By unique field: until when its digests are taken to be unique, and the wait for that. */
+  /**
+   * For each unique field: until when the unique index on its digests is assumed to exist, and the promise that writes
+   * await while it is created.
+   */
   digestChecks?: Map<string, { readonly until: number; readonly waited: Promise<void> }>;
-  /** The last report of existing duplicates that was logged. */
+  /** The most recently logged message about existing duplicates. */
   duplicates?: string;
-  /** Whether queries no longer wait for the indexes. */
+  /** Whether queries have stopped waiting for the indexes to be built. */
   indexed?: boolean;
-  /** Until when readiness checks take the indexes for complete, in ms on the steady clock. */
+  /** Until when readiness checks assume that the indexes are complete, in ms on the monotonic clock. */
   trustedUntil?: number;
-  /** Whether a readiness check has passed, so that later checks need not wait for a build. */
+  /** Whether a readiness check has passed, so that later checks need not wait for an index to be built. */
   wasReady?: boolean;
-  /** The look at the indexes that a readiness check has begun, and that is still running. */
+  /** The running check and rebuild of the indexes that a readiness check has started, if there is one. */
   rebuilding?: Promise<void> | undefined;
-  /** The reasons of the warnings that were logged. */
+  /** The reasons of the warnings that have been logged, so that none is repeated. */
   warned?: Set<string>;
 }
 
 /** Implements {@link Table}. */
 export class TableCore extends BucketCore {
-  /** Reads its stored rows. */
+  /** Reads the table's stored rows, a page at a time. */
   readonly pages: TablePages;
   readonly #shared: SharedTable;
   readonly #call: StoreCall | undefined;
@@ -205,8 +211,8 @@ export class TableCore extends BucketCore {
   }
 
   /**
-   * Creates the indexes, also if the store has lost them. Once the table was ready, a build goes on in the background: all nodes
-   * would wait for the same build, and so none would take calls.
+   * Checks readiness, and creates the indexes, also if the store has lost them. If the table has been ready before, a
+   * build continues in the background. Otherwise all nodes would wait for the same build, and none would accept calls.
    */
   override async ready(): Promise<void> {
     const shared = this.#shared;
@@ -222,10 +228,10 @@ export class TableCore extends BucketCore {
     store.throwIfEmptied();
     if (shared.rebuilding !== undefined) return;
     shared.rebuilding = this.#rebuild().finally(() => shared.rebuilding = undefined);
-    await waitAtMost(store.system.clock, REBUILD, shared.rebuilding);
+    await waitAtMost(store.system.clock, REBUILD_WAIT_TIMEOUT, shared.rebuilding);
   }
 
-  /** Checks that the table can be read, and returns what its store can do. */
+  /** Checks that the table can be read, and returns the abilities of its store. */
   #probe(): Promise<DbAbilities> {
     return this.pages.use("index", async (db, options) => {
       await db.find({ table: this.#shared.name, where: [], limit: 1 }, options);
@@ -233,11 +239,14 @@ export class TableCore extends BucketCore {
     });
   }
 
-  /** Runs a build in a store that has just responded. A timeout then says nothing about the store's health. */
-  #build(work: (db: Db) => Promise<void>): Promise<void> {
-    let running: KvOptions | undefined;
-    return this.pages.use("index", (db, options) => (running = options, work(db))).catch((error) => {
-      if (!running?.aborted) throw error;
+  /**
+   * Builds an index in a store that has just responded. A timeout is therefore reported as an unfinished index, and not
+   * as an unhealthy store.
+   */
+  #buildIndex(work: (db: Db) => Promise<void>): Promise<void> {
+    let runningOptions: KvOptions | undefined;
+    return this.pages.use("index", (db, options) => (runningOptions = options, work(db))).catch((error) => {
+      if (!runningOptions?.aborted) throw error;
       const message =
         `An index of the table ${this.#shared.name} is not complete yet. The store is building it, ` +
         "or the build waits for the end of an open transaction in the database";
@@ -245,7 +254,7 @@ export class TableCore extends BucketCore {
     });
   }
 
-  /** Builds what is missing. It fails only if the table takes no writes until an operator has acted. */
+  /** Builds the missing indexes. Fails only if the table cannot accept writes until an operator has acted. */
   async #rebuild(): Promise<void> {
     await this.#createIndexes().catch((error) => {
       if (!isUnavailable(error)) this.#warnOfMissingIndex(MuonError.from(error));
@@ -259,9 +268,10 @@ export class TableCore extends BucketCore {
 
   async #checkUnique(): Promise<void> {
     const { context } = this.#shared;
-    if (this.#isUnique) return;
-    await this.#build((db) => this.#makeUnique(db)).catch((error) => {
-      // On the edge, the start is a part of a request.
+    if (this.#areUniqueFieldsConfirmed) return;
+    await this.#buildIndex((db) => this.#makeUnique(db)).catch((error) => {
+      // Show the keys of duplicates only in the start error of a process, which an operator reads. On the edge, the
+      // start is part of a request, so a caller would see them.
       const isForOperator = context!.isolate === undefined && partsOf(context!).isStarting?.();
       throw isForOperator ? error : this.#withoutKeys(error);
     });
@@ -279,17 +289,17 @@ export class TableCore extends BucketCore {
     return this.explained(super.update(key, change, options));
   }
 
-  /** Writes only once the store refuses duplicates. */
+  /** Makes a write wait until the store enforces the unique fields. */
   override prepareWrite(): Promise<void> | undefined {
-    return this.#isUnique ? undefined : this.pages.use("index", (db) => this.#makeUnique(db));
+    return this.#areUniqueFieldsConfirmed ? undefined : this.pages.use("index", (db) => this.#makeUnique(db));
   }
 
-  /** Gives the errors about unique fields the form that callers may see. */
+  /** Converts a write's errors about unique fields into errors that callers may see. */
   override explained<T>(write: Promise<T>): Promise<T> {
     if (!this.#shared.unique?.length) return write;
     return write.catch((error) => {
       const field = this.#shared.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
-      // In a transaction, the error may be about another table.
+      // Take the table's name from the error, because in a transaction the error may be about another table.
       if (field !== undefined) throw duplicateError({ table: error.details[0].value.table, field });
       throw this.#call === undefined ? error : this.#withoutKeys(error);
     });
@@ -304,13 +314,16 @@ export class TableCore extends BucketCore {
       if (stored !== given && (stored ?? null) !== null) await this.#refuseIfTaken(key, { field, given });
       if (isStoredAsRead(row, field)) continue;
       const reason = `The schema of ${name} transforms ${field}, and keeps or refuses unknown fields`;
-      if (digest === undefined) this.#warnOnce(NOT_COMPARED, reason);
+      if (digest === undefined) this.#warnOnce(UNPARSED_UNIQUE_WARNING, reason);
       else await this.#makeDigestsUnique(field);
     }
     return row;
   }
 
-  /** Earlier releases have stored such a field as it was given, and the index does not relate that to its parsed form. */
+  /**
+   * Throws if another row stores the unparsed input value in a unique field. Earlier releases stored such a field as it
+   * was given, and the index cannot tell that this equals the parsed value.
+   */
   async #refuseIfTaken(
     key: string,
     { field, given }: { readonly field: string; readonly given: unknown },
@@ -322,24 +335,30 @@ export class TableCore extends BucketCore {
     if (row !== undefined && row.key !== `${table}/${key}`) throw duplicateError({ table, field });
   }
 
-  /** The field itself is unique already, so writes go on if this fails or is slow. */
+  /**
+   * Adds a unique index on the digests of a field. Writes go on if this fails or is slow, because the field itself is
+   * already unique.
+   */
   async #makeDigestsUnique(field: string): Promise<void> {
     const { name: table, store, context } = this.#shared;
     const { clock } = context!.system;
     const checks = this.#shared.digestChecks ??= new Map();
     if (clock.now() >= (checks.get(field)?.until ?? -Infinity)) {
-      // Without the call, whose end must not end it for other writes.
+      // Pass no call, so that the end of this call does not cancel the work for other writes.
       const adding = store.use((kv) => addUnique(searchable(kv), { table, field: digestFieldOf(field) }))
-        .catch((error) => this.#warnOnce(NOT_COMPARED, MuonError.from(error).detail));
-      const waited = Promise.withResolvers<void>();
-      const timer = clock.after(INDEXING, waited.resolve);
-      void adding.finally(() => (timer.cancel(), waited.resolve()));
-      checks.set(field, { until: clock.now() + INDEX_CHECK, waited: waited.promise });
+        .catch((error) => this.#warnOnce(UNPARSED_UNIQUE_WARNING, MuonError.from(error).detail));
+      const waitEnded = Promise.withResolvers<void>();
+      const timer = clock.after(INDEX_WAIT_TIMEOUT, waitEnded.resolve);
+      void adding.finally(() => (timer.cancel(), waitEnded.resolve()));
+      checks.set(field, { until: clock.now() + INDEX_CHECK_INTERVAL, waited: waitEnded.promise });
     }
     await checks.get(field)!.waited;
   }
 
-  /** Moves the keys of rows that prevent a unique field from an error to the log. Callers of a handler or of `/readyz` must not learn them. */
+  /**
+   * If existing rows prevent a field from being made unique, logs the error, and returns an error without their keys.
+   * The callers of a handler or of `/readyz` must not learn the keys.
+   */
   #withoutKeys(error: MuonError): MuonError {
     const { name, context } = this.#shared;
     const field = notUniqueField(error) ?? longTextsField(error);
@@ -354,55 +373,58 @@ export class TableCore extends BucketCore {
     return new MuonError("failed_precondition", message, { id: "muon.db" });
   }
 
-  /** Whether the store has lately confirmed all unique fields. */
-  get #isUnique(): boolean {
+  /** Whether the store has recently confirmed that it enforces all unique fields. */
+  get #areUniqueFieldsConfirmed(): boolean {
     const { unique, uniqueUntil = -Infinity, context } = this.#shared;
     return !unique?.length || context!.system.clock.now() < uniqueUntil ||
-      this.#uniqueInIsolate?.get() !== undefined;
+      this.#isolateUniqueFlag?.get() !== undefined;
   }
 
   async #makeUnique(db: Db): Promise<void> {
     const { name: table, unique = [], context } = this.#shared;
     for (const field of unique) await addUnique(db, { table, field });
-    this.#shared.uniqueUntil = context!.system.clock.now() + INDEX_CHECK;
-    this.#uniqueInIsolate?.set(true);
+    this.#shared.uniqueUntil = context!.system.clock.now() + INDEX_CHECK_INTERVAL;
+    this.#isolateUniqueFlag?.set(true);
   }
 
-  /** On the edge, tells later requests that the fields are unique. */
-  get #uniqueInIsolate(): Recent<true> | undefined {
+  /** The isolate's cached flag that the fields are unique. On the edge, it saves later requests the check. */
+  get #isolateUniqueFlag(): Recent<true> | undefined {
     const { name, unique, store } = this.#shared;
-    return store.recent(`unique ${name} ${unique?.join()}`, INDEX_CHECK);
+    return store.recent(`unique ${name} ${unique?.join()}`, INDEX_CHECK_INTERVAL);
   }
 
   async #createIndexes(): Promise<void> {
     const { name, context, trustedUntil = 0 } = this.#shared;
     const clock = context?.system.clock;
-    await this.#build(async (db) => {
+    await this.#buildIndex(async (db) => {
       if (clock !== undefined && clock.now() < trustedUntil) return;
       for (const field of this.#storedIndexes) {
-        await addIndex(db, { table: name, field }).catch((error) => this.#refused(db, error));
+        await addIndex(db, { table: name, field }).catch((error) => this.#onIndexRefused(db, error));
       }
-      if (clock !== undefined) this.#shared.trustedUntil = clock.now() + INDEX_CHECK;
+      if (clock !== undefined) this.#shared.trustedUntil = clock.now() + INDEX_CHECK_INTERVAL;
     });
     this.#shared.indexed = true;
-    this.#indexedInIsolate?.set(true);
+    this.#isolateIndexedFlag?.set(true);
     this.#shared.store.throwIfEmptied();
   }
 
-  /** The indexes that the store needs, as it takes them. */
+  /** The indexes that the store needs, in the format that `addIndex` takes. */
   get #storedIndexes(): string[] {
     const { index, compound = [] } = this.#shared;
     return [...new Set([...index, ...compound.flatMap(storedIndexesOf).map((fields) => fields.join())])];
   }
 
-  /** On the edge, tells later requests that the indexes exist. */
-  get #indexedInIsolate(): Recent<true> | undefined {
+  /** The isolate's cached flag that the indexes exist. On the edge, it saves later requests the check. */
+  get #isolateIndexedFlag(): Recent<true> | undefined {
     const { name, store } = this.#shared;
     return store.recent(`indexes ${name} ${this.#storedIndexes.join(" ")}`, Infinity);
   }
 
-  /** A table works without an index that this account may not create, or that its rows do not fit. The error says what to do. */
-  #refused({ can }: Db, error: unknown): void {
+  /**
+   * Logs a warning, instead of failing, if the database user may not create an index or the existing rows do not fit
+   * it. The table works without the index, and the logged error says what to do.
+   */
+  #onIndexRefused({ can }: Db, error: unknown): void {
     if (can.unindexed === false) throw error;
     if (!(error instanceof MuonError && error.status === "failed_precondition")) throw error;
     this.#warnOfMissingIndex(error);
@@ -429,35 +451,39 @@ export class TableCore extends BucketCore {
     ];
   }
 
-  /** Applies the limits of PostgreSQL in all stores, so that a program does not fail after it has moved there. */
+  /**
+   * Applies PostgreSQL's limits on values in all stores, so that a program does not begin to fail when it moves to
+   * PostgreSQL.
+   */
   override checkValue(key: string, value: unknown): void {
     const { name, index } = this.#shared;
-    const refuse = (field: string, problem: string) =>
+    const invalidFieldError = (field: string, problem: string) =>
       new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
     JSON.stringify(value, (field, part) => {
       if (isSearchable(field) && (typeof part !== "string" || isSearchable(part))) return part;
-      throw refuse(field, "has U+0000 or half a surrogate pair, which a table cannot store");
+      throw invalidFieldError(field, "has U+0000 or half a surrogate pair, which a table cannot store");
     });
     for (const field of index) {
       const part: unknown = Object(value)[field];
       if (typeof part === "string" && utf8(part).length > MAX_INDEXED) {
-        throw refuse(field, `has an index, so it may have at most ${MAX_INDEXED} bytes`);
+        throw invalidFieldError(field, `has an index, so it may have at most ${MAX_INDEXED} bytes`);
       }
     }
   }
 
   async *find(
     query: AnyQuery = {},
-    { onInvalid, ...others }: ScanOptions = {},
+    { onInvalid, ...unknownOptions }: ScanOptions = {},
   ): AsyncGenerator<Row<unknown>, void> {
-    warnOfNames(others, { names: ["onInvalid"], of: "table.find" });
+    warnOfNames(unknownOptions, { names: ["onInvalid"], of: "table.find" });
     const compiled = await this.compile(query);
     let { limit } = compiled;
     for await (const entries of this.pages.find(compiled, { wanted: () => limit, warns: true })) {
       for (const entry of entries) {
         const stored = tryParse(entry);
         const position = positionOf(entry, compiled, stored);
-        // Most schemas are synchronous, and each `await` costs as much as a small schema.
+        // Await only a real promise: most schemas are synchronous, and each `await` costs as much as running a small
+        // schema.
         const decoding = onInvalid === undefined
           ? this.decode(entry, stored)
           : this.decodeOrSkip(entry, onInvalid, stored);
@@ -484,7 +510,8 @@ export class TableCore extends BucketCore {
   /**
    * Checks a query, and translates it for the store.
    *
-   * @param options `deletes`: whether a bound of a date field that is no date is an error, and not just a warning.
+   * @param options `deletes`: whether the query is for a deletion. A bound of a date field that is not a date is then
+   *   an error, and not just a warning.
    */
   async compile(query: AnyQuery, { deletes = false }: { readonly deletes?: boolean } = {}): Promise<DbQuery> {
     const { name, schema, indexed } = this.#shared;
@@ -497,29 +524,29 @@ export class TableCore extends BucketCore {
       );
     });
     const compiled = compile(name, query, dates);
-    if (!indexed) await this.#indexSoon();
+    if (!indexed) await this.#indexBeforeFirstQuery();
     return { ...compiled, where: await this.pages.withParsedValues(compiled.where) };
   }
 
-  /** Creates the indexes for the first query. If it needs none, it waits only for those that are built quickly. */
-  async #indexSoon(): Promise<void> {
+  /** Creates the indexes before the first query. If the store can search without indexes, waits only briefly for them. */
+  async #indexBeforeFirstQuery(): Promise<void> {
     const shared = this.#shared;
-    if (shared.context === undefined || this.#indexedInIsolate?.get()) return;
+    if (shared.context === undefined || this.#isolateIndexedFlag?.get()) return;
     const can = await shared.store.use((kv) => Promise.resolve(searchable(kv).can), this.#call);
     if (can.unindexed === false) return await this.ready();
     const { log, system: { clock } } = shared.context;
-    const waited = Promise.withResolvers<void>();
-    const timer = clock.after(INDEXING, () => {
+    const waitEnded = Promise.withResolvers<void>();
+    const timer = clock.after(INDEX_WAIT_TIMEOUT, () => {
       shared.indexed = true;
-      waited.resolve();
+      waitEnded.resolve();
     });
     const creating = shared.store.isBilled
       ? this.#createIndexes()
       : this.#probe().then(() => this.#createIndexes());
     void creating.catch((error) => {
       log.debug("the indexes of a table are not ready", { table: shared.name, error });
-    }).finally(waited.resolve);
-    await waited.promise;
+    }).finally(waitEnded.resolve);
+    await waitEnded.promise;
     timer.cancel();
   }
 }

@@ -20,21 +20,21 @@ import type { DeclaredIndexes } from "./query_advice.ts";
 import { withParsedValues } from "./row_values.ts";
 import { SlowQueries } from "./slow_queries.ts";
 
-/** Number of rows that are read at a time, at first. */
+/** The number of rows in the first page of a query. */
 export const PAGE = 256;
 /**
- * When the next page is twice as large: if one took from `slow` to `limit` ms, and is below these sizes. For a range in the
- * order of keys, each page reads the whole range of the index.
+ * The page size doubles if a page took between `slow` and `limit` ms, and has fewer than `rows` rows and `bytes` bytes.
+ * Larger pages help because, for a range query in key order, each page reads the whole range of the index.
  */
-const GROWTH = { slow: 20, limit: 1_000, rows: 8_192, bytes: 4 * 2 ** 20 } as const;
+const PAGE_GROWTH = { slow: 20, limit: 1_000, rows: 8_192, bytes: 4 * 2 ** 20 } as const;
 
-/** What the searches of all handlers of a table share. */
+/** The state of a table that the searches of all handlers share. */
 export interface SearchedTable extends BucketOptions, DeclaredIndexes {
   /** The unique fields. @default {none} */
   readonly unique?: readonly string[];
-  /** Has the log and the clock. @default {queries do not create the indexes} */
+  /** Provides the logger and the clock. @default {queries do not create the indexes} */
   readonly context?: ResourceContext;
-  /** A row in which queries try what the schema makes of a value. */
+  /** A cached row on which queries test how the schema transforms a value. */
   sample?: KvEntry | undefined;
   /** Warns of the queries that lack an index. */
   slowQueries?: SlowQueries;
@@ -42,13 +42,13 @@ export interface SearchedTable extends BucketOptions, DeclaredIndexes {
 
 /** Options of {@link TablePages.find}. */
 export interface PageOptions {
-  /** Returns how many more rows the caller needs. @default {all} */
+  /** Returns how many more rows the caller needs. @default {all rows} */
   readonly wanted?: () => number;
-  /** Whether the program has chosen the order, and so should learn of a missing index. @default {false} */
+  /** Whether to warn of a missing index. Set it if the program, and not muon, has chosen the order. @default {false} */
   readonly warns?: boolean;
 }
 
-/** The searches of one handler in a table. */
+/** Runs the searches of one handler in a table, a page at a time. */
 export class TablePages {
   readonly #shared: SearchedTable;
   readonly #call: StoreCall | undefined;
@@ -63,16 +63,19 @@ export class TablePages {
     { offset, after, ...query }: Omit<DbQuery, "limit">,
     { wanted = () => Infinity, warns = false }: PageOptions = {},
   ): AsyncGenerator<readonly KvEntry[], void> {
-    for (let size = PAGE; wanted() > 0; offset = 0) {
-      const page = { ...query, ...(offset ? { offset } : {}), after, limit: Math.min(wanted(), size) };
+    for (let pageSize = PAGE; wanted() > 0; offset = 0) {
+      const page = { ...query, ...(offset ? { offset } : {}), after, limit: Math.min(wanted(), pageSize) };
       const entries = await this.use("find", async (db, options) => {
-        this.#check(db, page);
-        const began = this.#now();
-        const bounded = db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES };
-        const entries = await findInParts(db, bounded, options);
-        const took = this.#now() - began;
-        // The service muon.db takes no larger pages, and knows no declarations.
-        if (db.name !== "muon") size = Math.max(size, grownSize(entries, { took, where: query.where }));
+        this.#checkQuery(db, page);
+        const startedAt = this.#now();
+        const boundedPage = db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES };
+        const entries = await findInParts(db, boundedPage, options);
+        const took = this.#now() - startedAt;
+        // Never grow the pages for the service `muon.db`: it allows no larger pages, and does not know the table's
+        // declaration.
+        if (db.name !== "muon") {
+          pageSize = Math.max(pageSize, grownPageSize(entries, { took, where: query.where }));
+        }
         if (warns) this.#slowQueries?.note(db, { query: page, result: entries, took });
         return entries;
       });
@@ -86,15 +89,15 @@ export class TablePages {
   /** Returns the number of rows that match. */
   count(filter: DbFilter): Promise<number> {
     return this.use("count", async (db, options) => {
-      this.#check(db, filter);
-      const began = this.#now();
+      this.#checkQuery(db, filter);
+      const startedAt = this.#now();
       const count = await countInParts(db, filter, options);
-      this.#slowQueries?.note(db, { query: filter, result: count, took: this.#now() - began });
+      this.#slowQueries?.note(db, { query: filter, result: count, took: this.#now() - startedAt });
       return count;
     });
   }
 
-  /** Adds to the values in conditions what a write would store for them. */
+  /** Extends the values in equality conditions with the values that a write would store for them. */
   withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {
     const anyRow = { table: this.#shared.name, where: [], limit: 1 };
     return withParsedValues(this.#shared, where, {
@@ -105,8 +108,9 @@ export class TablePages {
   }
 
   /**
-   * Returns an order in which an index has the rows that match, for a caller that needs all of them in any order. In the order of
-   * keys, each page would read the whole range of that index. `undefined`: the order of keys is as good as any.
+   * Returns the order of an index that holds the matching rows, for a caller that needs all of them in any order. In
+   * key order, each page would read the whole range of that index. Returns `undefined` if key order is as fast as any
+   * other.
    */
   async fastestOrder({ where }: DbFilter): Promise<DbQuery["order"]> {
     const { store, index, compound = [] } = this.#shared;
@@ -118,7 +122,7 @@ export class TablePages {
     return field === undefined || can.order === false ? undefined : { field, descending: false };
   }
 
-  /** Uses the table's store. */
+  /** Runs an operation on the table's store. */
   use<T>(operation: string, work: (db: Db, options: KvOptions) => Promise<T>): Promise<T> {
     const { name, store } = this.#shared;
     return store.use((kv, options) => work(searchable(kv), options), this.#call, `${operation} ${name}`);
@@ -133,7 +137,7 @@ export class TablePages {
     return shared.context && (shared.slowQueries ??= new SlowQueries(shared.store, shared));
   }
 
-  /** Returns the entries that have one of some stored values in a unique field. */
+  /** Returns the entries that have any of these stored values in a unique field. */
   async #rowsWith(field: string, values: readonly DbValue[]): Promise<KvEntry[]> {
     const entries: KvEntry[] = [];
     for (let first = 0; first < values.length; first += PAGE) {
@@ -144,8 +148,11 @@ export class TablePages {
     return entries;
   }
 
-  /** A query must not depend on an index that another program has declared. The service `muon.db` knows no declarations. */
-  #check(db: Db, query: DbFilter): void {
+  /**
+   * Checks that the store can run a query with the indexes that this table declares: a query must not depend on an
+   * index of another program. The service `muon.db` knows no declarations, so there every field counts as indexed.
+   */
+  #checkQuery(db: Db, query: DbFilter): void {
     const { context, index, compound = [] } = this.#shared;
     checkQuery(
       db,
@@ -156,14 +163,24 @@ export class TablePages {
   }
 }
 
-/** Returns the number of rows to read after a page that took some ms, or 0 if it is not worth growing. */
-function grownSize(
+/**
+ * Returns the number of rows for the next page, given the last page and its duration in ms. Returns 0 if growing is not
+ * worthwhile.
+ */
+function grownPageSize(
   page: readonly KvEntry[],
   { took, where }: Pick<DbFilter, "where"> & { readonly took: number },
 ): number {
-  const room = Math.min(GROWTH.limit / took, GROWTH.rows / page.length, GROWTH.bytes / bytesIn(page));
-  if (page.length === 0 || room <= 1) return 0;
-  // Each page of a list reads all rows of its values, so the second page takes as many as it may.
-  if (where.some(isList)) return Math.min(GROWTH.rows, Math.floor(Math.max(2, room) * page.length));
-  return took >= GROWTH.slow ? 2 * page.length : 0;
+  const maxGrowthFactor = Math.min(
+    PAGE_GROWTH.limit / took,
+    PAGE_GROWTH.rows / page.length,
+    PAGE_GROWTH.bytes / bytesIn(page),
+  );
+  if (page.length === 0 || maxGrowthFactor <= 1) return 0;
+  // Grow to the maximum at once for a condition with a list of values, because each page then reads all rows that have
+  // those values.
+  if (where.some(isList)) {
+    return Math.min(PAGE_GROWTH.rows, Math.floor(Math.max(2, maxGrowthFactor) * page.length));
+  }
+  return took >= PAGE_GROWTH.slow ? 2 * page.length : 0;
 }
