@@ -1,5 +1,5 @@
 /**
- * One process on Deno Deploy: an ordinary service, with the settings that the platform dictates.
+ * Runs one process on Deno Deploy: an ordinary service, with the settings that the platform requires.
  *
  * @module
  */
@@ -19,22 +19,28 @@ import { stores } from "../kv/stores.ts";
 import { parseUrls } from "../kv/urls.ts";
 import { DueWork } from "./due_work.ts";
 
-/** How long a stop waits for work, in ms. The remaining time is for giving back runs, events and locks. */
+/**
+ * How long a shutdown waits for running work, in ms. The rest of the platform's 5 s is for releasing runs, events and
+ * locks.
+ */
 const STOP_TIMEOUT = 3_000;
-/** When a stop is given up, in ms after SIGINT. After 5 s, the platform would kill the process without a log line. */
-const LAST_MOMENT = 4_700;
+/**
+ * The time after SIGINT at which an unfinished shutdown is abandoned, in ms. After 5 s, the platform would kill the
+ * process without a log line.
+ */
+const FORCED_EXIT_DELAY = 4_700;
 
 /** Options of {@link runInstance}. */
 export interface InstanceOptions {
-  /** The options of the program. */
+  /** The options that the program has passed to `denoDeploy`. */
   readonly options: ServiceOptions;
   /** Whether the services need `Deno.cron`, and the runtime does not have it. */
   readonly lacksCron: boolean;
   /** Called when the services have started. */
-  readonly onStart: (work: DueWork) => void;
+  readonly onStart: (dueWork: DueWork) => void;
 }
 
-/** Runs services until they stop, and then ends the process, which a cron job would keep alive. */
+/** Runs services until they stop, and then exits the process, because a registered cron job would keep it alive. */
 export async function runInstance(
   targets: readonly object[],
   { options, lacksCron, onStart }: InstanceOptions,
@@ -42,19 +48,20 @@ export async function runInstance(
   const { platform, clock } = options.system ?? await assembler.system();
   const isHosted = isOnDenoDeploy(platform);
   if (isHosted) saveStatements(clock);
-  let work: DueWork;
+  let dueWork: DueWork;
   const prepare = async (): Promise<void> => {
-    const parts = ServiceCore.partsOf(service);
-    work = new DueWork(parts, { sleeps: isHosted });
-    limitStop(parts);
-    // Only an open store publishes the events that an earlier process has left in its outbox.
+    const dependencies = ServiceCore.partsOf(service);
+    dueWork = new DueWork(dependencies, { sleeps: isHosted });
+    limitShutdownTime(dependencies);
+    // Open the store now, because only an open store publishes the events that an earlier process has left in its
+    // outbox.
     if (isHosted) await service.use(stores).of("").ready();
   };
   const service = new ServiceCore(assembler, {
     ...withPlatformSettings(options, platform),
     uses: [...isHosted ? [platformCheck(lacksCron)] : [], ...options.uses ?? []],
     beforeStart: [options.beforeStart ?? [], prepare].flat(),
-    afterStart: [options.afterStart ?? [], () => onStart(work)].flat(),
+    afterStart: [options.afterStart ?? [], () => onStart(dueWork)].flat(),
   });
   ServiceCore.serveOnlySite(service, { routesByHost: isHosted });
   for (const target of targets) service.handle(target);
@@ -71,20 +78,20 @@ function withPlatformSettings(options: ServiceOptions, platform: Platform): Serv
     overrideFlags: ["registry", "transport", ...options.overrideFlags ?? []],
     broker: options.broker ?? database ?? "sqlite",
     settings: { ...database && { kv: database }, ...options.settings },
-    // Deno adds the platform's address to this address, or uses it instead.
+    // Deno listens on the platform's address in addition to this address, or instead of it.
     publicAddress: options.publicAddress ?? `127.0.0.1:${platform.env("DENO_SERVE_ADDRESS") ? 0 : 8000}`,
     stopTimeout: options.stopTimeout ?? STOP_TIMEOUT,
   };
 }
 
-/** Returns a resource that fails the start if the platform would lose data, or never wake the services. */
+/** Returns a resource that fails the start if the platform would lose data, or would never wake the services. */
 function platformCheck(lacksCron: boolean): Resource<void> {
   return {
     name: "Deno Deploy",
     open(context): void {
       const [kv, db] = [parseUrls(context, "kv"), parseUrls(context, "db")];
-      const namesFile = [...kv.values(), ...db.values()].some((url) => splitUrl(url).name === "sqlite");
-      if (!kv.has("") || namesFile || partsOf(context).broker?.name === "sqlite") {
+      const usesSqliteFile = [...kv.values(), ...db.values()].some((url) => splitUrl(url).name === "sqlite");
+      if (!kv.has("") || usesSqliteFile || partsOf(context).broker?.name === "sqlite") {
         throw new StartError(
           "Each instance has its own disk, and loses it when it stops. Assign a PostgreSQL database to the app, which " +
             "sets DATABASE_URL. If you set MUON_KV, MUON_DB or MUON_BROKER, name a server for all buckets and for the events",
@@ -97,10 +104,12 @@ function platformCheck(lacksCron: boolean): Resource<void> {
   };
 }
 
-function limitStop({ how: { system: { clock, platform } }, components: { log } }: ServiceParts): void {
-  const giveUp = (): void => {
+function limitShutdownTime(
+  { how: { system: { clock, platform } }, components: { log } }: ServiceParts,
+): void {
+  const forceExit = (): void => {
     log.error("the stop has not ended within the 5 s that Deno Deploy allows; the process is ended");
     platform.exit(1);
   };
-  platform.onSignal("SIGINT", () => void clock.after(LAST_MOMENT, giveUp));
+  platform.onSignal("SIGINT", () => void clock.after(FORCED_EXIT_DELAY, forceExit));
 }

@@ -1,7 +1,8 @@
 /**
  * `denoDeploy` runs ordinary services on Deno Deploy, with PostgreSQL.
  *
- * `deno` runs services alone on `deno serve`: Deno KV is their registry and store, and `Deno.cron` wakes their jobs.
+ * `deno` runs services on `deno serve` with no other server: Deno KV is their registry and store, and `Deno.cron` wakes
+ * their jobs.
  *
  * ```ts
  * import { deno } from "@muon/muon/deno";
@@ -27,10 +28,13 @@ import { MINUTE } from "./wake_times.ts";
 
 export { denoDeploy } from "./deploy.ts";
 
-/** When Deno repeats a call in which the services could not start, in ms. It allows five delays of up to an hour. */
-const RETRIES = [5_000, MINUTE, 10 * MINUTE, 60 * MINUTE, 60 * MINUTE];
+/**
+ * The delays after which Deno retries a cron call in which the services could not start, in ms. Deno allows five delays
+ * of up to an hour each.
+ */
+const CRON_RETRY_DELAYS = [5_000, MINUTE, 10 * MINUTE, 60 * MINUTE, 60 * MINUTE];
 
-/** The form of `Deno.cron` that takes options. */
+/** The overload of `Deno.cron` that takes options. */
 type CronWithOptions = (
   ...args: [
     name: string,
@@ -40,8 +44,11 @@ type CronWithOptions = (
   ]
 ) => unknown;
 
-/** Without an address, it uses Deno's default database, as the store does. The built-in plugin needs files for that. */
-const registry = definePlugin({
+/**
+ * The registry plugin `denokv` for this host. Without an address, it uses Deno's default database, as the store does.
+ * The built-in plugin needs files for that case.
+ */
+const registryPlugin = definePlugin({
   kind: "registry",
   name: "denokv",
   namespaces: true,
@@ -55,66 +62,69 @@ const registry = definePlugin({
     }),
 });
 
-const DENO: EdgeHost = {
-  plugins: [registry],
+const DENO_HOST: EdgeHost = {
+  plugins: [registryPlugin],
   defaults: { registry: "denokv", kv: "deno:" },
   lasting: true,
   advice: '. To run events and workflows on PostgreSQL, replace deno with denoDeploy of "@muon/muon/deno"',
 };
 
 /**
- * As `edge`, with Deno KV as registry and store. Call it at the top level of a module: Deno takes no cron job later.
+ * Creates a request handler from services, as `edge` does, with Deno KV as registry and store. Call it at the top level
+ * of a module, because Deno accepts no cron job after that.
  *
- * @param services One, or a list.
- * @param settings Options.
- * @throws {TypeError} If one is no service. Wrong options and missing features of Deno fail the first request.
+ * @param services A service, or a list of services.
+ * @param settings The options, or a function that computes them from the environment.
+ * @throws {TypeError} If one of the values is not a service. Wrong options and missing features of Deno do not throw
+ *   here: they fail the first request.
  */
 export function deno<const T extends readonly unknown[]>(
   services: { [K in keyof T]: Runnable<T[K]> },
   settings?: EdgeSettings,
 ): Edge;
-/** As above, for one service. */
+/** Creates a request handler from a single service. Otherwise the same as the overload for a list. */
 export function deno<T>(service: Runnable<T>, settings?: EdgeSettings): Edge;
 export function deno(services: object | readonly object[], settings: EdgeSettings = {}): Edge {
-  const machine = (typeof settings === "function" ? undefined : settings.system) ?? system();
-  const { clock, platform } = machine;
-  // A system in the settings need not have the features of Deno.
+  const chosenSystem = (typeof settings === "function" ? undefined : settings.system) ?? system();
+  const { clock, platform } = chosenSystem;
+  // Fall back to the real platform's features, because a system passed in the settings may lack those of Deno.
   const features = { ...system().platform, ...platform };
   const cron = features.cron as CronWithOptions | undefined;
   const runners = [services].flat().map((service) => definitionOf(service as never))
     .flatMap(({ name, jobs = [] }) => jobs.map((job) => new MinuteRunner(name, job, clock.wall())));
-  const hosted = (environment: EdgeEnvironment): HostedOptions => {
+  const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {
     if (features.openDenoKv === undefined || (runners.length > 0 && cron === undefined)) {
       throw new StartError(
         'These services need Deno KV and Deno.cron. Add to deno.json: "unstable": ["kv", "cron"]',
       );
     }
-    return { ...typeof settings === "function" ? settings(environment) : settings, [HOST]: DENO };
+    return { ...typeof settings === "function" ? settings(environment) : settings, [HOST]: DENO_HOST };
   };
-  const app = edge(services as never, hosted) as Edge & HasCore;
+  const app = edge(services as never, hostedOptionsOf) as Edge & HasCore;
   const start = async (): Promise<EdgeCore> => await app[CORE](undefined, () => {});
   for (const runner of runners) {
     const { expression, isEveryMinute } = runner.times;
-    const backoffSchedule = isEveryMinute ? [] : RETRIES;
+    const backoffSchedule = isEveryMinute ? [] : CRON_RETRY_DELAYS;
     cron?.(runner.name, expression, { backoffSchedule }, async () => await runner.wake(await start()));
   }
-  // A time that was missed while no instance ran must not wait for the next call of `Deno.cron`.
-  let begun = false;
-  const begin = async (): Promise<void> => {
+  // Run all jobs once after the start, so that a time that was missed while no instance ran does not wait for the next
+  // call of `Deno.cron`.
+  let hasRunMissedJobs = false;
+  const runMissedJobsOnce = async (): Promise<void> => {
     const core = await start();
-    if (begun) return;
-    begun = true;
+    if (hasRunMissedJobs) return;
+    hasRunMissedJobs = true;
     for (const runner of runners) void runner.run(core);
   };
   if (cron !== undefined && runners.some(({ times }) => !times.isEveryMinute)) {
-    const failed = (error: unknown): void =>
-      edgeLogger(machine, {}).error("cannot look for missed jobs", { error });
-    clock.after(MINUTE, () => void begin().catch(failed));
+    const logFailure = (error: unknown): void =>
+      edgeLogger(chosenSystem, {}).error("cannot look for missed jobs", { error });
+    clock.after(MINUTE, () => void runMissedJobsOnce().catch(logFailure));
   }
   return {
     ...app,
     async fetch(request, info) {
-      if (!begun) await begin();
+      if (!hasRunMissedJobs) await runMissedJobsOnce();
       return await app.fetch(request, info);
     },
   };

@@ -1,7 +1,7 @@
 /**
- * When `Deno.cron` wakes a job. Each call is billed, and Deno knows only whole minutes in UTC. The job's own schedule
- * decides whether the job runs, so a call too many does no harm. That is why days are left out, and why a schedule that
- * is not understood here gets every minute.
+ * Computes when `Deno.cron` must wake a job. Each call is billed, and Deno supports only whole minutes in UTC. An extra
+ * call does no harm, because the job's own schedule decides whether the job runs. So the day fields of a schedule are
+ * ignored, and a job whose schedule this module cannot parse is woken every minute.
  *
  * @module
  */
@@ -13,31 +13,31 @@ export const MINUTE = 60_000;
 const DAY = 1_440 * MINUTE;
 const WEEK = 7 * DAY;
 
-/** The minutes of each day in which a job is woken: each of some minutes, in each of some hours. */
+/** The times of day at which a job is woken: every combination of a set of minutes and a set of hours. */
 export class WakeTimes {
   readonly #minutes: ReadonlySet<number>;
   readonly #hours: ReadonlySet<number>;
 
-  /** @param now The offsets that a time zone has in the year after this time count. */
+  /** @param now The current time. Every UTC offset that the job's time zone has in the following year is covered. */
   constructor(job: JobTimes | undefined, now: number) {
-    const times = (job && timesOfDay(job, now)) ?? steps(0, DAY - 1, MINUTE);
+    const times = (job && timesOfDay(job, now)) ?? inclusiveRange(0, DAY - 1, MINUTE);
     this.#minutes = new Set(times.map((time) => new Date(time).getUTCMinutes()));
     this.#hours = new Set(times.map((time) => new Date(time).getUTCHours()));
   }
 
   /** The schedule for `Deno.cron`. */
   get expression(): string {
-    const field = (values: ReadonlySet<number>, all: number): string =>
-      values.size === all ? "*" : [...values].sort((a, b) => a - b).join(",");
-    return `${field(this.#minutes, 60)} ${field(this.#hours, 24)} * * *`;
+    const formatField = (values: ReadonlySet<number>, possibleCount: number): string =>
+      values.size === possibleCount ? "*" : [...values].sort((a, b) => a - b).join(",");
+    return `${formatField(this.#minutes, 60)} ${formatField(this.#hours, 24)} * * *`;
   }
 
-  /** Whether no minute is left out. */
+  /** Whether the job is woken in every minute of the day. */
   get isEveryMinute(): boolean {
     return this.#minutes.size === 60 && this.#hours.size === 24;
   }
 
-  /** Returns the last wake time that is not after a time, in ms since the epoch. */
+  /** Returns the latest wake time at or before a given time, in ms since the epoch. */
   latest(time: number): number {
     for (let start = time - time % MINUTE;; start -= MINUTE) {
       const date = new Date(start);
@@ -46,38 +46,47 @@ export class WakeTimes {
   }
 }
 
-/** Returns when a job may be due, in ms from midnight in UTC; `undefined`: at any time. */
+/**
+ * Returns the times of day at which a job may be due, in ms from midnight in UTC. Returns `undefined` if it may be due
+ * at any time.
+ */
 function timesOfDay({ when, timezone = "UTC" }: JobTimes, now: number): number[] | undefined {
   if (typeof when === "number") {
     const step = greatestCommonDivisor(when, DAY);
-    return step < MINUTE ? undefined : steps(0, DAY - 1, step);
+    return step < MINUTE ? undefined : inclusiveRange(0, DAY - 1, step);
   }
-  // `croner` cannot help here: it is optional and loads asynchronously, and Deno needs the schedule at once.
+  // Parse the expression here instead of with `croner`, which is optional and loads asynchronously. Deno needs the
+  // schedule at once.
   const fields = when.trim()
     .replace(/^@hourly$/i, "0 * * * *")
     .replace(/^@(daily|midnight|weekly|monthly|yearly|annually)$/i, "0 0 * * *")
     .split(/\s+/);
   if (fields.length < 5) return undefined;
-  // A longer expression begins with seconds.
+  // An expression with more than five fields begins with the seconds, so skip them.
   const [minuteField, hourField] = fields.length === 5 ? fields : fields.slice(1);
-  const minutes = valuesOf(minuteField!, 59);
-  const local = valuesOf(hourField!, 23).flatMap((hour) =>
+  const minutes = cronFieldValuesOf(minuteField!, 59);
+  const localTimes = cronFieldValuesOf(hourField!, 23).flatMap((hour) =>
     minutes.map((minute) => (hour * 60 + minute) * MINUTE)
   );
-  return timezone === "UTC" ? local : inUtc(local, timezone, now);
+  return timezone === "UTC" ? localTimes : toUtcTimesOfDay(localTimes, timezone, now);
 }
 
-/** Returns the values of a field of a cron expression, or all from 0 to `highest` if its form is unknown. */
-function valuesOf(field: string, highest: number): number[] {
+/** Returns the values that a field of a cron expression matches, or all from 0 to `highest` if its syntax is unknown. */
+function cronFieldValuesOf(field: string, highest: number): number[] {
   return field.split(",").flatMap((part) => {
     if (/^\d\d?$/.test(part)) return [Number(part)];
     const [, from = 0, to = highest, step = 1] = /^(?:\*|(\d\d?)-(\d\d?))(?:\/([1-9]\d?))?$/.exec(part) ?? [];
-    return Number(from) <= Number(to) ? steps(Number(from), Number(to), Number(step)) : steps(0, highest, 1);
+    return Number(from) <= Number(to)
+      ? inclusiveRange(Number(from), Number(to), Number(step))
+      : inclusiveRange(0, highest, 1);
   });
 }
 
-/** Returns the times of day in UTC on which local times fall during a year; `undefined`: the zone is unknown. */
-function inUtc(local: readonly number[], timeZone: string, now: number): number[] | undefined {
+/**
+ * Converts local times of day to all UTC times of day on which they fall during a year. Returns `undefined` if the time
+ * zone is unknown.
+ */
+function toUtcTimesOfDay(localTimes: readonly number[], timeZone: string, now: number): number[] | undefined {
   let format: Intl.DateTimeFormat;
   try {
     format = new Intl.DateTimeFormat("en", {
@@ -87,25 +96,30 @@ function inUtc(local: readonly number[], timeZone: string, now: number): number[
       minute: "2-digit",
     });
   } catch {
-    // The start of the service reports the wrong zone.
+    // Ignore the invalid time zone here, because the start of the service reports it.
     return undefined;
   }
   const offsetAt = (time: number): number => {
     const [hour, minute] = format.format(time).split(":").map(Number);
     return withinDay((hour! * 60 + minute!) * MINUTE - time);
   };
-  const weeks = steps(now - withinDay(now), now + 53 * WEEK, WEEK);
-  const times = [...new Set(weeks.map(offsetAt))].flatMap((offset) => local.map((time) => time - offset));
+  const weeks = inclusiveRange(now - withinDay(now), now + 53 * WEEK, WEEK);
+  const times = [...new Set(weeks.map(offsetAt))].flatMap((offset) =>
+    localTimes.map((time) => time - offset)
+  );
   for (const week of weeks) {
-    const before = offsetAt(week);
-    const skipped = withinDay(offsetAt(week + WEEK) - before);
-    if (skipped === 0 || skipped > DAY / 2) continue;
-    // The clocks go forward in this week. A local time that they skip is due at the moment of the change.
-    let change = week;
+    const offsetBefore = offsetAt(week);
+    const skippedDuration = withinDay(offsetAt(week + WEEK) - offsetBefore);
+    if (skippedDuration === 0 || skippedDuration > DAY / 2) continue;
+    // The clocks go forward in this week. A local time that the change skips is due at the moment of the change, so
+    // find that moment.
+    let changeAt = week;
     for (const step of [DAY, 60 * MINUTE, MINUTE]) {
-      while (offsetAt(change + step - MINUTE) === before) change += step;
+      while (offsetAt(changeAt + step - MINUTE) === offsetBefore) changeAt += step;
     }
-    if (local.some((time) => withinDay(time - before - change) < skipped)) times.push(change);
+    if (localTimes.some((time) => withinDay(time - offsetBefore - changeAt) < skippedDuration)) {
+      times.push(changeAt);
+    }
   }
   return times;
 }
@@ -114,7 +128,7 @@ function withinDay(time: number): number {
   return (time % DAY + DAY) % DAY;
 }
 
-function steps(first: number, last: number, step: number): number[] {
+function inclusiveRange(first: number, last: number, step: number): number[] {
   return Array.from({ length: Math.floor((last - first) / step) + 1 }, (_, index) => first + index * step);
 }
 
