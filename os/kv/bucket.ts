@@ -37,9 +37,9 @@ import { readMissingKey, withWarmUp } from "../warm_ups.ts";
 export type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 
 /**
- * Declares a bucket. All processes that use the same store share its entries.
+ * Declares a bucket. All processes that use the same store share the bucket's entries.
  *
- * @param name Name of the bucket, as public as the name of a service: `acme.orders`.
+ * @param name Name of the bucket, such as `acme.orders`. It is as public as the name of a service.
  * @param schema Schema of the values. They are stored as JSON.
  * @throws {TypeError} If the name is invalid.
  *
@@ -77,7 +77,10 @@ export function checkSchema(name: string, schema: unknown): void {
   );
 }
 
-/** @throws {TypeError} Unless muon has opened the bucket. `usage` shows the right call. */
+/**
+ * @throws {TypeError} If `bucket` is not a real bucket or table that muon has opened. The message shows `usage` as the
+ *   correct call.
+ */
 export function coreOf(bucket: unknown, usage: string): BucketCore {
   if (bucket instanceof BucketCore) return bucket;
   throw new TypeError(
@@ -85,8 +88,8 @@ export function coreOf(bucket: unknown, usage: string): BucketCore {
   );
 }
 
-/** The options of a write, as they were when it began. */
-interface Write extends Omit<WriteOptions, "publish"> {
+/** A snapshot of a write's options, taken when the write began. */
+interface CapturedWriteOptions extends Omit<WriteOptions, "publish"> {
   readonly publish?: TakenEvent | undefined;
 }
 
@@ -102,12 +105,15 @@ export class BucketCore implements Bucket<unknown> {
     this.#draft = draft;
   }
 
-  /** Returns the bucket for a handler: its operations end with the call. With a draft, they belong to a transaction. */
+  /**
+   * Returns a view of the bucket for one handler, whose operations end with the call. If a draft is given, the
+   * operations belong to its transaction.
+   */
   within(call: StoreCall | undefined, draft?: Draft): BucketCore {
     return new BucketCore(this.#options, call, draft);
   }
 
-  /** Returns what the bucket was created with. */
+  /** Returns the options and the call that this bucket was created with. */
   binding(): { readonly options: BucketOptions; readonly call: StoreCall | undefined } {
     return { options: this.#options, call: this.#call };
   }
@@ -121,22 +127,22 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async get(key: string): Promise<unknown> {
-    const found = await this.#read(key);
-    const entry = found && this.decode(found);
+    const storedEntry = await this.#read(key);
+    const entry = storedEntry && this.decode(storedEntry);
     return (isPromise(entry) ? await entry : entry)?.value;
   }
 
   async entry(key: string): Promise<Entry<unknown> | undefined> {
-    const found = await this.#read(key);
-    return found && this.decode(found);
+    const storedEntry = await this.#read(key);
+    return storedEntry && this.decode(storedEntry);
   }
 
   #read(key: string): Promise<KvEntry | undefined> {
-    const full = this.#key(key);
-    if (this.#draft !== undefined) return this.#draft.read(full);
-    // Without a signal, which is expensive: a read after the timeout does no harm.
+    const storeKey = this.#storeKeyOf(key);
+    if (this.#draft !== undefined) return this.#draft.read(storeKey);
+    // Pass no signal, because creating one is expensive, and a read that continues after the timeout does no harm.
     return this.#options.store.use(
-      (kv, { progressed }) => kv.get(full, { progressed }),
+      (kv, { progressed }) => kv.get(storeKey, { progressed }),
       this.#call,
       `get ${this.#options.name}`,
     );
@@ -156,8 +162,11 @@ export class BucketCore implements Bucket<unknown> {
     return await this.#write(options, (write) => this.#update(key, change, { taken: write, given: options }));
   }
 
-  /** Starts a write, and takes its options and its event before it waits. */
-  #write<T>(options: WriteOptions, start: (write: Write) => Promise<T>): Promise<T> {
+  /**
+   * Starts a write. Its options and its event are captured before the first `await`, because the caller may change them
+   * afterwards.
+   */
+  #write<T>(options: WriteOptions, start: (write: CapturedWriteOptions) => Promise<T>): Promise<T> {
     const transaction = this.#draft === undefined ? openTransaction() : undefined;
     if (transaction !== undefined) {
       const { name, store } = this.#options;
@@ -168,10 +177,10 @@ export class BucketCore implements Bucket<unknown> {
       );
     }
     try {
-      if (options.publish === undefined) return start(takeOptions(options) as Write);
+      if (options.publish === undefined) return start(takeOptions(options) as CapturedWriteOptions);
       const { ttl, keepTtl, revision, lease } = options;
       const publish = this.#options.store.take(options.publish, this.#call as Parent | undefined);
-      const writing = start({ ttl, keepTtl, revision, lease, publish } as Write);
+      const writing = start({ ttl, keepTtl, revision, lease, publish } as CapturedWriteOptions);
       publish.passed.keep();
       return writing;
     } catch (error) {
@@ -182,31 +191,32 @@ export class BucketCore implements Bucket<unknown> {
   async #update(
     key: string,
     change: (value: never) => unknown,
-    { taken, given }: { readonly taken: Write; readonly given: WriteOptions },
+    { taken, given }: { readonly taken: CapturedWriteOptions; readonly given: WriteOptions },
   ): Promise<unknown> {
     const preparing = this.prepareWrite();
     if (preparing !== undefined) await preparing;
     const event = taken.publish?.passed;
-    return await (this.#draft ?? this.#options.store.turns).run(this.#key(key), async (waiting) => {
-      const old = await this.entry(key);
-      // `change` may complete the event and choose the lifetime, by what it has read.
+    return await (this.#draft ?? this.#options.store.turns).run(this.#storeKeyOf(key), async (onWaiting) => {
+      const oldEntry = await this.entry(key);
+      // Let `change` modify the event and the ttl options, because it may want to set them from the value that it has
+      // read.
       event?.lend();
       const { ttl, keepTtl } = given;
-      const changing = change(old?.value as never);
-      if (isPromise(changing)) waiting();
+      const changing = change(oldEntry?.value as never);
+      if (isPromise(changing)) onWaiting();
       const value = isPromise(changing) ? await changing : changing;
       event?.takeBack();
       if (given.ttl !== ttl || given.keepTtl !== keepTtl) {
-        taken = { ...taken, ttl: given.ttl, keepTtl: given.keepTtl } as Write;
+        taken = { ...taken, ttl: given.ttl, keepTtl: given.keepTtl } as CapturedWriteOptions;
       }
-      const revision = old?.revision ?? 0;
+      const revision = oldEntry?.revision ?? 0;
       try {
         if (value !== undefined) {
           const writing = this.#set({ key, value, isUpdate: true }, { ...taken, revision });
           event?.keep();
           return (await writing).value;
         }
-        if (old !== undefined) await this.#delete(key, { ...taken, revision });
+        if (oldEntry !== undefined) await this.#delete(key, { ...taken, revision });
         return undefined;
       } catch (error) {
         if (isConflict(error)) return CONFLICT;
@@ -215,32 +225,38 @@ export class BucketCore implements Bucket<unknown> {
     }, this.#call?.signal);
   }
 
-  /** Returns a promise if `set` and `update` have to wait for something. */
+  /**
+   * Returns a promise if `set` and `update` must wait before they write. A table overrides this to wait for its unique
+   * indexes.
+   */
   prepareWrite(): Promise<void> | undefined {
     return undefined;
   }
 
-  /** Gives the error of a write the form that callers may see. */
+  /** Converts the error of a write into an error that callers may see. A table overrides this. */
   explained<T>(write: Promise<T>): Promise<T> {
     return write;
   }
 
-  /** Throws if a value may not be stored, although it fits the schema. */
+  /** Throws if a value may not be stored, although it fits the schema. A table overrides this. */
   checkValue(_key: string, _stored: unknown): void {}
 
-  /** Returns what to store for a value whose schema has a result that cannot be stored. */
+  /**
+   * Returns what to store for a value if the schema's output cannot be stored, so that its input is stored instead. A
+   * table overrides this.
+   */
   storedInput(_key: string, value: StoredValue): StoredValue | Promise<StoredValue> {
     return value;
   }
 
   async #set(
     { key, value, isUpdate }: { readonly key: string; readonly value: unknown; readonly isUpdate: boolean },
-    options: Write,
+    options: CapturedWriteOptions,
   ): Promise<Entry<unknown>> {
-    const full = this.#key(key);
+    const storeKey = this.#storeKeyOf(key);
     let json: string, checked: StoredValue, row: StoredValue;
     try {
-      const writing = jsonFor(this.#options.schema, value, full);
+      const writing = jsonFor(this.#options.schema, value, storeKey);
       const dates = isPromise(writing) || writing?.includes("null") ? invalidDates(value) : [];
       json = isPromise(writing) ? await writing : writing;
       if (json === undefined) {
@@ -252,12 +268,12 @@ export class BucketCore implements Bucket<unknown> {
         this.#options.schema,
         json,
         isUpdate
-          ? `result of the update of ${full}, as an input,`
-          : `value of ${full}, as it is stored,${isPromise(writing) ? noteOnBytes(value) : ""}`,
+          ? `result of the update of ${storeKey}, as an input,`
+          : `value of ${storeKey}, as it is stored,${isPromise(writing) ? noteOnBytes(value) : ""}`,
       );
       checked = isPromise(checking) ? await checking : checking;
-      checkInvalidDates(dates, checked.read, full);
-      if (isUpdate) checkReadsBack(json, checked, full);
+      checkInvalidDates(dates, checked.read, storeKey);
+      if (isUpdate) checkReadsBack(json, checked, storeKey);
       row = checked.isInput ? await this.storedInput(key, checked) : checked;
       this.checkValue(key, row.stored);
     } catch (error) {
@@ -274,7 +290,7 @@ export class BucketCore implements Bucket<unknown> {
       throw new TypeError(`keepTtl must be true or false: current value is ${textOf(keepTtl)}`);
     }
     const step = {
-      key: full,
+      key: storeKey,
       value: utf8(row.json),
       ...(ttl === undefined ? {} : { ttl }),
       ...(keepTtl ? { keepTtl } : {}),
@@ -289,10 +305,10 @@ export class BucketCore implements Bucket<unknown> {
     await this.#write(options, (write) => this.#delete(key, write));
   }
 
-  #delete(key: string, options: Write): Promise<number> {
+  #delete(key: string, options: CapturedWriteOptions): Promise<number> {
     const { revision } = options;
     return this.#commit(
-      { key: this.#key(key), value: null, ...(revision === undefined ? {} : { revision }) },
+      { key: this.#storeKeyOf(key), value: null, ...(revision === undefined ? {} : { revision }) },
       options,
     );
   }
@@ -305,67 +321,72 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async *list(
-    { prefix = "", after, onInvalid, ...others }: ScanOptions & {
+    { prefix = "", after, onInvalid, ...unknownOptions }: ScanOptions & {
       readonly prefix?: string;
       readonly after?: string;
     } = {},
   ): AsyncGenerator<Entry<unknown>, void> {
-    warnOfNames(others, { names: ["prefix", "after", "onInvalid"], of: "bucket.list" });
+    warnOfNames(unknownOptions, { names: ["prefix", "after", "onInvalid"], of: "bucket.list" });
     const { name, store } = this.#options;
     const options = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
-    for await (const entry of store.list(this.#prefix(prefix), options)) {
-      const read = await this.decodeOrSkip(entry, onInvalid);
-      if (read !== undefined) yield read;
+    for await (const entry of store.list(this.#storePrefixOf(prefix), options)) {
+      const decoded = await this.decodeOrSkip(entry, onInvalid);
+      if (decoded !== undefined) yield decoded;
     }
   }
 
   async *watch(
     which: string | { readonly prefix: string },
-    { signal: own, onInvalid, ...others }: ScanOptions & { readonly signal?: AbortSignal } = {},
+    { signal: watchSignal, onInvalid, ...unknownOptions }: ScanOptions & { readonly signal?: AbortSignal } =
+      {},
   ): AsyncGenerator<Change<unknown>, void> {
-    warnOfNames(others, { names: ["signal", "onInvalid"], of: "bucket.watch" });
+    warnOfNames(unknownOptions, { names: ["signal", "onInvalid"], of: "bucket.watch" });
     const { store } = this.#options;
-    const only = typeof which === "string" ? this.#key(which) : undefined;
-    const prefix = typeof which === "string" ? only! : this.#prefix(which?.prefix);
-    const signals = [own, this.#call?.signal].filter((signal) => signal !== undefined);
-    // Other keys may begin with the whole key.
-    const fits = (key: string) => only === undefined || key === only;
+    const exactKey = typeof which === "string" ? this.#storeKeyOf(which) : undefined;
+    const prefix = typeof which === "string" ? exactKey! : this.#storePrefixOf(which?.prefix);
+    const signals = [watchSignal, this.#call?.signal].filter((signal) => signal !== undefined);
+    // When one key is watched, filter out the longer keys that have it as their prefix.
+    const isWatched = (key: string) => exactKey === undefined || key === exactKey;
     const wasClosed = store.closed;
     try {
       const kv = await store.use((kv) => Promise.resolve(kv), this.#call);
       const signal = signals.length === 0 ? undefined : AbortSignal.any(signals);
-      for await (const change of kv.watch(prefix, { signal, exact: only !== undefined })) {
-        const read = await this.#change(change, fits, onInvalid);
-        if (read !== undefined) yield read;
+      for await (const change of kv.watch(prefix, { signal, exact: exactKey !== undefined })) {
+        const decoded = await this.#decodeChange(change, isWatched, onInvalid);
+        if (decoded !== undefined) yield decoded;
       }
     } catch (error) {
-      // Closing ends a running watch without an error, and so it ends a watch that is still beginning.
+      // Ignore the error if the store was closed while the watch was starting. Closing ends a running watch without an
+      // error, so it should end this one in the same way.
       if (wasClosed || !store.closed) throw error;
     }
   }
 
-  async #change(
+  async #decodeChange(
     change: KvChange,
-    fits: (key: string) => boolean,
+    isWatched: (key: string) => boolean,
     onInvalid: ScanOptions["onInvalid"],
   ): Promise<Change<unknown> | undefined> {
     const { name, store } = this.#options;
     if (change.type === "sync") {
       const entries: Entry<unknown>[] = [];
-      for (const stored of change.entries.filter(({ key }) => fits(key))) {
+      for (const stored of change.entries.filter(({ key }) => isWatched(key))) {
         const entry = await this.decodeOrSkip(stored, onInvalid);
         if (entry !== undefined) entries.push(entry);
         await store.loop.next();
       }
       return { type: "sync", entries };
     }
-    if (!fits(change.type === "set" ? change.entry.key : change.key)) return undefined;
+    if (!isWatched(change.type === "set" ? change.entry.key : change.key)) return undefined;
     if (change.type === "delete") return { type: "delete", key: change.key.slice(name.length + 1) };
     const entry = await this.decodeOrSkip(change.entry, onInvalid);
     return entry && { type: "set", entry };
   }
 
-  /** As {@link BucketCore.decode}, but passes an entry that does not fit to `onInvalid`, if there is one. */
+  /**
+   * Decodes an entry as {@link BucketCore.decode} does. If the entry does not fit the schema and `onInvalid` is given,
+   * calls that function and returns `undefined`.
+   */
   async decodeOrSkip(
     entry: KvEntry,
     onInvalid: ScanOptions["onInvalid"],
@@ -380,23 +401,24 @@ export class BucketCore implements Bucket<unknown> {
     }
   }
 
-  /** Returns an entry as `onInvalid` gets it. */
+  /** Converts an entry that does not fit the schema into the argument of `onInvalid`. */
   invalidEntry(entry: KvEntry, cause: unknown): InvalidEntry {
     const key = entry.key.slice(this.#options.name.length + 1);
     return { key, value: tryParse(entry), revision: entry.revision, error: MuonError.from(cause) };
   }
 
   /**
-   * Parses and checks an entry of the store.
+   * Parses an entry of the store, and validates it with the schema.
    *
-   * @param stored Its value, if the caller has parsed that already. The schema may change it.
+   * @param stored The entry's value, if the caller has already parsed the JSON. The schema may modify it.
    */
   decode(
     { key, value, revision }: KvEntry,
     stored: unknown = parse(key, value),
   ): Entry<unknown> | Promise<Entry<unknown>> {
     const { name, schema } = this.#options;
-    // Earlier releases have not checked the fields of a message.
+    // Restore a protobuf message without validating it, because earlier releases stored messages without checking their
+    // fields.
     const parsed = typeOf(schema)?.restore?.(stored) ??
       valueOfResult(
         parseStored(schema, { value: stored, again: () => parse(key, value) }),
@@ -407,14 +429,14 @@ export class BucketCore implements Bucket<unknown> {
     return isPromise(parsed) ? parsed.then(entry) : entry(parsed);
   }
 
-  #commit(step: KvStep, options: Write): Promise<number> {
+  #commit(step: KvStep, options: CapturedWriteOptions): Promise<number> {
     const { publish } = options;
     if (publish === undefined) return this.#send(step, options);
     const checking = checkEvent(publish);
     return checking?.then(() => this.#send(step, options)) ?? this.#send(step, options);
   }
 
-  #send(step: KvStep, { lease, publish }: Write): Promise<number> {
+  #send(step: KvStep, { lease, publish }: CapturedWriteOptions): Promise<number> {
     if (step.revision !== undefined && !(Number.isSafeInteger(step.revision) && step.revision >= 0)) {
       throw new TypeError(
         `revision must be that of an entry, or 0: current value is ${textOf(step.revision)}`,
@@ -425,17 +447,17 @@ export class BucketCore implements Bucket<unknown> {
     return this.#draft?.write(write) ?? commitWrite(write, this.#call);
   }
 
-  #prefix(prefix: string): string {
-    return prefix === "" ? `${this.#options.name}/` : this.#key(prefix);
+  #storePrefixOf(prefix: string): string {
+    return prefix === "" ? `${this.#options.name}/` : this.#storeKeyOf(prefix);
   }
 
-  /** Returns the key in the store. */
-  #key(key: string): string {
+  /** Returns the full key in the store, which begins with the bucket's name. */
+  #storeKeyOf(key: string): string {
     return keyIn(this.#options.name, key);
   }
 }
 
-/** Returns the value of an entry, or `undefined` if that is not JSON. */
+/** Returns the parsed value of an entry, or `undefined` if it is not JSON. */
 export function tryParse({ key, value }: KvEntry): unknown {
   try {
     return parse(key, value);
@@ -444,12 +466,12 @@ export function tryParse({ key, value }: KvEntry): unknown {
   }
 }
 
-/** Parses a stored value. */
+/** Parses the JSON of a stored value. */
 export function parse(key: string, value: Uint8Array): unknown {
   try {
     return JSON.parse(text(value));
   } catch {
-    // The message of a SyntaxError quotes the value, which may be a secret.
+    // Do not pass on the SyntaxError: its message quotes the value, which may be a secret.
     throw new MuonError("internal", `The value of ${key} is not JSON: set or delete it`, { id: "muon.kv" });
   }
 }

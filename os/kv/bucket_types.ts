@@ -1,5 +1,5 @@
 /**
- * The interface of buckets.
+ * The public types of buckets.
  *
  * @module
  */
@@ -11,15 +11,21 @@ import type { Fence } from "../store/fence.ts";
 
 /** An entry of a bucket. */
 export interface Entry<T> {
-  /** Its key. */
+  /** The key of the entry. */
   readonly key: string;
-  /** Its value. */
+  /** The value of the entry. */
   readonly value: T;
-  /** Changes with each write. Pass it to `set` to write only if nobody else did meanwhile. */
+  /**
+   * A number that changes with each write. Pass it to `set` to write only if nobody else has written the entry
+   * meanwhile.
+   */
   readonly revision: number;
 }
 
-/** What a watch reports: all entries at first and after an interruption, and then each change. */
+/**
+ * What a watch reports. It sends a `sync` with all entries at the start and after an interruption, and then each
+ * change.
+ */
 export type Change<T> =
   | { readonly type: "sync"; readonly entries: readonly Entry<T>[] }
   | { readonly type: "set"; readonly entry: Entry<T> }
@@ -29,11 +35,14 @@ export type Change<T> =
 export interface WriteOptions {
   /** Time after which the entry expires, in ms. @default {never} */
   readonly ttl?: number;
-  /** An entry that exists expires when it would have; `ttl` then applies only to a new one. @default {false} */
+  /**
+   * If the entry already exists, its expiry time stays unchanged. `ttl` then applies only to a new entry.
+   * @default {false}
+   */
   readonly keepTtl?: boolean;
-  /** Writes only if the entry has this revision; 0: only if there is none. @default {any} */
+  /** Writes only if the entry has this revision. With 0, writes only if the entry does not exist. @default {any} */
   readonly revision?: number;
-  /** Writes only while this lock is held. The store checks it, so that a late write cannot slip through. */
+  /** Writes only while this lock is held. The store checks the lock, so that a late write cannot slip through. */
   readonly lease?: Fence;
   /**
    * An event that is published if this write succeeds, and only then, even if this process dies right after it. Create it
@@ -42,11 +51,11 @@ export interface WriteOptions {
   readonly publish?: EventToPublish;
 }
 
-/** An entry whose value does not fit the schema. Repair it with `set` or `delete`, and its `revision`. */
+/** An entry whose value does not fit the schema. Repair it with `set` or `delete`, and pass its `revision`. */
 export interface InvalidEntry extends Entry<unknown> {
-  /** Its value as it is stored; `undefined` if it is not JSON. */
+  /** The value as it is stored, or `undefined` if it is not JSON. */
   readonly value: unknown;
-  /** Says what does not fit. */
+  /** The error that says what does not fit the schema. */
   readonly error: MuonError;
 }
 
@@ -74,12 +83,13 @@ export interface Bucket<T> {
    */
   set(key: string, value: T, options?: WriteOptions): Promise<Entry<T>>;
   /**
-   * Changes a value depending on the present one, and does so again if somebody else was faster. Returns the new value.
+   * Replaces a value with the result of `change`, and retries if another writer changed the entry meanwhile. Returns
+   * the new value.
    *
    * **If `change` returns nothing, as after an early `return;`, the entry is deleted.** Write `return row` to keep it.
    *
-   * @param change Returns the new value. May be called several times. If it throws, `update` writes nothing, and rejects
-   * with that error.
+   * @param change Receives the current value, and returns the new one. May be called several times. If it throws,
+   *   `update` writes nothing, and rejects with that error.
    * @throws {MuonError} `invalid_argument`, if the schema would change the new value when it is read.
    *
    * @example
@@ -98,17 +108,17 @@ export interface Bucket<T> {
   /** Deletes an entry. Does nothing if there is none. */
   delete(key: string, options?: Omit<WriteOptions, "ttl" | "keepTtl">): Promise<void>;
   /**
-   * Deletes an event with `delay` or `at` that a write to this bucket's store has added. Returns `false` if it is published
-   * already, or unknown.
+   * Cancels a delayed event (one with `delay` or `at`) that a write to this bucket's store has added. Returns `false`
+   * if the event is already published, or unknown.
    */
   cancelEvent(topic: Pick<Topic, "name"> | string, id: string): Promise<boolean>;
-  /** Returns the entries in the order of their keys, after the key `after`. */
+  /** Returns the entries in the order of their keys. With `after`, it begins after that key. */
   list(
     options?: ScanOptions & { readonly prefix?: string; readonly after?: string },
   ): AsyncIterable<Entry<T>>;
   /**
-   * Reports an entry, or the entries with a prefix, and then each change, until the signal is aborted. Of several quick
-   * changes of a key, it may report only the last.
+   * Reports an entry, or the entries with a prefix, and then each change, until the signal is aborted. If a key changes
+   * several times quickly, it may report only the last change.
    */
   watch(
     which: string | { readonly prefix: string },

@@ -1,5 +1,6 @@
 /**
- * Commits a write of a bucket together with its locks and its event, and explains why a store refuses that.
+ * Commits a bucket's write together with its lock conditions and its event. If the store refuses the commit, finds out
+ * why.
  *
  * @module
  */
@@ -13,32 +14,32 @@ import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import type { Kv, KvOptions, KvStep } from "../store/kv.ts";
 import type { Store, StoreCall } from "./stores.ts";
 
-/** Id of the detail in the error for a wrong revision, so that `update` can tell it from others. */
-const CHANGED = "muon.kv.Changed";
+/** The type of the error detail that marks a revision conflict, so that `update` can distinguish it from other errors. */
+const CONFLICT_DETAIL_TYPE = "muon.kv.Changed";
 
-/** What a bucket is opened with. */
+/** The name, the schema and the stores of an open bucket. */
 export interface BucketOptions {
   /** Name of the bucket. */
   readonly name: string;
-  /** Schema of its values. */
+  /** The schema of the bucket's values. */
   readonly schema: StandardSchemaV1;
-  /** Its store. */
+  /** The store that holds the bucket's entries. */
   readonly store: Store;
-  /** The store of the locks. */
+  /** The store that holds the locks. */
   readonly locks: Store;
 }
 
-/** A write whose value and event fit their schemas. */
+/** A write whose value and event have been validated against their schemas. */
 export interface BucketWrite {
-  /** Its bucket. */
+  /** The bucket that is written to. */
   readonly bucket: BucketOptions;
-  /** What it writes. */
+  /** The commit step that sets or deletes the entry. */
   readonly step: KvStep;
-  /** The result of {@link fencesFor}. */
+  /** The locks that must still be held at the commit, as {@link fencesFor} returns them. */
   readonly fences: readonly Fence[];
-  /** The fence that the program has passed. @default {none} */
+  /** The lock that the program has passed as the option `lease`. @default {none} */
   readonly lease?: Fence | undefined;
-  /** Its event. @default {none} */
+  /** The event to publish with the write. @default {none} */
   readonly publish?: TakenEvent | undefined;
 }
 
@@ -63,7 +64,10 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
   );
 }
 
-/** @throws {MuonError} If the abilities of a store rule a write out. */
+/**
+ * @throws {MuonError} If the store cannot perform a write, because the value is too large or the store lacks a needed
+ *   ability.
+ */
 export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }: BucketWrite): void {
   if ((step.value?.length ?? 0) > kv.can.maxValue) {
     throw new MuonError(
@@ -94,35 +98,37 @@ export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }:
   }
 }
 
-/** @throws {MuonError} `aborted`, if a lock of a write is no longer held. */
+/** @throws {MuonError} `aborted`, if one of the locks that protect a write is no longer held. */
 export async function checkLocks(kv: Kv, write: BucketWrite, options: KvOptions): Promise<void> {
   const { bucket: { store }, step, fences, lease } = write;
   for (const fence of fences) {
     if ((await kv.get(conditionOf(fence).key, options))?.revision === fence.token) continue;
-    const elsewhere = fence === lease ? "" : `, or the caller keeps it in another store than ${store.url}`;
+    const otherStoreHint = fence === lease
+      ? ""
+      : `, or the caller keeps it in another store than ${store.url}`;
     throw new MuonError(
       "aborted",
-      `${step.key} was not written: the lock ${fence.lock} is no longer held${elsewhere}`,
+      `${step.key} was not written: the lock ${fence.lock} is no longer held${otherStoreHint}`,
       { id: "muon.sync" },
     );
   }
 }
 
-/** Returns the error of a step whose entry has another revision. */
+/** Returns the error for a step that failed because its entry has a different revision. */
 export function conflictOf({ key, revision }: KvStep): MuonError {
   const reason = revision === 0 ? "it already exists" : `it has another revision than ${revision}`;
   return new MuonError("aborted", `${key} was not written: ${reason}`, {
     id: "muon.kv",
-    details: [{ type: CHANGED, value: { key } }],
+    details: [{ type: CONFLICT_DETAIL_TYPE, value: { key } }],
   });
 }
 
-/** Whether a write failed because the entry has another revision. */
+/** Whether a write failed because the entry has a different revision than expected. */
 export function isConflict(error: unknown): error is MuonError {
-  return error instanceof MuonError && error.details?.[0]?.type === CHANGED;
+  return error instanceof MuonError && error.details?.[0]?.type === CONFLICT_DETAIL_TYPE;
 }
 
-/** Returns the locks that must be held for a write: those of the call, and the given one. */
+/** Returns the locks that must be held for a write: those of the call, and the lease that the program has passed. */
 export function fencesFor(
   { name, store, locks }: BucketOptions,
   call: StoreCall | undefined,

@@ -1,5 +1,5 @@
 /**
- * JSON values that muon's own parts keep in a store.
+ * JSON values that muon's own components hold in a store.
  *
  * @module
  */
@@ -8,9 +8,12 @@ import { text, utf8 } from "../../runtime/util/bytes.ts";
 import type { KvStep } from "../store/kv.ts";
 import type { Store } from "./stores.ts";
 
-type Conditions = Pick<KvStep, "revision" | "ttl">;
+type StepOptions = Pick<KvStep, "revision" | "ttl">;
 
-/** The values under one prefix. Unlike a bucket, it has no schema, and several prefixes can be in the store of one name. */
+/**
+ * The JSON values under one key prefix. Unlike a bucket, it has no schema, and several prefixes can share the store of
+ * one bucket name.
+ */
 export class Documents<T> {
   readonly #store: Store;
   readonly #prefix: string;
@@ -26,8 +29,8 @@ export class Documents<T> {
     return entry && { value: JSON.parse(text(entry.value)), revision: entry.revision };
   }
 
-  /** Returns the step that writes a value; `null` deletes it. */
-  step(key: string, value: T | null, conditions: Conditions = {}): KvStep {
+  /** Returns the commit step that writes a value, or deletes it if the value is `null`. */
+  step(key: string, value: T | null, conditions: StepOptions = {}): KvStep {
     return {
       key: this.#prefix + key,
       value: value === null ? null : utf8(JSON.stringify(value)),
@@ -35,8 +38,11 @@ export class Documents<T> {
     };
   }
 
-  /** Writes a value; `null` deletes it. Returns `false` if the entry has another revision than `revision`. */
-  async write(key: string, value: T | null, conditions?: Conditions): Promise<boolean> {
+  /**
+   * Writes a value, or deletes it if the value is `null`. Returns `false` if the entry's revision differs from
+   * `revision`.
+   */
+  async write(key: string, value: T | null, conditions?: StepOptions): Promise<boolean> {
     return await this.#store.use((kv, options) => kv.commit([this.step(key, value, conditions)], options)) !==
       undefined;
   }

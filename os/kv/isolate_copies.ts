@@ -1,6 +1,6 @@
 /**
- * The entries of mirrors, kept by an isolate for all its requests. Where each call to the store is billed, a watch for each
- * request would cost too much. Instead, one call brings the changes for all mirrors of a request.
+ * Caches the entries of mirrors in an isolate, for all its requests. If each call to the store is billed, a watch for
+ * each request would cost too much. Instead, one call fetches the changes for all mirrors of a request.
  *
  * @module
  */
@@ -17,35 +17,35 @@ import {
 } from "../store/change_reads.ts";
 import type { Kv, KvChange, KvOptions } from "../store/kv.ts";
 
-/** What an isolate knows of the entries with one prefix. Times are in ms on the steady clock. */
+/** An isolate's cached copy of the entries with one prefix. Times are in ms on the monotonic clock. */
 export interface Copy<T = unknown> {
-  /** What the keys begin with in the store. */
+  /** The prefix of the keys in the store. */
   readonly prefix: string;
   /** The parsed entries, by key without the prefix. */
   readonly entries: Map<string, T>;
-  /** The revision of the store that the entries belong to. */
+  /** The store's revision at which the entries were current. */
   revision: number;
-  /** Counts the changes of the entries. */
+  /** The number of changes that have been applied to the entries. */
   version: number;
-  /** Until when the entries are used without asking the store. */
+  /** Until when the entries may be used without querying the store. */
   freshUntil: number;
-  /** The read that a request has begun. Its promise never rejects. */
+  /** The refresh that some request has in progress. Its promise never rejects. */
   reading?: { readonly began: number; readonly ended: Promise<void> } | undefined;
 }
 
 /** Options of {@link IsolateCopies}. */
 export interface IsolateCopiesOptions {
-  /** Keeps the copies between requests. */
+  /** The isolate, whose memory holds the copies between requests. */
   readonly isolate: Isolate;
-  /** Measures the age of the copies. */
+  /** The clock that measures the age of the copies. */
   readonly clock: Clock;
-  /** Tells the store from the other stores of the isolate. */
+  /** A name that distinguishes this store from the other stores of the isolate. */
   readonly name: string;
-  /** Uses the store, with a timeout. */
+  /** Runs an operation on the store, with a timeout. */
   readonly use: <T>(work: (kv: Kv, options: KvOptions) => Promise<T>) => Promise<T>;
 }
 
-/** The copies that one request uses of one store. */
+/** The cached copies of one store's entries that one request uses. */
 export class IsolateCopies {
   readonly #options: IsolateCopiesOptions;
   readonly #appliers = new Map<Copy, (change: KvChange) => void>();
@@ -56,9 +56,9 @@ export class IsolateCopies {
   }
 
   /**
-   * Returns the copy of a prefix, and includes it in this request's reads.
+   * Returns the isolate's copy of a prefix, and includes it in this request's refreshes.
    *
-   * @param apply Makes a change in the entries of the copy.
+   * @param apply Applies a change to the entries of the copy.
    */
   add<T>(prefix: string, apply: (change: KvChange) => void): Copy<T> {
     const { isolate: { memory }, name } = this.#options;
@@ -72,24 +72,25 @@ export class IsolateCopies {
     return copy;
   }
 
-  /** Returns how much longer a copy may be used without asking the store, in ms. */
+  /** Returns how much longer a copy may be used without querying the store, in ms. */
   timeLeft(copy: Copy): number {
     return Math.max(0, copy.freshUntil - this.#options.clock.now());
   }
 
-  /** Resolves when a copy is fresh. */
+  /** Refreshes a copy if necessary, and resolves when it is fresh. */
   async refresh(copy: Copy): Promise<void> {
     const { clock, use } = this.#options;
     const { reading } = copy;
-    // If another request's read fails, the reason may be a limit of that request. So only its success is shared.
+    // Wait for another request's read, but share only its success: it may fail because of a limit that applies only to
+    // that request.
     if (this.#reading === undefined && reading !== undefined && clock.now() - reading.began < RECENT) {
       await use(() => reading.ended);
     }
-    // A read of this request may have begun before the copy was added.
-    while (this.timeLeft(copy) === 0) await (this.#reading ??= this.#begin());
+    // Loop, because this request's running read may have begun before the copy was added.
+    while (this.timeLeft(copy) === 0) await (this.#reading ??= this.#startRead());
   }
 
-  #begin(): Promise<void> {
+  #startRead(): Promise<void> {
     const { isolate, clock } = this.#options;
     const copies = [...this.#appliers.keys()];
     const result = this.#read(copies).finally(() => {
@@ -107,11 +108,11 @@ export class IsolateCopies {
     const queries = copies.map(({ prefix, revision }) => ({ prefix, since: revision }));
     const versions = copies.map(({ version }) => version);
     const { changes, revision } = await use((kv, options) => readChanges(kv, queries, options));
-    for (const [at, copy] of copies.entries()) {
-      // Another request's read has changed the entries meanwhile, and may be the newer one.
-      if (copy.version !== versions[at]) continue;
-      for (const change of changes[at]!) this.#appliers.get(copy)!(change);
-      copy.version += changes[at]!.length;
+    for (const [index, copy] of copies.entries()) {
+      // Skip a copy that another request's read has changed meanwhile, because that read may be the newer one.
+      if (copy.version !== versions[index]) continue;
+      for (const change of changes[index]!) this.#appliers.get(copy)!(change);
+      copy.version += changes[index]!.length;
       copy.revision = revision;
       copy.freshUntil = clock.now() + RECENT;
     }

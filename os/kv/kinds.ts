@@ -1,5 +1,5 @@
 /**
- * The table of built-in stores. Each is loaded when it is chosen.
+ * The table of built-in stores. Each store's module is loaded only when the store is chosen.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import { KV_METHODS } from "../store/kv.ts";
 /** A kind of plugin that creates stores. */
 export type StoreKind = Omit<PluginChoice, "url"> & { readonly kind: "kv" | "db" };
 
-/** The stores of `--kv`. */
+/** Describes the stores of `--kv`: the methods that they must have, and the built-in drivers. */
 export const KV: StoreKind = {
   kind: "kv",
   methods: KV_METHODS,

@@ -1,5 +1,5 @@
 /**
- * A copy in memory of some entries of a store, for data that every call reads: rules, keys, settings.
+ * An in-memory copy of some entries of a store, for data that every call reads, such as rules, keys and settings.
  *
  * @module
  */
@@ -16,23 +16,23 @@ import { isNewerFormat } from "../../runtime/model/stored_format.ts";
 
 /** Options of {@link Mirror}. */
 export interface MirrorOptions<T> {
-  /** The store. */
+  /** The store that holds the entries. */
   readonly store: Store;
-  /** Prefix of the keys. The keys of the mirror are without it. */
+  /** The prefix of the keys in the store. The mirror's own keys omit it. */
   readonly prefix: string;
-  /** Checks the JSON value of an entry. If it throws, the key keeps its previous value, and the error is logged. */
+  /** Validates the JSON value of an entry. If it throws, the key keeps its previous value, and the error is logged. */
   readonly parse: (value: unknown) => T;
   /** Called after each change. @default {nothing} */
   readonly changed?: () => void;
-  /** Called if this request on the edge can no longer follow the store. @default {nothing} */
+  /** Called on the edge if the current request can no longer read the store's changes. @default {nothing} */
   readonly failed?: (error: unknown) => void;
 }
 
-/** Pause before a failed watch starts again, in ms. */
-const RETRY = 1_000;
-/** In a billed store, the pause doubles up to this many ms. */
-const LONGEST_RETRY = 30_000;
-const STORE_IS_AWAY = "cannot watch the store; the last known values stay in use";
+/** The delay before a failed watch starts again, in ms. */
+const RETRY_DELAY = 1_000;
+/** If each call to the store is billed, the retry delay doubles up to this many ms. */
+const MAX_RETRY_DELAY = 30_000;
+const STORE_UNREACHABLE_WARNING = "cannot watch the store; the last known values stay in use";
 
 /** Watches the entries with a prefix. While the store is unreachable, it keeps the last known entries. */
 export class Mirror<T> implements Disposable {
@@ -40,23 +40,29 @@ export class Mirror<T> implements Disposable {
   readonly #options: MirrorOptions<T>;
   readonly #closing = new Closing();
   readonly #entries: Map<string, T>;
-  /** In a billed store, the isolate keeps the entries, and the mirror asks for their changes instead of watching. */
+  /**
+   * The isolate's cached entries, if each call to the store is billed. The mirror then polls for changes instead of
+   * watching.
+   */
   readonly #copy: Copy<T> | undefined;
   /** Settles when the watch has delivered all entries, or has failed before that. */
   #loading: Promise<void> | undefined;
-  #loaded = false;
+  #isLoaded = false;
   #pollTimer: Timer | undefined;
 
   constructor(context: Pick<ResourceContext, "log" | "system">, options: MirrorOptions<T>) {
     this.#context = context;
     this.#options = options;
-    this.#copy = options.store.copies?.add<T>(options.prefix, (change) => this.#change(change));
+    this.#copy = options.store.copies?.add<T>(options.prefix, (change) => this.#applyChange(change));
     this.#entries = this.#copy?.entries ?? new Map();
   }
 
-  /** Whether the entries have been read once, and their format has not become a newer one since. */
+  /**
+   * Whether the entries have been read at least once. It becomes `false` again if the store's format changes to a newer
+   * one.
+   */
   get loaded(): boolean {
-    return this.#loaded;
+    return this.#isLoaded;
   }
 
   /** The entries, by key without the prefix. */
@@ -70,20 +76,20 @@ export class Mirror<T> implements Disposable {
    * @throws {MuonError} `unavailable` if the store does not respond. The mirror keeps trying.
    */
   async load(): Promise<void> {
-    if (this.#loaded) return;
+    if (this.#isLoaded) return;
     if (this.#copy !== undefined) return await this.#loadCopy(this.#copy, this.#options.store.copies!);
     if (this.#loading === undefined) void this.#watch();
-    if (this.#loaded) return;
+    if (this.#isLoaded) return;
     await this.#options.store.use(() => this.#loading!);
   }
 
-  /** Takes an entry that this process has just written, before the store reports it. */
+  /** Applies an entry that this process has just written, without waiting for the store to report it. */
   written(key: string, value: T): void {
     this.#entries.set(key, value);
     this.#options.changed?.();
   }
 
-  /** As {@link Mirror.load}, for a readiness check. */
+  /** Loads the entries for a readiness check, as {@link Mirror.load} does, unless the store defers its checks. */
   ready(): Promise<void> {
     const { store } = this.#options;
     return store.defersChecks ? store.ready() : this.load();
@@ -91,16 +97,17 @@ export class Mirror<T> implements Disposable {
 
   async #loadCopy(copy: Copy<T>, copies: IsolateCopies): Promise<void> {
     if (copies.timeLeft(copy) === 0) await copies.refresh(copy);
-    if (this.#loaded) return;
-    this.#loaded = true;
+    if (this.#isLoaded) return;
+    this.#isLoaded = true;
     this.#poll(copy, copies, { seen: copy.version, retry: 0 });
     this.#options.changed?.();
   }
 
   /**
-   * Keeps the copy fresh during a long request. Most requests end before the first read.
+   * Keeps the copy fresh during a long request. Most requests end before the first poll.
    *
-   * @param state `seen`: the last version that `changed` was called for. `retry`: the pause after a failure in ms, or 0.
+   * @param state `seen`: the last version for which `changed` was called. `retry`: the delay after a failure in ms, or
+   *   0.
    */
   #poll(
     copy: Copy<T>,
@@ -119,11 +126,11 @@ export class Mirror<T> implements Disposable {
         if (this.#closing.aborted) return;
         if (!isRetryable(error)) {
           log.error("cannot watch the store any more", { store: store.url, prefix, error });
-          this.#loaded = false;
+          this.#isLoaded = false;
           return failed?.(error);
         }
-        log.warn(STORE_IS_AWAY, { store: store.url, prefix, error });
-        this.#poll(copy, copies, { seen, retry: Math.min(2 * retry || RETRY, LONGEST_RETRY) });
+        log.warn(STORE_UNREACHABLE_WARNING, { store: store.url, prefix, error });
+        this.#poll(copy, copies, { seen, retry: Math.min(2 * retry || RETRY_DELAY, MAX_RETRY_DELAY) });
       }
     });
   }
@@ -133,61 +140,61 @@ export class Mirror<T> implements Disposable {
     const { log, system: { clock } } = this.#context;
     const { signal } = this.#closing;
     const recent = store.recent<Extract<KvChange, { type: "sync" }>>(`mirror ${prefix}`);
-    const known = recent?.get();
-    if (known !== undefined) {
-      // Most requests end before their watch would begin.
-      this.#apply(known.value);
-      await sleep(clock, known.left, { signal, background: true }).catch(() => {});
+    const cachedSync = recent?.get();
+    if (cachedSync !== undefined) {
+      // Use the isolate's recent entries, and start the watch only when they expire. Most requests end before then.
+      this.#applyAndNotify(cachedSync.value);
+      await sleep(clock, cachedSync.left, { signal, background: true }).catch(() => {});
     }
-    for (let working = false; !signal.aborted;) {
+    for (let isWatching = false; !signal.aborted;) {
       const { promise, resolve, reject } = Promise.withResolvers<void>();
       (this.#loading = promise).catch(() => {});
       try {
         for await (const change of (await store.open()).watch(prefix, { signal })) {
           if (change.type === "sync") recent?.set(change);
-          this.#apply(change);
-          working = true;
+          this.#applyAndNotify(change);
+          isWatching = true;
           resolve();
         }
       } catch (error) {
         reject(error);
         if (isNewerFormat(error)) {
           (this.#loading = Promise.reject(error)).catch(() => {});
-          if (this.#loaded) log.error("cannot watch the store any more", { error });
-          this.#loaded = false;
-        } else if (working && !signal.aborted) {
-          log.warn(STORE_IS_AWAY, { store: store.url, prefix, error });
+          if (this.#isLoaded) log.error("cannot watch the store any more", { error });
+          this.#isLoaded = false;
+        } else if (isWatching && !signal.aborted) {
+          log.warn(STORE_UNREACHABLE_WARNING, { store: store.url, prefix, error });
         }
-        working = false;
+        isWatching = false;
       }
-      await sleep(clock, RETRY, { signal, background: true }).catch(() => {});
+      await sleep(clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
     }
   }
 
-  #apply(change: KvChange): void {
-    this.#change(change);
-    this.#loaded = true;
+  #applyAndNotify(change: KvChange): void {
+    this.#applyChange(change);
+    this.#isLoaded = true;
     this.#options.changed?.();
   }
 
-  #change(change: KvChange): void {
+  #applyChange(change: KvChange): void {
     const { prefix } = this.#options;
     if (change.type === "sync") {
-      const present = new Set(change.entries.map(({ key }) => key));
-      for (const key of this.#entries.keys()) if (!present.has(prefix + key)) this.#entries.delete(key);
-      for (const entry of change.entries) this.#set(entry);
-    } else if (change.type === "set") this.#set(change.entry);
+      const presentKeys = new Set(change.entries.map(({ key }) => key));
+      for (const key of this.#entries.keys()) if (!presentKeys.has(prefix + key)) this.#entries.delete(key);
+      for (const entry of change.entries) this.#setEntry(entry);
+    } else if (change.type === "set") this.#setEntry(change.entry);
     else this.#entries.delete(change.key.slice(prefix.length));
   }
 
-  #set({ key, value }: KvEntry): void {
+  #setEntry({ key, value }: KvEntry): void {
     const { prefix, parse } = this.#options;
     try {
       this.#entries.set(key.slice(prefix.length), parse(JSON.parse(text(value))));
     } catch (error) {
-      // The message of a SyntaxError quotes the value, which may be a secret.
-      const why = error instanceof SyntaxError ? "it is not JSON" : error;
-      this.#context.log.error("an invalid entry of the store is ignored", { key, error: why });
+      // Do not log a SyntaxError: its message quotes the value, which may be a secret.
+      const reason = error instanceof SyntaxError ? "it is not JSON" : error;
+      this.#context.log.error("an invalid entry of the store is ignored", { key, error: reason });
     }
   }
 

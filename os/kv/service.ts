@@ -1,5 +1,6 @@
 /**
- * The service `muon.kv`, which shares the store of its process, and the store `muon`, which calls that service.
+ * The service `muon.kv`, which gives other processes access to the store of its process, and the store `muon`, which
+ * calls that service.
  *
  * @module
  */
@@ -65,7 +66,7 @@ async function write(step: KvStep, ctx: Context): Promise<void> {
 export default definePlugin({
   kind: "kv",
   name: "muon",
-  // It finds its service in the registry, so both have the same namespace.
+  // The store finds its service in the registry, so both already have the same namespace.
   namespaces: true,
   takesAddress: false,
   async create({ caller, system, limits, resources }) {

@@ -1,5 +1,5 @@
 /**
- * A store that calls a service.
+ * A store that forwards its operations to the service `muon.kv` or `muon.db`.
  *
  * @module
  */
@@ -12,18 +12,18 @@ import type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvSt
 import type { StoreMethods } from "./service_methods.ts";
 import { Watches } from "../store/watches.ts";
 
-/** Room for everything in a message but the value, in bytes. */
-const FRAME = 4_096;
-/** How long the edge remembers what the store of a service can do, in ms. */
+/** The number of bytes in a message that are reserved for everything except the value. */
+const MESSAGE_OVERHEAD_BYTES = 4_096;
+/** How long an edge isolate caches the abilities of a service's store, in ms. */
 export const ABILITIES = 60_000;
 
 /** Options of {@link ServiceKv}. */
 export interface ServiceKvOptions {
-  /** What the store of the service can do. */
+  /** The abilities of the store behind the service. */
   readonly can: KvAbilities;
-  /** The limits of messages. */
+  /** The size limits of messages. */
   readonly limits: Limits;
-  /** Clock. */
+  /** The clock that times the retries of watches. */
   readonly clock: Clock;
 }
 
@@ -35,7 +35,7 @@ export class ServiceKv implements Kv {
   readonly #watches: Watches;
 
   constructor(client: Client<StoreMethods>, { can, limits, clock }: ServiceKvOptions) {
-    this.can = { ...can, maxValue: Math.min(can.maxValue, limits.maxMessage - FRAME) };
+    this.can = { ...can, maxValue: Math.min(can.maxValue, limits.maxMessage - MESSAGE_OVERHEAD_BYTES) };
     this.#client = client;
     this.#watches = new Watches(clock, { keepsAlive: true });
   }
@@ -61,7 +61,7 @@ export class ServiceKv implements Kv {
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run(({ signal }) => this.#follow(prefix, signal), options);
+    return this.#watches.run(({ signal }) => this.#streamChanges(prefix, signal), options);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -69,12 +69,12 @@ export class ServiceKv implements Kv {
     return Promise.resolve();
   }
 
-  async *#follow(prefix: string, signal: AbortSignal): AsyncGenerator<KvChange, void> {
-    const parts: KvEntry[] = [];
+  async *#streamChanges(prefix: string, signal: AbortSignal): AsyncGenerator<KvChange, void> {
+    const syncEntries: KvEntry[] = [];
     try {
       for await (const change of this.#client.watch({ prefix }, { signal })) {
-        if (change.type === "part") parts.push(change.entry);
-        else yield change.type === "sync" ? { type: "sync", entries: parts.splice(0) } : change;
+        if (change.type === "part") syncEntries.push(change.entry);
+        else yield change.type === "sync" ? { type: "sync", entries: syncEntries.splice(0) } : change;
       }
     } catch (error) {
       rethrow(error);
@@ -82,12 +82,15 @@ export class ServiceKv implements Kv {
   }
 }
 
-/** Returns the options of a call. */
+/** Converts the options of a store operation into the options of a service call. */
 export function withSignal({ signal }: KvOptions = {}): { readonly signal?: AbortSignal } {
   return signal === undefined ? {} : { signal };
 }
 
-/** Throws the error of a call. A service that does not run is a store that is unavailable. */
+/**
+ * Rethrows the error of a service call. If the service is not running or unreachable, the error says that the store is
+ * unavailable.
+ */
 export function rethrow(cause: unknown): never {
   if (!(cause instanceof MuonError) || cause.status !== "not_found" && cause.status !== "unavailable") {
     throw cause;

@@ -25,11 +25,11 @@ import type { Store } from "./stores.ts";
 
 /** The interface `Kv`, as methods of a service. */
 export interface StoreMethods {
-  /** Returns what the store can do. */
+  /** Returns the abilities of the store. */
   abilities(input: void, ctx: Context): Promise<KvAbilities>;
-  /** Returns an entry. */
+  /** Returns the entry with this key, or `undefined` if there is none. */
   get(input: { readonly key: string }, ctx: Context): Promise<KvEntry | undefined>;
-  /** Performs all steps or none. The fences of the call are conditions, too. */
+  /** Applies all steps atomically, or none of them. The locks that the call holds (its fences) are added as conditions. */
   commit(
     input: { readonly steps: readonly KvStep[] },
     ctx: Context,
@@ -40,8 +40,8 @@ export interface StoreMethods {
     ctx: Context,
   ): AsyncIterable<KvEntry>;
   /**
-   * Reports the entries with a prefix, and their changes. All entries may not fit into one message, so those of a `sync`
-   * come before it, each as `part`.
+   * Reports the entries with a prefix, and then their changes. The entries of a `sync` may not fit into one message, so
+   * each is sent before the `sync` as a `part`.
    */
   watch(
     input: { readonly prefix: string },
@@ -49,7 +49,7 @@ export interface StoreMethods {
   ): AsyncIterable<KvChange | { readonly type: "part"; readonly entry: KvEntry }>;
 }
 
-/** The endpoints of {@link StoreMethods}. */
+/** The kind of each endpoint of {@link StoreMethods}: a read, a write or a stream. */
 export const STORE_ENDPOINTS = {
   abilities: "read",
   get: "read",
@@ -58,7 +58,10 @@ export const STORE_ENDPOINTS = {
   watch: "stream",
 } as const;
 
-/** Returns the definitions of endpoints. Only writes are not retried. */
+/**
+ * Builds endpoint definitions from the kind of each method. All methods except writes are marked as idempotent, so they
+ * may be retried.
+ */
 export function endpointsOf(
   handler: string,
   members: Record<string, "read" | "write" | "stream">,
@@ -71,7 +74,7 @@ export function endpointsOf(
   }));
 }
 
-/** Implements {@link StoreMethods}. The bucket of the key chooses the store; in a commit, that of the first key. */
+/** Implements {@link StoreMethods}. The bucket in a key chooses the store. For a commit, the first key decides. */
 export function storeMethods<T extends { of(bucket: string): Store }>(stores: Resource<T>): StoreMethods {
   const storeOf = (ctx: Context, key: string) => ctx.use(stores).of(bucketOf(key));
   return {
@@ -90,17 +93,17 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
       const key = steps[0]?.key ?? "";
       const revision = await storeOf(ctx, key).use(
         (kv, options) => {
-          const { steps: most, maxValue } = kv.can;
+          const { steps: maxSteps, maxValue } = kv.can;
           if (!kv.can.keepTtl && steps.some(({ keepTtl }) => keepTtl)) {
             throw new MuonError("unimplemented", `The store ${kv.name} cannot keep a ttl`, { id: "muon.kv" });
           }
-          if (most === 1 && steps.length > 1) throw cannot(kv.name, "steps");
-          if (steps.length <= most && steps.every(({ value }) => (value?.length ?? 0) <= maxValue)) {
+          if (maxSteps === 1 && steps.length > 1) throw cannot(kv.name, "steps");
+          if (steps.length <= maxSteps && steps.every(({ value }) => (value?.length ?? 0) <= maxValue)) {
             return kv
               .commit(steps, options);
           }
           throw invalid(
-            `A commit may have up to ${most} steps and fences, and a value up to ${maxValue} bytes`,
+            `A commit may have up to ${maxSteps} steps and fences, and a value up to ${maxValue} bytes`,
           );
         },
         ctx,
@@ -122,7 +125,7 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
     },
     async *watch(input, ctx) {
       const prefix = textOf("prefix", input?.prefix);
-      // Without this, a stop would wait for the watches.
+      // End the watch when the service stops, or the shutdown would wait for it.
       const signal = AbortSignal.any([ctx.signal, ctx.stopping]);
       for await (const change of (await storeOf(ctx, prefix).open()).watch(prefix, { signal })) {
         const readable = readableChange(ctx, change);
@@ -135,7 +138,7 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
   };
 }
 
-/** Checks `revision` and `ttl` from another process, and returns those that are set. */
+/** Validates the `revision` and `ttl` that another process has sent, and returns those that are set. */
 export function writeOptionsOf(
   { revision, ttl }: Pick<KvStep, "revision" | "ttl">,
 ): Pick<KvStep, "revision" | "ttl"> {
@@ -148,7 +151,7 @@ export function writeOptionsOf(
   return { ...(revision === undefined ? {} : { revision }), ...(ttl === undefined ? {} : { ttl }) };
 }
 
-/** Checks a step from another process, and whether the caller may perform it. */
+/** Validates a step that another process has sent, and checks that the caller may perform it. */
 export function stepOf(step: KvStep, ctx: Context): KvStep {
   const key = textOf("key", step?.key);
   if (key === "") throw invalid("key must not be empty");
@@ -166,12 +169,12 @@ function bytesOf(value: unknown): Uint8Array | null {
   try {
     if (typeof value === "string") return fromBase64(value);
   } catch {
-    // The error below says what is expected.
+    // Fall through to the error below, which says what is expected.
   }
   throw invalid("value must be bytes, in JSON as base64");
 }
 
-/** Checks a key or a prefix from another process. */
+/** Validates a key or a prefix that another process has sent. */
 export function textOf(name: string, value: unknown): string {
   if (typeof value === "string" && value.length <= 1_024 && !/[\0\p{Cs}]/u.test(value)) return value;
   throw invalid(`${name} must be a text of at most 1024 characters`);

@@ -1,5 +1,6 @@
 /**
- * What a bucket stores for a value. The schema is applied at each read, so what is stored is an input of the schema.
+ * Decides what a bucket stores for a value. The schema is applied on each read, so the stored value must be a valid
+ * input of the schema.
  *
  * @module
  */
@@ -12,57 +13,67 @@ import { exactJson, isMessage, isSamePart } from "./message_values.ts";
 
 /** A value that is ready to be written. */
 export interface StoredValue {
-  /** What is written. */
+  /** The JSON text that is written. */
   readonly json: string;
-  /** The same, parsed. */
+  /** The same JSON, parsed without the schema. */
   readonly stored: unknown;
-  /** What a read will return. */
+  /** The schema's output, which a read will return. */
   readonly read: unknown;
-  /** Whether the schema's result cannot be stored, so that fields may read otherwise than they are stored. */
+  /**
+   * Whether the schema's input is stored because its output cannot be. Fields may then be read differently than they
+   * are stored.
+   */
   readonly isInput?: boolean;
 }
 
 /**
- * Checks a value. If the schema changes it, and would leave the result as it is, the result is stored: queries then see
- * what reads return, computed defaults stay fixed, and removed fields are gone. Beside a transform, only the defaults
- * are added.
+ * Validates a value, and decides what to store. If the schema changes the value, and would leave its own output
+ * unchanged, the output is stored. Queries then see what reads return, computed defaults stay fixed, and removed fields
+ * are gone. If a transform prevents that, only the defaults are added to the input.
  *
- * @param what Names the value, for errors.
- * @throws {MuonError} `invalid_argument`, if it does not fit as JSON. A `Map`, for example, would no longer be one.
+ * @param valueLabel Names the value, for error messages.
+ * @throws {MuonError} `invalid_argument`, if the value does not fit the schema after conversion to JSON. A `Map`, for
+ *   example, is then no longer a `Map`.
  */
 export function storedValue(
   schema: StandardSchemaV1,
   json: string,
-  what: string,
+  valueLabel: string,
 ): StoredValue | Promise<StoredValue> {
-  const [given, forms] = [decodedJson(json), new StoredForms(schema, what)];
+  const [given, validator] = [decodedJson(json), new StoredForms(schema, valueLabel)];
   const stored = given.value;
   const choose = (read: unknown): StoredValue | Promise<StoredValue> =>
-    isSame(stored, read) ? { json, stored, read } : changedValue(forms, { json, stored, read });
-  const checking = forms.validate(given);
+    isSame(stored, read) ? { json, stored, read } : storedValueAfterChange(validator, { json, stored, read });
+  const checking = validator.validate(given);
   return isPromise(checking) ? checking.then(choose) : choose(checking);
 }
 
 /** Returns what to store for a value that the schema has changed. */
-async function changedValue(forms: StoredForms, { json, stored, read }: StoredValue): Promise<StoredValue> {
+async function storedValueAfterChange(
+  validator: StoredForms,
+  { json, stored, read }: StoredValue,
+): Promise<StoredValue> {
   for (const candidate of [read, withDefaults(stored, read)]) {
     try {
-      if (completesBeyondJson(stored, read)) break;
+      if (addsNonJsonDefaults(stored, read)) break;
       const result = JSON.stringify(withMessagesAsJson(candidate));
-      // The schema may have changed `stored`.
-      const isChecked = candidate === read && differsOnlyInDates(JSON.parse(json), read);
-      const again = isChecked ? read : await forms.validate(decodedJson(result));
-      if (isSame(read, again)) {
+      // Compare with freshly parsed JSON, because the schema may have modified `stored`.
+      const needsNoValidation = candidate === read && differsOnlyInDates(JSON.parse(json), read);
+      const reparsed = needsNoValidation ? read : await validator.validate(decodedJson(result));
+      if (isSame(read, reparsed)) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
       }
     } catch {
-      // It is not one of the schema's inputs.
+      // The candidate is not a valid input of the schema, so try the next.
     }
   }
   return { json, stored, read, isInput: true };
 }
 
-/** Whether a value reads as it is stored, with dates for their texts. Its JSON then needs no further validation. */
+/**
+ * Whether the schema's output equals the stored value, except that date strings have become dates. The output's JSON
+ * then needs no further validation.
+ */
 function differsOnlyInDates(stored: unknown, read: unknown): boolean {
   if (read instanceof Date) return read.toJSON() === stored;
   if (!isContainer(stored) || !isContainer(read)) return stored === read;
@@ -72,21 +83,21 @@ function differsOnlyInDates(stored: unknown, read: unknown): boolean {
 }
 
 /**
- * Whether the schema has completed a message with defaults that JSON lacks, such as `0n`. Such a message is stored as it was
- * given, so that it needs no form that earlier releases cannot read.
+ * Whether the schema has completed a protobuf message with defaults that JSON lacks, such as `0n`. Such a message is
+ * stored as it was given, which avoids an encoding that earlier releases cannot read.
  */
-function completesBeyondJson(given: unknown, read: unknown): boolean {
-  if (isMessage(read) && !isMessage(given)) return !isKeptByJson(read);
+function addsNonJsonDefaults(given: unknown, read: unknown): boolean {
+  if (isMessage(read) && !isMessage(given)) return !survivesJson(read);
   return isContainer(read) &&
-    Object.keys(read).some((name) => completesBeyondJson(Object(given)[name], read[name]));
+    Object.keys(read).some((name) => addsNonJsonDefaults(Object(given)[name], read[name]));
 }
 
-function isKeptByJson(value: unknown): boolean {
-  if (isContainer(value)) return Object.values(value).every(isKeptByJson);
+function survivesJson(value: unknown): boolean {
+  if (isContainer(value)) return Object.values(value).every(survivesJson);
   return value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
 }
 
-/** Returns a value with its messages as they are stored. */
+/** Returns a value in which each protobuf message is replaced by its stored JSON representation. */
 function withMessagesAsJson(value: unknown): unknown {
   if (isMessage(value)) return JSON.parse(exactJson(value));
   if (!isContainer(value)) return value;
@@ -94,23 +105,23 @@ function withMessagesAsJson(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, part]) => [name, withMessagesAsJson(part)]));
 }
 
-/** Returns a value with the fields that its schema has added. */
+/** Returns the given value, extended with the fields that the schema has added. */
 function withDefaults(given: unknown, read: unknown): unknown {
   if (!isContainer(given) || !isContainer(read)) return given;
-  if (Array.isArray(given)) return given.map((part, at) => withDefaults(part, read[at]));
-  const own = Object.entries(given).map(([name, part]) => [name, withDefaults(part, read[name])]);
-  const added = Array.isArray(read)
+  if (Array.isArray(given)) return given.map((part, index) => withDefaults(part, read[index]));
+  const givenFields = Object.entries(given).map(([name, part]) => [name, withDefaults(part, read[name])]);
+  const addedFields = Array.isArray(read)
     ? []
     : Object.entries(read).filter(([name]) => !Object.hasOwn(given, name));
-  return Object.fromEntries([...own, ...added]);
+  return Object.fromEntries([...givenFields, ...addedFields]);
 }
 
 /**
- * Refuses the result of an update if a read would return something else. A schema may add and remove fields, and change
- * the case and the surrounding space of a text.
+ * Refuses the result of an update if a read would return something else. The schema may still add and remove fields,
+ * and change the case and the surrounding space of a string.
  *
- * @param json The result of the update.
- * @throws {MuonError} `invalid_argument`.
+ * @param json The JSON of the update's result.
+ * @throws {MuonError} `invalid_argument`, if the schema would change the value in any other way.
  */
 export function checkReadsBack(
   json: string,
@@ -149,12 +160,15 @@ function changedPath(written: unknown, read: unknown): string[] | undefined {
   return undefined;
 }
 
-/** Returns a text without its case, its surrounding space and its Unicode form. */
+/** Normalizes a string for comparisons that ignore case, surrounding space and Unicode normalization. */
 export function fold(text: string): string {
   return text.normalize("NFKC").trim().toUpperCase();
 }
 
-/** Without `compareInstances`, instances of classes other than `Date` count as different: their state may be hidden. */
+/**
+ * Whether two values are deeply equal. Without `compareInstances`, instances of classes other than `Date` count as
+ * different, because their state may be hidden.
+ */
 export function isSame(
   a: unknown,
   b: unknown,

@@ -1,5 +1,5 @@
 /**
- * The stores of a process, which `--kv` chooses: one URL for all buckets, or one for some of them.
+ * The stores of a process, as `--kv` chooses them: one URL for all buckets, or separate URLs for some buckets.
  *
  * @module
  */
@@ -38,60 +38,71 @@ import { StoreOutbox } from "../outbox/store_outbox.ts";
 import { Turns } from "./turns.ts";
 import { parseUrls } from "./urls.ts";
 
-/** How long an operation waits for the store if nobody sets a limit, in ms. */
-const PATIENCE = 5_000;
-/** The names of operations that write no entry. */
-const READS = /^(get|list|find|count|index) /;
-/** The URLs of the stores that bill each call of an isolate. */
-const BILLED = /^cloudflare(:|$)/;
+/** How long an operation waits for a silent store, in ms, unless its call has an earlier deadline. */
+const OPERATION_TIMEOUT = 5_000;
+/** Matches the names of the operations that write no entry. */
+const READ_OPERATION_NAMES = /^(get|list|find|count|index) /;
+/** Matches the URLs of the stores that bill each call from an isolate. */
+const BILLED_STORE_URLS = /^cloudflare(:|$)/;
 
-/** An operation that succeeds after this many ms has waited in a queue. So may those that began up to as much before it. */
-const QUEUED = 1_000;
+/**
+ * An operation that takes at least this many ms to succeed is assumed to have waited in a queue. Other operations count
+ * as queued too, if they began no more than this many ms before it, or later.
+ */
+const QUEUED_THRESHOLD = 1_000;
 
-/** The call whose handler uses a store. */
+/** The context of the call whose handler uses a store. */
 export type StoreCall = Context & Partial<Parent>;
 
-/** What the operations of one store share. */
-interface Waiting {
+/** The timeout state that all operations of one store share. */
+interface TimeoutState {
   readonly url: string;
   readonly wheel: TimerWheel;
   readonly now: () => number;
-  /** The last operation that has succeeded after waiting in a queue. */
+  /** The start and end times of the last operation that succeeded after waiting in a queue. */
   served: { readonly began: number; readonly ended: number } | undefined;
-  /** The packages that were loaded while the store opened. */
+  /** Tracks the packages that are loaded while the store opens. Loading them extends the timeout. */
   loads?: PackageLoads;
 }
 
-/** The deadline of an operation. It moves while the store serves the operations before it, as those wait for connections. */
-class Operation extends WheelTimer implements KvOptions {
+/**
+ * One running operation, with its timeout. The timeout is extended while the store completes earlier operations,
+ * because operations queue for connections.
+ */
+class TimedOperation extends WheelTimer implements KvOptions {
   #controller: AbortController | undefined;
-  readonly #store: Waiting;
-  readonly #began: number;
+  readonly #timeoutState: TimeoutState;
+  readonly #startedAt: number;
   readonly #remaining: number;
-  readonly #late: (error: MuonError) => void;
+  readonly #onTimeout: (error: MuonError) => void;
   #progressedAt = -Infinity;
-  /** As in {@link Store.use}. */
+  /** The name of the operation, as passed to {@link Store.use}. */
   name: string | undefined;
 
-  /** @param time `remaining`: what its call has left, in ms. */
+  /** @param time `remaining`: the time until the deadline of the operation's call, in ms. */
   constructor(
-    store: Waiting,
+    timeoutState: TimeoutState,
     time: Readonly<Record<"now" | "remaining", number>>,
-    late: (error: MuonError) => void,
+    onTimeout: (error: MuonError) => void,
   ) {
     super();
-    this.#store = store;
-    this.#began = time.now;
+    this.#timeoutState = timeoutState;
+    this.#startedAt = time.now;
     this.#remaining = time.remaining;
-    this.#late = late;
+    this.#onTimeout = onTimeout;
   }
 
   succeeded(now: number): void {
-    this.#store.wheel.cancel(this);
-    if (now - this.#began >= QUEUED) this.#store.served = { began: this.#began, ended: now };
+    this.#timeoutState.wheel.cancel(this);
+    if (now - this.#startedAt >= QUEUED_THRESHOLD) {
+      this.#timeoutState.served = { began: this.#startedAt, ended: now };
+    }
   }
 
-  /** Created when it is first read: a signal costs as much as a read from a local store. */
+  /**
+   * The signal that aborts the operation at its timeout. It is created lazily, because a signal costs as much as a read
+   * from a local store.
+   */
   get signal(): AbortSignal {
     return (this.#controller ??= new AbortController()).signal;
   }
@@ -101,117 +112,126 @@ class Operation extends WheelTimer implements KvOptions {
   }
 
   get progressed(): () => void {
-    return () => void (this.#progressedAt = this.#store.now());
+    return () => void (this.#progressedAt = this.#timeoutState.now());
   }
 
   fire(): void {
-    const { url, wheel, served, loads } = this.#store;
-    // For an operation in a queue, the timeout starts again with each response to an earlier operation.
-    const isQueued = served !== undefined && served.began <= this.#began + QUEUED;
-    const heard = Math.max(
+    const { url, wheel, served, loads } = this.#timeoutState;
+    // If the operation waits in a queue, restart its timeout with each response to an earlier operation.
+    const isQueued = served !== undefined && served.began <= this.#startedAt + QUEUED_THRESHOLD;
+    const lastActivityAt = Math.max(
       this.#progressedAt,
       isQueued ? served.ended : -Infinity,
       loads?.lastActive ?? -Infinity,
     );
-    const later = Math.min(heard + PATIENCE, this.#began + this.#remaining);
-    if (later > this.at) return wheel.set(this, later);
-    const doubt = READS.test(this.name ?? "") ? "" : ". If this was a write, it may still happen";
+    const extendedDeadline = Math.min(lastActivityAt + OPERATION_TIMEOUT, this.#startedAt + this.#remaining);
+    if (extendedDeadline > this.at) return wheel.set(this, extendedDeadline);
+    const writeHint = READ_OPERATION_NAMES.test(this.name ?? "")
+      ? ""
+      : ". If this was a write, it may still happen";
     const message = `The store ${url} has not responded within ${
-      Math.round(this.at - this.#began)
-    } ms${doubt}`;
+      Math.round(this.at - this.#startedAt)
+    } ms${writeHint}`;
     const error = new MuonError("unavailable", message, { id: "muon.kv" });
-    this.#late(error);
+    this.#onTimeout(error);
     (this.#controller ??= new AbortController()).abort(error);
   }
 }
 
-/** A store that is opened when it is first used. If that fails, the next use tries again. */
+/** A store that is opened when it is first used. If opening fails, the next use tries again. */
 export class Store {
-  /** Its URL without the password. */
+  /** The store's URL, without the password. */
   readonly url: string;
-  /** Orders this process's loops that read, compare and write. */
+  /** Per-key mutexes that serialize this process's read-modify-write loops. */
   readonly turns: Turns;
-  /** Call `next` for each entry of a long loop, so that timers and other calls run meanwhile. */
+  /** Yields to the event loop. Call `next` for each entry of a long loop, so that timers and other calls run meanwhile. */
   readonly loop: FairLoop;
   /** Whether each call to the store is billed, and this store is open for only one request. */
   readonly isBilled: boolean;
   readonly #context: ResourceContext;
-  readonly #given: string;
+  readonly #urlWithPassword: string;
   readonly #kind: StoreKind;
   readonly #closing = new Closing();
-  readonly #waiting: Waiting;
-  /** Starts what outlives the call that first needs it. */
-  readonly #run: RunInContext;
+  readonly #timeoutState: TimeoutState;
+  /**
+   * Runs a function in the async context in which the store was created. Use it for work that outlives the call that
+   * starts it.
+   */
+  readonly #runInOwnContext: RunInContext;
   #opening: Promise<Kv> | undefined;
   #kv: Kv | undefined;
-  #origin: OriginCheck | undefined;
+  #originCheck: OriginCheck | undefined;
   #copies: IsolateCopies | undefined;
   readonly #outbox: StoreOutbox;
 
   constructor(context: ResourceContext, url: string, kind: StoreKind = KV) {
     this.#kind = kind;
     this.#context = context;
-    this.#given = url;
+    this.#urlWithPassword = url;
     this.url = redact(url);
-    this.isBilled = context.isolate !== undefined && BILLED.test(url);
+    this.isBilled = context.isolate !== undefined && BILLED_STORE_URLS.test(url);
     this.turns = new Turns(context.system, () => this.#kv?.can.durable === true, context.isolate);
     this.loop = new FairLoop(context.system.platform);
-    this.#waiting = {
+    this.#timeoutState = {
       url: this.url,
       wheel: new TimerWheel(context.system.clock),
       now: () => context.system.clock.now(),
       served: undefined,
     };
-    this.#run = captureContext(context.system.platform);
+    this.#runInOwnContext = captureContext(context.system.platform);
     this.#outbox = new StoreOutbox(context, this);
   }
 
-  /** Returns the open store. */
+  /** Opens the store if necessary, and returns its driver. */
   open(): Promise<Kv> {
-    return this.#opening ??= this.#run(() => this.#open()).catch((error) => {
+    return this.#opening ??= this.#runInOwnContext(() => this.#open()).catch((error) => {
       this.#opening = undefined;
       throw error;
     });
   }
 
-  /** On the edge, returns the place for something that was read from this store. */
+  /**
+   * Returns the isolate's cache slot with this name, for a value that was read from this store. Returns `undefined`
+   * outside the edge.
+   */
   recent<T>(name: string, lifetime?: number): Recent<T> | undefined {
-    return recent(this.#context, `${this.#kind.kind} ${this.#given} ${name}`, lifetime);
+    return recent(this.#context, `${this.#kind.kind} ${this.#urlWithPassword} ${name}`, lifetime);
   }
 
-  /** Where mirrors keep their entries, if the store is billed. */
+  /** The isolate's cache for the entries of mirrors. It exists only if each call to the store is billed. */
   get copies(): IsolateCopies | undefined {
     if (!this.isBilled) return undefined;
     return this.#copies ??= new IsolateCopies({
       isolate: this.#context.isolate!,
       clock: this.#context.system.clock,
-      name: `${this.#kind.kind} ${this.#given}`,
+      name: `${this.#kind.kind} ${this.#urlWithPassword}`,
       use: (work) => this.use(work),
     });
   }
 
   /**
-   * Whether a readiness check must not call the store now. An isolate starts often, so its start checks only the settings
-   * and bindings of a billed store.
+   * Whether a readiness check must not call the store now. Isolates start often, so during the start only the settings
+   * and bindings of a billed store are checked.
    */
   get defersChecks(): boolean {
     return this.isBilled && partsOf(this.#context).isStarting?.() === true;
   }
 
   /**
-   * Leaves the events in the outbox to other processes. A tool calls this before it uses the store: it may have another
-   * broker than the services, and their events would be lost there.
+   * Stops this process from publishing the events in the outbox, and leaves them to other processes. A tool calls this
+   * before it uses the store: the tool may have a different broker than the services, and their events would be lost
+   * there.
    */
   leaveEvents(): void {
     this.#outbox.leavesEvents = true;
   }
 
-  /** The log of its mesh or service. */
+  /** The logger of the mesh or service that owns the store. */
   get log(): ResourceContext["log"] {
     return this.#context.log;
   }
 
-  /** The system of its mesh or service. */
+  /** The system of the mesh or service that owns the store. */
   get system(): ResourceContext["system"] {
     return this.#context.system;
   }
@@ -221,26 +241,26 @@ export class Store {
     return this.#closing.aborted;
   }
 
-  /** Takes an event over from the caller of a write, for {@link Store.publication}. */
+  /** Captures the event of a write from its caller, so that it can later be passed to {@link Store.publication}. */
   take(event: EventToPublish, parent?: Parent): TakenEvent {
     return this.#outbox.take(event, parent);
   }
 
-  /** Returns the step that adds an event to a commit. Call {@link Store.committed} after it. */
+  /** Returns the commit step that adds an event to the outbox. Call {@link Store.committed} after the commit. */
   publication(event: EventToPublish | TakenEvent, parent: Parent | undefined): KvStep {
     return this.#outbox.step(event, parent);
   }
 
-  /** Publishes the event of {@link Store.publication} now. `revision`: that of its commit. */
+  /** Publishes the event of a step from {@link Store.publication}, after that step was committed at `revision`. */
   committed(publication: KvStep, revision: number): void {
     this.#outbox.committed(publication, revision);
   }
 
   /**
-   * Commits steps, of which one is a {@link Store.publication}, and publishes its event. A store without transactions gets
-   * the steps one by one. Returns `false` if a condition does not hold.
+   * Commits steps together with an event, and then publishes the event. A store without transactions gets the steps one
+   * by one. Returns `false` if a condition does not hold.
    *
-   * @param stepsWith Returns all steps, in their order.
+   * @param stepsWith Receives the event's step, and returns all steps in their order.
    */
   commitWithEvent(event: EventToPublish, stepsWith: (publication: KvStep) => KvStep[]): Promise<boolean> {
     return this.use(async (kv, options) => {
@@ -255,7 +275,7 @@ export class Store {
     });
   }
 
-  /** Deletes an event in the outbox that is not due yet. Returns whether there was one. */
+  /** Deletes a delayed event from the outbox if it is not due yet. Returns whether there was such an event. */
   cancelEvent(name: EventName, call: StoreCall | undefined): Promise<boolean> {
     return this.use(() => this.#outbox.cancel(name), call);
   }
@@ -263,26 +283,29 @@ export class Store {
   async #open(): Promise<Kv> {
     const { kind, ...choice } = this.#kind;
     const { unsharedFiles } = partsOf(this.#context);
-    using _loads = this.#waiting.loads = new PackageLoads(this.#context.system.clock);
-    if (/^sqlite:?$/.test(this.#given)) {
+    using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
+    if (/^sqlite:?$/.test(this.#urlWithPassword)) {
       this.#context.use(localStore);
       unsharedFiles?.use("store");
     }
-    const opened = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#given }).catch((error) => {
-      // A server that is down is no wrong setting, so it must not end the start.
-      throw isUnavailable(error?.cause) ? error.cause : error;
-    });
+    const opened = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#urlWithPassword }).catch(
+      (error) => {
+        // Rethrow the underlying `unavailable` error: a server that is down is not a wrong setting, so it must not abort
+        // the start.
+        throw isUnavailable(error?.cause) ? error.cause : error;
+      },
+    );
     const { clock } = this.#context.system;
-    // On the edge, a store is open for only one request.
+    // Check for lost entries only in a long-lived process. On the edge, a store is open for only one request.
     if (READ_ORIGIN in opened && this.#context.isolate === undefined) {
-      this.#origin = new OriginCheck(opened as Kv & WithOrigin, {
+      this.#originCheck = new OriginCheck(opened as Kv & WithOrigin, {
         url: this.url,
         clock,
         log: this.#context.log,
         closing: this.#closing.signal,
       });
     }
-    // Only durable entries outlast the version that wrote them.
+    // Check formats only in a durable store, because only durable entries outlast the version of muon that wrote them.
     const checked = opened.can.durable
       ? withFormatChecks(opened, {
         url: this.url,
@@ -293,16 +316,18 @@ export class Store {
       })
       : opened;
     const kv = withAbilityChecks(checked);
-    for (const part of [opened, checked, kv]) unsharedFiles?.attachTo(part);
+    for (const layer of [opened, checked, kv]) unsharedFiles?.attachTo(layer);
     this.#outbox.opened(kv);
     return this.#kv = kv;
   }
 
   /**
-   * Uses the store. Waits until it has been silent for 5 seconds, and not longer than the call allows whose handler needs it.
+   * Runs an operation on the store, with a timeout. The operation fails when the store has been silent for 5 seconds,
+   * or when the deadline of `call` has passed.
    *
-   * @param work Pass `options` to the store, so that it sends nothing after the timeout.
-   * @param name Name of the span, if the call is traced: `get orders`. Without a key, which may be a secret.
+   * @param work The operation. It should pass `options` to the store, so that nothing is sent after the timeout.
+   * @param name The name of the span if the call is traced, such as `get orders`. It must not contain a key, which may
+   *   be a secret.
    * @throws {MuonError} `unavailable`, if the store does not respond in time.
    */
   use<T>(
@@ -312,16 +337,16 @@ export class Store {
   ): Promise<T> {
     const result = new Promise<T>((resolve, reject) => {
       const { clock } = this.#context.system;
-      const { wheel } = this.#waiting;
+      const { wheel } = this.#timeoutState;
       const time = { now: clock.now(), remaining: call?.remaining() ?? Infinity };
       if (time.remaining <= 0) return reject(endedContext(undefined, "muon.kv"));
-      const operation = new Operation(this.#waiting, time, reject);
+      const operation = new TimedOperation(this.#timeoutState, time, reject);
       operation.name = name;
-      const working = this.#kv === undefined
+      const pendingResult = this.#kv === undefined
         ? this.open().then((kv) => work(kv, operation))
         : work(this.#kv, operation);
-      wheel.set(operation, time.now + Math.min(PATIENCE, time.remaining));
-      working.then((result) => {
+      wheel.set(operation, time.now + Math.min(OPERATION_TIMEOUT, time.remaining));
+      pendingResult.then((result) => {
         operation.succeeded(clock.now());
         resolve(result);
       }, (error) => {
@@ -340,13 +365,13 @@ export class Store {
     });
     result.then(() => span.end(), (error) => {
       const { status, detail } = MuonError.from(error);
-      // A condition that does not hold is a normal response.
+      // Do not mark the span as failed for `aborted`: a condition that does not hold is a normal response.
       span.end(status === "aborted" ? {} : { status, detail });
     });
     return result;
   }
 
-  /** Lists entries. Each one must arrive within the time that {@link Store.use} allows. */
+  /** Lists the entries with a prefix. Each entry must arrive within the timeout of {@link Store.use}. */
   async *list(
     prefix: string,
     { after, before, limit, call }: KvRange & { readonly call?: StoreCall | undefined } = {},
@@ -371,27 +396,29 @@ export class Store {
     }
   }
 
-  /** Resolves if the store responds, is fit to keep a bucket, and has not lost its entries. */
+  /** Resolves if the store responds, is suitable for holding the bucket, and has not lost its entries. */
   async ready(bucket = ""): Promise<void> {
     await this.use(async (kv, options) => {
       checkKeeps(kv, `${bucket}/`);
       if (this.defersChecks) return;
-      // A program's own store may have another member of this name.
+      // Call `ready` only on a store that evicts entries, because a program's own store may have an unrelated member of
+      // that name.
       const responding = kv.can.evicts && kv.ready !== undefined
         ? kv.ready()
         : kv.get("muon.ready", { signal: options.signal, poll: true });
-      await Promise.all([responding, this.#origin?.refresh()]);
+      await Promise.all([responding, this.#originCheck?.refresh()]);
     });
     this.throwIfEmptied();
   }
 
   /**
-   * For readiness checks. It does not ask the store, so it passes while the store is only away.
+   * Throws if the store is known to have lost its entries, for readiness checks. It does not query the store, so it
+   * passes while the store is merely unreachable.
    *
    * @throws {MuonError} `data_loss`, if the store's tables were emptied or dropped while this process ran.
    */
   throwIfEmptied(): void {
-    this.#origin?.throwIfLost();
+    this.#originCheck?.throwIfLost();
   }
 
   async close(): Promise<void> {
@@ -410,23 +437,23 @@ export class Stores implements AsyncDisposable {
   readonly #context: ResourceContext;
   readonly #urls: ReadonlyMap<string, string>;
   readonly #stores = new Map<string, Store>();
-  readonly #run: RunInContext;
+  readonly #runInOwnContext: RunInContext;
 
-  /** @throws {TypeError} If the setting is invalid. */
+  /** @throws {TypeError} If the setting `kv` is invalid. */
   constructor(context: ResourceContext) {
     this.#context = context;
     this.#urls = parseUrls(context, "kv");
-    this.#run = captureContext(context.system.platform);
+    this.#runInOwnContext = captureContext(context.system.platform);
   }
 
-  /** Returns the URL of a bucket's store, with its password. */
+  /** Returns the URL of a bucket's store, including its password. */
   urlOf(bucket: string): string {
     const { openDatabase, openDenoKv } = this.#context.system.platform;
     return this.#urls.get(bucket) ?? this.#urls.get("") ??
       (openDatabase === undefined && openDenoKv !== undefined ? "deno:" : "sqlite:");
   }
 
-  /** Returns the store of a bucket. Buckets with the same URL share one. */
+  /** Returns the store of a bucket. Buckets with the same URL share a store. */
   of(bucket: string): Store {
     const url = this.urlOf(bucket);
     let store = this.#stores.get(url);
@@ -434,9 +461,9 @@ export class Stores implements AsyncDisposable {
     return store;
   }
 
-  /** Creates a store, which its caller must close. */
+  /** Creates a store that is not shared. The caller must close it. */
   create(url: string, kind: StoreKind): Store {
-    return this.#run(() => new Store(this.#context, url, kind));
+    return this.#runInOwnContext(() => new Store(this.#context, url, kind));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -449,5 +476,5 @@ export const stores: Resource<Stores> & BuiltIn = {
   name: "kv",
   isBuiltIn: true,
   open: (context) => new Stores(context),
-  ready: (all) => all.of("").ready(),
+  ready: (allStores) => allStores.of("").ready(),
 };

@@ -1,5 +1,6 @@
 /**
- * Transactions: a function reads and writes several entries, and runs again if somebody else has changed what it has read.
+ * Transactions: a function reads and writes several entries, and runs again if another writer has changed an entry that
+ * it has read.
  *
  * @module
  */
@@ -23,43 +24,51 @@ import { CONFLICT } from "./turns.ts";
 
 /** A bucket or table within a transaction. Its reads see the writes of the transaction. */
 export interface TransactionBucket<T> extends Pick<Bucket<T>, "get" | "update" | "delete"> {
-  /** Writes a value, as {@link Bucket.set} does. The entry gets its revision only with the commit. */
+  /**
+   * Writes a value, as {@link Bucket.set} does. It returns no entry, because the revision is known only after the
+   * commit.
+   */
   set(key: string, value: T, options?: WriteOptions): Promise<void>;
 }
 
-/** What the function of {@link transaction} gets. */
+/** The argument that {@link transaction} passes to its function. */
 export interface Transaction {
   /** Returns a bucket or table whose operations belong to the transaction. */
   use<T>(bucket: Resource<Bucket<T>>): TransactionBucket<T>;
-  /** The same. With a second signature, the compiler accepts `transaction(tx, …)`, whose own type must not change. */
+  /**
+   * The same as the first signature. This duplicate makes the compiler accept `transaction(tx, …)`, without a change to
+   * the type of `transaction`.
+   */
   use<T>(bucket: Resource<Bucket<T>>): TransactionBucket<T>;
 }
 
-type Work<R> = (tx: Transaction) => R | Promise<R>;
+type TransactionWork<R> = (tx: Transaction) => R | Promise<R>;
 
-/** What all attempts of a transaction share. */
+/** The state that all attempts of a transaction share. */
 interface SharedByAttempts {
   readonly caller: Pick<Context, "use">;
-  /** The transaction whose function has begun this one without `tx`. */
+  /** The enclosing transaction, if its function has started this transaction without passing `tx`. */
   readonly outer: OpenTransaction | undefined;
 }
 
-/** Number of conflicts after which a transaction warns, and the time between two such warnings for a bucket, in ms. */
-const LOSING = { conflicts: 5, pause: 60_000 } as const;
+/** A transaction warns after `conflicts` conflicts, and at most once in `pause` ms for each bucket. */
+const CONFLICT_WARNING = { conflicts: 5, pause: 60_000 } as const;
 
-const attempts = new WeakMap<object, TransactionAttempt>();
-/** When each store has last warned of conflicts in a bucket, in ms on the steady clock. */
+const attemptsByTx = new WeakMap<object, TransactionAttempt>();
+/** For each store and bucket, the time of the last warning about conflicts, in ms on the monotonic clock. */
 const lastWarnings = new WeakMap<Store, Map<string, number>>();
 
 /**
- * Reads and writes entries of the buckets and tables of one store, all or nothing. Returns the result of `work`.
+ * Reads and writes entries in the buckets and tables of one store atomically: all writes take effect, or none. Returns
+ * the result of `work`.
  *
  * @param caller The context of a handler, a service or a mesh. With the `tx` of a transaction, `work` becomes a part of
  * that transaction.
  * @param work Runs again if an entry that it has read has changed, until the deadline of the call. If it throws, or one of
  * its operations fails, nothing is written.
- * @throws {MuonError} `failed_precondition` for buckets of two stores; `unimplemented`, if the store cannot do it;
- * `resource_exhausted` for too many keys and events. After `unavailable`, the commit may still have happened.
+ * @throws {MuonError} `failed_precondition` for buckets of two stores; `unimplemented`, if the store has no
+ *   transactions; `resource_exhausted` for too many keys and events. After `unavailable`, the commit may still have
+ *   happened.
  *
  * @example
  * ```ts
@@ -78,17 +87,17 @@ export function transaction<R>(
       new TypeError("Call transaction(ctx, async (tx) => …) with a context, a service or a mesh"),
     );
   }
-  return attempts.get(caller)?.track(() => work(caller as Transaction)) ??
+  return attemptsByTx.get(caller)?.track(() => work(caller as Transaction)) ??
     counted({ runUntilCommitted }, caller as Context).runUntilCommitted(caller, work);
 }
 
-async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Work<R>): Promise<R> {
+async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: TransactionWork<R>): Promise<R> {
   const shared = { caller, outer: openTransaction() };
-  const first = new TransactionAttempt(shared);
-  const result = await first.run(work, { hasTurn: false });
+  const firstAttempt = new TransactionAttempt(shared);
+  const result = await firstAttempt.run(work, { hasTurn: false });
   if (result !== CONFLICT) return result;
-  const { store, call } = first.draft!;
-  const contended = new Set(await first.draft!.contendedKeys());
+  const { store, call } = firstAttempt.draft!;
+  const contended = new Set(await firstAttempt.draft!.contendedKeys());
   for (let conflicts = 1;;) {
     const outcome = await store.turns.retry([...contended], async () => {
       await store.loop.next();
@@ -96,13 +105,14 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Work<R>)
       const attempt = new TransactionAttempt(shared);
       const result = await attempt.run(work, { hasTurn: true });
       if (result !== CONFLICT) return { result };
-      const known = contended.size;
+      const previousCount = contended.size;
       for (const key of await attempt.draft!.contendedKeys()) contended.add(key);
-      if (++conflicts >= LOSING.conflicts) warnOfConflicts(store, contended, conflicts);
-      // A further key needs new turns.
-      return contended.size === known ? CONFLICT : undefined;
+      if (++conflicts >= CONFLICT_WARNING.conflicts) warnOfConflicts(store, contended, conflicts);
+      // If another key has become contended, leave this retry loop, and start a new one that also holds that key's
+      // mutex.
+      return contended.size === previousCount ? CONFLICT : undefined;
     }, call?.signal).catch((error) => {
-      // A slow function has only a few attempts until the deadline.
+      // Also warn at the deadline, because a slow function may not reach the number of conflicts before then.
       if (call?.signal.aborted || call?.remaining() === 0) warnOfConflicts(store, contended, conflicts);
       throw error;
     });
@@ -110,12 +120,18 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Work<R>)
   }
 }
 
-/** Names the buckets, and not the keys, which may be secrets. */
+/**
+ * Logs that a transaction keeps having conflicts. The warning names the buckets, and not the keys, which may be
+ * secrets.
+ */
 function warnOfConflicts(store: Store, keys: ReadonlySet<string>, conflicts: number): void {
-  const [last, now] = [lastWarnings.get(store) ?? new Map<string, number>(), store.system.clock.now()];
+  const [warnedAtByBucket, now] = [
+    lastWarnings.get(store) ?? new Map<string, number>(),
+    store.system.clock.now(),
+  ];
   for (const bucket of Array.from(keys, bucketOf)) {
-    if (now < (last.get(bucket) ?? -Infinity) + LOSING.pause) continue;
-    lastWarnings.set(store, last.set(bucket, now));
+    if (now < (warnedAtByBucket.get(bucket) ?? -Infinity) + CONFLICT_WARNING.pause) continue;
+    lastWarnings.set(store, warnedAtByBucket.set(bucket, now));
     store.log.warn(
       "a transaction keeps losing to other writes. Make its function shorter, or keep such rows in SQL",
       { bucket, conflicts },
@@ -123,16 +139,19 @@ function warnOfConflicts(store: Store, keys: ReadonlySet<string>, conflicts: num
   }
 }
 
-/** One run of the user's function. */
+/** One attempt of a transaction: one run of the user's function. */
 class TransactionAttempt implements OpenTransaction {
   /** What the function has read and written; `undefined` until it uses a bucket. */
   draft: Draft | undefined;
   hasEnded = false;
   readonly #shared: SharedByAttempts;
   readonly #buckets = new Map<unknown, BucketCore>();
-  /** The errors of operations that have failed while the function ran, each with the function that stops ignoring it. */
-  readonly #ignored = new Map<unknown, (() => void) | undefined>();
-  #running = 0;
+  /**
+   * The errors of operations that failed while the function ran. Their unhandled rejections are ignored, and each error
+   * maps to the function that ends that.
+   */
+  readonly #ignoredErrors = new Map<unknown, (() => void) | undefined>();
+  #runningCount = 0;
   #failure: { readonly error: unknown } | undefined;
   #hasFailed = false;
 
@@ -140,31 +159,37 @@ class TransactionAttempt implements OpenTransaction {
     this.#shared = shared;
   }
 
-  async run<R>(work: Work<R>, { hasTurn }: { readonly hasTurn: boolean }): Promise<R | typeof CONFLICT> {
+  async run<R>(
+    work: TransactionWork<R>,
+    { hasTurn }: { readonly hasTurn: boolean },
+  ): Promise<R | typeof CONFLICT> {
     try {
       const tx: Transaction = { use: (resource) => this.#use(resource) as never };
-      attempts.set(tx, this);
+      attemptsByTx.set(tx, this);
       const result = await withinTransaction(this, () => work(tx));
       this.hasEnded = true;
-      // The program may not have seen this error, and the other writes must not be committed alone.
+      // Fail the attempt if any operation has failed. The program may not have seen the error, and the other writes
+      // must not be committed without that operation.
       if (this.#failure !== undefined) {
         this.#hasFailed = true;
-        // The runtime reports an unhandled rejection before the end of its turn. The transaction's own must come later.
-        await this.#endOfTurn();
+        // Wait for the end of this tick of the event loop. The runtime reports an unhandled rejection before then, and
+        // the transaction's own rejection must come after it.
+        await this.#endOfTick();
         throw this.#failure.error;
       }
-      if (this.#running > 0) throw notAwaited("Nothing was written");
+      if (this.#runningCount > 0) throw notAwaitedError("Nothing was written");
       if (this.draft === undefined) return result;
-      // Otherwise new transactions would overtake those that have had a conflict, again and again.
+      // Treat it as a conflict if other operations wait for one of the keys. Otherwise new transactions would keep
+      // overtaking those that have had a conflict.
       if (!hasTurn && this.draft.overtakes()) return CONFLICT;
       let committing = this.draft.commit();
       for (const bucket of this.#buckets.values()) committing = bucket.explained(committing);
       return await committing ? result : CONFLICT;
     } catch (error) {
       this.hasEnded = this.#hasFailed = true;
-      for (const [ignored, stop] of this.#ignored) {
-        if (ignored === error) stop?.();
-        else void this.#endOfTurn().then(stop);
+      for (const [ignored, stopIgnoring] of this.#ignoredErrors) {
+        if (ignored === error) stopIgnoring?.();
+        else void this.#endOfTick().then(stopIgnoring);
       }
       if (this.draft === undefined || this.draft.isSent || await this.draft.isConsistent()) throw error;
       return CONFLICT;
@@ -183,48 +208,56 @@ class TransactionAttempt implements OpenTransaction {
   }
 
   #perform<T>(resource: Resource<unknown>, operation: (bucket: BucketCore) => Promise<T>): Promise<T> {
-    return this.track(() => operation(this.#buckets.get(resource) ?? this.#join(resource)));
+    return this.track(() => operation(this.#buckets.get(resource) ?? this.#joinBucket(resource)));
   }
 
-  /** Runs a part of the transaction. If the part fails, or has not ended with the function, nothing is written. */
+  /**
+   * Runs one operation or nested function of the transaction. If it fails, or is still running when the transaction's
+   * function ends, nothing is written.
+   */
   track<T>(part: () => T | Promise<T>): Promise<T> {
     if (this.hasEnded) {
-      const error = notAwaited("This operation has no effect");
+      const error = notAwaitedError("This operation has no effect");
       const refusal = Promise.reject(error);
       if (this.#hasFailed) refusal.catch(() => ignoreAfterFailure(error));
       return refusal;
     }
     const result = (async () => await part())();
-    this.#running++;
-    result.then(() => this.#running--, (error) => {
+    this.#runningCount++;
+    result.then(() => this.#runningCount--, (error) => {
       if (this.#hasFailed && error !== this.#failure?.error) ignoreAfterFailure(error);
-      if (!this.hasEnded && !this.#ignored.has(error)) this.#ignored.set(error, ignoreAfterFailure(error));
+      if (!this.hasEnded && !this.#ignoredErrors.has(error)) {
+        this.#ignoredErrors.set(error, ignoreAfterFailure(error));
+      }
       this.#failure ??= { error };
     });
     return result;
   }
 
-  #endOfTurn(): Promise<void> {
+  #endOfTick(): Promise<void> {
     const platform = this.draft?.store.system.platform;
     return new Promise((resolve) => platform === undefined ? resolve() : platform.endOfTurn(resolve));
   }
 
-  #join(resource: Resource<unknown>): BucketCore {
-    const outside = coreOf(this.#shared.caller.use(resource), "transaction(ctx, (tx) => tx.use(bucket)…)");
-    const { options, call } = outside.binding();
+  #joinBucket(resource: Resource<unknown>): BucketCore {
+    const plainBucket = coreOf(
+      this.#shared.caller.use(resource),
+      "transaction(ctx, (tx) => tx.use(bucket)…)",
+    );
+    const { options, call } = plainBucket.binding();
     const { outer } = this.#shared;
     if (outer !== undefined && this.draft === undefined) {
       const cure = "Join the outer transaction with transaction(tx, …)";
       warnOfEscape(outer, { effect: "a further transaction", cure, context: call }, options.store.log);
     }
     (this.draft ??= new Draft(options.store, call)).add(options);
-    const bucket = outside.within(call, this.draft);
+    const bucket = plainBucket.within(call, this.draft);
     this.#buckets.set(resource, bucket);
     return bucket;
   }
 }
 
-function notAwaited(consequence: string): TypeError {
+function notAwaitedError(consequence: string): TypeError {
   return new TypeError(
     `The function of a transaction has ended before an operation. ${consequence}: await each operation`,
   );

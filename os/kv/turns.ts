@@ -1,5 +1,6 @@
 /**
- * Loops that read, compare and write. Those of one process take turns, so that they do not make each other fail.
+ * Per-key mutexes for read-modify-write loops. The loops of one process run one at a time for each key, so that they do
+ * not cause conflicts for each other.
  *
  * @module
  */
@@ -10,74 +11,84 @@ import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { isUnavailable } from "../store/kv.ts";
 
-/** What an attempt returns if somebody else has written first. */
+/** The result of an attempt if another writer has changed the entry first. */
 export const CONFLICT: unique symbol = Symbol("conflict");
 
-/** How long an attempt that waits for the user's code may keep the others waiting, in ms. */
-const HOLD = 1_000;
-/** Number of conflicts before the first pause, and the longest pause in ms. */
+/** How long an attempt may hold the mutex while it waits for the user's code, in ms. */
+const MAX_HOLD_TIME = 1_000;
+/** `after`: the number of conflicts before the first backoff delay. `longest`: the longest delay, in ms. */
 const BACKOFF = { after: 2, longest: 32 } as const;
 
 /**
- * One read and write.
+ * One attempt to read, modify and write an entry.
  *
- * @param waiting Call it before waiting for the user's code, which may be slow, or need a turn itself.
+ * @param waiting Call it before waiting for the user's code, so that the mutex can be released. That code may be slow,
+ *   or may need the mutex itself.
  */
 export type Attempt<T> = (waiting: () => void) => Promise<T | typeof CONFLICT>;
 
-/** Orders the attempts to change a key. The store's conditions keep them correct; turns only save work. */
+/**
+ * Serializes the attempts to change a key, with one mutex per key. The mutexes only save work: correctness comes from
+ * the store's revision conditions.
+ */
 export class Turns {
   readonly #system: Pick<System, "clock" | "random">;
   readonly #isShared: () => boolean;
-  /** The end of the last turn, by key. `true`: the store has failed, so nobody should wait for a turn to learn it. */
-  readonly #last = new Map<string, Promise<boolean>>();
+  /**
+   * For each key, a promise that resolves when the last queued attempt releases the mutex. It resolves to `true` if the
+   * store was unavailable, so that later attempts need not each wait for the mutex to find that out.
+   */
+  readonly #lastRelease = new Map<string, Promise<boolean>>();
 
-  /** On the edge, until when a request of the isolate has its turn, by key. */
-  readonly #taken: Map<string, { readonly until: number }> | undefined;
+  /** On the edge, the keys that a request of the isolate has locked, each with the time at which its lock expires. */
+  readonly #isolateLocks: Map<string, { readonly until: number }> | undefined;
 
   /**
    * @param isShared Whether other processes can write to the store.
-   * @param isolate On the edge, where each request opens the store anew.
+   * @param isolate The isolate, on the edge, where each request opens the store again.
    */
   constructor(system: Pick<System, "clock" | "random">, isShared: () => boolean, isolate?: Isolate) {
     if (isolate !== undefined && !isolate.memory.has(Turns)) isolate.memory.set(Turns, new Map());
-    this.#taken = isolate?.memory.get(Turns) as Map<string, { readonly until: number }> | undefined;
+    this.#isolateLocks = isolate?.memory.get(Turns) as Map<string, { readonly until: number }> | undefined;
     this.#system = system;
     this.#isShared = isShared;
   }
 
-  /** Repeats an attempt until it has no conflict. Rejects with the signal's reason. */
+  /**
+   * Runs an attempt under the key's mutex, and repeats it until it has no conflict. If the signal is aborted, rejects
+   * with its reason.
+   */
   run<T>(key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
     return this.#repeat(key, attempt, { signal, conflicts: 0 });
   }
 
   /**
-   * As {@link Turns.run}, after a first attempt without a turn has had a conflict. The attempt has the turns of all keys. Everybody
-   * takes these in the same order, so nobody waits in a circle.
+   * Works like {@link Turns.run}, after a first attempt without a mutex has had a conflict. The attempt holds the
+   * mutexes of all keys. They are always acquired in sorted order, which prevents deadlocks.
    */
   retry<T>(
     keys: readonly string[],
     attempt: () => Promise<T | typeof CONFLICT>,
     signal?: AbortSignal,
   ): Promise<T> {
-    const [first = "", ...others] = keys.toSorted();
-    const how = { signal, conflicts: 1 };
-    const holding = (at: number): Attempt<T> => async (waiting) => {
-      // The `await` also keeps thousands of keys from filling the stack.
+    const [firstKey = "", ...otherKeys] = keys.toSorted();
+    const repeatOptions = { signal, conflicts: 1 };
+    const acquiringFrom = (index: number): Attempt<T> => async (waiting) => {
+      // This `await` also prevents a stack overflow when there are thousands of keys.
       await waiting();
-      if (at === others.length) return await attempt();
+      if (index === otherKeys.length) return await attempt();
       return (await this.#repeat<{ readonly result: T | typeof CONFLICT }>(
-        others[at]!,
-        async (waiting) => ({ result: await holding(at + 1)(waiting) }),
-        how,
+        otherKeys[index]!,
+        async (waiting) => ({ result: await acquiringFrom(index + 1)(waiting) }),
+        repeatOptions,
       )).result;
     };
-    return this.#repeat(first, holding(0), how);
+    return this.#repeat(firstKey, acquiringFrom(0), repeatOptions);
   }
 
-  /** Whether an attempt has or awaits a turn for a key. */
+  /** Whether an attempt holds or waits for the mutex of a key. */
   isTaken(key: string): boolean {
-    return this.#last.has(key);
+    return this.#lastRelease.has(key);
   }
 
   async #repeat<T>(
@@ -87,43 +98,50 @@ export class Turns {
   ): Promise<T> {
     const { clock, random } = this.#system;
     for (;; conflicts++) {
-      const before = this.#last.get(key);
-      const turn = Promise.withResolvers<boolean>();
-      const last = (async () => await before === true || await turn.promise)();
-      this.#last.set(key, last);
-      void last.then(() => this.#last.get(key) === last && this.#last.delete(key));
-      let mine: object | undefined;
-      const pass = () => {
-        if (mine !== undefined && this.#taken!.get(key) === mine) this.#taken!.delete(key);
-        turn.resolve(false);
+      const previousRelease = this.#lastRelease.get(key);
+      const released = Promise.withResolvers<boolean>();
+      const ownRelease = (async () => await previousRelease === true || await released.promise)();
+      this.#lastRelease.set(key, ownRelease);
+      void ownRelease.then(() => this.#lastRelease.get(key) === ownRelease && this.#lastRelease.delete(key));
+      let isolateLock: object | undefined;
+      const release = () => {
+        if (isolateLock !== undefined && this.#isolateLocks!.get(key) === isolateLock) {
+          this.#isolateLocks!.delete(key);
+        }
+        released.resolve(false);
       };
       let timer: Timer | undefined;
       try {
-        if (before !== undefined) await untilAborted(before, signal);
+        if (previousRelease !== undefined) await untilAborted(previousRelease, signal);
         if (conflicts >= BACKOFF.after && this.#isShared()) {
           await sleep(clock, random.next() * Math.min(2 ** conflicts, BACKOFF.longest), { signal });
         }
-        if (this.#taken !== undefined) mine = await this.#take(key, signal);
-        const result = await attempt(() => conflicts === 0 ? pass() : timer = clock.after(HOLD, pass));
+        if (this.#isolateLocks !== undefined) isolateLock = await this.#lockInIsolate(key, signal);
+        const result = await attempt(() =>
+          conflicts === 0 ? release() : timer = clock.after(MAX_HOLD_TIME, release)
+        );
         if (result !== CONFLICT) return result;
       } catch (error) {
-        turn.resolve(isUnavailable(error));
+        released.resolve(isUnavailable(error));
         throw error;
       } finally {
         timer?.cancel();
-        pass();
+        release();
       }
     }
   }
 
-  /** Waits for the other requests of the isolate. It polls, as workerd drops the promises of a request that has ended. */
-  async #take(key: string, signal: AbortSignal | undefined): Promise<object> {
+  /**
+   * Locks a key against the other requests of the isolate. It polls instead of awaiting a promise, because workerd
+   * drops the promises of a request that has ended.
+   */
+  async #lockInIsolate(key: string, signal: AbortSignal | undefined): Promise<object> {
     const { clock, random } = this.#system;
-    for (let polls = 1; (this.#taken!.get(key)?.until ?? 0) > clock.now(); polls++) {
+    for (let polls = 1; (this.#isolateLocks!.get(key)?.until ?? 0) > clock.now(); polls++) {
       await sleep(clock, random.next() * Math.min(2 ** polls, BACKOFF.longest), { signal });
     }
-    const mine = { until: clock.now() + HOLD };
-    this.#taken!.set(key, mine);
-    return mine;
+    const isolateLock = { until: clock.now() + MAX_HOLD_TIME };
+    this.#isolateLocks!.set(key, isolateLock);
+    return isolateLock;
   }
 }
