@@ -1,5 +1,5 @@
 /**
- * Refuses what a store cannot do, with the stores that can.
+ * Refuses the operations that a store does not support, with errors that name the stores that do.
  *
  * @module
  */
@@ -10,30 +10,36 @@ import { type Db, DB_METHODS } from "./db.ts";
 import type { Kv, KvAbilities } from "./kv.ts";
 
 /**
- * Returns the built-in stores that have all abilities, for advice.
+ * Returns a list of the built-in stores that have all abilities, for the advice in error messages.
  *
- * @param kv The store in use. SQLite is named only if its process is known to be meant for one host.
+ * @param kv The store in use. SQLite is listed only if the store's process is known to be meant for a single host.
  */
 export function completeStores(kv?: object): string {
   return `${sqliteFor(kv)}postgres, mysql, redis, etcd, consul or nats`;
 }
 
-/** Returns `sqlite, ` to begin a list of stores, or nothing if the process of a store may be meant for several hosts. */
+/**
+ * Returns `sqlite, ` as the start of a list of suggested stores, or "" if the store's process may be meant for several
+ * hosts.
+ */
 export function sqliteFor(kv: object | undefined): string {
   return kv !== undefined && unsharedFilesOf(kv) === undefined ? "sqlite, " : "";
 }
 
 /** The methods that only some stores have. */
-const OPTIONAL = ["dump", "migrate", "ready", "addUnique", "listUnique", "dropUnique", ...DB_METHODS];
+const OPTIONAL_METHODS = ["dump", "migrate", "ready", "addUnique", "listUnique", "dropUnique", ...DB_METHODS];
 
-const LACKS = {
+const MISSING_ABILITY_TEXTS = {
   list: "cannot list its keys",
   watch: "cannot watch",
   conditional: "cannot write on the condition of a revision",
 } as const;
 
-/** muon's own buckets, by what people know them as. A lost or unnoticed entry breaks each of them. */
-const PARTS: Readonly<Record<string, string>> = {
+/**
+ * muon's own buckets, each with the feature that users know it by. Each of these features breaks if an entry is lost or
+ * a change goes unnoticed.
+ */
+const FEATURES_BY_BUCKET: Readonly<Record<string, string>> = {
   "muon.locks": "locks and jobs",
   "muon.jobs": "jobs",
   "muon.auth": "accounts, keys and rules",
@@ -46,30 +52,31 @@ const PARTS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Returns the error with which a store refuses what its abilities rule out.
+ * Returns the error for an operation that needs an ability that the store lacks.
  *
  * @param store Name of the store.
  */
-export function cannot(store: string, ability: keyof typeof LACKS | "steps"): MuonError {
-  const lack = ability === "steps" ? "cannot change several keys at once" : LACKS[ability];
-  return unimplemented(`The store ${store} ${lack}. Choose ${completeStores()}`);
+export function cannot(store: string, ability: keyof typeof MISSING_ABILITY_TEXTS | "steps"): MuonError {
+  const problem = ability === "steps" ? "cannot change several keys at once" : MISSING_ABILITY_TEXTS[ability];
+  return unimplementedError(`The store ${store} ${problem}. Choose ${completeStores()}`);
 }
 
-/** Returns why a store cannot keep muon's own buckets, or `undefined` if it can. */
+/** Returns the reason why a store is unsuitable for muon's own buckets, or `undefined` if it is suitable. */
 export function weaknessOf(can: KvAbilities): string | undefined {
   if (can.evicts) return "is a cache, which may drop entries";
   for (const ability of ["watch", "list", "conditional"] as const) {
-    if (can[ability] === false) return LACKS[ability];
+    if (can[ability] === false) return MISSING_ABILITY_TEXTS[ability];
   }
   if (can.revisions === "key") return "has no revisions that grow over all keys";
   return can.keyOrder === false ? "cannot list in the order of keys" : undefined;
 }
 
 /**
- * Checks that a store can keep a key.
+ * Checks that a store is suitable for holding a key.
  *
  * @param key A key or a prefix.
- * @throws {MuonError} `unimplemented`, if it is in one of muon's own buckets, and the store is not fit for those.
+ * @throws {MuonError} `unimplemented`, if the key is in one of muon's own buckets, and the store is unsuitable for
+ *   those.
  */
 export function checkKeeps(kv: Pick<Kv, "name" | "can">, key: string): void {
   const { name, can } = kv;
@@ -77,25 +84,31 @@ export function checkKeeps(kv: Pick<Kv, "name" | "can">, key: string): void {
   const bucket = partOf(key)!;
   const weakness = weaknessOf(can);
   const chosenBy = bucket === "muon.jobs" ? "muon.locks" : bucket;
-  const how = bucket === "muon.outbox" ? "the bucket that publishes" : `them: --kv ${chosenBy}=URL`;
-  throw unimplemented(
-    `The store ${name} ${weakness}, so it cannot keep ${PARTS[bucket]}. Choose ${
+  const adviceTarget = bucket === "muon.outbox" ? "the bucket that publishes" : `them: --kv ${chosenBy}=URL`;
+  throw unimplementedError(
+    `The store ${name} ${weakness}, so it cannot keep ${FEATURES_BY_BUCKET[bucket]}. Choose ${
       completeStores(kv)
-    } for ${how}`,
+    } for ${adviceTarget}`,
   );
 }
 
-/** Whether a store is fit for a key. */
+/** Whether a store is suitable for holding a key. Only the keys of muon's own buckets have requirements. */
 export function keeps({ can }: Pick<Kv, "can">, key: string): boolean {
-  return !Object.hasOwn(PARTS, partOf(key) ?? "") || weaknessOf(can) === undefined;
+  return !Object.hasOwn(FEATURES_BY_BUCKET, partOf(key) ?? "") || weaknessOf(can) === undefined;
 }
 
-/** Returns the part of muon that a key belongs to. Settings and outboxes have further buckets, whose names begin alike. */
+/**
+ * Returns the name of muon's own bucket that a key belongs to, such as `muon.config`. Settings and outboxes have
+ * additional buckets whose names begin with that name, and those count too.
+ */
 export function partOf(key: string): string | undefined {
   return /^muon\.\w+(?=[./])/.exec(key)?.[0];
 }
 
-/** Returns the store, or if it is not fit for muon's own buckets, one that refuses their keys. */
+/**
+ * Wraps a store that is unsuitable for muon's own buckets, so that it refuses their keys. A suitable store is returned
+ * unchanged.
+ */
 export function withAbilityChecks(kv: Kv): Kv {
   if (weaknessOf(kv.can) === undefined) return kv;
   const checkedGet: Kv["get"] = async (key, options) => {
@@ -106,17 +119,19 @@ export function withAbilityChecks(kv: Kv): Kv {
     for (const { key } of steps) checkKeeps(kv, key);
     return await kv.commit(steps, options);
   };
-  // Not a proxy, and no further promise for a program's keys: a cache is there to be fast.
+  // Use no proxy, and add no extra promise for a program's own keys, because such a store is usually a cache and must
+  // be fast.
   return {
     ...Object.fromEntries(
-      OPTIONAL.filter((name) => name in kv).map((name) => [name, Reflect.get(kv, name)?.bind(kv)]),
+      OPTIONAL_METHODS.filter((name) => name in kv).map((name) => [name, Reflect.get(kv, name)?.bind(kv)]),
     ),
     ...{ queryOptions: (kv as Partial<Db>).queryOptions },
     name: kv.name,
     can: kv.can,
     format: kv.format,
-    get: (key, options) => isOwn({ key }) ? checkedGet(key, options) : kv.get(key, options),
-    commit: (steps, options) => steps.some(isOwn) ? checkedCommit(steps, options) : kv.commit(steps, options),
+    get: (key, options) => isMuonKey({ key }) ? checkedGet(key, options) : kv.get(key, options),
+    commit: (steps, options) =>
+      steps.some(isMuonKey) ? checkedCommit(steps, options) : kv.commit(steps, options),
     async *list(prefix, options) {
       checkKeeps(kv, prefix);
       yield* kv.list(prefix, options);
@@ -129,15 +144,15 @@ export function withAbilityChecks(kv: Kv): Kv {
   };
 }
 
-function isOwn({ key }: { readonly key: string }): boolean {
+function isMuonKey({ key }: { readonly key: string }): boolean {
   return key.startsWith("muon.");
 }
 
-/** Returns what `list` or `watch` of a store without that ability returns: reading it rejects. */
+/** Returns the result of `list` or `watch` for a store without that ability: an iterable that rejects when it is read. */
 export function refused(store: string, ability: "list" | "watch"): AsyncIterable<never> {
   return { [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(cannot(store, ability)) }) };
 }
 
-function unimplemented(message: string): MuonError {
+function unimplementedError(message: string): MuonError {
   return new MuonError("unimplemented", message, { id: "muon.kv", notProcessed: true });
 }

@@ -1,5 +1,6 @@
 /**
- * Gives each change of a bucket to the watches of its key. The other watches cost neither a request nor a comparison.
+ * Distributes each change of a bucket to the watches of its key. The watches of other keys cost neither a request nor a
+ * comparison.
  *
  * @module
  */
@@ -8,54 +9,60 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import type { KvChange } from "./kv.ts";
 import { WatchSession } from "./watches.ts";
 
-/** A watch that has not taken the changes of so many keys gets no further read, and begins again. */
-const BACKLOG = 100_000;
+/** A watch that has this many unconsumed changed keys is removed from the feed, and must start again. */
+const MAX_BACKLOG_KEYS = 100_000;
 
 /** A change of one key. */
 export type KeyChange = Exclude<KvChange, { readonly type: "sync" }>;
 
-/** A watch on a {@link BucketFeed}. */
+/** A watch that is subscribed to a {@link BucketFeed}. */
 export interface Subscriber {
-  /** What its keys begin with. */
+  /** The prefix of the watched keys. */
   readonly prefix: string;
-  /** Whether it wants only the key that equals its prefix. */
+  /** Whether only the key that equals the prefix is watched. */
   readonly exact: boolean;
-  /** Is woken after changes. The watch leaves the feed when this session ends. */
+  /** The watch's session, which is woken after changes. The watch leaves the feed when this session ends. */
   readonly session: WatchSession;
-  /** The last change of each key that it has not taken yet, oldest first. */
+  /** The latest change of each key that the watch has not consumed yet, oldest first. */
   readonly changes: Map<string, KeyChange>;
 }
 
-/** Stands between the loop that reads the changes of a bucket and its watches. It ends with the last watch. */
+/**
+ * Connects the loop that reads the changes of a bucket to the bucket's watches. The feed ends when its last watch
+ * leaves.
+ */
 export class BucketFeed {
   readonly bucket: string;
   /** Aborted when the feed has ended. */
   readonly signal: AbortSignal;
-  /** Whether {@link BucketFeed.wake} was called since the last read has begun. */
+  /** Whether {@link BucketFeed.wake} has been called since the last read began. */
   isWoken = false;
-  readonly #ending = new AbortController();
+  readonly #endController = new AbortController();
   readonly #session: WatchSession;
-  /** By their prefixes. */
+  /** The subscribed watches, by prefix. */
   readonly #subscribers = new Map<string, Set<Subscriber>>();
-  /** The lengths that those prefixes have had. */
-  readonly #lengths = new Set<number>();
+  /**
+   * The lengths of all prefixes that have been watched, so that the watches of a key can be looked up by its
+   * beginnings.
+   */
+  readonly #prefixLengths = new Set<number>();
   #currentRead: PromiseWithResolvers<void> | undefined;
   #nextRead: PromiseWithResolvers<void> = Promise.withResolvers();
   #failure: { readonly error: unknown } | undefined;
 
   constructor(bucket: string, clock: Clock) {
     this.bucket = bucket;
-    this.signal = this.#ending.signal;
+    this.signal = this.#endController.signal;
     this.#session = new WatchSession(clock, this.signal);
   }
 
-  /** Asks for a read. */
+  /** Requests a read of the store's changes. */
   readonly wake = (): void => {
     this.isWoken = true;
     this.#session.wake();
   };
 
-  /** Waits for `wake`, but at most `ms`. Throws if the feed has ended. */
+  /** Waits until `wake` is called, but at most `ms` milliseconds. Throws if the feed has ended. */
   wait(ms: number): Promise<void> {
     return this.#session.wait(ms);
   }
@@ -63,7 +70,7 @@ export class BucketFeed {
   /** Whether a key is watched, so that its value must be read. */
   readonly wants = (key: string): boolean => this.#subscribersOf(key).length > 0;
 
-  /** Returns what is watched now; `undefined` if there are more than `limit` prefixes. */
+  /** Returns the prefixes that are currently watched, or `undefined` if there are more than `limit`. */
   watched(limit: number): Pick<Subscriber, "prefix" | "exact">[] | undefined {
     if (this.#subscribers.size > limit) return undefined;
     return Array.from(
@@ -72,7 +79,7 @@ export class BucketFeed {
     );
   }
 
-  /** Call this before each read asks the store. */
+  /** Marks the start of a read. Call it before each query of the store. */
   beginRead(): void {
     this.signal.throwIfAborted();
     this.isWoken = false;
@@ -80,7 +87,10 @@ export class BucketFeed {
     this.#nextRead = Promise.withResolvers();
   }
 
-  /** Passes on what that read has found. The first read only finds the store's position. */
+  /**
+   * Distributes the changes that the current read has found. The first read finds no changes: it only determines the
+   * store's position.
+   */
   endRead(changes: readonly KeyChange[]): void {
     const backlogs = new Map<Subscriber, number>();
     for (const change of changes) {
@@ -92,32 +102,38 @@ export class BucketFeed {
       }
     }
     for (const [subscriber, backlog] of backlogs) {
-      if (backlog >= BACKLOG) this.#remove(subscriber);
+      if (backlog >= MAX_BACKLOG_KEYS) this.#remove(subscriber);
       subscriber.session.wake();
     }
     this.#currentRead!.resolve();
   }
 
-  /** Resolves after the read that has begun last, or else after the first read, or at the end. */
+  /**
+   * Resolves when the most recently started read has finished, or the first read if none has started. Also resolves
+   * when the feed ends.
+   */
   currentRead(): Promise<void> {
     return (this.#currentRead ?? this.#nextRead).promise;
   }
 
-  /** Resolves after a read that begins after this call, or at the end. */
+  /** Requests a new read, and resolves when that read has finished or the feed has ended. */
   nextRead(): Promise<void> {
     this.wake();
     return this.#nextRead.promise;
   }
 
-  /** Collects the changes for a watch, until its session ends. */
+  /** Subscribes a watch, and collects its changes until its session ends. */
   add(subscriber: Subscriber): void {
     const { prefix, session } = subscriber;
-    this.#lengths.add(prefix.length);
+    this.#prefixLengths.add(prefix.length);
     this.#subscribers.set(prefix, (this.#subscribers.get(prefix) ?? new Set()).add(subscriber));
     session.signal.addEventListener("abort", () => this.#remove(subscriber));
   }
 
-  /** Returns the changes for a watch; `undefined` if it may have missed one. Throws the error that has ended the feed. */
+  /**
+   * Returns and clears the changes collected for a watch, or `undefined` if the watch may have missed a change. If an
+   * error has ended the feed, throws that error.
+   */
   take(subscriber: Subscriber): KeyChange[] | undefined {
     if (this.#failure !== undefined) throw this.#failure.error;
     if (this.signal.aborted || !this.#subscribers.get(subscriber.prefix)?.has(subscriber)) return undefined;
@@ -126,11 +142,11 @@ export class BucketFeed {
     return changes;
   }
 
-  /** Interrupts all watches. */
+  /** Ends the feed, which interrupts all its watches. */
   end(failure?: { readonly error: unknown }): void {
     if (this.signal.aborted) return;
     this.#failure = failure;
-    this.#ending.abort();
+    this.#endController.abort();
     this.#currentRead?.resolve();
     this.#nextRead.resolve();
     for (const group of this.#subscribers.values()) for (const { session } of group) session.wake();
@@ -145,13 +161,13 @@ export class BucketFeed {
   }
 
   #subscribersOf(key: string): Subscriber[] {
-    const found: Subscriber[] = [];
-    for (const length of this.#lengths) {
+    const subscribers: Subscriber[] = [];
+    for (const length of this.#prefixLengths) {
       if (length > key.length) continue;
       for (const subscriber of this.#subscribers.get(key.slice(0, length)) ?? []) {
-        if (!subscriber.exact || length === key.length) found.push(subscriber);
+        if (!subscriber.exact || length === key.length) subscribers.push(subscriber);
       }
     }
-    return found;
+    return subscribers;
   }
 }

@@ -1,8 +1,8 @@
 /**
- * Indexes of several fields: their names, and the ways in which they serve a query.
+ * Compound indexes, which cover several fields: their names, and the plans by which they serve a query.
  *
- * Such an index sorts by its fields and then by key. So it has the rows with equal values of all fields but the last side by
- * side, in the order of a query that sorts by the last field.
+ * A compound index sorts by its fields and then by key. Rows that are equal in all fields but the last are therefore
+ * adjacent, in the order of a query that sorts by the last field.
  *
  * @module
  */
@@ -12,74 +12,78 @@ import { compare } from "./memory_search.ts";
 import { isField } from "./names.ts";
 
 /**
- * Marks a store whose `Db.index` also takes several fields, as `customer,at`. A store that wraps another store loses the mark,
- * and gets an index for each field.
+ * Marks a store whose `Db.index` also accepts several fields, as in `customer,at`. A store that wraps another store
+ * loses the mark, and gets a separate index for each field.
  */
 export const COMPOUND_INDEXES: unique symbol = Symbol("compound indexes");
 
-/** The most ranges that a query reads in one index. Each combination of the values of its lists is a range. */
+/**
+ * The maximum number of ranges that a query reads in one index. Each combination of the values in the query's lists is
+ * one range.
+ */
 const MAX_RANGES = 2_048;
 
-/** Entries that follow each other in an index, in the direction of reading. */
+/** A range of consecutive entries in an index, in the direction of reading. */
 export interface IndexRange {
-  /** Their values of all fields but the last. */
+  /** The values that the entries have in all fields but the last. */
   readonly equal: readonly DbValue[];
-  /** The value of the last field at which the range begins; `undefined`: at the first entry. */
+  /** The value of the last field at which the range begins, or `undefined` to begin at the first entry. */
   readonly first: DbValue | undefined;
-  /** Of the entries with the value `first`, only those beyond this key belong to the range. @default {all} */
+  /** Among the entries with the value `first`, only those beyond this key belong to the range. @default {all} */
   readonly afterKey?: string | undefined;
-  /** The value of the last field with which the range ends; `undefined`: with the last entry. */
+  /** The value of the last field at which the range ends, or `undefined` to end at the last entry. */
   readonly last: DbValue | undefined;
 }
 
-/** How an index serves a query. */
+/** A plan for running a query with one compound index. */
 export interface IndexPlan {
   /** The fields of the index. */
   readonly fields: readonly string[];
-  /** The entries that may match. No row is in two ranges. */
+  /** The index ranges that may contain matching rows. No row is in two ranges. */
   readonly ranges: readonly IndexRange[];
   /** Whether each range has its rows in the order of the query, and begins after the query's cursor. */
   readonly isOrdered: boolean;
   /** Whether the ranges are read backwards. */
   readonly descending: boolean;
-  /** The conditions that the ranges do not decide. */
+  /** The remaining conditions, which the ranges do not enforce, so that each row must be tested for them. */
   readonly rest: readonly DbCondition[];
 }
 
-/** What a store can ask of its indexes. */
+/** The limitations of a store's indexes, which a plan must respect. */
 export interface PlanOptions {
-  /** Whether the index has the whole value of its last field. @default {it always has} */
+  /** Whether the index stores this value of its last field in full, and not truncated. @default {always} */
   readonly isWhole?: ((value: DbValue) => boolean) | undefined;
-  /** Whether the order of the index may be used. @default {true} */
+  /** Whether a plan may rely on the order of the index. @default {true} */
   readonly mayOrder?: boolean;
 }
 
 type Search = Omit<DbFilter, "table"> & Partial<DbQuery>;
 type Equality = Extract<DbCondition, { readonly in: unknown }>;
 
-/** Whether a value lists the two or three different fields of an index. */
+/** Whether a value is a list of two or three different field names, as a compound index needs. */
 export function isCompound(fields: unknown): fields is readonly string[] {
   return Array.isArray(fields) && fields.length >= 2 && fields.length <= 3 && [...fields].every(isField) &&
     new Set(fields).size === fields.length;
 }
 
-/** Returns the fields of an index that is written as `customer,at`, or `undefined` for any other value. */
+/** Parses the name of a compound index, such as `customer,at`, into its fields. Returns `undefined` for any other value. */
 export function compoundOf(index: unknown): readonly string[] | undefined {
   const fields = typeof index === "string" ? index.split(",") : undefined;
   return isCompound(fields) ? fields : undefined;
 }
 
 /**
- * Returns the indexes that a store needs for a declared index. Rows with one value of the order are sorted by key, and not by
- * a third field. So an order by the second of three fields needs an index of the first two.
+ * Returns the indexes that a store needs for a declared compound index. An index of three fields also needs an index of
+ * its first two: a query that sorts by the second field breaks ties by key, and not by the third field.
  */
 export function storedIndexesOf(fields: readonly string[]): (readonly string[])[] {
   return fields.length === 3 ? [fields.slice(0, 2), fields] : [fields];
 }
 
 /**
- * Returns the useful ways through some indexes: those in the order of the query first, and then those that decide the most
- * conditions. Only the data can tell which is the shortest. Without a `limit`, the query counts.
+ * Returns the useful plans for a search with these indexes. Plans in the order of the query come first, and then those
+ * that enforce the most conditions. Only the data can tell which plan reads the fewest rows. A search without a `limit`
+ * is a count.
  */
 export function plansFor(
   indexes: Iterable<readonly string[]>,
@@ -92,18 +96,19 @@ export function plansFor(
       Number(b.isOrdered) - Number(a.isOrdered) || a.rest.length - b.rest.length ||
       compare(a.fields.join(), b.fields.join())
     );
-  // An earlier plan that decides all conditions of a later plan never reads more rows.
-  return plans.filter(({ rest }, at) =>
-    !plans.slice(0, at).some((earlier) => earlier.rest.every((condition) => rest.includes(condition)))
+  // Drop a plan if an earlier plan enforces all conditions that it enforces, because the earlier plan never reads more
+  // rows.
+  return plans.filter(({ rest }, index) =>
+    !plans.slice(0, index).some((earlier) => earlier.rest.every((condition) => rest.includes(condition)))
   );
 }
 
-/** Returns the conditions that no plan decides. The index of a single field can be shorter only for those. */
+/** Returns the conditions that no plan enforces. Only for those can a single-field index read fewer rows. */
 export function undecidedBy(plans: readonly IndexPlan[], where: readonly DbCondition[]): DbCondition[] {
   return where.filter((condition) => plans.every(({ rest }) => rest.includes(condition)));
 }
 
-/** Whether a plan has just the rows of a query, and has them in their order unless the query counts. */
+/** Whether a plan yields exactly the rows of a query, and in the query's order. The order does not matter for a count. */
 export function isExact(plan: IndexPlan | undefined, { has, limit }: Search): plan is IndexPlan {
   return plan?.rest.length === 0 && !has?.length && (plan.isOrdered || limit === undefined);
 }
@@ -114,17 +119,19 @@ function planOf(
   { isWhole = () => true, mayOrder = true }: PlanOptions,
 ): IndexPlan | undefined {
   const lastField = fields.at(-1)!;
-  const used: DbCondition[] = [];
+  const usedConditions: DbCondition[] = [];
   let combinations: DbValue[][] = [[]];
   for (const field of fields.slice(0, -1)) {
     const equality = where.find((condition): condition is Equality =>
       condition.field === field && "in" in condition
     );
     if (equality === undefined || combinations.length * equality.in.length > MAX_RANGES) return undefined;
-    used.push(equality);
-    combinations = combinations.flatMap((values) => [...new Set(equality.in)].map((one) => [...values, one]));
+    usedConditions.push(equality);
+    combinations = combinations.flatMap((values) =>
+      [...new Set(equality.in)].map((value) => [...values, value])
+    );
   }
-  const onLast = where.find((condition) =>
+  const lastFieldCondition = where.find((condition) =>
     condition.field === lastField &&
     ("in" in condition
       ? combinations.length * condition.in.length <= MAX_RANGES && condition.in.every(isWhole)
@@ -132,26 +139,28 @@ function planOf(
   );
   const isOrdered = mayOrder && limit !== undefined &&
     (order === undefined
-      ? onLast !== undefined && "in" in onLast
+      ? lastFieldCondition !== undefined && "in" in lastFieldCondition
       : order.field === lastField && isWhole(after?.value ?? null));
   const descending = isOrdered && order?.descending === true;
-  const spans = spansOf(onLast, descending).flatMap((span) => {
-    if (!isOrdered || after === undefined) return span;
-    return order === undefined ? { ...span, afterKey: after.key } : restOfRange(span, after, descending);
+  const lastFieldRanges = lastFieldRangesOf(lastFieldCondition, descending).flatMap((range) => {
+    if (!isOrdered || after === undefined) return range;
+    return order === undefined ? { ...range, afterKey: after.key } : restOfRange(range, after, descending);
   });
   return {
     fields,
-    ranges: combinations.flatMap((equal) => spans.map((span) => ({ equal, ...span }))),
+    ranges: combinations.flatMap((equal) => lastFieldRanges.map((range) => ({ equal, ...range }))),
     isOrdered,
     descending,
-    rest: where.filter((condition) => condition !== onLast && !used.includes(condition)),
+    rest: where.filter((condition) =>
+      condition !== lastFieldCondition && !usedConditions.includes(condition)
+    ),
   };
 }
 
-/** The part of a range that is about the last field. */
-type Span = Omit<IndexRange, "equal">;
+/** The bounds of an index range in the last field. */
+type LastFieldRange = Omit<IndexRange, "equal">;
 
-function spansOf(condition: DbCondition | undefined, descending: boolean): Span[] {
+function lastFieldRangesOf(condition: DbCondition | undefined, descending: boolean): LastFieldRange[] {
   if (condition !== undefined && "in" in condition) {
     return [...new Set(condition.in)].map((value) => ({ first: value, last: value }));
   }
@@ -159,11 +168,19 @@ function spansOf(condition: DbCondition | undefined, descending: boolean): Span[
   return [descending ? { first: to, last: from } : { first: from, last: to }];
 }
 
-/** Returns what follows a position in a range: one range, or none. */
-function restOfRange(span: Span, { key, value }: NonNullable<DbQuery["after"]>, descending: boolean): Span[] {
-  /** Above 0 if the position is beyond `other`. */
-  const beyond = (other: DbValue): number => descending ? compare(other, value) : compare(value, other);
-  if (span.last !== undefined && beyond(span.last) > 0) return [];
-  if (span.first !== undefined && beyond(span.first) < 0) return [span];
-  return [{ first: value, afterKey: key, last: span.last }];
+/** Returns the part of a range that follows a cursor position: one range, or none. */
+function restOfRange(
+  range: LastFieldRange,
+  { key, value }: NonNullable<DbQuery["after"]>,
+  descending: boolean,
+): LastFieldRange[] {
+  /**
+   * Compares the position with `other` in the direction of reading. The result is above 0 if the position comes after
+   * `other`.
+   */
+  const comparePositionTo = (other: DbValue): number =>
+    descending ? compare(other, value) : compare(value, other);
+  if (range.last !== undefined && comparePositionTo(range.last) > 0) return [];
+  if (range.first !== undefined && comparePositionTo(range.first) < 0) return [range];
+  return [{ first: value, afterKey: key, last: range.last }];
 }

@@ -7,21 +7,21 @@
 import type { Kv, KvAbilities, KvEntry, KvOptions } from "./kv.ts";
 
 /**
- * The value of a field, as stores compare it: `null`, then numbers, then texts in the order of their UTF-8. `false` and
- * `true` count as 0 and 1. A missing field, an object and an array count as `null`.
+ * The value of a field, as stores compare it. The sort order is `null`, then numbers, then strings in the order of
+ * their UTF-8 bytes. `false` and `true` count as 0 and 1. A missing field, an object and an array count as `null`.
  */
 export type DbValue = null | number | string;
 
-/** A field has one of some values, or is in a range. Both ends are included. */
+/** A condition that a field has one of the given values, or is in a range. A range includes both ends. */
 export type DbCondition =
   | { readonly field: string; readonly in: readonly DbValue[] }
   | { readonly field: string; readonly from: number | string; readonly to?: number | string | undefined };
 
-/** A field is a list that has an item. Items are compared as {@link DbValue} describes. */
+/** A condition that a list field contains an item. Items are compared as {@link DbValue} describes. */
 export interface DbItem {
   /** Name of the field. */
   readonly field: string;
-  /** The item. */
+  /** The item that the list must contain. */
   readonly item: number | string;
 }
 
@@ -33,13 +33,19 @@ export interface DbField {
   readonly field: string;
 }
 
-/** Some entries of a table. Names have only ASCII letters, digits and `_`; that of the table also `.` and `-`. */
+/**
+ * A filter that selects entries of a table. Field names have only ASCII letters, digits and `_`. The table's name may
+ * also have `.` and `-`.
+ */
 export interface DbFilter {
   /** Name of the table. */
   readonly table: string;
   /** Conditions, which must all hold. */
   readonly where: readonly DbCondition[];
-  /** Items that the entries must all have. Only for stores that name it in {@link Db.queryOptions}. @default {none} */
+  /**
+   * The items that an entry's lists must all contain. Only for stores that list `has` in {@link Db.queryOptions}.
+   * @default {none}
+   */
   readonly has?: readonly DbItem[] | undefined;
 }
 
@@ -47,48 +53,58 @@ export interface DbFilter {
 export interface DbQuery extends DbFilter {
   /** Sorts by this field and then by key, both in the same direction. @default {ascending by key} */
   readonly order?: { readonly field: string; readonly descending: boolean } | undefined;
-  /** The last entry of the previous page: its whole key, and its value of the field in `order`. */
+  /** The last entry of the previous page: its full key, and its value in the field of `order`. */
   readonly after?: { readonly key: string; readonly value: DbValue } | undefined;
-  /** Number of entries to skip, after `after`. Only for stores that name it in {@link Db.queryOptions}. @default {0} */
+  /**
+   * The number of entries to skip, counted from `after`. Only for stores that list `offset` in {@link Db.queryOptions}.
+   * @default {0}
+   */
   readonly offset?: number | undefined;
   /** Maximum number of entries. */
   readonly limit: number;
-  /** The store may end the page with the entry with which the values reach this many bytes. @default {it may not} */
+  /** The store may end the page early, once the values total this many bytes. @default {the page must not end early} */
   readonly bytes?: number | undefined;
 }
 
-/** What a store that can search can do. It rejects other queries with `unimplemented`. */
+/** The abilities of a searchable store. It rejects queries that need other abilities with `unimplemented`. */
 export interface DbAbilities extends KvAbilities {
   /** Whether a query can have `order`. @default {true} */
   readonly order?: boolean;
-  /** Whether the ends of a range can be texts. @default {true} */
+  /** Whether the ends of a range can be strings. @default {true} */
   readonly textRanges?: boolean;
-  /** Whether a query can name fields without an index. If not, queries wait for {@link Db.index}. @default {true} */
+  /** Whether a query can use fields without an index. If not, queries wait for {@link Db.index}. @default {true} */
   readonly unindexed?: boolean;
 }
 
 /** A key-value store that can search. */
 export interface Db extends Kv {
-  /** What it can do. */
+  /** The abilities of the store. */
   readonly can: DbAbilities;
   /**
-   * The optional parts of a query that it follows. With `has`, {@link Db.index} also gets lists, as `tags[]`. This is not
-   * in `can`, which a store that wraps another may copy without passing these parts on.
+   * The optional parts of a query that the store supports. With `has`, {@link Db.index} is also called for lists, as in
+   * `tags[]`. This is not in `can`, because a store that wraps another may copy `can` without passing these parts on.
    *
    * @default {none}
    */
   readonly queryOptions?: readonly ("has" | "offset")[] | undefined;
-  /** Returns the first `limit` entries that match. Fewer mean that there are no more, unless they reach `bytes`. */
+  /**
+   * Returns the first `limit` entries that match. A shorter page means that there are no more entries, unless its
+   * values reach `bytes`.
+   */
   find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]>;
   /** Returns the number of entries that match. */
   count(filter: DbFilter, options?: KvOptions): Promise<number>;
-  /** Creates the index of a field, unless it exists. It covers the rows that exist. Each readiness check calls it. */
+  /**
+   * Creates the index of a field, unless it exists. The index also covers existing rows. Each readiness check calls
+   * this method.
+   */
   index(table: string, field: string): Promise<void>;
   /**
-   * Makes a field unique for all processes, unless it is. A commit then rejects with `already_exists`, and changes nothing,
-   * if one of its steps gives a row the value of another row that is alive. `null` is no value.
+   * Makes a field unique for all processes, unless it already is. A commit then rejects with `already_exists`, and
+   * changes nothing, if one of its steps gives a row the same value as another row that has not expired. Any number of
+   * rows may have `null`.
    *
-   * @throws {MuonError} `failed_precondition`, with their keys, if rows share a value.
+   * @throws {MuonError} `failed_precondition`, if existing rows share a value. The message has their keys.
    * @default {tables with unique fields refuse the store}
    */
   addUnique?(unique: DbField): Promise<void>;

@@ -11,10 +11,10 @@ import { FENCE } from "../../runtime/model/metadata.ts";
 
 /** The bucket of all locks. */
 export const LOCKS = "muon.locks";
-/** Maximum number of fences of a call. */
+/** The maximum number of fences that a call may carry. */
 const MAX_FENCES = 16;
 
-/** A lock that is held. */
+/** A held lock with its fencing token. A write with a fence succeeds only while the lock is still held. */
 export interface Fence {
   /** Name of the lock, or `name/key`. */
   readonly lock: string;
@@ -22,7 +22,7 @@ export interface Fence {
   readonly token: number;
 }
 
-/** Returns the step of a commit that succeeds only while the lock is held. */
+/** Returns the condition step that makes a commit succeed only while the lock is held. */
 export function conditionOf({ lock, token }: Fence): { readonly key: string; readonly revision: number } {
   return { key: `${LOCKS}/${lock}`, revision: token };
 }
@@ -33,14 +33,14 @@ export function fenceMetadata(fences: readonly Fence[]): Record<string, string> 
 }
 
 /**
- * Returns the fences of a call.
+ * Returns the fences that a call carries in its metadata.
  *
- * @throws {MuonError} `invalid_argument`, if they are malformed. Ignoring them would allow a stale write.
+ * @throws {MuonError} `invalid_argument`, if the fences are malformed. Ignoring them would allow a stale write.
  */
 export function fencesOf(call: Pick<Context, "metadata"> | undefined): readonly Fence[] {
   const header = call?.metadata.get(FENCE);
   if (header === undefined || header === "") return [];
-  const fences = header.split(",", MAX_FENCES + 1).map(parse);
+  const fences = header.split(",", MAX_FENCES + 1).map(parseFence);
   if (fences.length <= MAX_FENCES && fences.every((fence) => fence !== undefined)) return fences;
   throw new MuonError(
     "invalid_argument",
@@ -49,7 +49,7 @@ export function fencesOf(call: Pick<Context, "metadata"> | undefined): readonly 
   );
 }
 
-function parse(text: string): Fence | undefined {
+function parseFence(text: string): Fence | undefined {
   const [, lock, token] = /^([^@]{1,2048})@([1-9]\d{0,15})$/.exec(text.trim()) ?? [];
   try {
     return lock === undefined ? undefined : { lock: decodeURIComponent(lock), token: Number(token) };

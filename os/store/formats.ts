@@ -1,8 +1,9 @@
 /**
- * Keeps a process away from entries that a later version of muon has written.
+ * Prevents a process from using entries that a later version of muon has written in a newer format.
  *
- * A marker is the entry `!format` under the prefix that it describes, so that anyone who may read the data may read its
- * marker. It is read before the first use of that prefix, and from then on in the background.
+ * A format marker is the entry `!format` under the prefix that it describes, so that anyone who may read the data may
+ * also read its marker. The marker is read before the first use of that prefix, and after that periodically in the
+ * background.
  *
  * @module
  */
@@ -33,14 +34,17 @@ import type {
   KvWatchOptions,
 } from "./kv.ts";
 
-const MARKER = "!format";
-/** The marker of how a store lays out all its entries. */
+const MARKER_NAME = "!format";
+/** The key of the marker for the format in which a store lays out all its entries. */
 export const LAYOUT_MARKER = "muon.kv/!format";
-/** The stores that have it. SQL stores keep a version with their tables, and a plugin's layout is not muon's. */
-const WITH_LAYOUT: readonly string[] = ["redis", "etcd", "consul", "nats", "deno"];
+/**
+ * The stores that have a layout marker. SQL stores record a version with their tables instead, and a plugin's layout is
+ * not muon's concern.
+ */
+const STORES_WITH_LAYOUT_MARKER: readonly string[] = ["redis", "etcd", "consul", "nats", "deno"];
 
-/** What muon keeps in a store, by prefix. */
-const PARTS: Readonly<Record<string, string>> = {
+/** The key prefixes of muon's own data, each with its name for error messages. */
+const DATA_NAMES_BY_PREFIX: Readonly<Record<string, string>> = {
   "muon.auth/keys/": "public keys",
   "muon.auth/revoked/": "revocations",
   "muon.auth/rules/": "rules",
@@ -58,31 +62,37 @@ const PARTS: Readonly<Record<string, string>> = {
   "muon.router/": "routes",
 };
 
-const PREFIXES: readonly string[] = Object.keys(PARTS);
+const MARKED_PREFIXES: readonly string[] = Object.keys(DATA_NAMES_BY_PREFIX);
 /** The keys of all markers. */
-const MARKERS: ReadonlySet<string> = new Set([LAYOUT_MARKER, ...PREFIXES.map((prefix) => prefix + MARKER)]);
+const MARKER_KEYS: ReadonlySet<string> = new Set([
+  LAYOUT_MARKER,
+  ...MARKED_PREFIXES.map((prefix) => prefix + MARKER_NAME),
+]);
 
-/** How often a marker is read again, and how long a read may take, in ms. */
-const INTERVAL = 5_000;
+/** The time between two reads of a marker, and also the timeout of a read, in ms. */
+const MARKER_READ_INTERVAL = 5_000;
 
 /** Options of {@link withFormatChecks}. */
 export interface FormatOptions {
   /** URL of the store, without its password. */
   readonly url: string;
-  /** Clock. */
+  /** The clock that times the reads of markers. */
   readonly clock: Clock;
-  /** Ends the reads in the background. */
+  /** Its signal stops the background reads when the store closes. */
   readonly closing: { readonly signal: AbortSignal };
-  /** On the edge, returns the place of what earlier requests have read. */
+  /** On the edge, returns the isolate's cache slot for a marker that earlier requests have read. */
   readonly recent?: <T>(name: string, lifetime: number) => Recent<T> | undefined;
-  /** Whether each call to the store is billed, so that a commit checks its markers itself. @default {false} */
+  /**
+   * Whether each call to the store is billed. A commit then checks its markers as conditions, instead of reading them
+   * first. @default {false}
+   */
   readonly isBilled?: boolean;
 }
 
-/** Returns a store that refuses entries of a newer format with `failed_precondition`, and hides the markers. */
+/** Wraps a store so that it refuses entries of a newer format with `failed_precondition`, and hides the markers. */
 export function withFormatChecks(kv: Kv, options: FormatOptions): Kv {
   const checks = new FormatChecks(kv, options);
-  // A store may have more methods, such as those for tables.
+  // Use a proxy, because a store may have more methods, such as those for tables.
   return new Proxy(kv, {
     get(_, name) {
       if (Object.hasOwn(checks, name)) return checks[name as keyof FormatChecks];
@@ -95,15 +105,18 @@ export function withFormatChecks(kv: Kv, options: FormatOptions): Kv {
 class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "dump"> {
   readonly #kv: Kv & WithChangeReads;
   readonly #options: FormatOptions;
-  /** The markers that were needed, by key. On the edge, each request opens the store, and most need none. */
+  /**
+   * The markers that have been needed so far, by key. They are created lazily, because on the edge each request opens
+   * the store, and most need no marker.
+   */
   readonly #markers = new Map<string, Marker>();
-  readonly #layout: readonly Marker[];
+  readonly #layoutMarkers: readonly Marker[];
 
   constructor(kv: Kv, options: FormatOptions) {
     this.#kv = kv;
     this.#options = options;
     this.dump = kv.dump && ((options) => this.#dump(options));
-    this.#layout = WITH_LAYOUT.includes(kv.name) ? [this.#marker(LAYOUT_MARKER)] : [];
+    this.#layoutMarkers = STORES_WITH_LAYOUT_MARKER.includes(kv.name) ? [this.#marker(LAYOUT_MARKER)] : [];
   }
 
   readonly get = (key: string, options?: KvOptions): Promise<KvEntry | undefined> =>
@@ -111,7 +124,7 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
 
   readonly commit = (steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> => {
     for (const { key } of steps) {
-      if (MARKERS.has(key)) {
+      if (MARKER_KEYS.has(key)) {
         return Promise.reject(
           new MuonError("invalid_argument", `The key ${key} is reserved`, { id: "muon.kv" }),
         );
@@ -120,21 +133,23 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
     return this.#options.isBilled ? this.#commitIfUnmarked(steps, options) : this.#commit(steps, options);
   };
 
-  /** Reads the markers in the same call as the changes. */
+  /** Reads changes, and reads the markers of their prefixes in the same call. */
   readonly [READ_CHANGES] = async (
     queries: readonly ChangeQuery[],
     options?: KvOptions,
   ): Promise<ChangeReport | undefined> => {
     const markers = [...new Set(queries.flatMap(({ prefix }) => this.#markersOf(prefix)))];
-    const ofMarkers = markers.map(({ key }) => ({ prefix: key, since: NO_REVISION }));
-    const report = await this.#kv[READ_CHANGES]?.([...ofMarkers, ...queries], options);
+    const markerQueries = markers.map(({ key }) => ({ prefix: key, since: NO_REVISION }));
+    const report = await this.#kv[READ_CHANGES]?.([...markerQueries, ...queries], options);
     if (report === undefined) return undefined;
-    for (const [at, marker] of markers.entries()) {
-      const entries = report.changes[at]!.flatMap((change) => change.type === "sync" ? change.entries : []);
+    for (const [index, marker] of markers.entries()) {
+      const entries = report.changes[index]!.flatMap((change) =>
+        change.type === "sync" ? change.entries : []
+      );
       marker.found(entries.find(({ key }) => key === marker.key));
     }
     const changes = report.changes.slice(markers.length)
-      .map((ofQuery) => ofQuery.flatMap((change) => this.#withoutMarkers(change) ?? []));
+      .map((queryChanges) => queryChanges.flatMap((change) => this.#withoutMarkers(change) ?? []));
     return { changes, revision: report.revision };
   };
 
@@ -144,7 +159,10 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   readonly watch = (prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> =>
     this.#watch(prefix, options);
 
-  /** Refuses a store with newer entries as a whole: a copy without their marker would pass them off as older ones. */
+  /**
+   * Dumps the store, or refuses the whole dump if any entries have a newer format. A copy without their marker would
+   * make them look like older entries.
+   */
   readonly dump: Kv["dump"];
 
   #commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
@@ -155,11 +173,11 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
     return this.#kv.commit(steps, options);
   }
 
-  /** Most stores have no markers. With that as a condition of the commit, they need not be read. */
+  /** Commits with the condition that the markers do not exist. Most stores have no markers, so this saves reading them. */
   async #commitIfUnmarked(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     const markers = [...new Set(steps.flatMap(({ key }) => this.#markersOf(key)))];
-    const hasRoom = steps.length + markers.length <= this.#kv.can.steps;
-    if (hasRoom && markers.some((marker) => marker.needsRead)) {
+    const hasCapacity = steps.length + markers.length <= this.#kv.can.steps;
+    if (hasCapacity && markers.some((marker) => marker.needsRead)) {
       const conditions = markers.map(({ key }) => ({ key, revision: 0 }));
       const revision = await this.#kv.commit([...steps, ...conditions], options);
       if (revision !== undefined) {
@@ -171,14 +189,14 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   }
 
   async *#dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    for (const marker of MARKERS) await this.#check(marker.slice(0, -MARKER.length), options);
-    for await (const entry of this.#kv.dump!(options)) if (!this.#noted(entry)) yield entry;
+    for (const marker of MARKER_KEYS) await this.#check(marker.slice(0, -MARKER_NAME.length), options);
+    for await (const entry of this.#kv.dump!(options)) if (!this.#recordIfMarker(entry)) yield entry;
   }
 
   async *#list(prefix: string, options?: KvListOptions): AsyncGenerator<KvEntry, void> {
     await this.#check(prefix, options);
     for await (const entry of this.#kv.list(prefix, options)) {
-      if (this.#noted(entry)) await this.#check(prefix, options);
+      if (this.#recordIfMarker(entry)) await this.#check(prefix, options);
       else yield entry;
     }
   }
@@ -210,15 +228,17 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
     if (change.type === "sync") {
       return {
         ...change,
-        entries: change.entries.filter((one) => !this.#noted(one)),
+        entries: change.entries.filter((candidate) => !this.#recordIfMarker(candidate)),
       };
     }
-    return (change.type === "set" ? this.#noted(change.entry) : MARKERS.has(change.key)) ? undefined : change;
+    return (change.type === "set" ? this.#recordIfMarker(change.entry) : MARKER_KEYS.has(change.key))
+      ? undefined
+      : change;
   }
 
-  /** Takes note of an entry if it is a marker, and returns whether it is one. */
-  #noted(entry: KvEntry): boolean {
-    if (!MARKERS.has(entry.key)) return false;
+  /** Returns whether an entry is a format marker, and if so, records its value. */
+  #recordIfMarker(entry: KvEntry): boolean {
+    if (!MARKER_KEYS.has(entry.key)) return false;
     this.#marker(entry.key).update(entry);
     return true;
   }
@@ -227,7 +247,7 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
     let marker = this.#markers.get(key);
     if (marker === undefined) {
       const isLayout = key === LAYOUT_MARKER;
-      const content = isLayout ? "entries" : PARTS[key.slice(0, -MARKER.length)];
+      const content = isLayout ? "entries" : DATA_NAMES_BY_PREFIX[key.slice(0, -MARKER_NAME.length)];
       marker = new Marker(this.#kv, {
         ...this.#options,
         key,
@@ -240,16 +260,21 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   }
 
   #markersOf(key: string): readonly Marker[] {
-    if (!key.startsWith("muon.")) return this.#layout;
-    // The outbox has several prefixes, and one marker.
-    const part = key.startsWith("muon.outbox.") ? "muon.outbox/" : key;
-    const prefix = PREFIXES.find((one) => part.startsWith(one));
-    return prefix === undefined ? this.#layout : [...this.#layout, this.#marker(prefix + MARKER)];
+    if (!key.startsWith("muon.")) return this.#layoutMarkers;
+    // All prefixes of the outbox share one marker.
+    const lookupKey = key.startsWith("muon.outbox.") ? "muon.outbox/" : key;
+    const prefix = MARKED_PREFIXES.find((candidate) => lookupKey.startsWith(candidate));
+    return prefix === undefined
+      ? this.#layoutMarkers
+      : [...this.#layoutMarkers, this.#marker(prefix + MARKER_NAME)];
   }
 
-  /** Returns no promise if the key is known to be usable. A marker itself always is: its reader may be newer. */
+  /**
+   * Checks the markers that apply to a key. Returns no promise if the key is already known to be usable. A marker's own
+   * key is always usable, because its reader may be a newer version.
+   */
   #check(key: string, options?: KvOptions): Promise<void> | undefined {
-    const marker = this.#markersOf(key).find((one) => !one.usable && one.key !== key);
+    const marker = this.#markersOf(key).find((candidate) => !candidate.usable && candidate.key !== key);
     return marker && untilAborted(marker.check(), options?.signal).then(() => this.#check(key, options));
   }
 }
@@ -260,15 +285,15 @@ type MarkerOptions = FormatOptions & {
   readonly known: number | undefined;
 };
 
-/** What a process knows of one marker. */
+/** The state of one format marker, as this process last read it. */
 class Marker {
-  /** The watches of its data. They are aborted with the refusal. */
+  /** The running watches of the marker's data. If the format becomes a newer one, they are aborted with the error. */
   readonly watches = new Set<AbortController>();
   readonly #kv: Kv;
   readonly #options: MarkerOptions;
-  #first: Promise<void> | undefined;
-  #known = false;
-  #refusal: unknown;
+  #firstRead: Promise<void> | undefined;
+  #hasBeenRead = false;
+  #formatError: unknown;
 
   constructor(kv: Kv, options: MarkerOptions) {
     this.#kv = kv;
@@ -279,77 +304,78 @@ class Marker {
     return this.#options.key;
   }
 
-  /** Whether {@link Marker.check} would have to ask the store. */
+  /** Whether {@link Marker.check} would have to read the store. */
   get needsRead(): boolean {
-    return !this.#known && this.#recent?.get() === undefined;
+    return !this.#hasBeenRead && this.#isolateCache?.get() === undefined;
   }
 
-  get #recent(): Recent<KvEntry | undefined> | undefined {
-    return this.#options.recent?.(this.key, INTERVAL);
+  get #isolateCache(): Recent<KvEntry | undefined> | undefined {
+    return this.#options.recent?.(this.key, MARKER_READ_INTERVAL);
   }
 
-  /** Takes note of what another operation has found under the key. Throws if that is a newer format. */
+  /** Records the marker's entry that another operation has read. Throws if it names a newer format. */
   found(entry: KvEntry | undefined): void {
-    this.#recent?.set(entry);
+    this.#isolateCache?.set(entry);
     this.update(entry);
-    if (this.#refusal !== undefined) throw this.#refusal;
+    if (this.#formatError !== undefined) throw this.#formatError;
   }
 
   get usable(): boolean {
-    return this.#known && this.#refusal === undefined;
+    return this.#hasBeenRead && this.#formatError === undefined;
   }
 
   async check(): Promise<void> {
-    await (this.#first ??= this.#read().then(() => void this.#follow(), (error) => {
-      this.#first = undefined;
+    await (this.#firstRead ??= this.#read().then(() => void this.#rereadPeriodically(), (error) => {
+      this.#firstRead = undefined;
       throw error;
     }));
-    if (this.#refusal !== undefined) throw this.#refusal;
+    if (this.#formatError !== undefined) throw this.#formatError;
   }
 
   update(entry: KvEntry | undefined): void {
     try {
       checkFormat(this.#options.what, entry && looseText(entry.value), this.#options.known);
-      this.#refusal = undefined;
+      this.#formatError = undefined;
     } catch (error) {
-      this.#refusal = error;
+      this.#formatError = error;
       for (const watch of this.watches) watch.abort(error);
     }
   }
 
   async #read(): Promise<void> {
     const { key, url, clock } = this.#options;
-    const late = new AbortController();
-    const timer = clock.after(INTERVAL, () => {
-      const message = `The store ${url} has not responded within ${INTERVAL} ms`;
-      late.abort(new MuonError("unavailable", message, { id: "muon.kv" }));
+    const timeout = new AbortController();
+    const timer = clock.after(MARKER_READ_INTERVAL, () => {
+      const message = `The store ${url} has not responded within ${MARKER_READ_INTERVAL} ms`;
+      timeout.abort(new MuonError("unavailable", message, { id: "muon.kv" }));
     });
     try {
-      const recent = this.#recent;
-      const known = recent?.get();
-      const entry = known
-        ? known.value
-        : await this.#kv.get(key, { signal: late.signal, routine: this.#known, poll: this.#known });
-      if (known === undefined) recent?.set(entry);
+      const recent = this.#isolateCache;
+      const cached = recent?.get();
+      const entry = cached ? cached.value : await this.#kv.get(key, {
+        signal: timeout.signal,
+        routine: this.#hasBeenRead,
+        poll: this.#hasBeenRead,
+      });
+      if (cached === undefined) recent?.set(entry);
       this.update(entry);
     } catch (error) {
-      // An account may be limited to its own keys.
+      // Ignore a denied read, because an account may be limited to its own keys.
       if (!isDenied(error)) throw error;
     } finally {
       timer.cancel();
     }
-    this.#known = true;
+    this.#hasBeenRead = true;
   }
 
-  async #follow(): Promise<void> {
+  async #rereadPeriodically(): Promise<void> {
     const { clock, closing } = this.#options;
-    // A signal of its own: Node warns of more than ten listeners on one.
+    // Derive a separate signal, because Node warns if one signal has more than ten listeners.
     const signal = AbortSignal.any([closing.signal]);
     while (!signal.aborted) {
-      // While the store is away, the last result counts.
-      await sleep(clock, untilBeat(clock, INTERVAL), { signal, background: true, routine: true }).then(() =>
-        this.#read()
-      )
+      // Ignore errors: while the store is unreachable, the last result stays valid.
+      await sleep(clock, untilBeat(clock, MARKER_READ_INTERVAL), { signal, background: true, routine: true })
+        .then(() => this.#read())
         .catch(() => {});
     }
   }

@@ -8,37 +8,38 @@ import { MuonError } from "../../runtime/model/errors.ts";
 
 /** An entry of a store. */
 export interface KvEntry {
-  /** Its key. */
+  /** The key of the entry. */
   readonly key: string;
-  /** Its value. */
+  /** The value of the entry. */
   readonly value: Uint8Array;
   /**
-   * Grows with each write to the store, or as {@link KvAbilities.revisions} says. No revision of a key is used twice, even if
-   * it was deleted in between.
+   * A number that grows with each write to the store, or as {@link KvAbilities.revisions} says. A key never gets the
+   * same revision twice, even if it was deleted in between.
    */
   readonly revision: number;
 }
 
 /**
- * One step of {@link Kv.commit}. With a `value` it writes, with `null` it deletes. Without `value` it only checks
- * `revision`, and `ttl` extends the entry's life.
+ * One step of {@link Kv.commit}. With a `value` it writes, and with `null` it deletes. Without `value`, it only checks
+ * `revision`, and a `ttl` extends the entry's life.
  */
 export interface KvStep {
-  /** Its key. */
+  /** The key of the entry. */
   readonly key: string;
-  /** The new value; `null`: delete the entry. @default {the entry stays as it is} */
+  /** The new value, or `null` to delete the entry. @default {the entry stays as it is} */
   readonly value?: Uint8Array | null;
-  /** The revision that the entry must have; 0: there must be none. @default {any} */
+  /** The revision that the entry must have. With 0, the entry must not exist. @default {any} */
   readonly revision?: number;
   /**
-   * Time after which the entry expires, in ms. Without `value`, it must be the same as when the entry was written.
+   * The time after which the entry expires, in ms. Without `value`, it must equal the `ttl` with which the entry was
+   * written.
    *
    * @default {never; without `value`, as before}
    */
   readonly ttl?: number;
   /**
-   * With a `value`: an entry that exists expires when it would have, and `ttl` applies only to a new one. Only for stores
-   * with {@link KvAbilities.keepTtl}.
+   * With a `value`: if the entry already exists, its expiry time stays unchanged, and `ttl` applies only to a new
+   * entry. Only for stores with {@link KvAbilities.keepTtl}.
    *
    * @default {false}
    */
@@ -47,7 +48,7 @@ export interface KvStep {
 
 /** An entry of {@link Kv.dump}. */
 export interface KvDumped extends KvEntry {
-  /** The time that it has left, in ms; `undefined`: it does not expire. */
+  /** The entry's remaining time to live in ms, or `undefined` if it does not expire. */
   readonly ttl?: number | undefined;
 }
 
@@ -55,19 +56,22 @@ export interface KvDumped extends KvEntry {
 export interface KvMigrateOptions extends KvOptions {
   /** Only reports the formats, and changes nothing. @default {false} */
   readonly dryRun?: boolean | undefined;
-  /** Told what happens next, in a few words for people. @default {nobody} */
+  /** Called with a short, human-readable description of each step before it begins. @default {no progress is reported} */
   readonly progress?: ((step: string) => void) | undefined;
 }
 
 /** The format of a store before and after {@link Kv.migrate}. They are equal if there was nothing to do. */
 export interface KvMigration {
-  /** The format that it had. */
+  /** The format that the store had before. */
   readonly from: number;
   /** The newest format. */
   readonly to: number;
 }
 
-/** What a watch reports: all entries at first and after an interruption, and then each change. */
+/**
+ * What a watch reports. It sends a `sync` with all entries at the start and after an interruption, and then each
+ * change.
+ */
 export type KvChange =
   | { readonly type: "sync"; readonly entries: readonly KvEntry[] }
   | { readonly type: "set"; readonly entry: KvEntry }
@@ -82,48 +86,59 @@ export interface KvAbilities {
   readonly steps: number;
   /** Whether entries survive a restart of the store. */
   readonly durable: boolean;
-  /** Shortest time to live, in ms. Shorter ones are extended to it. */
+  /** The shortest time to live, in ms. A shorter `ttl` is extended to this value. */
   readonly minTtl: number;
   /** Maximum size of a value, in bytes. */
   readonly maxValue: number;
   /** Whether a step can have `keepTtl`. @default {false} */
   readonly keepTtl?: boolean;
-  /** Whether {@link Kv.list} works. If not, reading it rejects with `unimplemented`. @default {true} */
+  /** Whether {@link Kv.list} works. If not, iterating over its result rejects with `unimplemented`. @default {true} */
   readonly list?: boolean;
-  /** Whether {@link Kv.watch} works. If not, reading it rejects with `unimplemented`. @default {true} */
+  /** Whether {@link Kv.watch} works. If not, iterating over its result rejects with `unimplemented`. @default {true} */
   readonly watch?: boolean;
-  /** Whether a step can have `revision`. If not, its commit rejects with `unimplemented`. @default {true} */
+  /** Whether a step can have `revision`. If not, a commit with such a step rejects with `unimplemented`. @default {true} */
   readonly conditional?: boolean;
-  /** Whether it is a cache: it may drop an entry at any time, and use revisions again after a restart. @default {false} */
+  /**
+   * Whether the store is a cache, which may drop an entry at any time, and may reuse revisions after a restart.
+   * @default {false}
+   */
   readonly evicts?: boolean;
-  /** Where revisions grow: over all keys, or only from one write of a key to its next. @default {"store"} */
+  /**
+   * The scope in which revisions grow. With `store`, they grow across all keys. With `key`, they grow only from one
+   * write of a key to its next. @default {"store"}
+   */
   readonly revisions?: "store" | "key";
   /**
-   * Whether `list`, and a query without `order`, return entries in the order of their keys. If not, they have another
-   * order that stays the same, and `after` continues in that, also after a key that is deleted.
+   * Whether `list`, and a query without `order`, return entries in the order of their keys. If not, they use another
+   * stable order, and `after` continues in that order, even after a key that has been deleted.
    *
    * @default {true}
    */
   readonly keyOrder?: boolean;
   /**
-   * Whether {@link Kv.list} follows `before` and `limit`, and reads only the entries that it returns. Workflows need this.
+   * Whether {@link Kv.list} supports `before` and `limit`, and reads only the entries that it returns. Workflows need
+   * this.
    *
    * @default {false}
    */
   readonly ranges?: boolean;
-  /** Whether it publishes the events that a writer has left in its outbox, so that no process looks for them. @default {false} */
+  /**
+   * Whether the store itself publishes the events that a writer has left in its outbox, so that no process needs to
+   * poll for them. @default {false}
+   */
   readonly relays?: boolean;
 }
 
 /** Options that all operations have. */
 export interface KvOptions {
-  /** Ends the wait for the store. */
+  /** Aborts the wait for the store. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Whether the signal is aborted. Reading `signal` may create it, which costs more. A caller that provides `aborted` ends
-   * its own wait, so the store need not listen to the signal. It must still send nothing after the abort.
+   * Whether the signal is aborted. Prefer this to reading `signal`, which may have to create the signal. A caller that
+   * provides `aborted` ends its own wait, so the store need not listen to the signal. The store must still send nothing
+   * after the abort.
    *
-   * @default {ask the signal}
+   * @default {the state of `signal`}
    */
   readonly aborted?: boolean;
   /**
@@ -134,33 +149,36 @@ export interface KvOptions {
    */
   readonly routine?: boolean | undefined;
   /**
-   * Whether this read is a poll that nearly always finds nothing. A store may hold it back for some ms, to send it together
-   * with other polls. It misses no write.
+   * Whether this read is a poll that nearly always finds nothing. A store may delay it by a few ms, to send it together
+   * with other polls. The read still sees all writes.
    *
    * @default {false}
    */
   readonly poll?: boolean | undefined;
-  /** A store may call this while a long transfer goes on, so that the caller keeps waiting. @default {nothing} */
+  /** A store may call this during a long transfer, so that the caller extends its timeout. @default {nothing} */
   readonly progressed?: (() => void) | undefined;
 }
 
 /** Options of {@link Kv.list}. */
 export interface KvListOptions extends KvOptions {
-  /** Returns only the keys after this one. @default {all} */
+  /** Returns only the keys after this key. @default {all} */
   readonly after?: string | undefined;
   /** Returns only the keys before this key. Only for stores with {@link KvAbilities.ranges}. @default {all} */
   readonly before?: string | undefined;
-  /** The most entries to return, from 1. Only for stores with {@link KvAbilities.ranges}. @default {all} */
+  /**
+   * The maximum number of entries to return, at least 1. Only for stores with {@link KvAbilities.ranges}.
+   * @default {all}
+   */
   readonly limit?: number | undefined;
 }
 
 /** Options of {@link Kv.watch}. */
 export interface KvWatchOptions extends KvOptions {
-  /** Whether the caller needs only the key that equals the prefix. A store may then leave out longer keys. @default {false} */
+  /** Whether the caller needs only the key that equals the prefix. A store may then omit longer keys. @default {false} */
   readonly exact?: boolean | undefined;
 }
 
-/** The part of {@link KvListOptions} that chooses the entries. */
+/** The options of {@link KvListOptions} that select the entries. */
 export type KvRange = Pick<KvListOptions, "after" | "before" | "limit">;
 
 /**
@@ -170,68 +188,73 @@ export type KvRange = Pick<KvListOptions, "after" | "before" | "limit">;
 export interface Kv extends AsyncDisposable {
   /** Name of the implementation. */
   readonly name: string;
-  /** What it can do. */
+  /** The abilities of the store. */
   readonly can: KvAbilities;
   /** Returns an entry, or `undefined` if there is none or it has expired. */
   get(key: string, options?: KvOptions): Promise<KvEntry | undefined>;
   /**
-   * Performs all steps or none.
+   * Applies all steps atomically, or none of them.
    *
-   * @returns The revision of the written entries (any number if there are none), or `undefined` if an entry does not have the revision that a step asks
-   * for.
+   * @returns The revision of the written entries (any number if there are none), or `undefined` if an entry does not
+   *   have the revision that a step requires.
    */
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined>;
-  /** Returns the entries whose keys begin with a prefix, in the order of their UTF-8, after the key `after`. */
+  /**
+   * Returns the entries whose keys begin with a prefix, in the order of their UTF-8 bytes. With `after`, it begins
+   * after that key.
+   */
   list(prefix: string, options?: KvListOptions): AsyncIterable<KvEntry>;
   /**
-   * Reports the entries whose keys begin with a prefix, and their changes, until the signal is aborted. Of several quick
-   * changes of one key, it may report only the last; of a key that is created and deleted again, nothing.
+   * Reports the entries whose keys begin with a prefix, and then their changes, until the signal is aborted. If a key
+   * changes several times quickly, it may report only the last change. If a key is created and deleted again, it may
+   * report nothing.
    */
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange>;
   /**
-   * Returns all entries with the time that they have left, in any order, for `muon store backup` and `copy`. If the
-   * engine has snapshots, they are the entries of one moment.
+   * Returns all entries with their remaining time to live, in any order, for `muon store backup` and `copy`. If the
+   * engine has snapshots, the entries are from a single moment.
    *
-   * @default {the commands use `list`, and only if they are forced to lose the expiries}
+   * @default {the commands use `list` instead, but only when forced, because the expiry times are lost}
    */
   dump?(options?: KvOptions): AsyncIterable<KvDumped>;
   /**
-   * Whether the store's file, tables or indexes exist. It creates nothing, so that `muon store` leaves nothing behind if a
-   * store is named wrongly.
+   * Whether the store's file, tables or indexes exist. It must create nothing, so that `muon store` leaves nothing
+   * behind if it is given a wrong store name.
    *
    * @default {reading creates nothing}
    */
   isCreated?(options?: KvOptions): Promise<boolean>;
   /**
-   * Converts the stored data to the newest format, for `muon store migrate`. Nothing else may change the format of a
-   * store that exists. Running processes of this release must go on, and older ones must fail without damage. It must be
-   * safe to run it again, also after it was interrupted.
+   * Converts the stored data to the newest format, for `muon store migrate`. Nothing else may change the format of an
+   * existing store. Running processes of this release must keep working, and older processes must fail without damage.
+   * It must be safe to run again, also after an interruption.
    *
    * @default {the store has only one format}
    */
   migrate?(options?: KvMigrateOptions): Promise<KvMigration>;
   /**
-   * For a store that evicts: resolves if it can serve, at the start and for `/readyz`, although some keys may be unavailable.
+   * The readiness check of a store that evicts, used at the start and for `/readyz`. Resolves if the store can serve
+   * requests, even if some keys are unavailable.
    *
    * @default {a key is read}
    */
   ready?(): Promise<void>;
-  /** The newest value of the marker `muon.kv/!format` that it reads. @default {1} */
+  /** The newest format that the store can read, as a value of the marker `muon.kv/!format`. @default {1} */
   readonly format?: number;
 }
 
-/** The methods that a plugin of the kind `kv` must create. */
+/** The methods that a store from a plugin of the kind `kv` must have. */
 export const KV_METHODS: readonly string[] = ["get", "commit", "list", "watch"];
 
 /** The longest time to live, in ms: 100 years. */
 export const MAX_TTL = 3_155_760_000_000;
 
-/** Follows every prefix in the order of UTF-8. */
+/** The highest code point. Appended to a prefix, it gives an upper bound for the keys with that prefix, in UTF-8 order. */
 export const LAST = "\u{10ffff}";
 
 /**
- * Returns the next revision of a store: it grows with the wall clock, in µs. So a store that lost its data does not use
- * old revisions again.
+ * Returns the next revision of a store. Revisions follow the wall clock in µs, so that a store that has lost its data
+ * does not reuse old revisions.
  */
 export function nextRevision(last: number, wall: number): number {
   return Math.max(last + 1, Math.floor(wall * 1_000));
@@ -242,7 +265,7 @@ export function isAborted(options: KvOptions): boolean {
   return options.aborted ?? options.signal?.aborted ?? false;
 }
 
-/** Throws the reason of an operation's signal, if that is aborted. */
+/** Throws the abort reason of an operation's signal if the signal is aborted. */
 export function throwIfAborted(options: KvOptions | undefined): void {
   if (options?.aborted !== false) options?.signal?.throwIfAborted();
 }
@@ -253,23 +276,26 @@ export function isUnavailable(error: unknown): boolean {
     (error.status === "unavailable" || error.status === "deadline_exceeded");
 }
 
-/** Returns the bucket of a key or a prefix: what is before its first `/`, or `""` if it has none. */
+/** Returns the bucket of a key or a prefix: the text before its first `/`, or `""` if it has none. */
 export function bucketOf(key: string): string {
   return key.slice(0, Math.max(0, key.indexOf("/")));
 }
 
-/** Compares keys as their UTF-8 does. JavaScript compares UTF-16, which orders emoji before some other characters. */
+/**
+ * Compares keys by their UTF-8 bytes. JavaScript's own comparison uses UTF-16, which orders emoji before some other
+ * characters.
+ */
 export function byUtf8(a: string, b: string): number {
   if (a === b) return 0;
-  let at = 0;
-  while (a.charCodeAt(at) === b.charCodeAt(at)) at++;
-  const [one, other] = [a.charCodeAt(at), b.charCodeAt(at)];
-  if (Number.isNaN(one) || Number.isNaN(other)) return a.length - b.length;
-  const isHigh = (unit: number) => unit >= 0xd800 && unit <= 0xdfff;
-  return isHigh(one) === isHigh(other) ? one - other : isHigh(one) ? 1 : -1;
+  let index = 0;
+  while (a.charCodeAt(index) === b.charCodeAt(index)) index++;
+  const [unitA, unitB] = [a.charCodeAt(index), b.charCodeAt(index)];
+  if (Number.isNaN(unitA) || Number.isNaN(unitB)) return a.length - b.length;
+  const isSurrogate = (unit: number) => unit >= 0xd800 && unit <= 0xdfff;
+  return isSurrogate(unitA) === isSurrogate(unitB) ? unitA - unitB : isSurrogate(unitA) ? 1 : -1;
 }
 
-/** Why the edge cannot open a store that needs a process, and what to choose instead. */
+/** The error message for a store that needs a process and is opened on the edge. It says what to choose instead. */
 export const NO_STORE_HERE: string =
   "the edge has no files, and workerd keeps no connections. Set MUON_KV and MUON_DB to muon for the stores of muon os, " +
   'or leave them unset and use the entry "@muon/muon/cloudflare" or "@muon/muon/deno"';

@@ -1,6 +1,7 @@
 /**
- * Answers `has` on a server that has no index of the list. The server's JSON functions would fail on a row that is not
- * JSON or is nested deeply. So the server only looks for the item's bytes, and this process checks those candidates.
+ * Runs `has` queries on a server that has no index for the list. The server's JSON functions would fail on a row that
+ * is not JSON or is deeply nested. So the server only searches for the item's bytes, and this process checks those
+ * candidate rows.
  *
  * @module
  */
@@ -11,25 +12,30 @@ import { hasItems } from "./memory_search.ts";
 import { positionOf } from "./query.ts";
 import { bytesIn, PAGE_BYTES } from "./ranges.ts";
 
-/** Number of candidates in a page: at least, and at most. It grows fourfold with each page. */
-const PAGE = { least: 32, most: 4_096 } as const;
+/** The minimum and the maximum number of candidate rows in a page. The page size grows fourfold with each page. */
+const CANDIDATE_PAGE_SIZE = { least: 32, most: 4_096 } as const;
 
-/** As `Db.find`, but may also return rows that lack the items of `has`. */
+/** Works like `Db.find`, but may also return rows that lack the items of `has`. */
 export type FindCandidates = (query: DbQuery) => Promise<readonly KvEntry[]>;
 
-/** Returns texts of which the JSON of a row with this item has at least one, whichever program has written it. */
+/**
+ * Returns substrings to search for. The JSON of a row with this item contains at least one of them, whichever program
+ * has written it.
+ */
 export function tracesOf(item: DbItem["item"]): string[] {
   if (typeof item === "string") return [JSON.stringify(item), "\\u", ...item.includes("/") ? ["\\/"] : []];
-  // 123400 and 1.234e5 have only 234 in common.
+  // Drop the first digit and the trailing zeros, because 123400 and 1.234e5 have only 234 in common.
   return [Number.isSafeInteger(item) ? String(item).replace(/^-?\d|0+$/g, "") : ""];
 }
 
-/** As `Db.find`. */
-export async function findAmong(candidates: FindCandidates, query: DbQuery): Promise<KvEntry[]> {
+/** Implements `Db.find` by filtering candidate rows in this process. */
+export async function findAmong(findCandidates: FindCandidates, query: DbQuery): Promise<KvEntry[]> {
   const page: KvEntry[] = [];
   if (query.limit === 0) return page;
   let { offset = 0, bytes = Infinity } = query;
-  for await (const entry of matching(candidates, { ...query, offset: 0, limit: offset + query.limit })) {
+  for await (
+    const entry of matchingEntries(findCandidates, { ...query, offset: 0, limit: offset + query.limit })
+  ) {
     if (offset-- > 0) continue;
     bytes -= entry.value.length;
     if (page.push(entry) === query.limit || bytes <= 0) break;
@@ -37,21 +43,24 @@ export async function findAmong(candidates: FindCandidates, query: DbQuery): Pro
   return page;
 }
 
-/** As `Db.count`. */
+/** Implements `Db.count` by filtering candidate rows in this process. */
 export async function countAmong(
-  candidates: FindCandidates,
+  findCandidates: FindCandidates,
   { table, where, has }: DbFilter,
 ): Promise<number> {
   let count = 0;
-  for await (const _ of matching(candidates, { table, where, has, limit: Infinity })) count++;
+  for await (const _ of matchingEntries(findCandidates, { table, where, has, limit: Infinity })) count++;
   return count;
 }
 
-/** Yields all entries that match. The `limit` only says how many the caller expects to need. */
-async function* matching(candidates: FindCandidates, query: DbQuery): AsyncGenerator<KvEntry, void> {
-  for (let { after } = query, size = Math.max(PAGE.least, query.limit);; size *= 4) {
-    const limit = Math.min(size, PAGE.most);
-    const entries = await candidates({ ...query, after, limit, bytes: PAGE_BYTES });
+/** Yields all entries that match. The query's `limit` is only a hint of how many the caller expects to need. */
+async function* matchingEntries(
+  findCandidates: FindCandidates,
+  query: DbQuery,
+): AsyncGenerator<KvEntry, void> {
+  for (let { after } = query, pageSize = Math.max(CANDIDATE_PAGE_SIZE.least, query.limit);; pageSize *= 4) {
+    const limit = Math.min(pageSize, CANDIDATE_PAGE_SIZE.most);
+    const entries = await findCandidates({ ...query, after, limit, bytes: PAGE_BYTES });
     yield* entries.filter((entry) => hasItems(entry, query.has));
     if (entries.length < limit && bytesIn(entries) < PAGE_BYTES) return;
     after = positionOf(entries.at(-1)!, query);

@@ -1,47 +1,56 @@
 /**
- * What `muon store` needs of a store whose services cannot be stopped, as those of a Worker.
+ * The features that `muon store` needs from a store whose services cannot be stopped, such as the services of a Worker.
  *
  * @module
  */
 
 import type { Kv, KvDumped, KvEntry, KvOptions } from "./kv.ts";
 
-/** The key of a store's {@link LiveStore}. A program's own store may have a member of any name. */
+/**
+ * The property key of a store's {@link LiveStore}. It is a symbol because a program's own store may have a member of
+ * any name.
+ */
 export const LIVE: unique symbol = Symbol("live store");
 
-/** A part of a snapshot. */
+/** One page of a snapshot. */
 export interface SnapshotPage {
-  /** The entries after those of the earlier pages, in the order of their keys. */
+  /** The entries that follow those of the earlier pages, in the order of their keys. */
   readonly entries: readonly KvDumped[];
-  /** The present state of entries before these that have changed. An entry that is gone has the `ttl` 0. */
+  /** The current state of the entries of earlier pages that have changed since. A deleted entry has the `ttl` 0. */
   readonly changed: readonly KvDumped[];
-  /** Whether some changes are not known, so that the pages make no snapshot. */
+  /** Whether some changes are unknown, so that the pages do not form a consistent snapshot. */
   readonly lacksChanges: boolean;
 }
 
-/** Keeps services away during a restore, and follows their writes during a backup. */
+/**
+ * Backs up and restores a store that is in use. It locks services out during a restore, and tracks their writes during
+ * a backup.
+ */
 export interface LiveStore {
-  /** The most bytes of a key. */
+  /** The maximum size of a key, in bytes. */
   readonly maxKey: number;
-  /** Whether the store has changed while its last dump was read. */
+  /** Whether the store changed while its last dump was being read. */
   changedDuringDump(): boolean;
   /**
-   * Reads all entries. With all changes applied, they are those of the moment of the last page.
+   * Reads all entries, page by page. With all changes applied, they show the state at the moment of the last page.
    *
    * @throws {MuonError} `unimplemented`, if the store belongs to an earlier release.
    */
   snapshot(options?: KvOptions): AsyncIterable<SnapshotPage>;
-  /** Returns the id of the restore that has not ended, if there is one. */
+  /** Returns the id of the unfinished restore, if there is one. */
   restoring(options?: KvOptions): Promise<string | undefined>;
-  /** Refuses the operations of services and holds the alarms, until the restore with this id ends. */
+  /** Makes the store refuse the operations of services and suspend its alarms, until the restore with this id ends. */
   beginRestore(id: string, options?: KvOptions): Promise<void>;
   /** Opens the store again. @throws {MuonError} `aborted`, if another restore has begun meanwhile. */
   endRestore(id: string, options?: KvOptions): Promise<void>;
-  /** Makes all later commits of this process depend on the revision of an entry. They fail with `aborted` once it changes. */
+  /**
+   * Makes all later commits of this process conditional on the revision of an entry. They fail with `aborted` once that
+   * revision changes.
+   */
   fence(entry: Pick<KvEntry, "key" | "revision">): void;
 }
 
-/** Returns that part of a store, if it has one. */
+/** Returns the {@link LiveStore} of a store, if it has one. */
 export function liveStoreOf(kv: Kv & { readonly [LIVE]?: LiveStore }): LiveStore | undefined {
   return kv[LIVE];
 }

@@ -8,12 +8,12 @@ import { looseText } from "../../runtime/util/bytes.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
 import type { DbCondition, DbItem, DbQuery, DbValue } from "./db.ts";
 
-/** Returns a field of an entry, as stores compare it. */
+/** Returns the value of a field in an entry, converted to a {@link DbValue} for comparisons. */
 export function fieldOf({ value }: Pick<KvEntry, "value">, field: string): DbValue {
   return comparable(rowOf(value)?.[field]);
 }
 
-/** Returns the object in a stored value, or `undefined` if it is no JSON object. */
+/** Parses a stored value as a row. Returns `undefined` if it is not a JSON object. */
 export function rowOf(value: Uint8Array): Readonly<Record<string, unknown>> | undefined {
   try {
     const row = JSON.parse(looseText(value));
@@ -23,13 +23,13 @@ export function rowOf(value: Uint8Array): Readonly<Record<string, unknown>> | un
   }
 }
 
-/** Returns a part of a row, as stores compare it. */
+/** Converts a JSON value to the {@link DbValue} by which stores compare it. */
 export function comparable(part: unknown): DbValue {
   if (typeof part === "boolean") return Number(part);
   return typeof part === "number" || typeof part === "string" ? part : null;
 }
 
-/** Returns the entries that match, in order. */
+/** Returns the entries that match a query, in the query's order. */
 export function search(
   entries: readonly KvEntry[],
   { where, has, order, after, offset = 0, limit }: DbQuery,
@@ -52,7 +52,7 @@ export function search(
     .map(({ entry }) => entry);
 }
 
-/** Whether the lists of an entry have all of some items. */
+/** Whether the list fields of an entry contain all the given items. */
 export function hasItems({ value }: KvEntry, items: readonly DbItem[] = []): boolean {
   return items.every(({ field, item }) => {
     const list = rowOf(value)?.[field];
@@ -60,20 +60,20 @@ export function hasItems({ value }: KvEntry, items: readonly DbItem[] = []): boo
   });
 }
 
-/** Whether a value fulfils a condition. */
+/** Whether a value meets a condition. */
 export function matches(value: DbValue, condition: DbCondition): boolean {
   if ("in" in condition) return condition.in.includes(value);
   const { from, to = value } = condition;
   return compare(from, value) <= 0 && compare(value, to) <= 0;
 }
 
-/** Compares two values as stores do. */
+/** Compares two values in the sort order of stores: `null`, then numbers, then strings. */
 export function compare(a: DbValue, b: DbValue): number {
   if (typeof a === "string" && typeof b === "string") return byUtf8(a, b);
   return a === b ? 0 : rankOf(a) - rankOf(b);
 }
 
-/** Returns a number that sorts as the value does. All texts have the same one. */
+/** Returns a number that sorts as the value does. All strings get the same number. */
 export function rankOf(value: DbValue): number {
   return typeof value === "string" ? Infinity : value ?? -Infinity;
 }

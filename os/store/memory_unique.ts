@@ -1,5 +1,5 @@
 /**
- * A unique field of the store `memory`.
+ * Enforces a unique field in the store `memory`.
  *
  * @module
  */
@@ -9,11 +9,11 @@ import { bucketOf, type KvEntry, type KvStep } from "./kv.ts";
 import { fieldOf } from "./memory_search.ts";
 import { duplicateError, notUniqueError } from "./unique.ts";
 
-/** Knows which row has each value of a field. */
+/** The index of one unique field: it maps each value to the row that has it. */
 export class MemoryUnique implements DbField {
   readonly table: string;
   readonly field: string;
-  readonly #keys = new Map<DbValue, string>();
+  readonly #keysByValue = new Map<DbValue, string>();
 
   /** @throws {MuonError} `failed_precondition`, if rows share a value. */
   constructor({ table, field }: DbField, rows: readonly KvEntry[]) {
@@ -27,34 +27,36 @@ export class MemoryUnique implements DbField {
   }
 
   /**
-   * Checks the steps of a commit one after the other, as a database does.
+   * Checks that the steps of a commit create no duplicate. It checks them in order, as a database does.
    *
-   * @throws {MuonError} `already_exists`.
+   * @throws {MuonError} `already_exists`, if a step gives a row the value of another row.
    */
   check(steps: readonly KvStep[], isAlive: (key: string) => boolean): void {
-    const written = new Map<string, DbValue>();
-    const taken = new Map<DbValue, string>();
+    const writtenValues = new Map<string, DbValue>();
+    const newHolders = new Map<DbValue, string>();
     for (const step of steps.filter(({ value }) => value !== undefined)) {
       const value = this.#valueOf(step);
-      written.set(step.key, value);
+      writtenValues.set(step.key, value);
       if (value === null) continue;
-      const holder = taken.get(value) ?? this.#keys.get(value) ?? step.key;
-      const holds = written.has(holder) ? written.get(holder) === value : isAlive(holder);
-      if (holder !== step.key && holds) throw duplicateError(this);
-      taken.set(value, step.key);
+      const holder = newHolders.get(value) ?? this.#keysByValue.get(value) ?? step.key;
+      const stillHoldsValue = writtenValues.has(holder)
+        ? writtenValues.get(holder) === value
+        : isAlive(holder);
+      if (holder !== step.key && stillHoldsValue) throw duplicateError(this);
+      newHolders.set(value, step.key);
     }
   }
 
-  /** Takes note of an entry that was written. */
+  /** Records the value of an entry that was written. */
   add(entry: KvEntry): void {
     const value = this.#valueOf(entry);
-    if (value !== null) this.#keys.set(value, entry.key);
+    if (value !== null) this.#keysByValue.set(value, entry.key);
   }
 
-  /** Frees the value of an entry. If the entry has expired, another row may have the value already. */
+  /** Frees the value of an entry, unless another row has taken it, which can happen after the entry has expired. */
   remove(entry: KvEntry): void {
     const value = this.#valueOf(entry);
-    if (this.#keys.get(value) === entry.key) this.#keys.delete(value);
+    if (this.#keysByValue.get(value) === entry.key) this.#keysByValue.delete(value);
   }
 
   #valueOf({ key, value }: KvStep): DbValue {

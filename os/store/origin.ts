@@ -1,8 +1,9 @@
 /**
- * Notices that an operator has emptied or dropped the tables of an SQL store.
+ * Detects that an operator has emptied or dropped the tables of an SQL store.
  *
- * Such a store keeps a random number, its origin, in a row with the empty key. No list, watch or dump has that row, and
- * muon never deletes it. So if the origin is gone or differs, the other rows were removed with it.
+ * An SQL store holds a random number that identifies it, called its origin, in a row with the empty key. No list, watch
+ * or dump includes that row, and muon never deletes it. So if the origin is gone or differs, the other rows were
+ * removed with it.
  *
  * @module
  */
@@ -14,15 +15,18 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 
 /** How often the origin is read, in ms. */
-const INTERVAL = 5_000;
-const ADVICE = "Restore a backup, or add its rules and revocations again. Then restart this process";
+const ORIGIN_READ_INTERVAL = 5_000;
+const RECOVERY_ADVICE = "Restore a backup, or add its rules and revocations again. Then restart this process";
 
-/** The key of the method that reads the origin. A program's own store may have a member of any name. */
+/**
+ * The key of the method that reads the origin. It is a symbol because a program's own store may have a member of any
+ * name.
+ */
 export const READ_ORIGIN: unique symbol = Symbol("read origin");
 
-/** A store with an origin. */
+/** A store that has an origin: a random number that disappears if its tables are emptied. */
 export interface WithOrigin {
-  /** Returns the origin, if there is one. With `create`, it adds a missing one if this account may write. */
+  /** Returns the origin, if there is one. With `create`, it adds a missing origin if this database account may write. */
   [READ_ORIGIN](options: { readonly create: boolean }): Promise<number | undefined>;
 }
 
@@ -30,70 +34,76 @@ export interface WithOrigin {
 export interface OriginCheckOptions {
   /** URL of the store, without its password. */
   readonly url: string;
-  /** Paces the reads in the background. */
+  /** The clock that times the background reads. */
   readonly clock: Clock;
-  /** Logs each loss once. */
+  /** The logger, which gets one line for each loss of the tables. */
   readonly log: Logger;
-  /** Ends the reads in the background. */
+  /** Stops the background reads when it is aborted. */
   readonly closing: AbortSignal;
 }
 
-/** Compares the origin of a store with the first one that this process has seen. */
+/** Detects lost tables, by comparing a store's origin with the first origin that this process has seen. */
 export class OriginCheck {
   readonly #store: WithOrigin;
   readonly #options: OriginCheckOptions;
-  #first: number | undefined;
+  #firstOrigin: number | undefined;
   #reading: Promise<void> | undefined;
   #isLost = false;
 
-  /** Starts to read in the background. */
+  /** Starts to read the origin periodically in the background. */
   constructor(store: WithOrigin, options: OriginCheckOptions) {
     this.#store = store;
     this.#options = options;
-    void this.#follow();
+    void this.#readPeriodically();
   }
 
-  /** Reads the origin now. Never rejects: while the store is away, the last result counts. */
+  /** Reads the origin now. Never rejects: while the store is unreachable, the last result stays valid. */
   refresh(): Promise<void> {
     return this.#reading ??= this.#read().finally(() => this.#reading = undefined);
   }
 
-  /** @throws {MuonError} `data_loss`, if the last read has found the tables emptied, or missing for this account. */
+  /**
+   * @throws {MuonError} `data_loss`, if the last read found that the tables were emptied, or are missing for this
+   *   database account.
+   */
   throwIfLost(): void {
     if (!this.#isLost) return;
-    const message = `The tables of the store ${this.#options.url} were emptied or dropped. ${ADVICE}`;
+    const message =
+      `The tables of the store ${this.#options.url} were emptied or dropped. ${RECOVERY_ADVICE}`;
     throw new MuonError("data_loss", message, { id: "muon.kv" });
   }
 
   async #read(): Promise<void> {
     try {
-      // After a loss, a new origin would be in the way of the row that a restore brings back.
-      const origin = await this.#store[READ_ORIGIN]({ create: this.#first === undefined });
-      this.#first ??= origin;
-      this.#note(origin !== this.#first);
+      // Create an origin only at first. After a loss, a new origin would collide with the row that a restore brings
+      // back.
+      const origin = await this.#store[READ_ORIGIN]({ create: this.#firstOrigin === undefined });
+      this.#firstOrigin ??= origin;
+      this.#setLost(origin !== this.#firstOrigin);
     } catch (error) {
-      if (error instanceof MissingTablesError && this.#first !== undefined) this.#note(true);
+      if (error instanceof MissingTablesError && this.#firstOrigin !== undefined) this.#setLost(true);
     }
   }
 
-  #note(isLost: boolean): void {
+  #setLost(isLost: boolean): void {
     const { log, url } = this.#options;
     if (isLost === this.#isLost) return;
     this.#isLost = isLost;
     if (!isLost) return log.info("the store's tables are restored", { store: url });
     log.error(
-      `the store's tables were emptied or dropped: its entries are lost, also rules and revoked tokens. ${ADVICE}`,
+      `the store's tables were emptied or dropped: its entries are lost, also rules and revoked tokens. ${RECOVERY_ADVICE}`,
       { store: url },
     );
   }
 
-  async #follow(): Promise<void> {
+  async #readPeriodically(): Promise<void> {
     const { clock, closing: signal } = this.#options;
     while (!signal.aborted) {
       await this.refresh();
-      await sleep(clock, untilBeat(clock, INTERVAL), { signal, background: true, routine: true }).catch(
-        () => {},
-      );
+      await sleep(clock, untilBeat(clock, ORIGIN_READ_INTERVAL), { signal, background: true, routine: true })
+        .catch(
+          () => {},
+        );
     }
   }
 }

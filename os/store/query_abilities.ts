@@ -1,5 +1,5 @@
 /**
- * Refuses the queries that a store cannot answer, with the stores that can.
+ * Refuses the queries that a store does not support, with errors that name the stores that do.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
  * Checks a query against the abilities of a store.
  *
  * @param hasIndex Whether a field of the table has an index. @default {the store checks that}
- * @throws {MuonError} `unimplemented`.
+ * @throws {MuonError} `unimplemented`, if the store cannot run the query.
  */
 export function checkQuery(
   store: Pick<Db, "name" | "can" | "queryOptions">,
@@ -22,28 +22,32 @@ export function checkQuery(
   hasIndex: (field: string) => boolean = () => true,
 ): void {
   const { can, queryOptions } = store;
-  const refusal = (what: string, advice?: string) => refusalOf(store, what, advice);
+  const unsupported = (action: string, advice?: string) => unsupportedError(store, action, advice);
   if (has.length > 0 && !queryOptions?.includes("has")) {
-    throw refusal(`search the list ${has[0]!.field} of ${table} with has`);
+    throw unsupported(`search the list ${has[0]!.field} of ${table} with has`);
   }
   if (offset && !queryOptions?.includes("offset")) {
-    throw refusal(`skip rows of ${table} with offset`, "Use after, or choose");
+    throw unsupported(`skip rows of ${table} with offset`, "Use after, or choose");
   }
-  if (order !== undefined && can.order === false) throw refusal(`sort ${table} by ${order.field}`);
+  if (order !== undefined && can.order === false) throw unsupported(`sort ${table} by ${order.field}`);
   for (const condition of can.textRanges === false ? where : []) {
     if ("from" in condition && typeof condition.from === "string") {
-      throw refusal(`search ${table} for a range of texts in ${condition.field}`);
+      throw unsupported(`search ${table} for a range of texts in ${condition.field}`);
     }
   }
   if (can.unindexed !== false) return;
   for (const { field } of order === undefined ? where : [...where, order]) {
     if (hasIndex(field)) continue;
-    throw refusal(`search ${table} by ${field}, which has no index`, "Add it to the option index, or choose");
+    throw unsupported(
+      `search ${table} by ${field}, which has no index`,
+      "Add it to the option index, or choose",
+    );
   }
 }
 
 /**
- * As {@link Db.index}. A store without indexes of several fields gets an index for each of those fields.
+ * Creates an index with {@link Db.index}. If the store has no compound indexes, each field of such an index gets its
+ * own index.
  *
  * @throws {MuonError} `unimplemented`, for the index of a list if the store cannot search lists.
  */
@@ -52,29 +56,31 @@ export function addIndex(db: Db, { table, field }: DbField): Promise<void> {
     return indexEachField(db, { table, field });
   }
   if (listOf(field) === undefined || db.queryOptions?.includes("has")) return db.index(table, field);
-  return Promise.reject(refusalOf(db, `index the list ${listOf(field)} of ${table}`));
+  return Promise.reject(unsupportedError(db, `index the list ${listOf(field)} of ${table}`));
 }
 
-/** Creates an index for each field of an index such as `customer,at`. */
+/** Creates a separate index for each field of a compound index, such as `customer,at`. */
 export async function indexEachField(db: Db, { table, field }: DbField): Promise<void> {
   for (const part of compoundOf(field)!) await db.index(table, part);
 }
 
 /**
- * As {@link Db.addUnique}.
+ * Makes a field unique with {@link Db.addUnique}.
  *
- * @throws {MuonError} `unimplemented`, if the store has no unique fields.
+ * @throws {MuonError} `unimplemented`, if the store does not support unique fields.
  */
 export function addUnique(db: Db, unique: DbField): Promise<void> {
   if (db.addUnique !== undefined) return db.addUnique(unique);
-  return Promise.reject(refusalOf(db, `keep ${unique.field} of ${unique.table} unique`));
+  return Promise.reject(unsupportedError(db, `keep ${unique.field} of ${unique.table} unique`));
 }
 
-function refusalOf(store: Pick<Db, "name">, what: string, advice: string = "Choose"): MuonError {
-  const able = unsharedFilesOf(store) === undefined ? "sqlite, postgres or mysql" : "postgres or mysql";
+function unsupportedError(store: Pick<Db, "name">, action: string, advice: string = "Choose"): MuonError {
+  const suggestedStores = unsharedFilesOf(store) === undefined
+    ? "sqlite, postgres or mysql"
+    : "postgres or mysql";
   return new MuonError(
     "unimplemented",
-    `The store ${store.name} cannot ${what}. ${advice} ${able} with --db`,
+    `The store ${store.name} cannot ${action}. ${advice} ${suggestedStores} with --db`,
     { id: "muon.db" },
   );
 }

@@ -1,5 +1,5 @@
 /**
- * Tells the loops that wait for a store whether to try again.
+ * Decides whether a loop that waits for a store should retry after an error.
  *
  * @module
  */
@@ -10,14 +10,14 @@ import { isUnavailable } from "./kv.ts";
 const NOT_RETRYABLE: unique symbol = Symbol("not retryable");
 
 /**
- * Marks the error of a store that this request must not ask again, because the store is overloaded or the request has
- * reached a limit of the platform. A new request may succeed, so the status stays `unavailable`.
+ * Marks a store's error so that this request does not retry, because the store is overloaded or the request has reached
+ * a limit of the platform. A new request may succeed, so the status stays `unavailable`.
  */
 export function notRetryable(error: MuonError): MuonError {
   return Object.defineProperty(error, NOT_RETRYABLE, { value: true });
 }
 
-/** Whether an operation may be repeated after a pause. */
+/** Whether an operation that failed with this error may be retried after a pause. */
 export function isRetryable(error: unknown): boolean {
   return error instanceof MuonError && isUnavailable(error) && !(NOT_RETRYABLE in error);
 }

@@ -1,22 +1,25 @@
 /**
- * Lets a store tell how many rows it has read for a page. The number stays with the page through each store that wraps
- * another.
+ * Lets a store report how many rows it has read for a page. The number is attached to the page's array, so it survives
+ * any store that wraps another.
  *
  * @module
  */
 
-/** The number of rows that a query may read in vain for one page. If it reads more, muon warns. */
+/** The number of unneeded rows that a query may read for one page before muon warns. */
 export const MANY_ROWS = 2_000;
 
-const counts = new WeakMap<readonly object[], number>();
+const rowsReadByPage = new WeakMap<readonly object[], number>();
 
-/** Notes that a store has read at least some rows for a page, and returns the page. */
+/** Records that a store has read at least this many rows for a page, and returns the page. */
 export function withRowsRead<Page extends readonly object[]>(page: Page, rows: number): Page {
-  if (rows >= MANY_ROWS) counts.set(page, rows);
+  if (rows >= MANY_ROWS) rowsReadByPage.set(page, rows);
   return page;
 }
 
-/** Returns the number that {@link withRowsRead} has noted; 0 if that was small, or if the store does not count. */
+/**
+ * Returns the number that {@link withRowsRead} has recorded for a page. Returns 0 if the number was small, or if the
+ * store does not count.
+ */
 export function rowsReadFor(page: readonly object[]): number {
-  return counts.get(page) ?? 0;
+  return rowsReadByPage.get(page) ?? 0;
 }

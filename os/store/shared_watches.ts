@@ -1,5 +1,6 @@
 /**
- * Lets the watches of a bucket share one read of its changes, for stores that announce only that something has changed.
+ * Lets the watches of a bucket share one read of its changes, for stores whose notifications say only that something
+ * has changed.
  *
  * @module
  */
@@ -10,13 +11,16 @@ import { BucketFeed, type Subscriber } from "./bucket_feed.ts";
 import { bucketOf, byUtf8, type Kv, type KvChange, type KvEntry, type KvWatchOptions } from "./kv.ts";
 import type { WatchSession } from "./watches.ts";
 
-/** The longest wait for a change, in ms. Any time would do. */
-const IDLE = 600_000;
+/** The timeout for a wait for changes, in ms. Its value does not matter, because the wait is simply repeated. */
+const IDLE_WAIT_TIMEOUT = 600_000;
 
-/** Reads the changes of a bucket, at once and after each wait of the feed. Returns if it may have missed a change. */
+/**
+ * A store's loop that reads the changes of a bucket into its feed: once at the start, and again after each wait of the
+ * feed. It returns if it may have missed a change.
+ */
 export type ReadChanges = (feed: BucketFeed) => Promise<void>;
 
-/** The feeds of one store, and the watches on them. */
+/** The change feeds of one store, one for each watched bucket, and the watches that use them. */
 export class SharedWatches {
   readonly #store: Pick<Kv, "get" | "list">;
   readonly #clock: Clock;
@@ -29,14 +33,14 @@ export class SharedWatches {
     this.#readChanges = readChanges;
   }
 
-  /** Whether no watch runs. */
+  /** Whether no watch is running. */
   get isIdle(): boolean {
     return this.#feeds.size === 0;
   }
 
-  /** Lets the changes of a bucket be read, or those of all buckets. */
+  /** Triggers a read of the changes of a bucket, or of all buckets if none is given. */
   readonly wake = (bucket?: string): void => {
-    // A prefix without a bucket may cover any bucket.
+    // Also wake the feed for `""`, because a prefix without a bucket may cover any bucket.
     for (const name of bucket === undefined ? this.#feeds.keys() : [bucket, ""]) {
       this.#feeds.get(name)?.wake();
     }
@@ -50,25 +54,26 @@ export class SharedWatches {
   ): AsyncGenerator<KvChange, void> {
     const subscriber: Subscriber = { prefix, exact, session, changes: new Map() };
     const feed = this.#join(subscriber);
-    let changes = await this.#sync(feed, subscriber);
+    let changes = await this.#initialSync(feed, subscriber);
     for (; changes !== undefined; changes = feed.take(subscriber)) {
       yield* changes;
-      await session.wait(IDLE);
+      await session.wait(IDLE_WAIT_TIMEOUT);
     }
   }
 
   /**
-   * Returns the first report of a watch. The feed may be behind the list, and would then repeat or undo what the list has. So the
-   * report waits for a later read of the feed, and includes the changes up to there.
+   * Returns the first report of a watch, with all its entries. The feed may lag behind the list, and would then repeat
+   * or undo what the list has. So the report waits for a later read of the feed, and includes the changes up to that
+   * read.
    */
-  async #sync(feed: BucketFeed, subscriber: Subscriber): Promise<KvChange[] | undefined> {
+  async #initialSync(feed: BucketFeed, subscriber: Subscriber): Promise<KvChange[] | undefined> {
     const { prefix, exact, session: { signal } } = subscriber;
-    // A read that is on its way may leave out the keys of this watch, so the list must be newer than that read.
+    // Wait for the running read before listing, because that read may omit the keys of this watch.
     await untilAborted(feed.currentRead(), signal);
     if (feed.take(subscriber) === undefined) return undefined;
     const entries = new Map<string, KvEntry>();
-    const found = exact ? [await this.#store.get(prefix, { signal })] : this.#store.list(prefix, { signal });
-    for await (const entry of found) if (entry !== undefined) entries.set(entry.key, entry);
+    const listed = exact ? [await this.#store.get(prefix, { signal })] : this.#store.list(prefix, { signal });
+    for await (const entry of listed) if (entry !== undefined) entries.set(entry.key, entry);
     await untilAborted(feed.nextRead(), signal);
     const changes = feed.take(subscriber);
     for (const change of changes ?? []) {

@@ -1,12 +1,12 @@
 /**
- * A set of keys in the order of their UTF-8, for ranges in memory.
+ * A set of keys in the order of their UTF-8 bytes, for range reads in memory.
  *
  * @module
  */
 
 import { byUtf8 } from "./kv.ts";
 
-/** Keeps keys in a sorted array. */
+/** A set of keys, held in a sorted array. */
 export class SortedKeys {
   readonly #keys: string[];
 
@@ -16,20 +16,20 @@ export class SortedKeys {
 
   /** Adds a key, unless the set has it. */
   add(key: string): void {
-    const at = this.#indexOf(key);
-    if (this.#keys[at] !== key) this.#keys.splice(at, 0, key);
+    const index = this.#indexOf(key);
+    if (this.#keys[index] !== key) this.#keys.splice(index, 0, key);
   }
 
   /** Removes a key, if the set has it. */
   delete(key: string): void {
-    const at = this.#indexOf(key);
-    if (this.#keys[at] === key) this.#keys.splice(at, 1);
+    const index = this.#indexOf(key);
+    if (this.#keys[index] === key) this.#keys.splice(index, 1);
   }
 
-  /** Returns the keys from `first` up to `end`, but not `end`. The set must not change meanwhile. */
+  /** Yields the keys from `first` (inclusive) to `end` (exclusive). The set must not change during the iteration. */
   *between(first: string, end: string): Generator<string, void> {
-    const last = this.#indexOf(end);
-    for (let at = this.#indexOf(first); at < last; at++) yield this.#keys[at]!;
+    const endIndex = this.#indexOf(end);
+    for (let index = this.#indexOf(first); index < endIndex; index++) yield this.#keys[index]!;
   }
 
   /** Returns the index of the first key that is not less than the given key. */

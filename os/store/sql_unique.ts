@@ -1,8 +1,9 @@
 /**
- * The unique fields of the stores that use SQL. The database itself refuses a duplicate, whichever process writes.
+ * Implements unique fields for the stores that use SQL. The database itself refuses a duplicate, whichever process
+ * writes.
  *
- * An index does not know the time, so an expired row keeps its value until the row is removed. A writer that needs
- * the value removes that row.
+ * An index ignores expiry times, so an expired row keeps its value until the row is removed. A writer that needs the
+ * value removes that row.
  *
  * @module
  */
@@ -14,78 +15,81 @@ import { bucketOf, type KvOptions, type KvStep } from "./kv.ts";
 import { fieldOf } from "./memory_search.ts";
 import { duplicateError, notUniqueError, REPORTED } from "./unique.ts";
 
-/** How often a write or a build is tried, if the duplicate that has stopped it is gone each time. */
-const ATTEMPTS = 4;
-/** Number of expired rows that one commit removes. */
-const REMOVED = 256;
+/**
+ * The maximum number of attempts of a write or of creating a constraint, if the duplicate that stopped it has
+ * disappeared each time.
+ */
+const MAX_ATTEMPTS = 4;
+/** The maximum number of expired rows that one commit removes. */
+const EXPIRED_ROWS_PER_COMMIT = 256;
 
-/** What keeps a field unique in a database. */
+/** A database constraint that keeps a field unique. */
 export interface Constraint extends DbField {
-  /** Its name, which is in the database's error for a duplicate. */
+  /** The name of the constraint, which appears in the database's error for a duplicate. */
   readonly name: string;
-  /** Whether it covers all rows. It may refuse writes before that. */
+  /** Whether the constraint covers all rows yet. It may refuse writes before that. */
   readonly complete: boolean;
 }
 
-/** What differs between databases. */
+/** The operations on unique constraints, which differ between databases. */
 export interface Constraints {
   /** Returns the constraints of all tables. */
   list(): Promise<readonly Constraint[]>;
-  /** Creates a constraint, unless it exists. If rows share a value, it returns `false` and leaves no constraint. */
+  /** Creates a constraint, unless it exists. If rows share a value, it returns `false` and leaves no constraint behind. */
   create(unique: DbField): Promise<boolean>;
   /** Removes a constraint. */
   drop(constraint: Constraint): Promise<void>;
   /** Whether a constraint may have caused the error of a write. */
   isViolation(error: unknown): boolean;
-  /** Returns one key for each value that several rows have. */
+  /** Returns one row's key for each value that several rows share. */
   repeated(unique: DbField, limit: number): Promise<readonly string[]>;
-  /** Returns the keys of expired rows that still have their values. */
+  /** Returns the keys of expired rows that match a filter and have not been removed yet. */
   expired(filter: DbFilter, limit: number): Promise<readonly string[]>;
 }
 
-/** The operations of a store. Its `commit` rejects with the database's own error. */
-type Rows = Pick<Db, "get" | "find" | "commit">;
+/** The operations of the underlying store. Its `commit` rejects with the database's own error. */
+type RowStore = Pick<Db, "get" | "find" | "commit">;
 
 /** Implements the unique fields of a {@link Db}. */
 export class SqlUnique {
   readonly #constraints: Constraints;
-  readonly #rows: Rows;
-  readonly #adding = new SharedWork<void>();
+  readonly #rows: RowStore;
+  readonly #pendingAdds = new SharedWork<void>();
 
-  constructor(constraints: Constraints, rows: Rows) {
+  constructor(constraints: Constraints, rows: RowStore) {
     this.#constraints = constraints;
     this.#rows = rows;
   }
 
-  /** As {@link Db.commit}. */
+  /** Implements {@link Db.commit}, and converts a constraint violation to muon's error for a duplicate. */
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     for (let attempt = 1;; attempt++) {
       try {
         return await this.#rows.commit(steps, options);
       } catch (error) {
         if (!this.#constraints.isViolation(error)) throw error;
-        const all = await this.#constraints.list();
-        const violated = all.find(({ name }) => messageOf(error).includes(name));
+        const allConstraints = await this.#constraints.list();
+        const violated = allConstraints.find(({ name }) => messageOf(error).includes(name));
         if (violated === undefined) throw error;
-        // The database's error is not kept as the cause, because it may quote the value.
-        if (attempt === ATTEMPTS || await this.#isTaken(violated, steps)) throw duplicateError(violated);
-        for (const unique of all) await this.#removeExpired(sameValues(unique, steps));
+        // Do not attach the database's error as the cause, because it may quote the value.
+        if (attempt === MAX_ATTEMPTS || await this.#isTaken(violated, steps)) throw duplicateError(violated);
+        for (const unique of allConstraints) await this.#removeExpired(sameValueFilterOf(unique, steps));
       }
     }
   }
 
-  /** As {@link Db.addUnique}. */
+  /** Implements {@link Db.addUnique}. */
   add(unique: DbField): Promise<void> {
-    return this.#adding.run(`${unique.table}/${unique.field}`, () => this.#add(unique));
+    return this.#pendingAdds.run(`${unique.table}/${unique.field}`, () => this.#add(unique));
   }
 
-  /** As {@link Db.listUnique}. */
+  /** Implements {@link Db.listUnique}. */
   async list(): Promise<DbField[]> {
-    const all = await this.#constraints.list();
-    return all.filter(({ complete }) => complete).map(({ table, field }) => ({ table, field }));
+    const allConstraints = await this.#constraints.list();
+    return allConstraints.filter(({ complete }) => complete).map(({ table, field }) => ({ table, field }));
   }
 
-  /** As {@link Db.dropUnique}. */
+  /** Implements {@link Db.dropUnique}. */
   async drop(unique: DbField): Promise<boolean> {
     const constraint = await this.#constraintOf(unique);
     if (constraint !== undefined) await this.#constraints.drop(constraint);
@@ -95,9 +99,9 @@ export class SqlUnique {
   async #add(unique: DbField): Promise<void> {
     const { table, field } = unique;
     if ((await this.#constraintOf(unique))?.complete) return;
-    for (let attempt = 1; attempt <= ATTEMPTS; attempt++) {
+    for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt++) {
       await this.#removeExpired({ table, where: [] });
-      const groups = await this.#duplicates(unique);
+      const groups = await this.#findDuplicates(unique);
       if (groups.length > 0) throw notUniqueError(unique, groups);
       if (await this.#constraints.create(unique)) return;
     }
@@ -109,40 +113,45 @@ export class SqlUnique {
   }
 
   async #constraintOf({ table, field }: DbField): Promise<Constraint | undefined> {
-    return (await this.#constraints.list()).find((one) => one.table === table && one.field === field);
+    return (await this.#constraints.list()).find((constraint) =>
+      constraint.table === table && constraint.field === field
+    );
   }
 
-  /** Returns a few more keys than an error reports, so that the error can say that there are more. */
-  async #duplicates({ table, field }: DbField): Promise<string[][]> {
+  /**
+   * Returns the keys of the rows that share a value, in groups. It reads a few more than an error reports, so that the
+   * error can say that there are more.
+   */
+  async #findDuplicates({ table, field }: DbField): Promise<string[][]> {
     const groups: string[][] = [];
     for (const key of await this.#constraints.repeated({ table, field }, REPORTED.values + 1)) {
       const row = await this.#rows.get(key);
-      const filter = sameValues({ table, field }, row === undefined ? [] : [row]);
+      const filter = sameValueFilterOf({ table, field }, row === undefined ? [] : [row]);
       const rows = await this.#rows.find({ ...filter, limit: REPORTED.keys + 1 });
       if (rows.length > 1) groups.push(rows.map(({ key }) => key));
     }
     return groups;
   }
 
-  /** Whether a row that is alive, and that the steps do not write, has one of their values. */
+  /** Whether an unexpired row that the steps do not write has one of the values that they write. */
   async #isTaken(unique: DbField, steps: readonly KvStep[]): Promise<boolean> {
-    const rows = await this.#rows.find({ ...sameValues(unique, steps), limit: steps.length });
+    const rows = await this.#rows.find({ ...sameValueFilterOf(unique, steps), limit: steps.length });
     return rows.some((row) => steps.every(({ key }) => key !== row.key));
   }
 
   async #removeExpired(filter: DbFilter): Promise<void> {
     if (filter.where.some((condition) => "in" in condition && condition.in.length === 0)) return;
-    for (let isFull = true; isFull;) {
-      const keys = await this.#constraints.expired(filter, REMOVED);
-      // The revision 0 protects a row that was written again meanwhile.
+    for (let mayHaveMore = true; mayHaveMore;) {
+      const keys = await this.#constraints.expired(filter, EXPIRED_ROWS_PER_COMMIT);
+      // Delete on the condition of revision 0, which protects a row that was written again meanwhile.
       if (keys.length > 0) await this.#rows.commit(keys.map((key) => ({ key, value: null, revision: 0 })));
-      isFull = keys.length === REMOVED;
+      mayHaveMore = keys.length === EXPIRED_ROWS_PER_COMMIT;
     }
   }
 }
 
-/** Returns the filter for the rows that have the same value in a field as one of some steps. */
-function sameValues({ table, field }: DbField, steps: readonly KvStep[]): DbFilter {
+/** Returns the filter for the rows that have the same value in a field as any of the steps. */
+function sameValueFilterOf({ table, field }: DbField, steps: readonly KvStep[]): DbFilter {
   const values = steps.map(({ key, value }): DbValue =>
     value && bucketOf(key) === table ? fieldOf({ value }, field) : null
   );

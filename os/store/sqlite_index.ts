@@ -1,10 +1,10 @@
 /**
  * The indexes of the store `sqlite`.
  *
- * `CREATE INDEX` reads the whole file, and no process can write meanwhile, not even to renew a lock. So in a large file,
- * an index is a table of its own, which is filled in many short transactions. Triggers keep it up to date, whichever
- * release of muon writes. The index of a list is always such a table, with a row for each item. So is an index of several
- * fields, because SQLite seeks to a cursor only among real columns.
+ * `CREATE INDEX` reads the whole file, and no process can write meanwhile, not even to renew a lock. So in a large
+ * file, an index is a separate table, which is filled in many short transactions. Triggers keep it up to date,
+ * whichever release of muon writes. The index of a list is always such a table, with a row for each item. So is a
+ * compound index, because SQLite can seek to a cursor position only on real columns.
  *
  * @module
  */
@@ -14,82 +14,88 @@ import { compoundOf } from "./compound_index.ts";
 import { listOf } from "./names.ts";
 import { columnsOf, type Dialect, inTable } from "./sql_search.ts";
 
-/** Number of entries in a file from which an index is a table. */
-const LARGE = 5_000;
-/** Number of rows that one transaction adds to such a table. */
-const SLICE = 1_000;
+/** If a file has more than this many entries, a new index is built as a separate table. */
+const LARGE_FILE_ENTRIES = 5_000;
+/** The number of rows that one transaction adds to an index table. */
+const ROWS_PER_TRANSACTION = 1_000;
 
-const JSON_TEXT = "CAST(value AS TEXT)";
-/** An item of a list, as stores compare it. */
-const ITEM = "(CASE item.type WHEN 'text' THEN item.atom ELSE item.atom + 0.0 END)";
+const JSON_TEXT_SQL = "CAST(value AS TEXT)";
+/** The SQL expression for an item of a list, as stores compare it. */
+const ITEM_SQL = "(CASE item.type WHEN 'text' THEN item.atom ELSE item.atom + 0.0 END)";
 
-/** SQLite sorts numbers before texts. `null` becomes minus infinity, and integers become doubles, as in JavaScript. */
+/**
+ * The SQL dialect of SQLite, which sorts numbers before strings. `null` becomes minus infinity, and integers become
+ * doubles, as in JavaScript.
+ */
 export const DIALECT: Dialect = {
   field: (name) => [
-    `(CASE WHEN NOT json_valid(${JSON_TEXT}) THEN -9e999
-      WHEN json_type(${JSON_TEXT},'$.${name}') = 'text' THEN json_extract(${JSON_TEXT},'$.${name}')
-      WHEN json_type(${JSON_TEXT},'$.${name}') IN ('integer','real','true','false') THEN json_extract(${JSON_TEXT},'$.${name}') + 0.0
+    `(CASE WHEN NOT json_valid(${JSON_TEXT_SQL}) THEN -9e999
+      WHEN json_type(${JSON_TEXT_SQL},'$.${name}') = 'text' THEN json_extract(${JSON_TEXT_SQL},'$.${name}')
+      WHEN json_type(${JSON_TEXT_SQL},'$.${name}') IN ('integer','real','true','false') THEN json_extract(${JSON_TEXT_SQL},'$.${name}') + 0.0
       ELSE -9e999 END)`,
   ],
   value: (value) => [value ?? -Infinity],
   has: ({ field, item }, bind) =>
-    `EXISTS (SELECT 1 FROM ${itemsIn("kv", field)} AND ${ITEM} = ${bind(item)})`,
+    `EXISTS (SELECT 1 FROM ${listItemsSql("kv", field)} AND ${ITEM_SQL} = ${bind(item)})`,
   placeholder: () => "?",
   among: ([field], values, bind) => amongSql(field!, bind(JSON.stringify(values))),
 };
 
 /**
- * Returns the condition that a field has one of the values of a list. The list is one parameter with its JSON, because a
- * statement in a Durable Object may have only 100 parameters.
+ * Returns the SQL condition that a field has one of the values of a list. The list is passed as one JSON parameter,
+ * because a statement in a Durable Object may have only 100 parameters.
  */
 export function amongSql(field: string, placeholder: string): string {
-  return `${field} IN (SELECT coalesce(${ITEM}, -9e999) FROM json_each(${placeholder}) AS item)`;
+  return `${field} IN (SELECT coalesce(${ITEM_SQL}, -9e999) FROM json_each(${placeholder}) AS item)`;
 }
 
-/** Returns the expression of a field in a row that has a name, as in a trigger. */
+/** Returns the SQL expression for a field of a named row, such as `new` or `old` in a trigger. */
 export function fieldIn(row: string, field: string): string {
-  return columnsOf(DIALECT, field)[0]!.replaceAll(JSON_TEXT, `CAST(${row}.value AS TEXT)`);
+  return columnsOf(DIALECT, field)[0]!.replaceAll(JSON_TEXT_SQL, `CAST(${row}.value AS TEXT)`);
 }
 
-/** Returns what follows `FROM` to read each {@link ITEM} of a list. Only the parts of a list have numbers as keys. */
-function itemsIn(row: string, list: string): string {
+/**
+ * Returns the SQL after `FROM` that reads each {@link ITEM_SQL} of a list. The integer test excludes objects, because
+ * only the items of a list have numbers as keys.
+ */
+function listItemsSql(row: string, list: string): string {
   const json = `CAST(${row}.value AS TEXT)`;
   return `json_each(CASE WHEN json_valid(${json}) THEN ${json} END, '$.${list}') AS item
     WHERE typeof(item.key) = 'integer' AND item.atom IS NOT NULL`;
 }
 
-/** How to read an index. */
+/** The SQL fragments for reading one index. */
 export interface Index {
-  /** Its expression for the field. */
+  /** The SQL expression for the indexed field. */
   readonly field: string;
-  /** What follows `FROM` to read the field and `key`. */
+  /** The SQL after `FROM` that provides the field and `key`. */
   readonly from: string;
 }
 
-/** The complete indexes of a table. It reads the file's catalog once, when it is first asked. */
+/** Looks up the completely built indexes of a table. It reads the file's catalog once, on first use. */
 export class TableIndexes {
   readonly #database: SqlRunner;
   readonly #table: string;
-  #found: readonly string[] | undefined;
+  #cachedNames: readonly string[] | undefined;
 
   constructor(database: SqlRunner, table: string) {
     this.#database = database;
     this.#table = table;
   }
 
-  /** Returns the index of a field, or of several fields that are written as `customer,at`. */
+  /** Returns the index of a field, or the compound index with a name such as `customer,at`. */
   of(field: string): Index | undefined {
     const name = nameOf(this.#table, field);
     if (this.#names.includes(name)) {
       return { field: columnsOf(DIALECT, field)[0]!, from: `kv INDEXED BY "${name}"` };
     }
-    if (!this.#names.includes(`${name}/rows`) || progressOf(this.#database, name) !== undefined) {
+    if (!this.#names.includes(`${name}/rows`) || nextKeyToIndex(this.#database, name) !== undefined) {
       return undefined;
     }
     return { field: "field", from: `"${name}/rows"` };
   }
 
-  /** Returns the fields of each index that has several. */
+  /** Returns the fields of each compound index. */
   compound(): (readonly string[])[] {
     return this.#names.flatMap((name) => {
       const [, , index, kind] = name.replaceAll("^", "").split("/");
@@ -100,26 +106,27 @@ export class TableIndexes {
 
   get #names(): readonly string[] {
     const prefix = nameOf(this.#table, "");
-    // `0` follows `/`.
-    return this.#found ??= this.#database.prepare(
+    // The upper bound ends in `0`, which is the character after `/`.
+    return this.#cachedNames ??= this.#database.prepare(
       "SELECT name FROM sqlite_master WHERE name > ? AND name < ?",
     )
       .all(prefix, `${prefix.slice(0, -1)}0`).map(({ name }) => String(name));
   }
 }
 
-/** Returns the index of a field, or `undefined` if it has none that is complete. */
+/** Returns the index of a field, or `undefined` if it has no completely built index. */
 export function findIndex(database: SqlRunner, table: string, field: string): Index | undefined {
   return new TableIndexes(database, table).of(field);
 }
 
-/** Returns the columns that an index has before `field`, for all of its fields but the last. */
+/** Returns the names of the columns that a compound index has before `field`: one for each of its fields but the last. */
 export function equalColumns(fields: readonly unknown[]): string[] {
-  return fields.map((_, at) => `equal${at}`);
+  return fields.map((_, position) => `equal${position}`);
 }
 
 /**
- * Builds an index, or the next part of it. Must run in a transaction. Any process can continue what another has begun.
+ * Builds an index, or the next part of it. Must run in a transaction. Any process can continue a build that another has
+ * begun.
  *
  * @returns Whether the index is complete.
  */
@@ -129,27 +136,27 @@ export function buildIndex(database: SqlRunner, table: string, field: string): b
   const [list, fields] = [listOf(field), compoundOf(field)];
   const expression = list === undefined
     ? (fields ?? [field]).flatMap((part) => columnsOf(DIALECT, part)).join()
-    : ITEM;
+    : ITEM_SQL;
   database.exec("CREATE TABLE IF NOT EXISTS indexing(name TEXT PRIMARY KEY, next TEXT NOT NULL)");
-  const from = progressOf(database, name);
+  const from = nextKeyToIndex(database, name);
   if (from === undefined) {
-    const small = list === undefined &&
-      database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE}`).get() === undefined;
+    const isSmallFile = list === undefined &&
+      database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE_FILE_ENTRIES}`).get() === undefined;
     database.exec(
-      small && fields === undefined
+      isSmallFile && fields === undefined
         ? `CREATE INDEX "${name}" ON kv(${expression}, key) WHERE ${inTable(table)}`
-        : asTable(name, table, field),
+        : createIndexTableSql(name, table, field),
     );
-    // In a small file, one transaction completes an index of several fields, too.
-    while (small && fields !== undefined && !buildIndex(database, table, field));
-    return small;
+    // In a small file, also complete a compound index within this transaction.
+    while (isSmallFile && fields !== undefined && !buildIndex(database, table, field));
+    return isSmallFile;
   }
   const end = `${table}0`;
   const next = database.prepare(
-    `SELECT key FROM kv WHERE key>=? AND key<? ORDER BY key LIMIT 1 OFFSET ${SLICE}`,
+    `SELECT key FROM kv WHERE key>=? AND key<? ORDER BY key LIMIT 1 OFFSET ${ROWS_PER_TRANSACTION}`,
   )
     .get(from, end)?.key;
-  const rows = list === undefined ? "kv WHERE" : `kv, ${itemsIn("kv", list)} AND`;
+  const rows = list === undefined ? "kv WHERE" : `kv, ${listItemsSql("kv", list)} AND`;
   database.prepare(
     `INSERT OR IGNORE INTO "${name}/rows" SELECT ${expression}, kv.key FROM ${rows} kv.key>=? AND kv.key<?`,
   )
@@ -159,7 +166,10 @@ export function buildIndex(database: SqlRunner, table: string, field: string): b
   return next === undefined;
 }
 
-/** Drops the indexes that are tables. If `kv` is dropped, they keep their rows and lose their triggers. */
+/**
+ * Drops the indexes that are separate tables. That is needed after `kv` was dropped, because they then still have their
+ * rows, but have lost their triggers.
+ */
 export function dropIndexTables(database: SqlRunner): void {
   const tables = database.prepare(
     "SELECT name FROM sqlite_master WHERE type='table' AND name GLOB 'kv/*/rows'",
@@ -168,8 +178,8 @@ export function dropIndexTables(database: SqlRunner): void {
   database.exec("DROP TABLE IF EXISTS indexing");
 }
 
-/** Returns the statements that create an empty index as a table. */
-function asTable(name: string, table: string, field: string): string {
+/** Returns the statements that create an empty index table, with its triggers. */
+function createIndexTableSql(name: string, table: string, field: string): string {
   const list = listOf(field);
   const when = (row: "old" | "new") => `WHEN ${row}.key >= '${table}/' AND ${row}.key < '${table}0'`;
   const fields = compoundOf(field) ?? [field];
@@ -178,11 +188,11 @@ function asTable(name: string, table: string, field: string): string {
   const [added, removed] = list === undefined
     ? [
       `VALUES(${valuesIn("new").join()}, new.key)`,
-      valuesIn("old").map((value, at) => `${columns[at]} = ${value}`).join(" AND "),
+      valuesIn("old").map((value, position) => `${columns[position]} = ${value}`).join(" AND "),
     ]
     : [
-      `SELECT DISTINCT ${ITEM}, new.key FROM ${itemsIn("new", list)}`,
-      `field IN (SELECT ${ITEM} FROM ${itemsIn("old", list)})`,
+      `SELECT DISTINCT ${ITEM_SQL}, new.key FROM ${listItemsSql("new", list)}`,
+      `field IN (SELECT ${ITEM_SQL} FROM ${listItemsSql("old", list)})`,
     ];
   const add = `INSERT INTO "${name}/rows" ${added};`;
   const remove = `DELETE FROM "${name}/rows" WHERE ${removed} AND key = old.key;`;
@@ -194,12 +204,15 @@ function asTable(name: string, table: string, field: string): string {
     INSERT INTO indexing VALUES('${name}', '${table}/')`;
 }
 
-/** Returns the next key to add to an index that is being built. */
-function progressOf(database: SqlRunner, name: string): string | undefined {
+/** Returns the next key to add to an index that is being built, or `undefined` if no build is in progress. */
+function nextKeyToIndex(database: SqlRunner, name: string): string | undefined {
   return database.prepare("SELECT next FROM indexing WHERE name=?").get(name)?.next as string | undefined;
 }
 
-/** Returns the name of an index. SQLite ignores the case of names, and muon does not. */
+/**
+ * Returns the SQL name of an index. Each capital letter gets a `^`, because SQLite ignores the case of names, and muon
+ * does not.
+ */
 export function nameOf(table: string, field: string): string {
   return `kv/${table}/${field}`.replace(/[A-Z]/g, "^$&");
 }

@@ -1,5 +1,5 @@
 /**
- * The parts of an index that a search of the store `sqlite` reads, and their SQL.
+ * The ranges of an index that a search of the store `sqlite` reads, and their SQL.
  *
  * @module
  */
@@ -13,18 +13,18 @@ import { amongSql, equalColumns, type Index } from "./sqlite_index.ts";
 /** A field's value in SQL, where `null` is minus infinity. */
 export type Value = string | number;
 
-/** Entries that follow each other in an index. SQLite can seek to the start of each of these forms. */
+/** A range of consecutive entries in an index. SQLite can seek to the start of each of these variants. */
 export type Range =
-  /** Those with one value, after a key. Without a value: those of the table. */
+  /** The entries with one value, after a key. Without a value, all entries of the table. */
   | { readonly is: Value | undefined; readonly after?: string | undefined }
-  /** Those with one of several values, each after a key. */
+  /** The entries with any of several values, each after a key. */
   | { readonly among: readonly DbValue[]; readonly after?: string | undefined }
-  /** Those between two values, in the direction of reading. */
+  /** The entries between two values, in the direction of reading. */
   | { readonly first: Value | undefined; readonly last: Value | undefined; readonly withoutFirst?: boolean }
-  /** Those of an index of several fields. */
+  /** A range of a compound index. */
   | IndexRange;
 
-/** Returns the ranges that meet a condition, in the order of reading. Without one, that is the whole index. */
+/** Returns the ranges that meet a condition, in the order of reading. Without a condition, returns the whole index. */
 export function rangesOf(condition: DbCondition | DbItem | undefined, descending: boolean): Range[] {
   if (condition !== undefined && "item" in condition) return [{ is: condition.item }];
   if (condition !== undefined && "in" in condition) {
@@ -35,24 +35,29 @@ export function rangesOf(condition: DbCondition | DbItem | undefined, descending
   return [descending ? { first: to, last: from } : { first: from, last: to }];
 }
 
-/** Returns what follows a position in a range. */
+/** Returns the parts of a range that follow a position. */
 export function rest(
   range: Range,
   { key, value }: { readonly key: string; readonly value: Value },
   descending: boolean,
 ): Range[] {
   if ("equal" in range) return [{ ...range, first: value, afterKey: key }];
-  /** Above 0 if the position is beyond `other`. */
-  const beyond = (other: DbValue) => (descending ? -1 : 1) * compare(value, other ?? -Infinity);
-  const same = { is: value, after: key };
+  /**
+   * Compares the position with `other` in the direction of reading. The result is above 0 if the position comes after
+   * `other`.
+   */
+  const comparePositionTo = (other: DbValue) => (descending ? -1 : 1) * compare(value, other ?? -Infinity);
+  const sameValueRange = { is: value, after: key };
   if ("among" in range) {
-    const later = { ...range, among: range.among.filter((other) => beyond(other) < 0) };
-    return range.among.some((other) => beyond(other) === 0) ? [same, later] : [later];
+    const laterValuesRange = { ...range, among: range.among.filter((other) => comparePositionTo(other) < 0) };
+    return range.among.some((other) => comparePositionTo(other) === 0)
+      ? [sameValueRange, laterValuesRange]
+      : [laterValuesRange];
   }
   const [first, last] = "is" in range ? [range.is, range.is] : [range.first, range.last];
-  if (first !== undefined && beyond(first) < 0) return [range];
-  if (last !== undefined && beyond(last) > 0) return [];
-  return "is" in range ? [same] : [same, { first: value, last, withoutFirst: true }];
+  if (first !== undefined && comparePositionTo(first) < 0) return [range];
+  if (last !== undefined && comparePositionTo(last) > 0) return [];
+  return "is" in range ? [sameValueRange] : [sameValueRange, { first: value, last, withoutFirst: true }];
 }
 
 /** Returns the part of a `SELECT` after `WHERE` that reads a range in order. */
@@ -64,33 +69,33 @@ export function rangeSql(
     readonly descending: boolean;
   },
 ): { readonly sql: string; readonly values: readonly Value[] } {
-  const [after, before, direction] = descending ? ["<", ">", " DESC"] : [">", "<", ""];
+  const [afterOperator, beforeOperator, direction] = descending ? ["<", ">", " DESC"] : [">", "<", ""];
   if ("equal" in range) return compoundRangeSql(range, descending);
   const field = index?.field;
   const terms: [string, Value | undefined][] = "is" in range
-    ? [[`${field} = ?`, range.is], [`key ${after} ?`, range.after]]
+    ? [[`${field} = ?`, range.is], [`key ${afterOperator} ?`, range.after]]
     : "among" in range
-    ? [[amongSql(field!, "?"), JSON.stringify(range.among)], [`key ${after} ?`, range.after]]
-    : [[`${field} ${after}${range.withoutFirst ? "" : "="} ?`, range.first], [
-      `${field} ${before}= ?`,
+    ? [[amongSql(field!, "?"), JSON.stringify(range.among)], [`key ${afterOperator} ?`, range.after]]
+    : [[`${field} ${afterOperator}${range.withoutFirst ? "" : "="} ?`, range.first], [
+      `${field} ${beforeOperator}= ?`,
       range.last,
     ]];
-  const given = terms.filter((term): term is [string, Value] => term[1] !== undefined);
-  // The table's bounds come last: of two on the same side, SQLite seeks by the first.
-  const conditions = [...given.map(([sql]) => sql), inTable(table)].join(" AND ");
-  const by = "is" in range ? `key${direction}` : `${field}${direction}, key${direction}`;
-  return { sql: `${conditions} ORDER BY ${by}`, values: given.map(([, value]) => value) };
+  const boundTerms = terms.filter((term): term is [string, Value] => term[1] !== undefined);
+  // Put the table's bounds last, because of two bounds on the same side, SQLite seeks by the first.
+  const conditions = [...boundTerms.map(([sql]) => sql), inTable(table)].join(" AND ");
+  const orderBy = "is" in range ? `key${direction}` : `${field}${direction}, key${direction}`;
+  return { sql: `${conditions} ORDER BY ${orderBy}`, values: boundTerms.map(([, value]) => value) };
 }
 
 function compoundRangeSql(
   { equal, first, afterKey, last }: IndexRange,
   descending: boolean,
 ): { readonly sql: string; readonly values: readonly Value[] } {
-  const [after, before, direction] = descending ? ["<", ">", " DESC"] : [">", "<", ""];
+  const [afterOperator, beforeOperator, direction] = descending ? ["<", ">", " DESC"] : [">", "<", ""];
   const conditions = equalColumns(equal).map((column) => `${column} = ?`);
-  if (afterKey !== undefined) conditions.push(`(field, key) ${after} (?, ?)`);
-  else if (first !== undefined) conditions.push(`field ${after}= ?`);
-  if (last !== undefined) conditions.push(`field ${before}= ?`);
+  if (afterKey !== undefined) conditions.push(`(field, key) ${afterOperator} (?, ?)`);
+  else if (first !== undefined) conditions.push(`field ${afterOperator}= ?`);
+  if (last !== undefined) conditions.push(`field ${beforeOperator}= ?`);
   return {
     sql: `${conditions.join(" AND ")} ORDER BY field${direction}, key${direction}`,
     values: [...equal, first, afterKey, last].filter((value) => value !== undefined)

@@ -1,10 +1,10 @@
 /**
  * Searches the entries of the store `sqlite`.
  *
- * SQLite has no statistics here, so it cannot tell which index suits a query. Instead, a search reads along all useful
- * indexes in turn, a slice at a time, until one of them has the result. That costs a small multiple of the best choice,
- * and no statement blocks the event loop for long. An index of several fields that has just the rows of a query needs no
- * such race.
+ * SQLite has no statistics here, so it cannot tell which index suits a query. Instead, a search races all useful
+ * indexes: it reads a slice of each in rotation, until one of them has the result. That costs a small multiple of the
+ * best choice, and no statement blocks the event loop for long. A compound index that has exactly the rows of a query
+ * needs no race.
  *
  * @module
  */
@@ -22,31 +22,34 @@ import { columnsOf, headStartOf, isList, searchSql } from "./sql_search.ts";
 import { DIALECT, type Index, TableIndexes } from "./sqlite_index.ts";
 import { type Range, rangesOf, rangeSql, rest, type Value } from "./sqlite_ranges.ts";
 
-/** Number of rows in a slice: at least, and at most. It doubles with each slice of a path. */
-const SLICE = { least: 32, most: 2_048 } as const;
-/** What a slice costs besides its rows, in rows. */
-const OVERHEAD = 16;
-/** What an entry of an index costs if its row is not read, in rows. */
-const INDEX_ONLY = 1 / 4;
-/** Number of rows that one search skips for an `offset`. Their positions are in memory. */
-const SKIPPED = 8_192;
+/** The minimum and the maximum number of rows in a slice. The size doubles with each slice of an access path. */
+const SLICE_SIZE = { least: 32, most: 2_048 } as const;
+/** The fixed cost of reading a slice, in addition to its rows, measured in rows. */
+const SLICE_OVERHEAD_COST = 16;
+/** The cost of reading an index entry without its row, measured in rows. */
+const INDEX_ONLY_COST = 1 / 4;
+/**
+ * The maximum number of rows that one search skips for an `offset`. It is limited because their positions are held in
+ * memory.
+ */
+const MAX_SKIPPED_ROWS = 8_192;
 
 /** A query without `offset`. With `positionsOnly`, its rows have empty values. */
 type SearchQuery = DbFilter & Partial<Omit<DbQuery, "offset">> & { readonly positionsOnly?: boolean };
 
 type Row = KvEntry & { readonly sorted: Value };
 
-/** One way to find all rows that may match. */
-interface Path {
-  /** `undefined`: the index of the keys. */
+/** An access path: one way to find all rows that may match, with the progress that has been made along it. */
+interface AccessPath {
+  /** The index that the path reads, or `undefined` for the index of the keys. */
   readonly index: Index | undefined;
-  /** The condition that all its rows meet. */
+  /** The condition that all rows of the path meet. */
   readonly meets?: DbCondition | DbItem | undefined;
-  /** How its index of several fields serves the query. */
+  /** The plan by which the path's compound index serves the query. */
   readonly plan?: IndexPlan | undefined;
-  /** Whether it has the rows in the order of the query, so that it can stop at the limit. */
+  /** Whether the path has the rows in the order of the query, so that it can stop at the limit. */
   readonly ordered: boolean;
-  /** What is left to read, last first. */
+  /** The ranges that remain to be read, in reverse order. */
   readonly ranges: Range[];
   size: number;
   cost: number;
@@ -55,9 +58,12 @@ interface Path {
 }
 
 /** The rows or the count of a search. */
-type Result = Pick<Path, "rows" | "count">;
+type SearchResult = Pick<AccessPath, "rows" | "count">;
 
-/** Searches one file. `now` is in ms since the epoch. A search yields after each few milliseconds of work. */
+/**
+ * Searches one SQLite file. `now` is in ms since the epoch. A search is a generator that yields after every few
+ * milliseconds of work.
+ */
 export class SqliteSearch {
   readonly #database: SqlRunner;
 
@@ -67,35 +73,35 @@ export class SqliteSearch {
 
   /** Returns a page of entries. */
   *find({ offset = 0, after, ...query }: DbQuery, now: number): Generator<void, readonly KvEntry[]> {
-    for (let left = offset; left > 0; left -= SKIPPED) {
-      const limit = Math.min(left, SKIPPED);
+    for (let rowsToSkip = offset; rowsToSkip > 0; rowsToSkip -= MAX_SKIPPED_ROWS) {
+      const limit = Math.min(rowsToSkip, MAX_SKIPPED_ROWS);
       const skipping: SearchQuery = { ...query, after, limit, bytes: undefined, positionsOnly: true };
-      const last = (yield* new Search(this.#database, skipping, now).run()).rows[limit - 1];
+      const last = (yield* new QueryExecution(this.#database, skipping, now).run()).rows[limit - 1];
       if (last === undefined) return [];
       after = { key: last.key, value: last.sorted };
       yield;
     }
-    const search = new Search(this.#database, { ...query, after }, now);
+    const search = new QueryExecution(this.#database, { ...query, after }, now);
     const { rows } = yield* search.run();
     return withRowsRead(rows.map(({ key, value, revision }) => ({ key, value, revision })), search.read);
   }
 
   /** Counts entries. */
   *count({ table, where, has }: DbFilter, now: number): Generator<void, number> {
-    return (yield* new Search(this.#database, { table, where, has }, now).run()).count;
+    return (yield* new QueryExecution(this.#database, { table, where, has }, now).run()).count;
   }
 }
 
-/** One query. Without a `limit`, it counts. */
-class Search {
-  /** The number of rows that the race of its paths has read. */
+/** The execution of one query. Without a `limit`, it counts rows. */
+class QueryExecution {
+  /** The number of rows that have been read on all access paths together. */
   read = 0;
   readonly #indexes: TableIndexes;
   readonly #database: SqlRunner;
   readonly #query: SearchQuery;
   readonly #now: number;
   /** Whether the result is in the order of keys. */
-  readonly #byKey: boolean;
+  readonly #isInKeyOrder: boolean;
   readonly #statements = new Map<string, SqlStatement>();
 
   constructor(database: SqlRunner, query: SearchQuery, now: number) {
@@ -103,21 +109,24 @@ class Search {
     this.#indexes = new TableIndexes(database, query.table);
     this.#query = query;
     this.#now = now;
-    this.#byKey = query.order === undefined && query.limit !== undefined;
+    this.#isInKeyOrder = query.order === undefined && query.limit !== undefined;
   }
 
-  *run(): Generator<void, Result> {
+  *run(): Generator<void, SearchResult> {
     const plans = this.#query.where.length === 0 ? [] : plansFor(this.#indexes.compound(), this.#query);
     const exact = isExact(plans[0], this.#query) ? yield* this.#readExactly(plans[0]) : undefined;
-    return exact ?? (yield* this.#race(this.#paths(plans)));
+    return exact ?? (yield* this.#race(this.#accessPathsFor(plans)));
   }
 
-  /** Reads each range of a plan with one statement. Returns `undefined` if there are too many rows to count at once. */
-  *#readExactly({ fields, ranges, descending }: IndexPlan): Generator<void, Result | undefined> {
+  /**
+   * Reads an exact plan, with one statement for each range. Returns `undefined` if there are too many rows to count at
+   * once.
+   */
+  *#readExactly({ fields, ranges, descending }: IndexPlan): Generator<void, SearchResult | undefined> {
     const { table, order, limit, bytes, positionsOnly } = this.#query;
     const index = this.#indexes.of(fields.join())!;
-    const result: Result = { rows: [], count: 0 };
-    let unpaused = 0;
+    const result: SearchResult = { rows: [], count: 0 };
+    let costSinceYield = 0;
     for (const range of ranges) {
       const { sql, values } = rangeSql(range, { table, index, descending });
       const from = `FROM ${index.from} CROSS JOIN kv USING(key) WHERE ${ALIVE} AND ${sql} LIMIT ?`;
@@ -125,153 +134,169 @@ class Search {
         const [row] = this.#all(`SELECT count(*) AS n FROM (SELECT 0 ${from})`, [
           this.#now,
           ...values,
-          SLICE.most,
+          SLICE_SIZE.most,
         ]);
-        if ((result.count += Number(row!.n)) >= SLICE.most) return undefined;
+        if ((result.count += Number(row!.n)) >= SLICE_SIZE.most) return undefined;
         continue;
       }
-      if (unpaused >= SLICE.most) {
-        unpaused = 0;
+      if (costSinceYield >= SLICE_SIZE.most) {
+        costSinceYield = 0;
         yield;
       }
-      const sorted = order === undefined ? "0" : "field";
-      const page: SelectPage = (value, most) =>
-        this.#all(`SELECT key, ${value} AS value, revision, ${sorted} AS sorted ${from}`, [
-          ...[this.#now, ...values, most],
+      const sortExpression = order === undefined ? "0" : "field";
+      const page: SelectPage = (value, maxRows) =>
+        this.#all(`SELECT key, ${value} AS value, revision, ${sortExpression} AS sorted ${from}`, [
+          ...[this.#now, ...values, maxRows],
         ]);
-      const found = bytes === undefined
+      const foundRows = bytes === undefined
         ? page(positionsOnly ? "''" : "value", limit) as Row[]
         : readPage<Row>(page, limit, bytes);
-      // The page of a range may have ended at `bytes`, and rows of other ranges must not follow that gap.
-      result.rows = result.rows.length === 0 ? found : upToBytes(this.#merged(result.rows, found), bytes);
-      unpaused += OVERHEAD + found.length;
+      // Cut the merged page at `bytes`: the page of one range may have ended there, and rows of other ranges must not
+      // follow that gap.
+      result.rows = result.rows.length === 0
+        ? foundRows
+        : upToBytes(this.#mergeRows(result.rows, foundRows), bytes);
+      costSinceYield += SLICE_OVERHEAD_COST + foundRows.length;
     }
     return result;
   }
 
-  /** Returns the path that has finished first. */
-  *#race(paths: readonly Path[]): Generator<void, Path> {
+  /** Reads slices of the access paths, always of the cheapest so far, and returns the path that finishes first. */
+  *#race(paths: readonly AccessPath[]): Generator<void, AccessPath> {
     const { limit = Infinity, bytes = Infinity } = this.#query;
-    for (let unpaused = 0;;) {
-      const done = paths.find(({ ranges, ordered, rows }) =>
+    for (let costSinceYield = 0;;) {
+      const finishedPath = paths.find(({ ranges, ordered, rows }) =>
         ranges.length === 0 || ordered && (rows.length >= limit || bytesIn(rows) >= bytes)
       );
-      if (done !== undefined) return done;
-      if (unpaused >= SLICE.most) {
-        unpaused = 0;
+      if (finishedPath !== undefined) return finishedPath;
+      if (costSinceYield >= SLICE_SIZE.most) {
+        costSinceYield = 0;
         yield;
       }
       const path = paths.reduce((a, b) => b.cost < a.cost ? b : a);
-      const read = this.#slice(path);
-      const cost = OVERHEAD + read;
-      this.read += read;
-      path.cost += path.ordered || !this.#byKey ? cost : cost * INDEX_ONLY;
-      unpaused += cost;
+      const rowsRead = this.#readSlice(path);
+      const cost = SLICE_OVERHEAD_COST + rowsRead;
+      this.read += rowsRead;
+      path.cost += path.ordered || !this.#isInKeyOrder ? cost : cost * INDEX_ONLY_COST;
+      costSinceYield += cost;
     }
   }
 
-  #paths(plans: readonly IndexPlan[]): Path[] {
+  #accessPathsFor(plans: readonly IndexPlan[]): AccessPath[] {
     const { where, has = [], order, after, limit } = this.#query;
-    const path = (of: Pick<Path, "index" | "meets" | "plan" | "ordered" | "ranges">): Path => {
-      const size = of.ordered ? Math.min(SLICE.most, Math.max(SLICE.least, limit!)) : SLICE.least;
-      // If most rows match, an ordered path fills the page before the others begin.
-      const cost = of.ordered ? 0 : 2 * (limit ?? 0);
-      return { ...of, ranges: of.ranges.toReversed(), size, cost, rows: [], count: 0 };
+    const path = (
+      fields: Pick<AccessPath, "index" | "meets" | "plan" | "ordered" | "ranges">,
+    ): AccessPath => {
+      const size = fields.ordered
+        ? Math.min(SLICE_SIZE.most, Math.max(SLICE_SIZE.least, limit!))
+        : SLICE_SIZE.least;
+      // Give an ordered path a head start: if most rows match, it fills the page before the others begin.
+      const cost = fields.ordered ? 0 : 2 * (limit ?? 0);
+      return { ...fields, ranges: fields.ranges.toReversed(), size, cost, rows: [], count: 0 };
     };
-    const byKey = this.#byKey;
-    const paths: Path[] = [];
-    const sorting = order && !plans[0]?.isOrdered ? this.#indexes.of(order.field) : undefined;
-    if (order !== undefined && sorting !== undefined) {
+    const isInKeyOrder = this.#isInKeyOrder;
+    const paths: AccessPath[] = [];
+    const orderIndex = order && !plans[0]?.isOrdered ? this.#indexes.of(order.field) : undefined;
+    if (order !== undefined && orderIndex !== undefined) {
       const meets = where.find(({ field }) => field === order.field);
       const ranges = rangesOf(meets, order.descending).flatMap((range) =>
         after === undefined
           ? range
           : rest(range, { key: after.key, value: after.value ?? -Infinity }, order.descending)
       );
-      paths.push(path({ index: sorting, meets, ordered: true, ranges }));
+      paths.push(path({ index: orderIndex, meets, ordered: true, ranges }));
     }
     const undecided = undecidedBy(plans, where);
     for (const meets of [...undecided, ...has].filter((condition) => condition !== paths[0]?.meets)) {
       const index = this.#indexes.of("item" in meets ? `${meets.field}[]` : meets.field);
       if (index === undefined) continue;
       const ranges = rangesOf(meets, false).map((range) =>
-        byKey && !("first" in range) ? { ...range, after: after?.key } : range
+        isInKeyOrder && !("first" in range) ? { ...range, after: after?.key } : range
       );
-      const ordered = byKey && ranges.length === 1 && "is" in ranges[0]!;
+      const ordered = isInKeyOrder && ranges.length === 1 && "is" in ranges[0]!;
       paths.push(path({ index, meets, ordered, ranges }));
     }
-    const [only, other] = paths.filter(({ meets }) => meets !== undefined);
-    if (only?.meets !== undefined && other === undefined && "in" in only.meets && isList(only.meets)) {
-      only.cost = -headStartOf(only.meets, this.#query);
+    const [onlyPath, secondPath] = paths.filter(({ meets }) => meets !== undefined);
+    if (
+      onlyPath?.meets !== undefined && secondPath === undefined && "in" in onlyPath.meets &&
+      isList(onlyPath.meets)
+    ) {
+      onlyPath.cost = -headStartOf(onlyPath.meets, this.#query);
     }
     paths.unshift(...plans.map((plan) => {
       const ordered = plan.isOrdered && plan.ranges.length === 1;
       return path({ index: this.#indexes.of(plan.fields.join()), plan, ordered, ranges: [...plan.ranges] });
     }));
-    if (paths.length === 0 || byKey && !paths.some(({ ordered }) => ordered)) {
-      const ranges = [{ is: undefined, after: byKey ? after?.key : undefined }];
-      paths.unshift(path({ index: undefined, ordered: byKey, ranges }));
+    if (paths.length === 0 || isInKeyOrder && !paths.some(({ ordered }) => ordered)) {
+      const ranges = [{ is: undefined, after: isInKeyOrder ? after?.key : undefined }];
+      paths.unshift(path({ index: undefined, ordered: isInKeyOrder, ranges }));
     }
     return paths;
   }
 
-  /** Reads the next slice of a path. Returns the number of its rows. */
-  #slice(path: Path): number {
+  /** Reads the next slice of an access path. Returns the number of rows in the slice. */
+  #readSlice(path: AccessPath): number {
     const { table, where, has, order, limit, bytes, positionsOnly } = this.#query;
     const { index, plan, size } = path;
     const descending = plan?.descending ?? (path.ordered && order?.descending === true);
     const range = path.ranges.pop()!;
     const otherRanges = path.ranges.length;
     const { sql, values } = rangeSql(range, { table, index, descending });
-    const alone = `FROM ${index?.from ?? "kv"} WHERE ${sql}`;
-    const read = Number(
-      this.#all(`SELECT count(*) AS n FROM (SELECT 1 ${alone} LIMIT ?)`, [...values, size])[0]!.n,
+    const indexOnlySql = `FROM ${index?.from ?? "kv"} WHERE ${sql}`;
+    const rowsRead = Number(
+      this.#all(`SELECT count(*) AS n FROM (SELECT 1 ${indexOnlySql} LIMIT ?)`, [...values, size])[0]!.n,
     );
-    if (read === 0) return 0;
-    if (read === size) {
+    if (rowsRead === 0) return 0;
+    if (rowsRead === size) {
       const columns = `${index?.field ?? "NULL"} AS last, key`;
-      const [row] = this.#all(`SELECT ${columns} ${alone} LIMIT 1 OFFSET ?`, [...values, size - 1]);
+      const [row] = this.#all(`SELECT ${columns} ${indexOnlySql} LIMIT 1 OFFSET ?`, [...values, size - 1]);
       const key = String(row?.key);
-      const left = index === undefined
+      const remainingRanges = index === undefined
         ? [{ is: undefined, after: key }]
         : rest(range, { key, value: row?.last as Value }, descending);
-      // Another process may have deleted rows since they were counted.
-      if (row !== undefined) path.ranges.push(...left.reverse());
-      path.size = Math.min(SLICE.most, 2 * size);
+      // The row may be missing, because another process may have deleted rows since they were counted.
+      if (row !== undefined) path.ranges.push(...remainingRanges.reverse());
+      path.size = Math.min(SLICE_SIZE.most, 2 * size);
     }
-    const isUnmet = (one: DbCondition | DbItem): boolean => one !== path.meets;
+    const isUnmet = (condition: DbCondition | DbItem): boolean => condition !== path.meets;
     const unmet = { where: plan?.rest ?? where.filter(isUnmet), has: has?.filter(isUnmet) };
     const rows = index === undefined
-      ? `(SELECT * ${alone} LIMIT ?) AS kv`
-      : `(SELECT key ${alone} LIMIT ?) CROSS JOIN kv USING(key)`;
-    // In the order of keys, the index alone rules out most rows once the page is full.
-    const worst = order === undefined && path.rows.length === limit ? path.rows.at(-1)!.key : `${table}0`;
-    const sorted = order === undefined ? "0" : columnsOf(DIALECT, order.field)[0];
-    const select = (columns: string, most?: number) => {
-      const filter = searchSql(DIALECT, { ...this.#query, ...unmet, limit: most });
+      ? `(SELECT * ${indexOnlySql} LIMIT ?) AS kv`
+      : `(SELECT key ${indexOnlySql} LIMIT ?) CROSS JOIN kv USING(key)`;
+    // In key order, once the page is full, skip all keys after its last key. The index alone then rules out most rows.
+    const keyUpperBound = order === undefined && path.rows.length === limit
+      ? path.rows.at(-1)!.key
+      : `${table}0`;
+    const sortExpression = order === undefined ? "0" : columnsOf(DIALECT, order.field)[0];
+    const select = (columns: string, maxRows?: number) => {
+      const filter = searchSql(DIALECT, { ...this.#query, ...unmet, limit: maxRows });
       return this.#all(`SELECT ${columns} FROM ${rows} WHERE key < ? AND ${ALIVE} AND ${filter.sql}`, [
-        ...[...values, size, worst, this.#now],
+        ...[...values, size, keyUpperBound, this.#now],
         ...filter.parameters,
       ]);
     };
     if (limit === undefined) {
       path.count += Number(select("count(*) AS n")[0]!.n);
-      return read;
+      return rowsRead;
     }
-    const page: SelectPage = (value, most) =>
-      select(`key, ${value} AS value, revision, ${sorted} AS sorted`, most);
-    // A path that is not ordered reads all its rows again for each page, so its pages stay as long as they may be.
-    const found = path.ordered && bytes !== undefined
+    const page: SelectPage = (value, maxRows) =>
+      select(`key, ${value} AS value, revision, ${sortExpression} AS sorted`, maxRows);
+    // Apply the `bytes` limit only to an ordered path. An unordered path rereads all its rows for each page, so its
+    // pages should be as long as possible.
+    const foundRows = path.ordered && bytes !== undefined
       ? readPage<Row>(page, limit, bytes)
       : page(positionsOnly ? "''" : "value", limit) as Row[];
-    if (found.length > 0) path.rows = this.#merged(path.rows, found);
-    // The rest of an ordered range comes after a full page.
-    if (plan?.isOrdered && found.length === limit) path.ranges.length = otherRanges;
-    return read;
+    if (foundRows.length > 0) path.rows = this.#mergeRows(path.rows, foundRows);
+    // Drop the rest of an ordered range that has filled a page, because it could only come after that page.
+    if (plan?.isOrdered && foundRows.length === limit) path.ranges.length = otherRanges;
+    return rowsRead;
   }
 
-  /** A row that was changed between two slices may be in both. */
-  #merged(rows: readonly Row[], more: readonly Row[]): Row[] {
+  /**
+   * Merges two lists of rows in the query's order, up to its limit. Removes duplicates, because a row that changed
+   * between two slices may be in both.
+   */
+  #mergeRows(rows: readonly Row[], more: readonly Row[]): Row[] {
     const direction = this.#query.order?.descending ? -1 : 1;
     return [...new Map([...rows, ...more].map((row) => [row.key, row])).values()]
       .sort((a, b) => direction * (compare(a.sorted, b.sorted) || byUtf8(a.key, b.key)))

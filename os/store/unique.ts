@@ -7,24 +7,27 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { DbField } from "./db.ts";
 
-/** Type of the detail in the error of a write. */
-const DUPLICATE = "muon.db.Duplicate";
-/** Type of the detail in the error of a field that cannot become unique. */
-const NOT_UNIQUE = "muon.db.NotUnique";
+/** The type of the error detail that marks a write of a duplicate. */
+const DUPLICATE_DETAIL_TYPE = "muon.db.Duplicate";
+/** The type of the error detail that marks a field that cannot become unique. */
+const NOT_UNIQUE_DETAIL_TYPE = "muon.db.NotUnique";
 
-/** How many repeated values an error reports, and how many keys for each. */
+/** The maximum number of repeated values that an error reports, and of keys for each value. */
 export const REPORTED = { values: 10, keys: 5 } as const;
 
-/** Returns the error of a write that would repeat a value. Handlers pass it on, so it has no value and no key. */
+/**
+ * Returns the error for a write that would create a duplicate. It contains neither the value nor a key, because
+ * handlers pass it on to their callers.
+ */
 export function duplicateError({ table, field }: DbField): MuonError {
   return new MuonError("already_exists", `Another row of the table ${table} has the same ${field}`, {
     id: "muon.db",
-    details: [{ type: DUPLICATE, value: { table, field } }],
+    details: [{ type: DUPLICATE_DETAIL_TYPE, value: { table, field } }],
   });
 }
 
 /**
- * Returns the unique field because of which a table has refused a write, or `undefined` for any other error.
+ * Returns the unique field that made a table refuse a write, or `undefined` for any other error.
  *
  * @example
  * ```ts
@@ -34,33 +37,33 @@ export function duplicateError({ table, field }: DbField): MuonError {
  * ```
  */
 export function duplicateField(error: unknown): string | undefined {
-  return fieldIn(error, DUPLICATE);
+  return fieldIn(error, DUPLICATE_DETAIL_TYPE);
 }
 
 /**
- * Returns the error of a field that cannot become unique.
+ * Returns the error for a field that cannot become unique because existing rows share a value.
  *
- * @param groups For each repeated value, the whole keys of its rows.
+ * @param groups For each repeated value, the full keys of its rows.
  */
 export function notUniqueError({ table, field }: DbField, groups: readonly (readonly string[])[]): MuonError {
   const keys = groups.slice(0, REPORTED.values)
     .map((group) => group.slice(0, REPORTED.keys).map((key) => key.slice(table.length + 1)));
-  const isCut = keys.flat().length < groups.flat().length;
-  const list = keys.map((group) => JSON.stringify(group)).join(", ") + (isCut ? ", and more" : "");
+  const isTruncated = keys.flat().length < groups.flat().length;
+  const list = keys.map((group) => JSON.stringify(group)).join(", ") + (isTruncated ? ", and more" : "");
   return new MuonError(
     "failed_precondition",
     `The field ${field} of the table ${table} cannot be unique, because the rows with these keys share a value: ${list}. ` +
       "No row was changed. Change or delete all but one row of each group",
-    { id: "muon.db", details: [{ type: NOT_UNIQUE, value: { table, field, keys } }] },
+    { id: "muon.db", details: [{ type: NOT_UNIQUE_DETAIL_TYPE, value: { table, field, keys } }] },
   );
 }
 
 /** Returns the field of a {@link notUniqueError}, or `undefined` for any other error. */
 export function notUniqueField(error: unknown): string | undefined {
-  return fieldIn(error, NOT_UNIQUE);
+  return fieldIn(error, NOT_UNIQUE_DETAIL_TYPE);
 }
 
-/** Returns the field that an error names in its detail of a type. */
+/** Returns the field that is named in an error's detail of the given type. */
 export function fieldIn(error: unknown, type: string): string | undefined {
   if (!(error instanceof MuonError)) return undefined;
   return Object(error.details?.find((detail) => detail.type === type)?.value).field;

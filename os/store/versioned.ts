@@ -1,6 +1,6 @@
 /**
- * Makes a store of a backend that has compare-and-swap, but no exact expiry that can be extended: NATS, Consul and Deno
- * KV. The time of expiry is stored with the value, so the clocks of the processes must agree.
+ * Builds a store on a backend that has compare-and-swap, but no exact expiry that can be extended: NATS, Consul and
+ * Deno KV. The expiry time is stored with the value, so the clocks of the processes must agree.
  *
  * @module
  */
@@ -25,63 +25,78 @@ import {
 } from "./kv.ts";
 import { Watches, type WatchSession } from "./watches.ts";
 
-/** Maximum size of what {@link VersionedKv} adds to a value, in bytes. */
+/** The maximum size of the header that {@link VersionedKv} adds to a value, in bytes. */
 export const HEADER = 64;
-/** Time after which a process deletes the expired entries of a bucket in which it wrote with a `ttl`, in ms. */
-const SWEEP = 600_000;
+/** How long after a write with a `ttl` a process deletes the expired entries of that bucket, in ms. */
+const SWEEP_DELAY = 600_000;
 
 /** An entry of a backend. */
 export interface Versioned {
-  /** Its key. */
+  /** The key of the entry. */
   readonly key: string;
-  /** Its bytes; `undefined`: there is no entry. */
+  /** The stored bytes, or `undefined` if there is no entry. */
   readonly data: Uint8Array | undefined;
-  /** Grows with each write to the backend; 0: it has no trace of the key. */
+  /** A number that grows with each write to the backend. It is 0 if the backend has no trace of the key. */
   readonly version: number;
 }
 
 /** A step of {@link Backend.swap}. */
 export interface Swap {
-  /** Its key. */
+  /** The key of the entry. */
   readonly key: string;
-  /** The new bytes; `null`: delete; `undefined`: only check the version. */
+  /** The new bytes. `null` deletes the entry, and `undefined` only checks the version. */
   readonly data: Uint8Array | null | undefined;
-  /** The version that the entry must have; `undefined`: any. */
+  /** The version that the entry must have, or `undefined` for any version. */
   readonly version: number | undefined;
 }
 
-/** What {@link VersionedKv} needs. Methods reject with `unavailable` if the server cannot be reached. */
+/**
+ * The storage operations that {@link VersionedKv} builds on. Methods reject with `unavailable` if the server cannot be
+ * reached.
+ */
 export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate" | "isCreated"> {
   /** Name of the store. */
   readonly name: string;
-  /** What it can do. */
+  /** The abilities of the store. */
   readonly can: KvAbilities;
   /** Whether the connection of {@link Backend.changes} keeps the process alive. @default {false} */
   readonly keepsAlive?: boolean;
   /** Reads an entry. */
   read(key: string, options?: KvOptions): Promise<Versioned>;
-  /** Reads the entries with a prefix, in any order. It may return others, too. */
+  /** Reads the entries with a prefix, in any order. It may return other entries, too. */
   scan(prefix: string, options?: KvOptions): Promise<Versioned[]>;
-  /** Performs all steps or none. Returns the version of the written entries, or `undefined` if a version differs. */
+  /**
+   * Applies all steps atomically, or none of them. Returns the version of the written entries, or `undefined` if a
+   * version differs.
+   */
   swap(steps: readonly Swap[], options?: KvOptions): Promise<number | undefined>;
   /**
-   * Yields the key of each change, or `undefined` if any key may have changed. The first is `undefined`, as soon as no
-   * change can be missed. Ends or throws after an interruption.
+   * Yields the key of each change, or `undefined` if any key may have changed. It first yields `undefined`, as soon as
+   * no change can be missed any more. It ends or throws if it is interrupted.
    */
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined>;
 }
 
-/** The key of the method of a {@link RangedBackend}. A program's own backend may have a member of any name. */
+/**
+ * The key of the method that reads a range in a {@link RangedBackend}. It is a symbol because a program's own backend
+ * may have a member of any name.
+ */
 export const RANGE: unique symbol = Symbol("range");
 
 /** A backend that can read a part of a bucket. */
 export interface RangedBackend extends Backend {
-  /** Reads the entries of a range within one bucket, and maybe others, in the order of their keys. It ignores `limit`. */
+  /**
+   * Reads the entries of a range within one bucket, and possibly others, in the order of their keys. It ignores
+   * `limit`.
+   */
   [RANGE](prefix: string, options: KvListOptions): AsyncIterable<Versioned>;
 }
 
-/** An entry, which may have expired. It keeps its revision when its life is extended, but not its version. */
-interface Stored extends KvEntry {
+/**
+ * A decoded entry, which may have expired. When its life is extended, its revision stays the same, but its version
+ * changes.
+ */
+interface DecodedEntry extends KvEntry {
   readonly version: number;
   readonly expires: number;
 }
@@ -103,7 +118,7 @@ export class VersionedKv implements Kv {
   readonly #backend: Backend & Partial<RangedBackend>;
   readonly #clock: Clock;
   readonly #watches: Watches;
-  /** Prefixes for which a sweep is scheduled. */
+  /** The prefixes for which a sweep of expired entries is scheduled. */
   readonly #sweeps = new Set<string>();
 
   constructor(backend: Backend, clock: Clock) {
@@ -118,7 +133,9 @@ export class VersionedKv implements Kv {
   }
 
   async get(key: string, { signal, progressed, routine }: KvOptions = {}): Promise<KvEntry | undefined> {
-    const stored = this.#alive(await untilAborted(this.#backend.read(key, { progressed, routine }), signal));
+    const stored = this.#decodeIfUnexpired(
+      await untilAborted(this.#backend.read(key, { progressed, routine }), signal),
+    );
     return stored && entryOf(stored);
   }
 
@@ -139,7 +156,7 @@ export class VersionedKv implements Kv {
       throw cannot(this.name, "conditional");
     }
     for (;;) {
-      const swaps = await untilAborted(Promise.all(steps.map((step) => this.#plan(step))), signal);
+      const swaps = await untilAborted(Promise.all(steps.map((step) => this.#toSwap(step))), signal);
       if (!swaps.every((swap) => swap !== undefined)) return undefined;
       const version = await untilAborted(this.#backend.swap(swaps, { signal, progressed }), signal);
       if (version !== undefined) return version;
@@ -151,15 +168,15 @@ export class VersionedKv implements Kv {
     const { after = "", signal, progressed, routine } = options;
     const { before, limit = Infinity } = RANGE in this.#backend ? options : {} as KvListOptions;
     const now = this.#clock.wall();
-    const all = RANGE in this.#backend && bucketOf(prefix) !== ""
+    const candidates = RANGE in this.#backend && bucketOf(prefix) !== ""
       ? this.#range(prefix, options)
       : await untilAborted(this.#scan(prefix, { progressed, routine }), signal);
-    let left = limit;
-    for await (const stored of all) {
+    let remaining = limit;
+    for await (const stored of candidates) {
       if (before !== undefined && byUtf8(stored.key, before) >= 0) return;
       if (stored.expires <= now || byUtf8(stored.key, after) <= 0) continue;
       yield entryOf(stored);
-      if (--left === 0) return;
+      if (--remaining === 0) return;
     }
   }
 
@@ -172,7 +189,7 @@ export class VersionedKv implements Kv {
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
     if (this.can.watch === false) return refused(this.name, "watch");
-    return this.#watches.run((session) => this.#follow(prefix, session, options), options);
+    return this.#watches.run((session) => this.#watchSession(prefix, session, options), options);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -181,44 +198,48 @@ export class VersionedKv implements Kv {
     await this.#backend[Symbol.asyncDispose]();
   }
 
-  #alive(found: Versioned): Stored | undefined {
+  #decodeIfUnexpired(found: Versioned): DecodedEntry | undefined {
     const stored = decode(found);
     return stored !== undefined && stored.expires > this.#clock.wall() ? stored : undefined;
   }
 
-  /** Returns the step for the backend, or `undefined` if its condition does not hold. */
-  async #plan({ key, value, revision, ttl, keepTtl }: KvStep): Promise<Swap | undefined> {
+  /** Converts a commit step to a step for the backend. Returns `undefined` if its condition does not hold. */
+  async #toSwap({ key, value, revision, ttl, keepTtl }: KvStep): Promise<Swap | undefined> {
     const found = revision === undefined && value !== undefined && !keepTtl
       ? undefined
       : await this.#backend.read(key);
-    const old = found && this.#alive(found);
+    const old = found && this.#decodeIfUnexpired(found);
     if (revision !== undefined && revision !== (old?.revision ?? 0)) return undefined;
     if (ttl !== undefined) this.#sweepLater(key.slice(0, key.indexOf("/") + 1) || key);
-    const until = value && keepTtl && old ? old.expires : Math.ceil(this.#clock.wall() + (ttl ?? Infinity));
-    const expires = until === Infinity ? undefined : until;
-    const extended = value === undefined && old !== undefined && ttl !== undefined;
-    const data = extended
+    const expiresAt = value && keepTtl && old
+      ? old.expires
+      : Math.ceil(this.#clock.wall() + (ttl ?? Infinity));
+    const expires = expiresAt === Infinity ? undefined : expiresAt;
+    const extendsLife = value === undefined && old !== undefined && ttl !== undefined;
+    const data = extendsLife
       ? encode(old.value, { expires, revision: old.revision })
       : value && encode(value, { expires });
     return { key, data, version: found?.version };
   }
 
-  async #scan(prefix: string, options?: KvOptions): Promise<Stored[]> {
+  async #scan(prefix: string, options?: KvOptions): Promise<DecodedEntry[]> {
     const found = (await this.#backend.scan(prefix, options)).filter(({ key }) => key.startsWith(prefix));
-    return found.flatMap((one) => decode(one) ?? []).sort((a, b) => byUtf8(a.key, b.key));
+    return found.flatMap((versioned) => decode(versioned) ?? []).sort((a, b) => byUtf8(a.key, b.key));
   }
 
-  async *#range(prefix: string, options: KvListOptions): AsyncGenerator<Stored, void> {
+  async *#range(prefix: string, options: KvListOptions): AsyncGenerator<DecodedEntry, void> {
     const found = this.#backend[RANGE]!(prefix, options);
-    for await (const one of options.signal === undefined ? found : iterateUntil(found, options.signal)) {
-      if (one.key.startsWith(prefix)) yield decode(one)!;
+    for await (
+      const versioned of options.signal === undefined ? found : iterateUntil(found, options.signal)
+    ) {
+      if (versioned.key.startsWith(prefix)) yield decode(versioned)!;
     }
   }
 
   #sweepLater(prefix: string): void {
     if (this.#sweeps.has(prefix)) return;
     this.#sweeps.add(prefix);
-    this.#clock.after(SWEEP, () => {
+    this.#clock.after(SWEEP_DELAY, () => {
       this.#sweeps.delete(prefix);
       if (!this.#watches.closed) this.#sweep(prefix).catch(() => this.#sweepLater(prefix));
     });
@@ -231,65 +252,78 @@ export class VersionedKv implements Kv {
     }
   }
 
-  async *#follow(
+  async *#watchSession(
     prefix: string,
     session: WatchSession,
     { exact }: KvWatchOptions = {},
   ): AsyncGenerator<KvChange, void> {
-    const changed = new Set<string | undefined>();
-    let ended = false;
+    const changedKeys = new Set<string | undefined>();
+    let hasEnded = false;
     const listening = (async () => {
       for await (const key of this.#backend.changes(prefix, session.signal)) {
         if (key !== undefined && !(exact ? key === prefix : key.startsWith(prefix))) continue;
-        changed.add(exact ? prefix : key);
+        changedKeys.add(exact ? prefix : key);
         session.wake();
       }
     })().finally(() => {
-      ended = true;
+      hasEnded = true;
       session.wake();
     });
-    listening.catch(() => {}); // Awaited below, unless the reader has left.
-    let known: Map<string, Stored> | undefined;
+    listening.catch(() => {}); // The error is awaited below, unless the reader has stopped.
+    let knownEntries: Map<string, DecodedEntry> | undefined;
     for (;;) {
-      const entries = [...known?.values() ?? []];
+      const entries = [...knownEntries?.values() ?? []];
       const now = this.#clock.wall();
-      await session.wait(entries.reduce((ms, { expires }) => Math.min(ms, expires - now), SWEEP));
-      if (ended) return await listening;
-      // The backend is not listening yet. A report now would say that there are no entries.
-      if (known === undefined && changed.size === 0) continue;
-      const due = entries.filter(({ expires }) => expires <= this.#clock.wall()).map(({ key }) => key);
-      const everything = changed.delete(undefined);
-      const keys = new Set([...everything ? entries.map(({ key }) => key) : due, ...changed as Set<string>]);
-      changed.clear();
-      const found = everything
+      await session.wait(entries.reduce((ms, { expires }) => Math.min(ms, expires - now), SWEEP_DELAY));
+      if (hasEnded) return await listening;
+      // Wait until the backend is listening. A report before that would wrongly say that there are no entries.
+      if (knownEntries === undefined && changedKeys.size === 0) continue;
+      const expiredKeys = entries.filter(({ expires }) => expires <= this.#clock.wall()).map(({ key }) =>
+        key
+      );
+      const needsFullScan = changedKeys.delete(undefined);
+      const keys = new Set([
+        ...needsFullScan ? entries.map(({ key }) => key) : expiredKeys,
+        ...changedKeys as Set<string>,
+      ]);
+      changedKeys.clear();
+      const found = needsFullScan
         ? await this.#scan(prefix)
-        : (await Promise.all([...keys].map((key) => this.#backend.read(key)))).flatMap((one) =>
-          decode(one) ?? []
+        : (await Promise.all([...keys].map((key) => this.#backend.read(key)))).flatMap((versioned) =>
+          decode(versioned) ?? []
         );
       const alive = found.filter(({ expires }) => expires > this.#clock.wall());
-      if (known !== undefined) yield* update(known, { keys, alive });
+      if (knownEntries !== undefined) yield* applyAndDiff(knownEntries, { keys, alive });
       else {
-        known = new Map(alive.map((stored) => [stored.key, stored]));
+        knownEntries = new Map(alive.map((stored) => [stored.key, stored]));
         yield { type: "sync", entries: alive.map(entryOf) };
       }
     }
   }
 }
 
-/** Applies what was read to the known entries, and returns the changes. Those of `keys` that are not `alive` are gone. */
-function* update(
-  known: Map<string, Stored>,
-  { keys, alive }: { readonly keys: Set<string>; readonly alive: readonly Stored[] },
+/**
+ * Applies what was read to the known entries, and yields the changes. A key that is in `keys` but not in `alive` has
+ * been deleted.
+ */
+function* applyAndDiff(
+  knownEntries: Map<string, DecodedEntry>,
+  { keys, alive }: { readonly keys: Set<string>; readonly alive: readonly DecodedEntry[] },
 ): Generator<KvChange, void> {
   for (const stored of alive) {
     keys.delete(stored.key);
-    if (known.get(stored.key)?.revision !== stored.revision) yield { type: "set", entry: entryOf(stored) };
-    known.set(stored.key, stored);
+    if (knownEntries.get(stored.key)?.revision !== stored.revision) {
+      yield { type: "set", entry: entryOf(stored) };
+    }
+    knownEntries.set(stored.key, stored);
   }
-  for (const key of keys) if (known.delete(key)) yield { type: "delete", key };
+  for (const key of keys) if (knownEntries.delete(key)) yield { type: "delete", key };
 }
 
-/** A value with an expiry or a revision follows a zero byte and a line of JSON. Other values stay readable for the backend's tools. */
+/**
+ * Encodes a value for the backend. A value with an expiry or a revision gets a header: a zero byte and a line of JSON.
+ * Other values are stored unchanged, so that they stay readable with the backend's own tools.
+ */
 function encode(
   value: Uint8Array,
   header: { readonly expires: number | undefined; readonly revision?: number },
@@ -298,7 +332,7 @@ function encode(
   return concat([utf8(`\0${JSON.stringify(header)}\n`), value]);
 }
 
-function decode({ key, data, version }: Versioned): Stored | undefined {
+function decode({ key, data, version }: Versioned): DecodedEntry | undefined {
   if (data === undefined) return undefined;
   const start = data[0] === 0 ? data.indexOf(0x0a) + 1 : 0;
   const { expires = Infinity, revision = version } = start === 0
@@ -307,22 +341,28 @@ function decode({ key, data, version }: Versioned): Stored | undefined {
   return { key, value: data.subarray(start), revision, version, expires };
 }
 
-/** Returns when stored bytes expire, in ms since the epoch; `Infinity`: never. */
+/** Returns the expiry time in a value's stored bytes, in ms since the epoch, or `Infinity` if the value does not expire. */
 export function expiryOf(data: Uint8Array): number {
   return decode({ key: "", data, version: 0 })!.expires;
 }
 
-/** Adds a revision to stored bytes, unless they have one. It then counts instead of the backend's version. */
+/**
+ * Adds a revision to the header of stored bytes, unless they have one. That revision is then used instead of the
+ * backend's version.
+ */
 export function withRevision(data: Uint8Array, version: number): Uint8Array {
   const { value, revision, expires } = decode({ key: "", data, version })!;
   return encode(value, { revision, expires: expires === Infinity ? undefined : expires });
 }
 
-function entryOf({ key, value, revision }: Stored): KvEntry {
+function entryOf({ key, value, revision }: DecodedEntry): KvEntry {
   return { key, value, revision };
 }
 
-/** Returns a key with only letters, digits, `_`, `-` and `=XX` for other bytes. A prefix stays a prefix. */
+/**
+ * Escapes a key so that it has only letters, digits, `_`, `-`, and `=XX` for other bytes. An escaped prefix is still a
+ * prefix of the escaped key.
+ */
 export function escapeKey(key: string): string {
   return encodeURIComponent(key).replace(
     /[.!~*'()]/g,

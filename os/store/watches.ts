@@ -1,5 +1,5 @@
 /**
- * What the watches of all stores share: waiting for a change, and starting again after a failure.
+ * The logic that the watches of all stores share: waiting for a change, and starting again after a failure.
  *
  * @module
  */
@@ -9,15 +9,15 @@ import { Closing } from "../../runtime/util/closing.ts";
 import type { KvChange, KvOptions } from "./kv.ts";
 import { isRetryable } from "./retries.ts";
 
-/** Pause before a failed watch starts again, in ms. */
-const RETRY = 500;
+/** The delay before a failed watch starts again, in ms. */
+const RETRY_DELAY = 500;
 
-/** One uninterrupted part of a watch. */
+/** One uninterrupted period of a watch. After a failure, the watch continues with a new session. */
 export class WatchSession {
   /** Aborted when the session ends, for any reason. */
   readonly signal: AbortSignal;
   readonly #clock: Clock;
-  #woken = false;
+  #isWoken = false;
   #resume: (() => void) | undefined;
 
   constructor(clock: Clock, signal: AbortSignal) {
@@ -26,43 +26,43 @@ export class WatchSession {
     signal.addEventListener("abort", this.wake, { once: true });
   }
 
-  /** Ends the current wait, or the next one if there is none. */
+  /** Ends the current wait. If there is none, the next wait returns at once. */
   readonly wake = (): void => {
-    this.#woken = true;
+    this.#isWoken = true;
     this.#resume?.();
   };
 
-  /** Waits for `wake`, but at most `ms`. Throws if the session has ended. */
+  /** Waits until `wake` is called, but at most `ms` milliseconds. Throws if the session has ended. */
   async wait(ms: number): Promise<void> {
-    if (!this.#woken) {
+    if (!this.#isWoken) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const timer = this.#clock.after(Math.max(0, ms), this.#resume = resolve);
       await promise;
       timer.cancel();
     }
-    this.#woken = false;
+    this.#isWoken = false;
     this.signal.throwIfAborted();
   }
 }
 
-/** Runs the watches of one store. */
+/** Runs the watches of one store, and restarts them after interruptions. */
 export class Watches {
   readonly #clock: Clock;
   readonly #closing = new Closing();
   readonly #keepsAlive: boolean;
-  readonly #longestPause: number;
+  readonly #maxRetryDelay: number;
 
   /**
-   * @param how `keepsAlive`: the connection of a watch keeps the process alive, so the wait for the next one must, too.
-   * `longestPause`: the pause after a failure doubles up to this many ms.
+   * @param options `keepsAlive`: whether a watch's connection keeps the process alive, so that the wait before a
+   *   reconnect must do so, too. `longestPause`: the delay after a failure doubles up to this many ms.
    */
   constructor(
     clock: Clock,
-    how: { readonly keepsAlive?: boolean | undefined; readonly longestPause?: number } = {},
+    options: { readonly keepsAlive?: boolean | undefined; readonly longestPause?: number } = {},
   ) {
     this.#clock = clock;
-    this.#keepsAlive = how.keepsAlive ?? false;
-    this.#longestPause = how.longestPause ?? RETRY;
+    this.#keepsAlive = options.keepsAlive ?? false;
+    this.#maxRetryDelay = options.longestPause ?? RETRY_DELAY;
   }
 
   /** Whether {@link Watches.close} was called. */
@@ -72,32 +72,36 @@ export class Watches {
 
   /**
    * Runs one session after another, until the signal is aborted or the store is closed. After its first report, a watch
-   * waits for a store that cannot be reached. Other errors end it.
+   * keeps retrying while the store is unreachable. Other errors end the watch.
    *
-   * @param follow Reports all entries, and then their changes. Returns if it may have missed a change.
+   * @param follow Runs one session: it reports all entries, and then their changes. It returns if it may have missed a
+   *   change.
    */
   async *run(
     follow: (session: WatchSession) => AsyncIterable<KvChange>,
-    { signal: given }: KvOptions = {},
+    { signal: callerSignal }: KvOptions = {},
   ): AsyncGenerator<KvChange, void> {
-    const signal = AbortSignal.any([this.#closing.signal, ...given === undefined ? [] : [given]]);
-    let pause = RETRY;
-    for (let reported = false; !signal.aborted;) {
+    const signal = AbortSignal.any([
+      this.#closing.signal,
+      ...callerSignal === undefined ? [] : [callerSignal],
+    ]);
+    let retryDelay = RETRY_DELAY;
+    for (let hasReported = false; !signal.aborted;) {
       const session = new AbortController();
       const end = () => session.abort();
       signal.addEventListener("abort", end);
       try {
         for await (const change of follow(new WatchSession(this.#clock, session.signal))) {
-          reported = true;
-          pause = RETRY;
+          hasReported = true;
+          retryDelay = RETRY_DELAY;
           yield change;
           if (signal.aborted) return;
         }
       } catch (error) {
         if (signal.aborted) return;
-        if (!reported || !isRetryable(error)) throw error;
-        await sleep(this.#clock, pause, { signal, background: !this.#keepsAlive }).catch(() => {});
-        pause = Math.min(2 * pause, this.#longestPause);
+        if (!hasReported || !isRetryable(error)) throw error;
+        await sleep(this.#clock, retryDelay, { signal, background: !this.#keepsAlive }).catch(() => {});
+        retryDelay = Math.min(2 * retryDelay, this.#maxRetryDelay);
       } finally {
         signal.removeEventListener("abort", end);
         end();

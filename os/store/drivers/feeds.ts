@@ -1,5 +1,6 @@
 /**
- * Lets any number of watches share a few connections, for servers that need one for each range of keys.
+ * Lets any number of watches share a few connections, for servers that need one connection for each watched range of
+ * keys. A feed is one such stream of changes.
  *
  * @module
  */
@@ -11,25 +12,31 @@ import { untilAborted } from "../../../runtime/util/async.ts";
 import { bucketOf } from "../kv.ts";
 import { WatchSession } from "../watches.ts";
 
-/** With so many feeds, the next one is for a whole bucket, and then for the whole store. */
-const WIDER = { bucket: 8, store: 32 } as const;
-/** The longest wait for a change, in ms. Any time would do. */
-const IDLE = 600_000;
+/**
+ * Once a store has `bucket` feeds, each new feed covers a whole bucket. Once it has `store` feeds, a new feed covers
+ * the whole store.
+ */
+const WIDENING_THRESHOLDS = { bucket: 8, store: 32 } as const;
+/** The timeout for a wait for changes, in ms. Its value does not matter, because the wait is simply repeated. */
+const IDLE_WAIT_TIMEOUT = 600_000;
 
 /** A change of a key. */
-interface Keyed {
+interface KeyedChange {
   readonly key: string;
 }
 
 /**
- * Yields no changes as soon as none can be missed, and then the changes of the keys with a prefix. Ends or throws after
- * an interruption.
+ * Opens a feed of the changes to the keys with a prefix. It first yields an empty batch, as soon as no change can be
+ * missed any more. It ends or throws if it is interrupted.
  */
 export type OpenFeed<T> = (prefix: string, signal: AbortSignal) => AsyncIterable<readonly T[]>;
 
-/** One watch's share of a feed. It lasts until the signal of {@link Feeds.join} is aborted. */
+/** One watch's subscription to a feed. It lasts until the signal passed to {@link Feeds.join} is aborted. */
 export interface Share<T> {
-  /** Returns the last change of each key since the last call, oldest first, or `undefined` after an interruption. */
+  /**
+   * Returns the latest change of each key since the previous call, oldest first. Returns `undefined` if the feed was
+   * interrupted.
+   */
   take(): T[] | undefined;
   /** Interrupts the feed for all its watches. */
   interrupt(): void;
@@ -47,25 +54,25 @@ interface Feed<T> {
   readonly end: AbortController;
 }
 
-/** The feeds of one store. */
-export class Feeds<T extends Keyed> {
+/** The change feeds of one store, which its watches share. */
+export class Feeds<T extends KeyedChange> {
   readonly #open: OpenFeed<T>;
-  readonly #single: boolean;
+  readonly #usesSingleFeed: boolean;
   readonly #feeds = new Map<string, Feed<T>>();
 
-  /** @param how `single`: all watches share one feed of the whole store. */
-  constructor(open: OpenFeed<T>, how: { readonly single?: boolean } = {}) {
+  /** @param options `single`: whether all watches share one feed of the whole store. */
+  constructor(open: OpenFeed<T>, options: { readonly single?: boolean } = {}) {
     this.#open = open;
-    this.#single = how.single ?? false;
+    this.#usesSingleFeed = options.single ?? false;
   }
 
-  /** Number of watches. */
+  /** The number of running watches. */
   get watches(): number {
     return [...this.#feeds.values()].reduce((sum, { readers }) => sum + readers.size, 0);
   }
 
   /**
-   * Collects the changes under a prefix. Resolves as soon as none can be missed.
+   * Subscribes to the changes under a prefix. Resolves as soon as no change can be missed any more.
    *
    * @param watch `wake` is called after changes, and after an interruption.
    */
@@ -77,25 +84,25 @@ export class Feeds<T extends Keyed> {
     const ranges = this.#rangesFor(prefix);
     for (;;) {
       try {
-        return await this.#read(ranges.shift()!, { reader, signal: watch.signal });
+        return await this.#subscribe(ranges.shift()!, { reader, signal: watch.signal });
       } catch (error) {
-        // An account may be limited to some keys.
+        // If access is denied, try the next range, because an account may be limited to some keys.
         if (failureOf(error) !== "denied" || ranges.length === 0) throw error;
       }
     }
   }
 
-  /** Yields the keys that change, as `Backend.changes` does. */
+  /** Yields the keys that change, as `Backend.changes` requires. */
   async *keys(
     prefix: string,
     { signal, clock }: { readonly signal: AbortSignal; readonly clock: Clock },
   ): AsyncGenerator<string | undefined, void> {
     const session = new WatchSession(clock, signal);
-    const share = await this.join(prefix, session);
+    const subscription = await this.join(prefix, session);
     yield undefined;
     for (;;) {
-      await session.wait(IDLE);
-      const changes = share.take();
+      await session.wait(IDLE_WAIT_TIMEOUT);
+      const changes = subscription.take();
       if (changes === undefined) {
         throw new MuonError("unavailable", "The watch was interrupted", { id: "muon.kv" });
       }
@@ -103,28 +110,32 @@ export class Feeds<T extends Keyed> {
     }
   }
 
-  /** Returns the prefixes of the feeds that can serve a watch, the best first. */
+  /** Returns the prefixes of the feeds that could serve a watch, the best first. */
   #rangesFor(prefix: string): string[] {
-    if (this.#single) return [""];
+    if (this.#usesSingleFeed) return [""];
     const { size } = this.#feeds;
     const bucket = bucketOf(prefix) === "" ? prefix : `${bucketOf(prefix)}/`;
     const existing = [...this.#feeds.keys()].filter((range) => prefix.startsWith(range));
-    const wider = size >= WIDER.store ? ["", bucket] : size >= WIDER.bucket ? [bucket] : [];
+    const wider = size >= WIDENING_THRESHOLDS.store
+      ? ["", bucket]
+      : size >= WIDENING_THRESHOLDS.bucket
+      ? [bucket]
+      : [];
     return [...new Set([...existing, ...wider, prefix])];
   }
 
-  async #read(
+  async #subscribe(
     range: string,
     { reader, signal }: { readonly reader: Reader<T>; readonly signal: AbortSignal },
   ): Promise<Share<T>> {
     signal.throwIfAborted();
     const { readers, ready, end } = this.#feeds.get(range) ?? this.#start(range);
-    const leave = (): void => {
+    const unsubscribe = (): void => {
       readers.delete(reader);
       if (readers.size === 0) end.abort();
     };
     readers.add(reader);
-    signal.addEventListener("abort", leave, { once: true });
+    signal.addEventListener("abort", unsubscribe, { once: true });
     await untilAborted(ready.promise, signal);
     return {
       take() {
@@ -143,12 +154,15 @@ export class Feeds<T extends Keyed> {
       this.#feeds.delete(range);
       for (const { wake } of feed.readers) wake();
     });
-    // After the start, a failure is an interruption: the watches start again, and then report it if it lasts.
-    this.#pass(range, feed).then(feed.ready.resolve, feed.ready.reject).finally(() => feed.end.abort());
+    // If the feed fails after it was ready, only interrupt it. The watches then start again, and report the failure if
+    // it persists.
+    this.#distributeChanges(range, feed).then(feed.ready.resolve, feed.ready.reject).finally(() =>
+      feed.end.abort()
+    );
     return feed;
   }
 
-  async #pass(range: string, { readers, ready, end }: Feed<T>): Promise<void> {
+  async #distributeChanges(range: string, { readers, ready, end }: Feed<T>): Promise<void> {
     for await (const batch of this.#open(range, end.signal)) {
       ready.resolve();
       for (const { prefix, changes, wake } of readers) {

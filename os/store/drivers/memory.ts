@@ -1,5 +1,6 @@
 /**
- * The store `memory`: entries in this process. Services and meshes with the same clock share them.
+ * The store `memory`, which holds its entries in this process. Services and meshes with the same clock share the
+ * entries.
  *
  * @module
  */
@@ -28,70 +29,76 @@ import { nameIn } from "../../../runtime/system/namespace.ts";
 import { endOfRange } from "../ranges.ts";
 import { SortedKeys } from "../sorted_keys.ts";
 
-interface Kept {
+interface StoredEntry {
   readonly entry: KvEntry;
-  /** When it expires, in ms on the steady clock. */
+  /** When the entry expires, in ms on the monotonic clock. */
   readonly until: number;
   readonly timer: Timer | undefined;
 }
 
-/** The entries that several stores share. */
+/** The in-memory entries that several `memory` stores share. */
 export class KvMemory {
   /** The unique fields, by `table/field`. */
   readonly unique = new Map<string, MemoryUnique>();
   readonly #system: Pick<System, "clock">;
-  readonly #kept = new Map<string, Kept>();
+  readonly #entries = new Map<string, StoredEntry>();
   readonly #watches = new Set<(changes: readonly KvChange[]) => void>();
-  /** The keys in order. It makes writes slower, so only the first list with a limit creates it. */
-  #sorted: SortedKeys | undefined;
+  /**
+   * The keys in sorted order. Maintaining them slows down writes, so they are created only by the first list with a
+   * limit.
+   */
+  #sortedKeys: SortedKeys | undefined;
   #revision = 0;
-  #stores = 0;
+  #storeCount = 0;
 
   constructor(system: Pick<System, "clock">) {
     this.#system = system;
   }
 
-  /** Counts a store until the signal. Without a store, nobody watches, so entries expire without timers. */
+  /**
+   * Registers a store as a user of these entries until the signal is aborted. Expiry timers run only while there is a
+   * store, because otherwise nobody watches.
+   */
   attach(closed: AbortSignal): void {
-    for (const [key, { entry }] of this.#stores++ === 0 ? this.#kept : []) {
+    for (const [key, { entry }] of this.#storeCount++ === 0 ? this.#entries : []) {
       if (this.get(key) === undefined) this.#remove(key);
-      else if (this.ttlOf(key) !== undefined) this.#keep(entry, this.ttlOf(key));
+      else if (this.ttlOf(key) !== undefined) this.#put(entry, this.ttlOf(key));
     }
     closed.addEventListener("abort", () => {
-      for (const { timer } of --this.#stores === 0 ? this.#kept.values() : []) timer?.cancel();
+      for (const { timer } of --this.#storeCount === 0 ? this.#entries.values() : []) timer?.cancel();
     });
   }
 
-  /** Returns an entry that has not expired. */
+  /** Returns the entry with this key, unless it is missing or has expired. */
   get(key: string): KvEntry | undefined {
-    const kept = this.#kept.get(key);
-    return kept === undefined || kept.until <= this.#system.clock.now() ? undefined : kept.entry;
+    const stored = this.#entries.get(key);
+    return stored === undefined || stored.until <= this.#system.clock.now() ? undefined : stored.entry;
   }
 
-  /** Returns the time that an entry has left, in ms; `undefined`: it does not expire. */
+  /** Returns an entry's remaining time to live in ms, or `undefined` if it does not expire. */
   ttlOf(key: string): number | undefined {
-    const until = this.#kept.get(key)?.until ?? Infinity;
-    return until === Infinity ? undefined : until - this.#system.clock.now();
+    const expiresAt = this.#entries.get(key)?.until ?? Infinity;
+    return expiresAt === Infinity ? undefined : expiresAt - this.#system.clock.now();
   }
 
-  /** Performs all steps or none. */
+  /** Applies all steps atomically, or none of them. */
   commit(steps: readonly KvStep[]): number | undefined {
     for (const { key, revision } of steps) {
       if (revision !== undefined && (this.get(key)?.revision ?? 0) !== revision) return undefined;
     }
     for (const unique of this.unique.values()) unique.check(steps, (key) => this.get(key) !== undefined);
-    const revision = this.#next();
+    const revision = this.#nextRevision();
     const changes: KvChange[] = [];
     for (const { key, value, ttl, keepTtl } of steps) {
-      const old = this.get(key);
+      const oldEntry = this.get(key);
       if (value === undefined) {
-        if (ttl !== undefined && old !== undefined) this.#keep(old, ttl);
+        if (ttl !== undefined && oldEntry !== undefined) this.#put(oldEntry, ttl);
       } else if (value === null) {
-        if (this.#kept.has(key)) changes.push({ type: "delete", key });
+        if (this.#entries.has(key)) changes.push({ type: "delete", key });
         this.#remove(key);
       } else {
         const entry = { key, value: plainBytes(value).slice(), revision };
-        this.#keep(entry, keepTtl && old !== undefined ? this.ttlOf(key) : ttl);
+        this.#put(entry, keepTtl && oldEntry !== undefined ? this.ttlOf(key) : ttl);
         changes.push({ type: "set", entry });
       }
     }
@@ -101,9 +108,9 @@ export class KvMemory {
 
   /** Returns the entries with a prefix, in the order of their keys. */
   list(prefix: string, { after = "", before, limit }: KvListOptions = {}): KvEntry[] {
-    if (limit !== undefined) this.#sorted ??= new SortedKeys(this.#kept.keys());
-    const keys = this.#sorted ??
-      new SortedKeys([...this.#kept.keys()].filter((key) => key.startsWith(prefix)));
+    if (limit !== undefined) this.#sortedKeys ??= new SortedKeys(this.#entries.keys());
+    const keys = this.#sortedKeys ??
+      new SortedKeys([...this.#entries.keys()].filter((key) => key.startsWith(prefix)));
     const entries: KvEntry[] = [];
     for (const key of keys.between(byUtf8(after, prefix) > 0 ? after : prefix, endOfRange(prefix, before))) {
       const entry = key === after ? undefined : this.get(key);
@@ -112,51 +119,51 @@ export class KvMemory {
     return entries;
   }
 
-  /** Reports changes until the result is disposed. */
+  /** Calls a function with all changes, until the returned object is disposed. */
   watch(changed: (changes: readonly KvChange[]) => void): Disposable {
     this.#watches.add(changed);
     return { [Symbol.dispose]: () => void this.#watches.delete(changed) };
   }
 
-  #keep(entry: KvEntry, ttl: number | undefined): void {
+  #put(entry: KvEntry, ttl: number | undefined): void {
     this.#release(entry.key);
     for (const unique of this.unique.values()) unique.add(entry);
-    this.#sorted?.add(entry.key);
-    const until = ttl === undefined ? Infinity : this.#system.clock.now() + ttl;
-    this.#kept.set(entry.key, { entry, until, timer: this.#expireAt(entry.key, until) });
+    this.#sortedKeys?.add(entry.key);
+    const expiresAt = ttl === undefined ? Infinity : this.#system.clock.now() + ttl;
+    this.#entries.set(entry.key, { entry, until: expiresAt, timer: this.#expireAt(entry.key, expiresAt) });
   }
 
-  #expireAt(key: string, until: number): Timer | undefined {
-    if (until === Infinity) return undefined;
+  #expireAt(key: string, expiresAt: number): Timer | undefined {
+    if (expiresAt === Infinity) return undefined;
     const { clock } = this.#system;
-    return clock.after(Math.min(MAX_DELAY, Math.max(0, until - clock.now())), () => {
-      const kept = this.#kept.get(key);
-      if (kept === undefined || kept.until !== until) return;
-      if (until > clock.now()) {
-        this.#kept.set(key, { ...kept, timer: this.#expireAt(key, until) });
+    return clock.after(Math.min(MAX_DELAY, Math.max(0, expiresAt - clock.now())), () => {
+      const stored = this.#entries.get(key);
+      if (stored === undefined || stored.until !== expiresAt) return;
+      if (expiresAt > clock.now()) {
+        this.#entries.set(key, { ...stored, timer: this.#expireAt(key, expiresAt) });
         return;
       }
       this.#remove(key);
-      this.#next();
+      this.#nextRevision();
       this.#report([{ type: "delete", key }]);
     });
   }
 
   #remove(key: string): void {
     this.#release(key);
-    this.#kept.delete(key);
-    this.#sorted?.delete(key);
+    this.#entries.delete(key);
+    this.#sortedKeys?.delete(key);
   }
 
-  /** Ends the timer of an entry, and frees its unique values. */
+  /** Cancels the expiry timer of an entry, and frees its unique values. */
   #release(key: string): void {
-    const kept = this.#kept.get(key);
-    if (kept === undefined) return;
-    kept.timer?.cancel();
-    for (const unique of this.unique.values()) unique.remove(kept.entry);
+    const stored = this.#entries.get(key);
+    if (stored === undefined) return;
+    stored.timer?.cancel();
+    for (const unique of this.unique.values()) unique.remove(stored.entry);
   }
 
-  #next(): number {
+  #nextRevision(): number {
     return this.#revision = nextRevision(this.#revision, this.#system.clock.wall());
   }
 
@@ -179,12 +186,12 @@ export class MemoryKv implements Db {
   readonly queryOptions = ["has", "offset"] as const;
   readonly #memory: KvMemory;
   readonly #loop: FairLoop;
-  readonly #ending = new AbortController();
+  readonly #closing = new AbortController();
 
   constructor(system: Pick<System, "clock" | "platform">, memory: KvMemory = new KvMemory(system)) {
     this.#memory = memory;
-    // An earlier release in the same process may have made the memory.
-    memory.attach?.(this.#ending.signal);
+    // `attach` may be missing, because an earlier release in the same process may have created the shared memory.
+    memory.attach?.(this.#closing.signal);
     this.#loop = new FairLoop(system.platform);
   }
 
@@ -208,22 +215,24 @@ export class MemoryKv implements Db {
   }
 
   async *dump(): AsyncGenerator<KvDumped, void> {
-    for (const entry of this.#memory.list("").map((one) => ({ ...one, ttl: this.#memory.ttlOf(one.key) }))) {
+    for (
+      const entry of this.#memory.list("").map((entry) => ({ ...entry, ttl: this.#memory.ttlOf(entry.key) }))
+    ) {
       await this.#loop.next();
       yield entry;
     }
   }
 
   async *watch(prefix: string, { signal }: KvOptions = {}): AsyncGenerator<KvChange, void> {
-    const ended = this.#ending.signal;
+    const ended = this.#closing.signal;
     const sync = (): KvChange => ({ type: "sync", entries: this.#memory.list(prefix) });
     const changes = new PushIterator<KvChange>({
       signal: signal === undefined ? ended : AbortSignal.any([signal, ended]),
-      // A reader that is too slow gets the present state instead.
+      // If the reader is too slow, replace its backlog with the current state.
       overflow: () => [sync()],
     });
-    using _watching = this.#memory.watch((all) => {
-      for (const change of all) if (keyOf(change).startsWith(prefix)) changes.push(change);
+    using _watching = this.#memory.watch((allChanges) => {
+      for (const change of allChanges) if (keyOf(change).startsWith(prefix)) changes.push(change);
     });
     changes.push(sync());
     yield* changes;
@@ -255,13 +264,13 @@ export class MemoryKv implements Db {
     return Promise.resolve(this.#memory.unique.delete(`${table}/${field}`));
   }
 
-  /** A search in memory reads all entries. */
+  /** Does nothing: a search in memory reads all entries, so it needs no index. */
   index(): Promise<void> {
     return Promise.resolve();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#ending.abort();
+    this.#closing.abort();
     return Promise.resolve();
   }
 }

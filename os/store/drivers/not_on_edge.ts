@@ -1,5 +1,5 @@
 /**
- * What stands in for the stores that need a process, in the package's build for the edge. See `tools/build/edge.ts`.
+ * The replacement for the stores that need a process, in the package's build for the edge. See `tools/build/edge.ts`.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { NO_STORE_HERE } from "../kv.ts";
 
-/** A plugin that says what to choose instead. */
+/** A plugin that always throws, with a message that says which stores to choose instead. */
 export default definePlugin({
   kind: "kv",
   name: "absent",

@@ -1,5 +1,5 @@
 /**
- * What the stores share that keep each table in a table or index of the server, and write one row at a time.
+ * Helpers for the stores that put each table into its own table or index on the server, and write one row at a time.
  *
  * @module
  */
@@ -9,15 +9,15 @@ import { cannot } from "../abilities.ts";
 import { bucketOf, type KvStep } from "../kv.ts";
 import { isKey, isName } from "../names.ts";
 
-/** Where an entry is. */
+/** The location of an entry: its table, and its key within that table. */
 export interface Place {
-  /** Its table; `""` for a key without one. */
+  /** The name of the table, or `""` for a key that has no table. */
   readonly table: string;
-  /** Its key in the table. */
+  /** The key within the table. */
   readonly id: string;
 }
 
-/** @throws {MuonError} `invalid_argument`, if the key is none that a bucket or a table can have. */
+/** @throws {MuonError} `invalid_argument`, if the key is not a valid key of a bucket or a table. */
 export function placeOf(key: string): Place {
   const table = bucketOf(key);
   const id = key.slice(prefixOf(table).length);
@@ -26,16 +26,19 @@ export function placeOf(key: string): Place {
   throw new MuonError("invalid_argument", message, { id: "muon.db", notProcessed: true });
 }
 
-/** Returns what all keys of a table begin with. */
+/** Returns the prefix that all keys of a table have. */
 export function prefixOf(table: string): string {
   return table === "" ? "" : `${table}/`;
 }
 
 /** Returns the tables that may have keys with a prefix. */
-export async function tablesWith(prefix: string, all: () => Promise<readonly string[]>): Promise<string[]> {
+export async function tablesWith(
+  prefix: string,
+  listTables: () => Promise<readonly string[]>,
+): Promise<string[]> {
   const table = bucketOf(prefix);
   if (table !== "") return isName(table) ? [table] : [];
-  return (await all()).filter((one) => one === "" || one.startsWith(prefix));
+  return (await listTables()).filter((name) => name === "" || name.startsWith(prefix));
 }
 
 /** @throws {MuonError} `unimplemented`, if a commit has several steps. */
@@ -44,49 +47,54 @@ export function onlyStep(store: string, steps: readonly KvStep[]): KvStep | unde
   return steps[0];
 }
 
-/** Runs work for each item, a few at a time. After a failure, it begins no more. */
+/** Runs a function for each item, 16 items at a time. After a failure, it starts no further group. */
 export async function inGroups<T>(items: readonly T[], work: (item: T) => Promise<unknown>): Promise<void> {
-  for (let at = 0; at < items.length; at += 16) await Promise.all(items.slice(at, at + 16).map(work));
+  for (let start = 0; start < items.length; start += 16) {
+    await Promise.all(items.slice(start, start + 16).map(work));
+  }
 }
 
-/** Lets callers share work that is under way. */
+/** Lets concurrent callers share one running operation. */
 export class SharedWork<T> {
   readonly #running = new Map<string, Promise<T>>();
 
-  /** Returns the result of the running work of this name, or starts it. */
+  /** Returns the result of the running operation with this name, or starts the operation if none is running. */
   run(name: string, work: () => Promise<T>): Promise<T> {
     const running = this.#running.get(name) ?? work().finally(() => this.#running.delete(name));
     this.#running.set(name, running);
     return running;
   }
 
-  /** Returns the running work of this name. */
+  /** Returns the promise of the running operation with this name, if there is one. */
   running(name: string): Promise<T> | undefined {
     return this.#running.get(name);
   }
 }
 
-/** Lets callers share work, but only work that begins after they have asked: its result is as fresh as their own. */
+/**
+ * Lets callers share an operation, but only one that starts after their call. Its result is then as fresh as if each
+ * caller had run it.
+ */
 export class FreshWork<T> {
   readonly #shared = new SharedWork<T>();
 
-  /** Starts the work of this name now, or when the running one has ended. */
+  /** Starts the operation with this name. If one is already running, first waits for it to end. */
   async run(name: string, work: () => Promise<T>): Promise<T> {
     await this.#shared.running(name)?.catch(() => {});
     return await this.#shared.run(name, work);
   }
 }
 
-/** The indexes that this process has asked for, so that a table that was dropped gets them again. */
+/** The indexes that this process has requested. They are remembered so that a table that was dropped gets them again. */
 export class Declared {
   readonly #fields = new Map<string, readonly string[]>();
 
-  /** Returns the fields of a table. */
+  /** Returns the indexed fields of a table. */
   of(table: string): readonly string[] {
     return this.#fields.get(table) ?? [];
   }
 
-  /** Remembers a field. */
+  /** Records that a field of a table has an index. */
   add(table: string, field: string): void {
     if (!this.of(table).includes(field)) this.#fields.set(table, [...this.of(table), field]);
   }

@@ -1,6 +1,6 @@
 /**
- * An idle process keeps looking for entries that are rarely there: events in the outbox, and markers of newer formats.
- * One read of the head answers all those looks.
+ * Caches reads that found nothing. An idle process keeps polling for entries that rarely exist: events in the outbox,
+ * and markers of newer formats. One read of the head entry answers all those polls.
  *
  * @module
  */
@@ -10,32 +10,35 @@ import type { Versioned } from "../../versioned.ts";
 import { changedKeys } from "./head.ts";
 import type { HeadPoll } from "./head_poll.ts";
 
-type Read = (prefix: string, options: Pick<KvListOptions, "progressed">) => AsyncIterable<Versioned>;
+type ReadFunction = (prefix: string, options: Pick<KvListOptions, "progressed">) => AsyncIterable<Versioned>;
 
-/** Remembers where one kind of read has found nothing. */
+/** Remembers the prefixes for which a read function has found nothing, so that it need not be called again. */
 export class Absences {
   readonly #poll: Pick<HeadPoll, "recent">;
-  readonly #read: Read;
-  /** For each prefix, the version of the head up to which the read finds nothing. */
+  readonly #read: ReadFunction;
+  /** For each prefix, the version of the head entry at which the read last found nothing. */
   readonly #emptyAt = new Map<string, number>();
 
-  /** @param read Reads some or all entries with a prefix. */
-  constructor(poll: Pick<HeadPoll, "recent">, read: Read) {
+  /** @param read Reads some or all of the entries with a prefix. */
+  constructor(poll: Pick<HeadPoll, "recent">, read: ReadFunction) {
     this.#poll = poll;
     this.#read = read;
   }
 
-  /** Reads, unless the last read has found nothing and a recent head shows no change since then. */
+  /**
+   * Reads the entries with a prefix. Skips the read if the last one found nothing, and a recent head entry shows no
+   * change since then.
+   */
   async *look(prefix: string, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
     const head = await this.#poll.recent();
     const emptyAt = this.#emptyAt.get(prefix);
     const isStillEmpty = emptyAt !== undefined && changedKeys(head, prefix, emptyAt)?.length === 0;
     let isEmpty = true;
-    for await (const found of isStillEmpty ? [] : this.#read(prefix, { progressed })) {
-      if (found.data === undefined) continue;
+    for await (const entry of isStillEmpty ? [] : this.#read(prefix, { progressed })) {
+      if (entry.data === undefined) continue;
       isEmpty = false;
       this.#emptyAt.delete(prefix);
-      yield found;
+      yield entry;
     }
     if (isEmpty) this.#emptyAt.set(prefix, head.version);
   }

@@ -1,6 +1,6 @@
 /**
- * The client of Deno KV, with a time limit for each request. The clients have none, and would wait for ever on a connection
- * that a firewall has dropped.
+ * Wraps the client of Deno KV with a timeout for each request. The clients have no timeout of their own, and would wait
+ * forever on a connection that a firewall has dropped.
  *
  * @module
  */
@@ -9,29 +9,32 @@ import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { type Clock, rejectAfter } from "../../../../runtime/system/clock.ts";
 import type { DenoKvStore } from "../../../../runtime/system/kv_store.ts";
 
-/** How long a request may take, in ms. An operation of a bucket waits as long. */
-const SILENCE = 5_000;
+/** How long a request may take, in ms. It equals the timeout of a bucket's operations. */
+const REQUEST_TIMEOUT = 5_000;
 
 /** Options of {@link KvConnection}. */
 export interface KvConnectionOptions {
   /** Opens a client. */
   readonly connect: () => Promise<DenoKvStore>;
-  /** Whether a silent client is replaced. A database in memory would lose its entries. */
+  /**
+   * Whether the database is remote. Only then is an unresponsive client replaced, because an in-memory database would
+   * lose its entries.
+   */
   readonly isRemote: boolean;
-  /** Measures the time limits. */
+  /** The clock for the timeouts. */
   readonly clock: Clock;
 }
 
-/** The cause of the error of a request without a response. */
+/** The `cause` of the error for a request that has timed out. */
 export class Silence extends Error {}
 
-/** A client, which stays open after it was replaced until its requests have ended. */
+/** A Deno KV client. After it has been replaced, it stays open until its requests have ended. */
 interface Client {
   readonly opening: Promise<DenoKvStore>;
   requests: number;
 }
 
-/** Opens the database when it is first needed, and a remote one again after a request has got no response. */
+/** Opens the database when it is first needed. Reconnects to a remote database after a request has timed out. */
 export class KvConnection {
   readonly #options: KvConnectionOptions;
   readonly #clients = new Set<Client>();
@@ -50,24 +53,24 @@ export class KvConnection {
 
   /** Opens the database, which creates its file. */
   async open(): Promise<void> {
-    await this.#client().opening;
+    await this.#currentClient().opening;
   }
 
   /**
-   * Makes a request.
+   * Runs a request with the current client.
    *
-   * @throws {MuonError} `unavailable`, if it fails or takes longer than `timeout` ms.
+   * @throws {MuonError} `unavailable`, if the request fails or takes longer than `timeout` ms.
    */
-  async use<T>(request: (kv: DenoKvStore) => Promise<T>, timeout: number = SILENCE): Promise<T> {
+  async use<T>(request: (kv: DenoKvStore) => Promise<T>, timeout: number = REQUEST_TIMEOUT): Promise<T> {
     const { clock, isRemote } = this.#options;
-    const client = this.#client();
+    const client = this.#currentClient();
     const kv = await client.opening.catch((error) => {
       throw isRemote ? unavailable(error) : error;
     });
-    const timer = isRemote ? clock.after(SILENCE, () => this.#replace(client)) : undefined;
+    const timer = isRemote ? clock.after(REQUEST_TIMEOUT, () => this.#retire(client)) : undefined;
     client.requests++;
     try {
-      return await this.#within(request(kv), timeout);
+      return await this.#withTimeout(request(kv), timeout);
     } catch (error) {
       throw unavailable(error);
     } finally {
@@ -82,12 +85,12 @@ export class KvConnection {
     await Promise.all(Array.from(this.#clients, (client) => this.#closeClient(client)));
   }
 
-  #client(): Client {
+  #currentClient(): Client {
     if (this.#isClosed) throw unavailable(new Error("the store is closed"));
     if (this.#current !== undefined) return this.#current;
     const { connect, isRemote } = this.#options;
     const client = this.#current = {
-      opening: isRemote ? this.#within(connect(), SILENCE) : connect(),
+      opening: isRemote ? this.#withTimeout(connect(), REQUEST_TIMEOUT) : connect(),
       requests: 0,
     };
     this.#clients.add(client);
@@ -95,22 +98,22 @@ export class KvConnection {
     return client;
   }
 
-  #within<T>(response: Promise<T>, timeout: number): Promise<T> {
+  #withTimeout<T>(response: Promise<T>, timeout: number): Promise<T> {
     const message = `no response within ${timeout} ms. If this was a write, it may still happen`;
     return rejectAfter(this.#options.clock, timeout, response, () => unavailable(new Silence(message)));
   }
 
-  #replace(client: Client): void {
+  #retire(client: Client): void {
     if (this.#current === client) this.#current = undefined;
   }
 
   async #closeClient(client: Client): Promise<void> {
-    this.#replace(client);
+    this.#retire(client);
     if (this.#clients.delete(client)) await client.opening.then((kv) => kv.close(), () => {});
   }
 }
 
-/** Returns the error for a request that has failed. */
+/** Converts the failure of a request into an `unavailable` error, unless it is already a `MuonError`. */
 export function unavailable(cause: unknown): MuonError {
   return cause instanceof MuonError
     ? cause

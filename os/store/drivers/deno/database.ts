@@ -24,38 +24,44 @@ import { decodeHead, encodeHead, type Head } from "./head.ts";
 import { MAX_KEY, tooLarge, VERSION } from "./limits.ts";
 import { OpenList, OpenLists } from "./open_lists.ts";
 
-/** `getMany` takes ten keys, and the head is among them. */
-const KEYS_BESIDE_HEAD = 9;
-/** How long a receipt is kept, and how long it is sure to be there although the server's clock is ahead, in ms. */
-const RECEIPT = { kept: 86_400_000, trusted: 43_200_000 };
-/** The server deletes an entry this many ms after its expiry, because its clock may be ahead. */
+/** The number of keys that one request reads together with the head entry. `getMany` takes ten keys in all. */
+const KEYS_PER_READ = 9;
+/**
+ * `kept`: how long the receipt of a commit is stored, in ms. `trusted`: how long the receipt certainly exists, even if
+ * the server's clock is ahead.
+ */
+const RECEIPT_LIFETIME = { kept: 86_400_000, trusted: 43_200_000 };
+/** The server deletes an entry only this many ms after its expiry, because the server's clock may be ahead. */
 const EXPIRY_MARGIN = 3_600_000;
-/** How long a page of the log is kept, in ms. */
+/** How long a page of the change log is retained, in ms. */
 const LOG_TTL = 3_600_000;
-/** How many entries the first request of a list reads, and the most that a request can read. Each entry may be billed. */
-const PAGE = { first: 128, most: 500 };
+/**
+ * `first`: how many entries the first request of a list reads. `most`: the maximum for any request. Each entry that is
+ * read may be billed.
+ */
+const LIST_PAGE_SIZE = { first: 128, most: 500 };
 /** How long a request for many entries may take, in ms. */
-const TRANSFER = 60_000;
+const BULK_READ_TIMEOUT = 60_000;
 
-/** The head and the versions of some keys. They are all current for as long as the head has `versionstamp`. */
+/** The head entry and the versions of some keys. They are all current for as long as the head entry has `versionstamp`. */
 export interface Snapshot {
-  /** The head that the next commit builds on. */
+  /** The head entry that the next commit builds on. */
   readonly head: Head;
-  /** Deno's stamp of the head; `null`: there is no head yet. */
+  /** Deno KV's versionstamp of the head entry, or `null` if there is no head entry yet. */
   readonly versionstamp: string | null;
-  /** The version of each key; 0: the key has no entry. */
+  /** The version of each key. It is 0 if the key has no entry. */
   readonly versions: ReadonlyMap<string, number>;
 }
 
-/** The entries of one namespace. */
+/** Reads and writes the entries of one namespace in Deno KV. */
 export class Database {
   readonly #connection: Pick<KvConnection, "use">;
   readonly #root: string;
-  readonly #head: DenoKvKey;
-  readonly #log: string;
-  readonly #lists = new OpenLists();
-  /** The key under which this writer leaves the id of its last commit. */
-  readonly #receipt: DenoKvKey;
+  readonly #headKey: DenoKvKey;
+  readonly #logRoot: string;
+  readonly #openLists = new OpenLists();
+  /** The key of this writer's receipt: the entry in which each commit stores its own id. */
+  readonly #receiptKey: DenoKvKey;
   readonly #system: Pick<System, "clock" | "entropy">;
 
   constructor(
@@ -66,9 +72,9 @@ export class Database {
     this.#system = system;
     this.#connection = connection;
     this.#root = nameIn(namespace, "muon.kv");
-    this.#head = [nameIn(namespace, "muon.kv.head")];
-    this.#log = nameIn(namespace, "muon.kv.log");
-    this.#receipt = [nameIn(namespace, "muon.kv.receipt"), toHex(this.#newId())];
+    this.#headKey = [nameIn(namespace, "muon.kv.head")];
+    this.#logRoot = nameIn(namespace, "muon.kv.log");
+    this.#receiptKey = [nameIn(namespace, "muon.kv.receipt"), toHex(this.#newId())];
   }
 
   /** Reads an entry. */
@@ -80,104 +86,114 @@ export class Database {
     }
   }
 
-  /** Reads the head. */
+  /** Reads the head entry. */
   async readHead(): Promise<Head> {
-    return decodeHead(versionedOf(await this.#connection.use((kv) => kv.get(this.#head))));
+    return decodeHead(versionedOf(await this.#connection.use((kv) => kv.get(this.#headKey))));
   }
 
-  /** Reads the pages of the log after a version, up to that of a head, with one request. */
-  readLog(after: number, { version }: Head, most: number): Promise<Versioned[]> {
+  /** Reads the pages of the change log after a version, up to the version of a head entry, with one request. */
+  readLog(after: number, { version }: Head, maxPages: number): Promise<Versioned[]> {
     const selector = { start: this.#pageKey(after + 1), end: this.#pageKey(version + 1) };
-    const limit = Math.min(most, PAGE.most);
+    const limit = Math.min(maxPages, LIST_PAGE_SIZE.most);
     return this.#connection.use(
       async (kv) =>
         isFullDenoKv(kv)
           ? await Array.fromAsync(kv.list(selector, { limit, batchSize: limit }), versionedOf)
           : [],
-      TRANSFER,
+      BULK_READ_TIMEOUT,
     );
   }
 
   /**
-   * Reads the entries of a range, and maybe others, when they are asked for. Those of one bucket are in the order of their keys.
-   * `limit` is only the size of the first request, because entries may have expired.
+   * Lazily reads the entries of a range, and possibly others. The entries of one bucket come in key order. `limit` sets
+   * only the size of the first request, because some entries may have expired.
    */
   async *range(prefix: string, options: KvListOptions = {}): AsyncGenerator<Versioned, void> {
     const bucket = bucketOf(prefix);
     const bounds = rangeOf(prefix);
-    const isFull = await this.#connection.use((kv) => Promise.resolve(isFullDenoKv(kv)));
-    if (bounds === undefined || !isFull) {
-      yield* this.#all({ prefix: bucket === "" ? [this.#root] : [this.#root, bucket] }, options);
-    } else if (bucket !== "") yield* this.#pages([this.#root, bucket], bounds, options);
+    const isFullClient = await this.#connection.use((kv) => Promise.resolve(isFullDenoKv(kv)));
+    if (bounds === undefined || !isFullClient) {
+      yield* this.#listAll({ prefix: bucket === "" ? [this.#root] : [this.#root, bucket] }, options);
+    } else if (bucket !== "") yield* this.#listInPages([this.#root, bucket], bounds, options);
     else {
-      // A prefix without a slash may also be the beginning of a bucket's name.
-      yield* this.#pages([this.#root, ""], bounds, options);
-      yield* this.#all({ start: [this.#root, bounds.start], end: [this.#root, bounds.end] }, options);
+      // Read two ranges, because a prefix without a slash may also be the beginning of a bucket's name.
+      yield* this.#listInPages([this.#root, ""], bounds, options);
+      yield* this.#listAll({ start: [this.#root, bounds.start], end: [this.#root, bounds.end] }, options);
     }
   }
 
-  /** Whether a running list needs a key in the snapshot before that key is written. */
+  /** Whether a running list needs the old value of a key, so that the snapshot must read the key before it is written. */
   isListing(key: string): boolean {
-    return this.#lists.all().some((list) => list.needs(key));
+    return this.#openLists.all().some((list) => list.needs(key));
   }
 
   /**
-   * Reads the head and the versions of some keys. All requests leave at once: with a second round trip between the head
-   * and the commit, a process that writes without a pause would always commit first.
+   * Reads the head entry and the versions of some keys. All requests are sent at once: with a second round trip between
+   * reading the head entry and committing, a process that writes continuously would always commit first.
    */
   async snapshot(keys: readonly string[]): Promise<Snapshot> {
-    const lists = this.#lists.all();
+    const lists = this.#openLists.all();
     const requests: Promise<DenoKvEntry[]>[] = [];
-    for (let at = 0; at === 0 || at < keys.length; at += KEYS_BESIDE_HEAD) {
-      requests.push(this.#readWithHead(keys.slice(at, at + KEYS_BESIDE_HEAD)));
+    for (let index = 0; index === 0 || index < keys.length; index += KEYS_PER_READ) {
+      requests.push(this.#readWithHead(keys.slice(index, index + KEYS_PER_READ)));
     }
     const responses = await Promise.all(requests);
-    // If a commit came between two requests, the check of the older head fails.
+    // Use the oldest head entry, so that the commit's check fails if another commit came between two of the requests.
     const oldest = responses.map(([head]) => head!)
-      .reduce((one, other) => versionedOf(one).version < versionedOf(other).version ? one : other);
+      .reduce((head, other) => versionedOf(head).version < versionedOf(other).version ? head : other);
     const entries = responses.flatMap((response) => response.slice(1)).map(versionedOf);
     for (const list of lists) list.keep(entries);
     return {
       head: decodeHead(versionedOf(oldest)),
       versionstamp: oldest.versionstamp,
-      versions: new Map(keys.map((key, at) => [key, entries[at]!.version])),
+      versions: new Map(keys.map((key, index) => [key, entries[index]!.version])),
     };
   }
 
   /**
-   * Writes a head and entries, and deletes the entries without data. Returns `false` if another process came first.
-   * Only one commit may run at a time.
+   * Writes a head entry and entries, and deletes the entries that have no data. Returns `false` if another process
+   * committed first. Only one commit may run at a time.
    *
-   * If a response is lost, the client repeats the commit unseen, and the repeat fails its check. Other processes may
-   * have replaced the head and the entries by then, so only the receipt tells that from a conflict.
+   * If a response is lost, the client silently repeats the commit, and the repeat fails its check. Other processes may
+   * have replaced the head entry and the entries by then, so only the receipt can distinguish this case from a
+   * conflict.
    */
   commit({ versionstamp }: Snapshot, head: LoggedHead, entries: Iterable<Versioned>): Promise<boolean> {
     return this.#connection.use(async (kv) => {
       const { clock } = this.#system;
-      const [id, began] = [this.#newId(), clock.wall()];
-      const atomic: ExpiringDenoKvAtomic = kv.atomic!().check({ key: this.#head, versionstamp });
-      atomic.set(this.#receipt, id, { expireIn: RECEIPT.kept });
-      atomic.set(this.#head, valueOf(head.version, encodeHead(head)));
+      const [id, startedAt] = [this.#newId(), clock.wall()];
+      const atomic: ExpiringDenoKvAtomic = kv.atomic!().check({ key: this.#headKey, versionstamp });
+      atomic.set(this.#receiptKey, id, { expireIn: RECEIPT_LIFETIME.kept });
+      atomic.set(this.#headKey, encodeVersioned(head.version, encodeHead(head)));
       if (head.page !== undefined) {
-        atomic.set(this.#pageKey(head.version), valueOf(head.version, head.page), { expireIn: LOG_TTL });
+        atomic.set(this.#pageKey(head.version), encodeVersioned(head.version, head.page), {
+          expireIn: LOG_TTL,
+        });
       }
       for (const { key, data, version } of entries) {
         if (data === undefined) atomic.delete(this.#keyOf(key));
-        else atomic.set(this.#keyOf(key), valueOf(version, data), expiring(expiryOf(data) - began));
+        else {atomic.set(
+            this.#keyOf(key),
+            encodeVersioned(version, data),
+            expiryOptionsOf(expiryOf(data) - startedAt),
+          );}
       }
       try {
         if ((await atomic.commit()).ok) return true;
       } catch (error) {
         if (!isLocked(error)) throw error;
       }
-      const { value } = await kv.get(this.#receipt);
+      const { value } = await kv.get(this.#receiptKey);
       if (value instanceof Uint8Array && toHex(value) === toHex(id)) return true;
-      if (clock.wall() - began < RECEIPT.trusted) return false;
+      if (clock.wall() - startedAt < RECEIPT_LIFETIME.trusted) return false;
       throw new Error("a commit has taken so long that its outcome is unknown");
     });
   }
 
-  /** Returns the bytes of a key in Deno KV, which puts a byte before and after each part, and escapes zero bytes. */
+  /**
+   * Returns the size of a key in Deno KV, in bytes. Deno KV puts a byte before and after each part, and escapes zero
+   * bytes.
+   */
   sizeOfKey(key: string): number {
     return this.#keyOf(key).reduce((size, part) => size + utf8(part.replaceAll("\0", "\0\0")).length + 2, 0);
   }
@@ -187,29 +203,29 @@ export class Database {
   }
 
   #pageKey(version: number): DenoKvKey {
-    return [this.#log, String(version).padStart(16, "0")];
+    return [this.#logRoot, String(version).padStart(16, "0")];
   }
 
   #keyOf(key: string): readonly string[] {
     return [this.#root, bucketOf(key), key];
   }
 
-  /** Returns the head, and then entries that are at least as new. */
+  /** Reads the head entry, followed by the entries of some keys. The entries are at least as new as the head entry. */
   #readWithHead(keys: readonly string[]): Promise<DenoKvEntry[]> {
-    const stored = keys.map((key) => this.#keyOf(key));
+    const denoKeys = keys.map((key) => this.#keyOf(key));
     return this.#connection.use(async (kv) =>
       isFullDenoKv(kv)
-        ? await kv.getMany([this.#head, ...stored])
-        : [await kv.get(this.#head), ...await Promise.all(stored.map((key) => kv.get(key)))]
+        ? await kv.getMany([this.#headKey, ...denoKeys])
+        : [await kv.get(this.#headKey), ...await Promise.all(denoKeys.map((key) => kv.get(key)))]
     );
   }
 
-  async *#all(selector: Selector, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
+  async *#listAll(selector: Selector, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
     let entries: AsyncIterator<DenoKvEntry> | undefined;
     for (;;) {
       const next = await this.#connection.use(
         (kv) => (entries ??= (kv as FullDenoKv).list(selector)[Symbol.asyncIterator]()).next(),
-        TRANSFER,
+        BULK_READ_TIMEOUT,
       );
       if (next.done) return;
       progressed?.();
@@ -217,7 +233,7 @@ export class Database {
     }
   }
 
-  async *#pages(
+  async *#listInPages(
     parent: DenoKvKey,
     bounds: Bounds,
     { after = "", before = "", limit = Infinity, progressed }: KvListOptions,
@@ -225,24 +241,28 @@ export class Database {
     let start = [bounds.start, rangeOf(after)?.start ?? ""].sort(byUtf8)[1]!;
     const end = [bounds.end, rangeOf(before)?.end ?? bounds.end].sort(byUtf8)[0]!;
     using stack = new DisposableStack();
-    let rest: OpenList | undefined;
-    for (let size = Math.min(PAGE.first, limit + 1); byUtf8(start, end) < 0;) {
+    let openList: OpenList | undefined;
+    for (let pageSize = Math.min(LIST_PAGE_SIZE.first, limit + 1); byUtf8(start, end) < 0;) {
       const selector = { start: [...parent, start], end: [...parent, end] };
       const page = await this.#connection.use(
         (kv) =>
-          Array.fromAsync((kv as FullDenoKv).list(selector, { limit: size, batchSize: size }), versionedOf),
-        TRANSFER,
+          Array.fromAsync(
+            (kv as FullDenoKv).list(selector, { limit: pageSize, batchSize: pageSize }),
+            versionedOf,
+          ),
+        BULK_READ_TIMEOUT,
       );
       progressed?.();
-      const last = page[size - 1]?.key;
-      const entries = rest?.restore(page, last) ?? page;
-      if (last === undefined) return yield* entries;
-      if (rest === undefined) stack.use(this.#lists.add(rest = new OpenList(last, end)));
+      const lastKey = page[pageSize - 1]?.key;
+      const entries = openList?.restore(page, lastKey) ?? page;
+      if (lastKey === undefined) return yield* entries;
+      if (openList === undefined) stack.use(this.#openLists.add(openList = new OpenList(lastKey, end)));
       yield* entries;
-      // A range includes its start. The key after a longest key would be too long.
-      start = last;
+      // Start the next page at the last key itself, so that key is read twice. Its successor cannot be used, because it
+      // would be too long if the key has the maximum length.
+      start = lastKey;
       const bytes = page.reduce((sum, { data }) => sum + data!.length, 1);
-      size = Math.min(PAGE.most, Math.ceil(PAGE_BYTES * page.length / bytes));
+      pageSize = Math.min(LIST_PAGE_SIZE.most, Math.ceil(PAGE_BYTES * page.length / bytes));
     }
   }
 }
@@ -250,12 +270,12 @@ export class Database {
 type Selector = Parameters<FullDenoKv["list"]>[0];
 type Bounds = Readonly<Record<"start" | "end", string>>;
 
-/** Returns the options of a write whose entry has some ms left. */
-function expiring(ttl: number): { readonly expireIn: number } | undefined {
+/** Returns the Deno KV write options for an entry that expires in `ttl` ms. */
+function expiryOptionsOf(ttl: number): { readonly expireIn: number } | undefined {
   return ttl === Infinity ? undefined : { expireIn: Math.ceil(Math.max(0, ttl)) + EXPIRY_MARGIN };
 }
 
-/** Returns a range that has all strings with a prefix; `undefined`: the range has no bounds. */
+/** Returns a range that contains all strings with a prefix, or `undefined` if no bounds can be given. */
 function rangeOf(prefix: string): Bounds | undefined {
   // The bounds must be short enough for keys, and their last character must have a successor in UTF-8.
   const start = /^[^\ud7ff\p{Surrogate}\u{10ffff}]{1,400}/u.exec(prefix)?.[0];
@@ -263,7 +283,7 @@ function rangeOf(prefix: string): Bounds | undefined {
   return { start, end: start.replace(/.$/su, (last) => String.fromCodePoint(last.codePointAt(0)! + 1)) };
 }
 
-function valueOf(version: number, data: Uint8Array): Uint8Array {
+function encodeVersioned(version: number, data: Uint8Array): Uint8Array {
   const stamp = new Uint8Array(VERSION);
   new DataView(stamp.buffer).setFloat64(0, version);
   return concat([stamp, data]);

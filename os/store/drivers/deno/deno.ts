@@ -22,12 +22,18 @@ import { MAX_VALUE, VERSION } from "./limits.ts";
 import { WriterQueue } from "./writer_queue.ts";
 
 /** How long the store tries to open a file that another process has locked, in ms. */
-const OPENING = 5_000;
+const OPEN_TIMEOUT = 5_000;
 
-/** Deno KV does not wait for the lock of a file that another process is creating. */
-async function openWhenFree(system: System, address: string | undefined): Promise<DenoKvStore | undefined> {
+/**
+ * Opens the database, and retries while its file is locked. Deno KV itself does not wait for the lock of a file that
+ * another process is creating.
+ */
+async function openWhenUnlocked(
+  system: System,
+  address: string | undefined,
+): Promise<DenoKvStore | undefined> {
   const { platform, clock, random } = system;
-  const deadline = clock.now() + OPENING;
+  const deadline = clock.now() + OPEN_TIMEOUT;
   for (let attempt = 1;; attempt++) {
     try {
       return await platform.openDenoKv?.(address);
@@ -38,8 +44,8 @@ async function openWhenFree(system: System, address: string | undefined): Promis
   }
 }
 
-/** A watch waits for a silent server also before its first report. */
-class PatientKv extends VersionedKv {
+/** A store whose watches keep retrying after a request has timed out, even before their first report. */
+class KvWithRetryingWatch extends VersionedKv {
   override async *watch(prefix: string, options?: KvWatchOptions): AsyncGenerator<KvChange, void> {
     for (;;) {
       try {
@@ -69,20 +75,20 @@ function backendOf(
     log,
     committed: (head) => poll.committed(head),
   });
-  const keys = new Absences(poll, async function* (key): AsyncGenerator<Versioned, void> {
+  const keyReads = new Absences(poll, async function* (key): AsyncGenerator<Versioned, void> {
     yield await database.read(key);
   });
-  const prefixes = new Absences(poll, (prefix, options) => database.range(prefix, options));
+  const prefixReads = new Absences(poll, (prefix, options) => database.range(prefix, options));
   const range: RangedBackend[typeof RANGE] = (prefix, options) =>
-    options.routine && !options.after ? prefixes.look(prefix, options) : database.range(prefix, options);
+    options.routine && !options.after ? prefixReads.look(prefix, options) : database.range(prefix, options);
   return {
     name: "deno",
     can: { steps: 100, durable: true, minTtl: 1, maxValue: MAX_VALUE - VERSION - HEADER },
-    // The plugin opens a database at once, unless its file is missing.
+    // No request is needed: the plugin opens the database at once, unless its file is missing.
     isCreated: () => Promise.resolve(connection.isCreated),
     async read(key, options) {
       if (!options?.routine) return await database.read(key);
-      return (await Array.fromAsync(keys.look(key, options)))[0] ?? { key, data: undefined, version: 0 };
+      return (await Array.fromAsync(keyReads.look(key, options)))[0] ?? { key, data: undefined, version: 0 };
     },
     scan: (prefix, options = {}) => Array.fromAsync(range(prefix, options)),
     [RANGE]: range,
@@ -102,7 +108,7 @@ export default definePlugin({
   async create({ address, namespace, system, log }) {
     const { platform, clock } = system;
     const connect = async (): Promise<DenoKvStore> => {
-      const kv = await openWhenFree(system, address);
+      const kv = await openWhenUnlocked(system, address);
       if (kv?.atomic === undefined) {
         throw new TypeError(`${platform.runtime} has no Deno KV: choose another store with --kv`);
       }
@@ -113,9 +119,10 @@ export default definePlugin({
     const isFile = address !== undefined && !isRemote && address !== ":memory:";
     const isMissing = isFile && platform.files !== undefined &&
       await platform.files.stat(address) === undefined;
-    // A missing file is opened by the first operation, whose time limit is not meant for loading a package.
+    // If the file is missing, the first operation opens it. Load the package now, because that operation's timeout is
+    // not meant to cover loading.
     if (isMissing) await (platform as ModuleLoading).loadDenoKv?.().catch(() => {});
     else await connection.open();
-    return new PatientKv(backendOf(connection, { namespace, system, log }), clock);
+    return new KvWithRetryingWatch(backendOf(connection, { namespace, system, log }), clock);
   },
 });

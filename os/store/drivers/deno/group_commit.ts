@@ -1,6 +1,7 @@
 /**
- * Every commit changes the head, so a process sends one commit at a time. The writes that wait meanwhile share the next
- * commit. Each write keeps its own conditions and gets its own version.
+ * Combines the writes of a process into group commits. Every commit changes the head entry, so a process sends one
+ * commit at a time, and the writes that wait meanwhile share the next commit. Each write keeps its own conditions and
+ * gets its own version.
  *
  * @module
  */
@@ -19,27 +20,27 @@ import { firstGroup, NEARLY_FULL, roomBeside, sizeOf, tooLarge, type WriteSize }
 import type { WriterQueue } from "./writer_queue.ts";
 
 /** Backoff after another process has committed first, in ms. */
-const CONFLICT = { backoff: 5, maxBackoff: 100 };
-/** The number of conflicts in a row that is worth a warning. A few are normal. */
-const MANY_CONFLICTS = 20;
+const CONFLICT_BACKOFF = { backoff: 5, maxBackoff: 100 };
+/** A warning is logged after this many consecutive conflicts. A few conflicts are normal. */
+const CONFLICTS_TO_WARN = 20;
 
 /** Options of {@link GroupCommit}. */
 export interface GroupCommitOptions {
-  /** Where the commits go. */
+  /** The database that receives the commits. */
   readonly database: Database;
-  /** Orders this process among the other writers. */
+  /** The queue in which this process waits among the other writers. */
   readonly queue: WriterQueue;
-  /** The time for versions, and the jitter of the backoff. */
+  /** Provides the time for versions, and the jitter of the backoff. */
   readonly system: Pick<System, "clock" | "random">;
-  /** Logs each conflict. */
+  /** The logger, which gets a line for each conflict. */
   readonly log: Logger;
-  /** Called with the head that each commit has written. */
+  /** Called with the head entry that each commit has written. */
   readonly committed: (head: Head) => void;
 }
 
-interface Write {
+interface PendingWrite {
   readonly steps: readonly Swap[];
-  /** The steps that ask for a version. */
+  /** The steps that require their key to have a given version. */
   readonly conditions: readonly Swap[];
   readonly size: WriteSize;
   readonly signal: AbortSignal | undefined;
@@ -50,7 +51,7 @@ interface Write {
 export class GroupCommit {
   readonly #options: GroupCommitOptions;
   /** The writes that have no result yet, oldest first. */
-  readonly #waiting = new Set<Write>();
+  readonly #pendingWrites = new Set<PendingWrite>();
   #running: Promise<void> | undefined;
   #isClosing = false;
 
@@ -58,17 +59,23 @@ export class GroupCommit {
     this.#options = options;
   }
 
-  /** As `Backend.swap`. A write that is aborted before its commit leaves is not sent. */
+  /** Implements `Backend.swap`. A write that is aborted before its commit is sent is left out. */
   write(steps: readonly Swap[], signal: AbortSignal | undefined): Promise<number | undefined> {
     const result = Promise.withResolvers<number | undefined>();
     const conditions = steps.filter(({ version }) => version !== undefined);
-    this.#waiting.add({ steps, conditions, size: sizeOf(steps, this.#options.database), signal, result });
-    // Writes that begin together are all waiting by the next microtask.
+    this.#pendingWrites.add({
+      steps,
+      conditions,
+      size: sizeOf(steps, this.#options.database),
+      signal,
+      result,
+    });
+    // Start in the next microtask, so that writes that begin together share a commit.
     this.#running ??= Promise.resolve().then(() => this.#run());
     return result.promise;
   }
 
-  /** Waits for the writes that have begun. They are no longer repeated after a conflict. */
+  /** Waits for the writes that have begun. After this call, a conflict makes them fail instead of being retried. */
   async close(): Promise<void> {
     this.#isClosing = true;
     await this.#running;
@@ -77,15 +84,15 @@ export class GroupCommit {
   async #run(): Promise<void> {
     const { queue, log, system: { clock, random } } = this.#options;
     let conflicts = 0;
-    while (this.#waiting.size > 0) {
+    while (this.#pendingWrites.size > 0) {
       await queue.turn();
-      conflicts = await this.#attempt() === "conflict" ? conflicts + 1 : 0;
+      conflicts = await this.#tryCommitGroup() === "conflict" ? conflicts + 1 : 0;
       if (conflicts === 0) {
         await queue.leave();
         continue;
       }
-      const delay = Math.ceil(backoff(CONFLICT, conflicts, random.next()));
-      const level = conflicts === MANY_CONFLICTS ? "warn" : "debug";
+      const delay = Math.ceil(backoff(CONFLICT_BACKOFF, conflicts, random.next()));
+      const level = conflicts === CONFLICTS_TO_WARN ? "warn" : "debug";
       log[level]("another process has written to Deno KV first; the commit is tried again", {
         conflicts,
         delay,
@@ -95,20 +102,23 @@ export class GroupCommit {
     this.#running = undefined;
   }
 
-  /** Settles the first writes, unless another process commits first. */
-  async #attempt(): Promise<"settled" | "conflict"> {
-    let group = firstGroup(this.#waiting);
+  /** Commits the first group of waiting writes and settles their promises, unless another process commits first. */
+  async #tryCommitGroup(): Promise<"settled" | "conflict"> {
+    let group = firstGroup(this.#pendingWrites);
     try {
       const keys = new Set(group.flatMap((write) => this.#keysToRead(write)));
       const snapshot = await this.#options.database.snapshot([...keys]);
       this.#dropAborted();
-      // Writes that have arrived during the read can join, unless they depend on a key that was not read.
-      group = firstGroup(this.#waiting).filter(({ conditions }) =>
+      // Let writes that arrived during the read join the group, unless their conditions need a key that was not read.
+      group = firstGroup(this.#pendingWrites).filter(({ conditions }) =>
         conditions.every(({ key }) => keys.has(key))
       );
-      // A write that waits only for the sake of a list keeps its place.
-      const unread = group.findIndex((write) => this.#keysToRead(write).some((key) => !keys.has(key)));
-      if (unread >= 0) group.length = unread;
+      // End the group at the first write whose key must still be read for a running list, so that later writes do not
+      // overtake it.
+      const firstUnreadIndex = group.findIndex((write) =>
+        this.#keysToRead(write).some((key) => !keys.has(key))
+      );
+      if (firstUnreadIndex >= 0) group.length = firstUnreadIndex;
       const results = await this.#commit(group, snapshot);
       if (results === undefined) {
         if (this.#isClosing) throw new Error("the store is closed");
@@ -120,11 +130,11 @@ export class GroupCommit {
         result.reject(size.isOversized ? tooLarge(error) : unavailable(error));
       }
     }
-    for (const write of group) this.#waiting.delete(write);
+    for (const write of group) this.#pendingWrites.delete(write);
     return "settled";
   }
 
-  #keysToRead({ steps }: Write): string[] {
+  #keysToRead({ steps }: PendingWrite): string[] {
     const { database } = this.#options;
     return steps.filter(({ key, version }) => version !== undefined || database.isListing(key)).map((
       { key },
@@ -133,17 +143,17 @@ export class GroupCommit {
 
   /** Returns the versions of the writes whose conditions hold, or `undefined` after a conflict. */
   async #commit(
-    group: readonly Write[],
+    group: readonly PendingWrite[],
     snapshot: Snapshot,
-  ): Promise<ReadonlyMap<Write, number> | undefined> {
+  ): Promise<ReadonlyMap<PendingWrite, number> | undefined> {
     const { database, committed, system: { clock } } = this.#options;
-    const results = new Map<Write, number>();
+    const results = new Map<PendingWrite, number>();
     const changed = new Map<string, Versioned>();
-    const holds = ({ key, version }: Swap): boolean =>
+    const conditionHolds = ({ key, version }: Swap): boolean =>
       version === (changed.get(key)?.version ?? snapshot.versions.get(key));
     let { version } = snapshot.head;
     for (const write of group) {
-      if (!write.conditions.every(holds)) continue;
+      if (!write.conditions.every(conditionHolds)) continue;
       version = nextRevision(version, clock.wall());
       results.set(write, version);
       for (const { key, data } of write.steps) {
@@ -155,16 +165,16 @@ export class GroupCommit {
     const head: Head = group.some(({ size }) => size.bytes > NEARLY_FULL)
       ? { version, since: version, keys: [], buckets: [] }
       : advanceHead(snapshot.head, changed.keys(), version);
-    const logged = withLog(snapshot.head, head, { changed: changed.keys(), room: roomBeside(group) });
-    if (!await database.commit(snapshot, logged, changed.values())) return undefined;
+    const headWithLog = withLog(snapshot.head, head, { changed: changed.keys(), room: roomBeside(group) });
+    if (!await database.commit(snapshot, headWithLog, changed.values())) return undefined;
     committed(head);
     return results;
   }
 
   #dropAborted(): void {
-    for (const write of this.#waiting) {
+    for (const write of this.#pendingWrites) {
       if (!write.signal?.aborted) continue;
-      this.#waiting.delete(write);
+      this.#pendingWrites.delete(write);
       write.result.reject(write.signal.reason);
     }
   }

@@ -1,7 +1,7 @@
 /**
- * The head: the entry that every commit checks and writes. It begins with the last version, because a versionstamp of
- * Deno KV is too long for a number. A list of recent changes follows, so that a watch reads only what has changed.
- * Earlier releases read only the version, and write a head without the list.
+ * The head entry: the one entry that every commit checks and writes. It begins with the latest version, because a
+ * versionstamp of Deno KV is too long for a number. A list of recent changes follows, so that a watch reads only what
+ * has changed. Earlier releases read only the version, and write a head entry without the list.
  *
  * @module
  */
@@ -10,68 +10,77 @@ import { text, utf8 } from "../../../../runtime/util/bytes.ts";
 import { bucketOf } from "../../kv.ts";
 import type { Versioned } from "../../versioned.ts";
 
-/** The room for keys and for buckets in the head, in bytes. Deno Deploy bills a write by the KiB. */
-const ROOM = { keys: 550, buckets: 350 };
+/**
+ * The bytes that the head entry may use for changed keys and for changed buckets. They are limited because Deno Deploy
+ * bills a write by the KiB.
+ */
+const HEAD_CAPACITY = { keys: 550, buckets: 350 };
 
 /** A key or a bucket, and the version of its last change. */
 export type Change = readonly [name: string, version: number];
 
-/** The content of the head. */
+/** The content of the head entry, which every commit updates: the latest version, and the recent changes. */
 export interface Head {
-  /** The last version that a write has got. */
+  /** The latest version that has been given to a write. */
   readonly version: number;
   /** Every change after this version is in `keys` or in `buckets`. */
   readonly since: number;
-  /** The keys that have changed last, newest first. */
+  /** The most recently changed keys, newest first. */
   readonly keys: readonly Change[];
-  /** The buckets of the changes for which `keys` has no room, newest first. */
+  /** The buckets of the changes that do not fit into `keys`, newest first. */
   readonly buckets: readonly Change[];
-  /** The version of the log's last page. @default {unknown} */
+  /** The version of the last page of the change log. @default {unknown} */
   readonly logged?: number | undefined;
 }
 
-/** Returns the head in an entry. */
+/** Decodes the head entry. */
 export function decodeHead({ version, data }: Pick<Versioned, "version" | "data">): Head {
   if (data === undefined || data.length === 0) return { version, since: version, keys: [], buckets: [] };
   return { ...JSON.parse(text(data)), version };
 }
 
-/** Returns the bytes that follow the version. */
+/** Encodes the part of the head entry that follows the version. */
 export function encodeHead({ since, keys, buckets, logged }: Head): Uint8Array {
   return utf8(JSON.stringify({ since, keys, buckets, logged }));
 }
 
-/** Returns the head after a commit that changes some keys, and whose last write has `version`. */
+/** Returns the head entry after a commit that changes these keys, and whose last write has `version`. */
 export function advanceHead(head: Head, changed: Iterable<string>, version: number): Head {
-  const keys = fit(
+  const keys = splitAtCapacity(
     [...Array.from(changed, (key): Change => [key, version]).reverse(), ...head.keys],
-    ROOM.keys,
+    HEAD_CAPACITY.keys,
   );
   const displaced = keys.dropped.map(([key, version]): Change => [bucketOf(key), version]);
-  const buckets = fit([...displaced, ...head.buckets], ROOM.buckets);
+  const buckets = splitAtCapacity([...displaced, ...head.buckets], HEAD_CAPACITY.buckets);
   return { version, since: buckets.dropped[0]?.[1] ?? head.since, keys: keys.kept, buckets: buckets.kept };
 }
 
-/** Returns the keys with a prefix that have changed after the version `seen`, oldest first; `undefined`: the head cannot tell. */
+/**
+ * Returns the keys with a prefix that have changed after the version `seen`, oldest first. Returns `undefined` if the
+ * head entry does not list them all.
+ */
 export function changedKeys(head: Head, prefix: string, seen: number): string[] | undefined {
-  // The version goes back if the database is restored from a backup.
+  // `seen` may be ahead of the head entry, because the version goes back if the database is restored from a backup.
   if (seen < head.since || seen > head.version) return undefined;
-  const unseen = (changes: readonly Change[]): string[] =>
+  const unseenNamesIn = (changes: readonly Change[]): string[] =>
     changes.filter(([, version]) => version > seen).map(([name]) => name);
-  const watched = bucketOf(prefix);
-  const overlaps = (bucket: string): boolean => bucket === watched || bucket.startsWith(prefix);
-  if (unseen(head.buckets).some(overlaps)) return undefined;
-  return unseen(head.keys).filter((key) => key.startsWith(prefix)).reverse();
+  const watchedBucket = bucketOf(prefix);
+  const overlaps = (bucket: string): boolean => bucket === watchedBucket || bucket.startsWith(prefix);
+  if (unseenNamesIn(head.buckets).some(overlaps)) return undefined;
+  return unseenNamesIn(head.keys).filter((key) => key.startsWith(prefix)).reverse();
 }
 
-/** Takes the first change of each name, and splits the result where `room` bytes are full. */
-function fit(changes: readonly Change[], room: number): Record<"kept" | "dropped", Change[]> {
+/**
+ * Takes the newest change of each name, and splits the list into the changes that fit into `capacity` bytes and those
+ * that do not.
+ */
+function splitAtCapacity(changes: readonly Change[], capacity: number): Record<"kept" | "dropped", Change[]> {
   const kept: Change[] = [];
   const dropped: Change[] = [];
   let size = 0;
   for (const [newest] of Map.groupBy(changes, ([name]) => name).values()) {
     size += utf8(`${JSON.stringify(newest)},`).length;
-    (size <= room ? kept : dropped).push(newest!);
+    (size <= capacity ? kept : dropped).push(newest!);
   }
   return { kept, dropped };
 }

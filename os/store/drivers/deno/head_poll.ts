@@ -1,6 +1,6 @@
 /**
- * One poll of the head for all watches of a store. The `watch` of Deno KV cannot replace the poll: in a file, it misses
- * the writes of other processes.
+ * Polls the head entry once for all watches of a store. The `watch` of Deno KV cannot replace the poll, because in a
+ * file it misses the writes of other processes.
  *
  * @module
  */
@@ -13,27 +13,33 @@ import { loggedKeys } from "./change_log.ts";
 import type { Database } from "./database.ts";
 import { changedKeys, type Head } from "./head.ts";
 
-/** The pause between two reads, in ms. Within these bounds, it is a quarter of the time for which no watch had news. */
-const PAUSE = { shortest: 250, longest: 2_000 };
-/** A wait of a session needs a limit, in ms. Nothing is read when the limit is reached. */
-const WAIT = 3_600_000;
-/** So many watches read their keys again for less than the log would cost. */
-const FEW_WATCHES = 10;
+/**
+ * The bounds of the time between two polls, in ms. Within them, the interval is a quarter of the time since any watch
+ * last had a change.
+ */
+const POLL_INTERVAL = { shortest: 250, longest: 2_000 };
+/**
+ * The timeout for a wait of a watch session, in ms. It exists only because a wait needs a limit: nothing is read when
+ * it is reached.
+ */
+const SESSION_WAIT_TIMEOUT = 3_600_000;
+/** Up to this many watches, rereading their keys is cheaper than reading the change log. */
+const MAX_WATCHES_WITHOUT_LOG = 10;
 
-/** Tells watches which of their keys have changed. */
+/** Polls the head entry, and reports to each watch which of its keys have changed. */
 export class HeadPoll {
   readonly #database: Pick<Database, "readHead" | "readLog">;
   readonly #clock: Clock;
   readonly #log: Logger;
-  /** The prefix of each running watch, and the version up to which it knows the changes. */
+  /** The prefix of each running watch, and the version up to which the watch has seen all changes. */
   readonly #watches = new Map<WatchSession, { readonly prefix: string; seen: number }>();
-  /** The running reads of the log, by their ranges of versions. */
+  /** The running reads of the change log, by their range of versions. */
   readonly #logReads = new Map<string, Promise<readonly string[] | undefined>>();
   #head: Head | undefined;
-  /** When `#head` arrived, on the steady clock. */
+  /** When `#head` was received, on the monotonic clock. */
   #headAt = -Infinity;
   #refreshing: Promise<void> | undefined;
-  /** When a watch last began or had a change, on the steady clock. */
+  /** When a watch last began or had a change, on the monotonic clock. */
   #activeAt = 0;
   #timer: Timer | undefined;
   #isFailing = false;
@@ -44,7 +50,10 @@ export class HeadPoll {
     this.#log = log;
   }
 
-  /** As `Backend.changes`. A failed poll does not interrupt it, because the next head tells what was missed. */
+  /**
+   * Implements `Backend.changes`. A failed poll does not interrupt the iteration, because the next head entry shows
+   * what was missed.
+   */
   async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<string | undefined, void> {
     const session = new WatchSession(this.#clock, signal);
     const watch = { prefix, seen: 0 };
@@ -55,17 +64,20 @@ export class HeadPoll {
       watch.seen = this.#head!.version;
       yield undefined;
       for (;;) {
-        await session.wait(WAIT);
+        await session.wait(SESSION_WAIT_TIMEOUT);
         const [head, seen] = [this.#head!, watch.seen];
         const keys = changedKeys(head, prefix, seen);
         watch.seen = head.version;
         const candidates = keys ?? await this.#loggedKeys(head, seen);
         if (candidates?.every((key) => !key.startsWith(prefix))) continue;
         this.#activeAt = this.#clock.now();
-        this.#schedule();
+        this.#schedulePoll();
         yield* keys ?? [undefined];
-        // The watch now reads all its entries, which must not happen after each commit of a busy process.
-        if (keys === undefined) await sleep(this.#clock, PAUSE.shortest, { signal, background: true });
+        // Pause, because the watch now rereads all its entries, and that must not happen after each commit of a busy
+        // process.
+        if (keys === undefined) {
+          await sleep(this.#clock, POLL_INTERVAL.shortest, { signal, background: true });
+        }
       }
     } finally {
       this.#watches.delete(session);
@@ -73,33 +85,36 @@ export class HeadPoll {
     }
   }
 
-  /** Returns a head that is no older than the longest pause. */
+  /** Returns a head entry that is no older than the longest poll interval. */
   async recent(): Promise<Head> {
-    if (this.#clock.now() - this.#headAt >= PAUSE.longest) {
+    if (this.#clock.now() - this.#headAt >= POLL_INTERVAL.longest) {
       await (this.#refreshing ??= this.#read().finally(() => this.#refreshing = undefined));
     }
     return this.#head!;
   }
 
-  /** Takes a head that this process has written, so that its watches need not wait for the poll. */
+  /** Accepts a head entry that this process has written, so that its watches need not wait for the next poll. */
   committed(head: Head): void {
-    if (head.version > (this.#head?.version ?? 0)) this.#announce(head);
+    if (head.version > (this.#head?.version ?? 0)) this.#publishHead(head);
   }
 
-  /** As {@link loggedKeys}, with one read for all watches that ask the same. */
+  /**
+   * Reads the changed keys from the change log with {@link loggedKeys}. Watches that need the same range of versions
+   * share one read.
+   */
   async #loggedKeys(head: Head, seen: number): Promise<readonly string[] | undefined> {
-    // The version goes back if the database is restored from a backup.
-    if (this.#watches.size <= FEW_WATCHES || seen > head.version) return undefined;
+    // `seen` may be ahead of the head entry, because the version goes back if the database is restored from a backup.
+    if (this.#watches.size <= MAX_WATCHES_WITHOUT_LOG || seen > head.version) return undefined;
     const range = `${seen} ${head.version}`;
     const reading = this.#logReads.get(range) ?? this.#database.readLog(seen, head, this.#watches.size)
-      // After a failure, the watches read their keys, and report what is wrong.
+      // Ignore a failure: the watches then reread their keys, and that read reports any error.
       .then((pages) => loggedKeys(pages, head, seen), (): undefined => undefined)
       .finally(() => this.#logReads.delete(range));
     this.#logReads.set(range, reading);
     return await reading;
   }
 
-  #announce(head: Head): void {
+  #publishHead(head: Head): void {
     this.#head = head;
     this.#headAt = this.#clock.now();
     for (const [session, watch] of this.#watches) {
@@ -109,34 +124,35 @@ export class HeadPoll {
   }
 
   async #read(): Promise<void> {
-    const before = this.#head;
+    const previousHead = this.#head;
     try {
       const head = await this.#database.readHead();
       this.#isFailing = false;
-      // A newer head may have arrived during the read.
-      if (this.#head === before || head.version > this.#head!.version) this.#announce(head);
+      // Do not replace a newer head entry that has arrived during the read.
+      if (this.#head === previousHead || head.version > this.#head!.version) this.#publishHead(head);
     } catch (error) {
       const level = this.#isFailing || this.#watches.size === 0 ? "debug" : "warn";
       this.#log[level]("cannot read the changes in Deno KV; trying again after a pause", { error });
       this.#isFailing = true;
       throw error;
     } finally {
-      this.#schedule();
+      this.#schedulePoll();
     }
   }
 
-  #schedule(): void {
+  #schedulePoll(): void {
     this.#timer?.cancel();
     if (this.#watches.size === 0) return;
-    // `#read` has logged the error.
-    this.#timer = this.#clock.after(this.#pause(), () => void this.#read().catch(() => {}));
+    // Ignore the error, because `#read` has logged it.
+    this.#timer = this.#clock.after(this.#pollInterval(), () => void this.#read().catch(() => {}));
   }
 
-  #pause(): number {
-    if (this.#isFailing) return PAUSE.longest;
-    // A process that is slow to see a free lock loses its place in the queue.
-    if (this.#watches.values().some(({ prefix }) => prefix.startsWith(LOCKS))) return PAUSE.shortest;
-    const quiet = this.#clock.now() - this.#activeAt;
-    return Math.min(PAUSE.longest, Math.max(PAUSE.shortest, Math.floor(quiet / 4)));
+  #pollInterval(): number {
+    if (this.#isFailing) return POLL_INTERVAL.longest;
+    // Poll quickly while a lock is watched, because a process that is slow to see a free lock loses its position in the
+    // lock's queue.
+    if (this.#watches.values().some(({ prefix }) => prefix.startsWith(LOCKS))) return POLL_INTERVAL.shortest;
+    const idleTime = this.#clock.now() - this.#activeAt;
+    return Math.min(POLL_INTERVAL.longest, Math.max(POLL_INTERVAL.shortest, Math.floor(idleTime / 4)));
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Hides the writes of a process from its own running lists. A list reads one page after the other, so a loop that renames each
- * entry would otherwise meet the new names. Earlier releases read the whole list first, and programs rely on that.
+ * Hides the writes of a process from its own running lists. A list is read page by page, so a loop that renames each
+ * entry would otherwise also see the new names. Earlier releases read the whole list first, and programs rely on that.
  *
  * @module
  */
@@ -8,12 +8,15 @@
 import { bucketOf, byUtf8 } from "../../kv.ts";
 import type { Versioned } from "../../versioned.ts";
 
-/** The part of a range that a list has not read yet. */
+/**
+ * Tracks the part of a range that a running list has not read yet, and the original values of the keys that are written
+ * there.
+ */
 export class OpenList {
   /** The last key that was read. */
   #after: string;
   readonly #end: string;
-  /** What each key had before this process first wrote it. */
+  /** The entry that each key had before this process first wrote it. */
   readonly #originals = new Map<string, Versioned>();
 
   constructor(after: string, end: string) {
@@ -21,13 +24,13 @@ export class OpenList {
     this.#end = end;
   }
 
-  /** Whether a key must be read before it is written. */
+  /** Whether a key must be read before it is written, because the list will still reach it and lacks its original value. */
   needs(key: string): boolean {
     return bucketOf(key) === bucketOf(this.#after) && byUtf8(this.#after, key) < 0 &&
       byUtf8(key, this.#end) < 0 && !this.#originals.has(key);
   }
 
-  /** Takes entries that were read before a write. */
+  /** Remembers the original values of entries that were read before a write. */
   keep(entries: readonly Versioned[]): void {
     for (const entry of entries) if (this.needs(entry.key)) this.#originals.set(entry.key, entry);
   }
@@ -49,18 +52,18 @@ export class OpenList {
   }
 }
 
-/** The running lists of a store. They are held weakly, because a program may drop an iterator without ending it. */
+/** The running lists of a store. They are held weakly, because a program may drop an iterator without closing it. */
 export class OpenLists {
   readonly #lists = new Set<WeakRef<OpenList>>();
 
-  /** Adds a list, until the result is disposed. */
+  /** Registers a list until the returned object is disposed. */
   add(list: OpenList): Disposable {
     const reference = new WeakRef(list);
     this.#lists.add(reference);
     return { [Symbol.dispose]: () => void this.#lists.delete(reference) };
   }
 
-  /** Returns the lists. */
+  /** Returns the lists that are still running. */
   all(): OpenList[] {
     for (const reference of this.#lists) if (reference.deref() === undefined) this.#lists.delete(reference);
     return Array.from(this.#lists, (reference) => reference.deref()!);

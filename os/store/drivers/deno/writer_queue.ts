@@ -1,9 +1,9 @@
 /**
- * Lets a busy writer leave pauses for the others. Every commit checks the head, so the process with the shortest round trip would
- * always come first.
+ * Makes a busy writer pause for the other processes. Every commit checks the head entry, so the process with the
+ * shortest round trip would otherwise always commit first.
  *
- * A process that has tried for a while stores a ticket, and busy processes wait until the earlier tickets are gone. Tickets only
- * ask for a pause: no commit depends on them, and earlier releases ignore them.
+ * A process that has been trying for a while stores a ticket, and busy processes wait until all earlier tickets are
+ * gone. A ticket is only a request for a pause: no commit depends on it, and earlier releases ignore it.
  *
  * @module
  */
@@ -14,29 +14,35 @@ import type { System } from "../../../../runtime/system/platform.ts";
 import { EMPTY, toHex } from "../../../../runtime/util/bytes.ts";
 import type { KvConnection } from "./connection.ts";
 
-/** A process whose attempts are at most this many ms apart is busy. Other processes pay for no further read. */
-const BUSY = 1_000;
+/**
+ * A process counts as busy if its commit attempts are at most this many ms apart. Only busy processes pay for reading
+ * the tickets regularly.
+ */
+const BUSY_THRESHOLD = 1_000;
 /** The time between two reads of the tickets, in ms: while a process is busy, and while it pauses. */
-const READ_EVERY = { busy: 200, pausing: 25 };
-/** How long a commit goes without a ticket, in ms. */
-const PATIENCE = 200;
-/** The longest pause, in ms. The process of a ticket that outlasts it has probably died. */
+const TICKET_READ_INTERVAL = { busy: 200, pausing: 25 };
+/** How long a process tries a commit before it stores a ticket, in ms. */
+const DELAY_BEFORE_TICKET = 200;
+/** The longest pause for earlier tickets, in ms. If a ticket lasts longer, its process has probably died. */
 const LONGEST_PAUSE = 1_500;
-/** When the server deletes a ticket that was left behind, in ms. */
+/** The time after which the server deletes an abandoned ticket, in ms. */
 const TICKET_TTL = 3_600_000;
 
-/** The place of one process among the writers of a database. */
+/** Tracks the position of one process in the queue of a database's writers. */
 export class WriterQueue {
   readonly #connection: Pick<KvConnection, "use">;
   readonly #root: string;
   readonly #system: Pick<System, "clock" | "entropy">;
-  /** The tickets at the last read, oldest first. */
+  /** The tickets that the last read found, oldest first. */
   #tickets: readonly string[] = [];
-  #own: string | undefined;
-  /** When the current commit was first tried, when any was last tried, and when to read the tickets, on the steady clock. */
-  #since: number | undefined;
-  #triedAt = -Infinity;
-  #readAt = 0;
+  #ownTicket: string | undefined;
+  /**
+   * When the current commit was first tried, when any commit was last tried, and when to read the tickets next, on the
+   * monotonic clock.
+   */
+  #firstTriedAt: number | undefined;
+  #lastTriedAt = -Infinity;
+  #nextReadAt = 0;
 
   constructor(
     connection: Pick<KvConnection, "use">,
@@ -48,56 +54,63 @@ export class WriterQueue {
     this.#system = system;
   }
 
-  /** Resolves when this process may make an attempt to commit. Never rejects: the attempt reports what is wrong. */
+  /** Resolves when this process may attempt a commit. Never rejects, because the attempt itself will report any problem. */
   async turn(): Promise<void> {
     const { clock } = this.#system;
     const now = clock.now();
-    this.#since ??= now;
-    if (this.#ahead.length > 0 || now - this.#since >= PATIENCE) {
+    this.#firstTriedAt ??= now;
+    if (this.#ticketsAhead.length > 0 || now - this.#firstTriedAt >= DELAY_BEFORE_TICKET) {
       await this.#pause().catch(() => this.#tickets = []);
-    } else if (now >= this.#readAt) {
-      this.#readAt = now + READ_EVERY.busy;
-      // Beside the attempt, so that a writer which is alone loses no time.
-      if (now - this.#triedAt <= BUSY) this.#read().catch(() => {});
+    } else if (now >= this.#nextReadAt) {
+      this.#nextReadAt = now + TICKET_READ_INTERVAL.busy;
+      // Read the tickets in parallel with the attempt, so that a lone writer loses no time.
+      if (now - this.#lastTriedAt <= BUSY_THRESHOLD) this.#readTickets().catch(() => {});
     }
-    this.#triedAt = clock.now();
+    this.#lastTriedAt = clock.now();
   }
 
-  /** Call this when the commit has its result. Never rejects. */
+  /** Leaves the queue, and deletes this process's ticket. Call it when the commit has its result. Never rejects. */
   async leave(): Promise<void> {
-    const own = this.#own;
-    this.#since = this.#own = undefined;
-    if (own !== undefined) await this.#delete(own).catch(() => {});
+    const ownTicket = this.#ownTicket;
+    this.#firstTriedAt = this.#ownTicket = undefined;
+    if (ownTicket !== undefined) await this.#delete(ownTicket).catch(() => {});
   }
 
-  get #ahead(): string[] {
-    return this.#tickets.filter((ticket) => this.#own === undefined || ticket < this.#own);
+  get #ticketsAhead(): string[] {
+    return this.#tickets.filter((ticket) => this.#ownTicket === undefined || ticket < this.#ownTicket);
   }
 
   async #pause(): Promise<void> {
     const { clock } = this.#system;
-    const end = clock.now() + LONGEST_PAUSE;
-    let first: readonly string[] | undefined;
+    const deadline = clock.now() + LONGEST_PAUSE;
+    let initiallyAhead: readonly string[] | undefined;
     do {
-      if (first !== undefined) await sleep(clock, READ_EVERY.pausing);
-      await Promise.all([this.#read(), this.#takeTicket()]);
-      first ??= this.#ahead;
-    } while (this.#ahead.length > 0 && clock.now() < end);
+      if (initiallyAhead !== undefined) await sleep(clock, TICKET_READ_INTERVAL.pausing);
+      await Promise.all([this.#readTickets(), this.#takeTicket()]);
+      initiallyAhead ??= this.#ticketsAhead;
+    } while (this.#ticketsAhead.length > 0 && clock.now() < deadline);
     await Promise.all(
-      this.#ahead.filter((ticket) => first.includes(ticket)).map((ticket) => this.#delete(ticket)),
+      this.#ticketsAhead.filter((ticket) => initiallyAhead.includes(ticket)).map((ticket) =>
+        this.#delete(ticket)
+      ),
     );
   }
 
-  /** Stores the ticket again if another process has taken this process for dead. */
+  /**
+   * Stores this process's ticket once it has waited long enough. Stores it again if another process has deleted it
+   * because this process seemed dead.
+   */
   async #takeTicket(): Promise<void> {
     const { clock, entropy } = this.#system;
-    if (clock.now() - this.#since! < PATIENCE) return;
-    const own = this.#own ??= `${Math.floor(clock.wall())} ${toHex(entropy.fill(new Uint8Array(8)))}`;
-    if (this.#tickets.includes(own)) return;
-    await this.#connection.use((kv) => kv.set([this.#root, own], EMPTY, { expireIn: TICKET_TTL }));
+    if (clock.now() - this.#firstTriedAt! < DELAY_BEFORE_TICKET) return;
+    const ownTicket = this.#ownTicket ??= `${Math.floor(clock.wall())} ${
+      toHex(entropy.fill(new Uint8Array(8)))
+    }`;
+    if (this.#tickets.includes(ownTicket)) return;
+    await this.#connection.use((kv) => kv.set([this.#root, ownTicket], EMPTY, { expireIn: TICKET_TTL }));
   }
 
-  async #read(): Promise<void> {
+  async #readTickets(): Promise<void> {
     const entries = await this.#connection.use((kv) => Array.fromAsync(kv.list({ prefix: [this.#root] })));
     this.#tickets = entries.map(({ key }) => String(key[1]));
   }

@@ -1,7 +1,7 @@
 /**
- * The unique fields of the store `sqlite`. `CREATE UNIQUE INDEX` would stop all writers while it reads the whole file. So
- * two triggers look into the field's ordinary index, which is built in slices. SQLite has one writer at a time, so that
- * is just as safe.
+ * Enforces the unique fields of the store `sqlite`. `CREATE UNIQUE INDEX` would block all writers while it reads the
+ * whole file. Instead, two triggers check the field's ordinary index, which is built in slices. That is just as safe,
+ * because SQLite has one writer at a time.
  *
  * @module
  */
@@ -13,29 +13,29 @@ import { inTable, searchSql } from "../../sql_search.ts";
 import type { Constraint, Constraints } from "../../sql_unique.ts";
 import { DIALECT, fieldIn, findIndex, nameOf } from "../../sqlite_index.ts";
 
-/** How the error of a trigger begins. */
-const VIOLATION = "another row has the same value in the unique field";
-/** The events of the triggers, by the last part of their names. */
-const EVENTS = { unique_insert: "INSERT", unique_update: "UPDATE OF value" } as const;
+/** The start of the error message that a trigger raises for a duplicate. */
+const VIOLATION_MESSAGE = "another row has the same value in the unique field";
+/** The SQL event of each trigger, by the last part of the trigger's name. */
+const TRIGGER_EVENTS = { unique_insert: "INSERT", unique_update: "UPDATE OF value" } as const;
 
-/** What {@link SqliteConstraints} needs of its store. */
+/** What {@link SqliteConstraints} needs from its store. */
 export interface SqliteFile {
-  /** Runs statements that read. */
+  /** Runs statements that only read. */
   read<T>(work: (database: SqlRunner) => T): Promise<T>;
   /** Runs statements in a transaction. */
   write<T>(work: (database: SqlRunner) => T): Promise<T>;
-  /** As `Db.index`. */
+  /** Creates the index of a field, as `Db.index` does. */
   index(table: string, field: string): Promise<void>;
   /** Returns the time, in ms since the epoch. */
   now(): number;
 }
 
-/** Whether a trigger has refused a duplicate. */
+/** Whether an error comes from a trigger that has refused a duplicate. */
 export function isViolation(error: unknown): boolean {
-  return messageOf(error).includes(VIOLATION);
+  return messageOf(error).includes(VIOLATION_MESSAGE);
 }
 
-/** The constraints of one file. */
+/** The unique constraints of one SQLite file. */
 export class SqliteConstraints implements Constraints {
   readonly isViolation = isViolation;
   readonly #file: SqliteFile;
@@ -56,13 +56,13 @@ export class SqliteConstraints implements Constraints {
     const { table, field } = unique;
     await this.#file.index(table, field);
     return await this.#file.write((database) => {
-      if (repeatedIn(database, unique, 1).length > 0) return false;
+      if (duplicateKeysIn(database, unique, 1).length > 0) return false;
       const index = findIndex(database, table, field)!;
       const value = fieldIn("new", field);
-      for (const [name, event] of Object.entries(EVENTS)) {
+      for (const [name, event] of Object.entries(TRIGGER_EVENTS)) {
         database.exec(`CREATE TRIGGER IF NOT EXISTS "${nameOf(table, field)}/${name}" AFTER ${event} ON kv
           WHEN ${inTable(table, "new.key")} AND ${value} > -9e999 BEGIN
-            SELECT RAISE(ABORT, '${VIOLATION} ${labelOf(unique)}') FROM ${index.from}
+            SELECT RAISE(ABORT, '${VIOLATION_MESSAGE} ${labelOf(unique)}') FROM ${index.from}
             WHERE ${index.field} = ${value} AND ${inTable(table)} AND key <> new.key;
           END`);
       }
@@ -72,7 +72,7 @@ export class SqliteConstraints implements Constraints {
 
   drop({ table, field }: DbField): Promise<void> {
     return this.#file.write((database) => {
-      for (const name of Object.keys(EVENTS)) {
+      for (const name of Object.keys(TRIGGER_EVENTS)) {
         database.exec(`DROP TRIGGER IF EXISTS "${nameOf(table, field)}/${name}"`);
       }
     });
@@ -80,7 +80,7 @@ export class SqliteConstraints implements Constraints {
 
   async repeated(unique: DbField, limit: number): Promise<string[]> {
     await this.#file.index(unique.table, unique.field);
-    return await this.#file.read((database) => repeatedIn(database, unique, limit));
+    return await this.#file.read((database) => duplicateKeysIn(database, unique, limit));
   }
 
   expired(filter: DbFilter, limit: number): Promise<string[]> {
@@ -92,12 +92,12 @@ export class SqliteConstraints implements Constraints {
   }
 }
 
-/** With the quotes, no label is a part of another. */
+/** Returns the label of a unique field in error messages. The quotes ensure that no label is a substring of another. */
 function labelOf({ table, field }: DbField): string {
   return `"${table}/${field}"`;
 }
 
-function repeatedIn(database: SqlRunner, { table, field }: DbField, limit: number): string[] {
+function duplicateKeysIn(database: SqlRunner, { table, field }: DbField, limit: number): string[] {
   const index = findIndex(database, table, field)!;
   return database.prepare(
     `SELECT min(key) AS key FROM ${index.from} WHERE ${index.field} > -9e999 AND ${inTable(table)}

@@ -1,5 +1,6 @@
 /**
- * Limits the pages of SQLite in bytes. A page of small values still takes only one statement.
+ * Limits the size in bytes of the pages of rows that are read from SQLite. A page of small values still takes only one
+ * statement.
  *
  * @module
  */
@@ -7,13 +8,16 @@
 import type { KvEntry } from "../../kv.ts";
 import { bytesIn, PAGE, PAGE_BYTES } from "../../ranges.ts";
 
-/** A small value, or the size of a large one, which SQLite knows without reading the value. */
+/**
+ * An SQL expression that yields a small value itself, or the size of a large value. SQLite knows the size without
+ * reading the value.
+ */
 const VALUE_OR_SIZE = `CASE WHEN length(value) <= ${PAGE_BYTES / PAGE} THEN value ELSE length(value) END`;
 
-/** Returns the first rows of a statement, with an expression in place of their `value`. */
+/** Runs a query for up to `limit` rows, and selects the given SQL expression as their `value`. */
 export type SelectPage = (value: string, limit: number) => readonly object[];
 
-/** Returns up to `limit` rows. Fewer mean that there are no more, unless their values reach `bytes`. */
+/** Returns up to `limit` rows. A shorter page means that there are no more rows, unless its values reach `bytes`. */
 export function readPage<T extends KvEntry>(
   select: SelectPage,
   limit: number,
@@ -22,12 +26,13 @@ export function readPage<T extends KvEntry>(
   for (;;) {
     const measured = select(VALUE_OR_SIZE, limit) as readonly { readonly value: Uint8Array | number }[];
     if (measured.every(({ value }) => typeof value !== "number")) return measured as T[];
-    let total = 0;
-    const last = measured.findIndex(({ value }) =>
-      (total += typeof value === "number" ? value : value.length) >= bytes
+    let totalBytes = 0;
+    const lastIndex = measured.findIndex(({ value }) =>
+      (totalBytes += typeof value === "number" ? value : value.length) >= bytes
     );
-    const rows = select("value", last < 0 ? limit : last + 1) as T[];
-    // If another process has made the values smaller since they were measured, the page would look like the last.
-    if (last < 0 || bytesIn(rows) >= bytes) return rows;
+    const rows = select("value", lastIndex < 0 ? limit : lastIndex + 1) as T[];
+    // Read again if another process has made the values smaller since they were measured, because the short page would
+    // look like the last page.
+    if (lastIndex < 0 || bytesIn(rows) >= bytes) return rows;
   }
 }

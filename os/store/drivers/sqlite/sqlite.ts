@@ -46,23 +46,27 @@ import { folderToCreate } from "../../../../runtime/system/file_path.ts";
 import { momentOf, positionOf, type Writes, type WritesQuery, WRITTEN_SINCE } from "../../written_since.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
-const OPENING = 5_000;
-/** How often a watch reads the file if no change is reported, in ms. */
-const LOOK = 1_000;
-/** Delay after which other processes are notified of changes, in ms. */
-const NOTIFY = 2;
+const OPEN_TIMEOUT = 5_000;
+/** How often a watch polls the file if it gets no notification of a change, in ms. */
+const WATCH_POLL_INTERVAL = 1_000;
+/** The delay before other processes are notified of changes, in ms. */
+const NOTIFY_DELAY = 2;
 /** How often a process checks whether the file was replaced, in ms. */
-const CHECK = 100;
+const FILE_CHECK_INTERVAL = 100;
 /**
- * Sizes of the write-ahead log, in pages of 4 KiB: at which a checkpoint begins in the background, at which SQLite runs
- * one on this thread, what a transaction adds besides its values, and what one adds that builds an index.
+ * Sizes of the write-ahead log, in pages of 4 KiB. At `background`, a checkpoint begins in the background. At
+ * `blocking`, SQLite runs one on this thread. `transaction` is what a transaction adds besides its values, and
+ * `indexing` is what a transaction adds that builds an index.
  */
-const LOG = { background: 2_000, blocking: 32_000, transaction: 3, indexing: 500 } as const;
-/** Shortest pause between two transactions that build an index, in ms. */
-const GAP = 5;
-/** The file remembers only its latest changes. So a reader of writes asks often, in ms, and lags by few changes. */
-const WRITES = { askAgainIn: 1_000, lag: 500 } as const;
-const FILE: FileKind = { name: "store", flag: "--kv sqlite:PATH", id: "muon.kv" };
+const WAL_PAGES = { background: 2_000, blocking: 32_000, transaction: 3, indexing: 500 } as const;
+/** The shortest pause between two transactions that build an index, in ms. */
+const MIN_INDEXING_PAUSE = 5;
+/**
+ * The file's change log retains only the latest changes. So a reader of recent writes must poll every `askAgainIn` ms,
+ * and its position may lag by fewer than `lag` changes.
+ */
+const RECENT_WRITES_POLLING = { askAgainIn: 1_000, lag: 500 } as const;
+const STORE_FILE_KIND: FileKind = { name: "store", flag: "--kv sqlite:PATH", id: "muon.kv" };
 
 interface OpenFile {
   readonly database: SqlDatabase;
@@ -71,7 +75,7 @@ interface OpenFile {
   readonly writer: Writer;
 }
 
-/** Tells the writer whether an operation is aborted, without creating the operation's signal. */
+/** Shows the writer whether an operation is aborted, without creating the operation's lazy signal. */
 class AbortState {
   readonly #options: KvOptions;
 
@@ -107,34 +111,34 @@ export class SqliteKv implements Db, WithOrigin {
   readonly #loop: FairLoop;
   readonly #budget: TimeBudget;
   readonly #watches: Watches;
-  readonly #shared: SharedWatches;
+  readonly #sharedWatches: SharedWatches;
   readonly #indexing = new Map<string, Promise<void>>();
   #opening: Promise<OpenFile> | undefined;
   #opened: OpenFile | undefined;
-  /** Listens for changes by other processes, once there is a watch. */
+  /** The subscription to changes by other processes. It exists once there is a watch. */
   #listening: Disposable | undefined;
-  #notifying = false;
-  /** Estimated number of pages that were written since the last checkpoint. */
-  #logged = 0;
+  #isNotifyPending = false;
+  /** The estimated number of pages that were added to the write-ahead log since the last checkpoint. */
+  #walPageCount = 0;
   #checkpoint: Promise<void> | undefined;
-  /** When the file was last checked, in ms on the steady clock. */
-  #checked = -Infinity;
+  /** When it was last checked whether the file was replaced, in ms on the monotonic clock. */
+  #fileCheckedAt = -Infinity;
 
-  /** @param path Path of the file. It is opened when it is first needed. */
+  /** @param path Path of the file, which is opened when it is first needed. */
   constructor(path: string, system: Pick<System, "clock" | "random" | "platform">) {
     this.#path = path;
     this.#system = system;
     this.#watches = new Watches(system.clock);
-    this.#shared = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
+    this.#sharedWatches = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
     this.#loop = new FairLoop(system.platform);
     this.#budget = new TimeBudget(system);
     const constraints = new SqliteConstraints({
       read: async (work) => {
-        const { database } = this.#current() ?? await this.#open();
+        const { database } = this.#currentFile() ?? await this.#open();
         return this.#read(() => work(database));
       },
       write: async (work) => {
-        const { database, writer } = this.#current() ?? await this.#open();
+        const { database, writer } = this.#currentFile() ?? await this.#open();
         return await writer.write(() => work(database));
       },
       index: (table, field) => this.index(table, field),
@@ -149,7 +153,7 @@ export class SqliteKv implements Db, WithOrigin {
 
   async get(key: string): Promise<KvEntry | undefined> {
     await this.#loop.next();
-    const { table } = this.#current() ?? await this.#open();
+    const { table } = this.#currentFile() ?? await this.#open();
     return this.#read(() => table.get(key, this.#system.clock.wall()));
   }
 
@@ -158,8 +162,8 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   async #commit(steps: readonly KvStep[], options: KvOptions = {}): Promise<number | undefined> {
-    const file = this.#current() ?? await this.#open();
-    for (const { value } of steps) this.#logged += (value?.length ?? 0) / 4_096;
+    const file = this.#currentFile() ?? await this.#open();
+    for (const { value } of steps) this.#walPageCount += (value?.length ?? 0) / 4_096;
     const signal = new AbortState(options);
     const result = await file.writer.write(() => tryCommit(file, steps, this.#system.clock.wall()), {
       signal,
@@ -173,16 +177,16 @@ export class SqliteKv implements Db, WithOrigin {
     const { before, signal } = options;
     let pages = 0;
     return inPages(options, async (after, limit) => {
-      await (pages++ === 0 ? this.#loop.next() : this.#pause());
+      await (pages++ === 0 ? this.#loop.next() : this.#yieldToEventLoop());
       signal?.throwIfAborted();
-      const { table } = this.#current() ?? await this.#open();
+      const { table } = this.#currentFile() ?? await this.#open();
       return this.#read(() => table.list(prefix, { after, before, limit, now: this.#system.clock.wall() }));
     });
   }
 
   async isCreated(): Promise<boolean> {
     return await this.#system.platform.files!.stat(this.#path).catch((error) => {
-      throw fileError(error, this.#path, { kind: FILE });
+      throw fileError(error, this.#path, { kind: STORE_FILE_KIND });
     }) !== undefined;
   }
 
@@ -194,7 +198,7 @@ export class SqliteKv implements Db, WithOrigin {
         `SELECT key, ${value} AS value, revision, expires FROM kv WHERE key>? AND ${ALIVE} ORDER BY key LIMIT ?`,
       );
     const rows = inPages<KvEntry & { readonly expires: number | null }>({}, async (after, limit) => {
-      if (after !== "") await this.#pause();
+      if (after !== "") await this.#yieldToEventLoop();
       signal?.throwIfAborted();
       return this.#read(() => readPage((value, size) => select(value).all(after, now, size), limit));
     });
@@ -205,7 +209,7 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   async [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
-    const { database, table, writer } = this.#current() ?? await this.#open();
+    const { database, table, writer } = this.#currentFile() ?? await this.#open();
     const read = (): number | undefined => table.get("", 0)?.revision;
     const origin = this.#read(read);
     if (origin !== undefined || !create) return origin;
@@ -217,34 +221,36 @@ export class SqliteKv implements Db, WithOrigin {
 
   async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery): Promise<Writes> {
     const origin = `sqlite ${await this[READ_ORIGIN]({ create: true })}`;
-    const { table } = this.#current() ?? await this.#open();
+    const { table } = this.#currentFile() ?? await this.#open();
     const from = Number(momentOf(since, origin) ?? -1);
     const { changes, revision } = this.#read(() =>
       table.changes(() => true, { since: from, prefix, now: this.#system.clock.wall() })
     );
-    const mayStay = changes?.length === 0 && this.#read(() => table.countSince(from)) < WRITES.lag;
+    const mayKeepPosition = changes?.length === 0 &&
+      this.#read(() => table.countSince(from)) < RECENT_WRITES_POLLING.lag;
     return {
       entries: changes === undefined || changes.length > limit
         ? undefined
         : changes.flatMap((change): KvEntry[] => change.type === "set" ? [change.entry] : []),
-      position: mayStay ? since! : positionOf(origin, revision),
-      askAgainIn: WRITES.askAgainIn,
+      position: mayKeepPosition ? since! : positionOf(origin, revision),
+      askAgainIn: RECENT_WRITES_POLLING.askAgainIn,
     };
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
     await this.#loop.next();
-    const { search } = this.#current() ?? await this.#open();
+    const { search } = this.#currentFile() ?? await this.#open();
     return await this.#inSlices(search.find(query, this.#system.clock.wall()), options);
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
     await this.#loop.next();
-    const { search } = this.#current() ?? await this.#open();
+    const { search } = this.#currentFile() ?? await this.#open();
     const now = this.#system.clock.wall();
     const first = await this.#budget.run(() => this.#read(() => search.count(filter, now).next()));
     if (first.done) return first.value;
-    // Writes between two slices could move a row, so that it is counted twice or not at all.
+    // Count in a snapshot, because a write between two slices could move a row, so that it is counted twice or not at
+    // all.
     using snapshot = await this.#snapshot();
     return await this.#inSlices(new SqliteSearch(snapshot.database).count(filter, now), options);
   }
@@ -264,21 +270,21 @@ export class SqliteKv implements Db, WithOrigin {
   index(table: string, field: string): Promise<void> {
     const id = `${table}/${field}`;
     const indexing = this.#indexing.get(id) ??
-      this.#index(table, field).finally(() => this.#indexing.delete(id));
+      this.#buildIndexInSlices(table, field).finally(() => this.#indexing.delete(id));
     this.#indexing.set(id, indexing);
     return indexing;
   }
 
-  async #index(table: string, field: string): Promise<void> {
+  async #buildIndexInSlices(table: string, field: string): Promise<void> {
     for (;;) {
-      const { database, writer } = this.#current() ?? await this.#open();
+      const { database, writer } = this.#currentFile() ?? await this.#open();
       if (this.#read(() => findIndex(database, table, field)) !== undefined) return;
       const { clock } = this.#system;
-      const began = clock.now();
-      this.#logged += LOG.indexing;
+      const startedAt = clock.now();
+      this.#walPageCount += WAL_PAGES.indexing;
       if (await writer.write(() => buildIndex(database, table, field), { notify: true })) return;
-      // Other processes poll for the right to write, so they need a gap.
-      await sleep(clock, Math.max(GAP, (clock.now() - began) / 2), { background: false });
+      // Pause between two transactions, because other processes poll for the write lock and need a gap to get it.
+      await sleep(clock, Math.max(MIN_INDEXING_PAUSE, (clock.now() - startedAt) / 2), { background: false });
     }
   }
 
@@ -295,37 +301,37 @@ export class SqliteKv implements Db, WithOrigin {
     return slice.value;
   }
 
-  /** Opens a second connection, which sees the file as it is at its first read. */
+  /** Opens a second connection, which sees a snapshot of the file from the time of its first read. */
   async #snapshot(): Promise<Disposable & { readonly database: SqlDatabase }> {
-    if (this.#current() === undefined) await this.#open();
+    if (this.#currentFile() === undefined) await this.#open();
     const database = await this.#system.platform.openDatabase!(this.#path);
     database.exec("BEGIN");
     return { database, [Symbol.dispose]: () => database.close() };
   }
 
-  #pause(): Promise<void> {
+  #yieldToEventLoop(): Promise<void> {
     return new Promise((resolve) => this.#system.platform.endOfTurn(resolve));
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#shared.follow(prefix, session, options), options);
+    return this.#watches.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {
     const { clock } = this.#system;
-    const file = this.#current() ?? await this.#open();
+    const file = this.#currentFile() ?? await this.#open();
     const { database, table, writer } = file;
     feed.signal.throwIfAborted();
-    this.#listening ??= database.watch(() => this.#shared.wake());
-    // Another file has other revisions.
-    for (let since = this.#read(() => table.revision()); this.#current() === file;) {
+    this.#listening ??= database.watch(() => this.#sharedWatches.wake());
+    // Stop if the file is replaced, because the new file has unrelated revisions.
+    for (let since = this.#read(() => table.revision()); this.#currentFile() === file;) {
       feed.beginRead();
       const { changes, revision } = this.#read(() => table.changes(feed.wants, { since, now: clock.wall() }));
       if (changes === undefined) return;
       feed.endRead(changes);
       since = revision;
       const expiry = this.#read(() => table.nextExpiry());
-      await feed.wait(Math.min(LOOK, expiry - clock.wall()));
+      await feed.wait(Math.min(WATCH_POLL_INTERVAL, expiry - clock.wall()));
       if (expiry <= clock.wall() && this.#opened === file) {
         await writer.write(() => table.expire(clock.wall()), { notify: true });
       }
@@ -339,7 +345,7 @@ export class SqliteKv implements Db, WithOrigin {
     this.#opened = this.#opening = undefined;
     this.#listening?.[Symbol.dispose]();
     await this.#checkpoint;
-    await close(opened);
+    await closeFile(opened);
   }
 
   #open(): Promise<OpenFile> {
@@ -348,7 +354,7 @@ export class SqliteKv implements Db, WithOrigin {
     }
     return this.#opening ??= this.#openFile().catch((error) => {
       this.#opening = undefined;
-      throw fileError(error, this.#path, { kind: FILE });
+      throw fileError(error, this.#path, { kind: STORE_FILE_KIND });
     });
   }
 
@@ -358,32 +364,34 @@ export class SqliteKv implements Db, WithOrigin {
     await platform.files!.makeDirectory(folderToCreate(path), { mode: 0o700 });
     const database = await platform.openDatabase!(path);
     try {
-      for (const until = clock.now() + OPENING;;) {
+      for (const deadline = clock.now() + OPEN_TIMEOUT;;) {
         try {
           prepareTables(database, path);
           const table = new KvTable(database);
-          if (database.checkpoint !== undefined) database.exec(`PRAGMA wal_autocheckpoint=${LOG.blocking}`);
+          if (database.checkpoint !== undefined) {
+            database.exec(`PRAGMA wal_autocheckpoint=${WAL_PAGES.blocking}`);
+          }
           const writer = new Writer({
             database,
             path,
-            kind: FILE,
+            kind: STORE_FILE_KIND,
             system: this.#system,
             began: () => {
-              if (!this.#watches.closed && this.#current()?.database !== database) {
-                throw replacedError(path, FILE);
+              if (!this.#watches.closed && this.#currentFile()?.database !== database) {
+                throw replacedError(path, STORE_FILE_KIND);
               }
             },
             committed: () => {
-              this.#shared.wake();
+              this.#sharedWatches.wake();
               this.#notify(database);
-              if ((this.#logged += LOG.transaction) < LOG.background) return;
-              this.#logged = 0;
+              if ((this.#walPageCount += WAL_PAGES.transaction) < WAL_PAGES.background) return;
+              this.#walPageCount = 0;
               this.#checkpoint = database.checkpoint?.();
             },
           });
           return this.#opened = { database, table, writer, search: new SqliteSearch(database) };
         } catch (error) {
-          if (sqlFailure(error) !== "locked" || clock.now() >= until) throw error;
+          if (sqlFailure(error) !== "locked" || clock.now() >= deadline) throw error;
           await sleep(clock, 1 + 10 * random.next());
         }
       }
@@ -393,52 +401,59 @@ export class SqliteKv implements Db, WithOrigin {
     }
   }
 
-  /** Notifies other processes, soon and not for each of many writes. */
+  /** Notifies other processes of changes after a short delay, so that many writes cause only one notification. */
   #notify(database: SqlDatabase): void {
-    if (this.#notifying) return;
-    this.#notifying = true;
-    this.#system.clock.after(NOTIFY, () => {
-      this.#notifying = false;
+    if (this.#isNotifyPending) return;
+    this.#isNotifyPending = true;
+    this.#system.clock.after(NOTIFY_DELAY, () => {
+      this.#isNotifyPending = false;
       if (this.#opened?.database === database) notify(database);
     }, { background: false });
   }
 
-  /** Returns the open file, unless it or its tables are gone: reads would be stale, and writes would be lost. */
-  #current(): OpenFile | undefined {
+  /**
+   * Returns the open file, or `undefined` if the file or its tables are gone. Reads from such a file would be stale,
+   * and writes would be lost.
+   */
+  #currentFile(): OpenFile | undefined {
     const now = this.#system.clock.now();
-    if (now - this.#checked >= CHECK) {
-      this.#checked = now;
-      if (this.#opened !== undefined && isGone(this.#opened.database)) this.#forget(this.#opened);
+    if (now - this.#fileCheckedAt >= FILE_CHECK_INTERVAL) {
+      this.#fileCheckedAt = now;
+      if (this.#opened !== undefined && isGone(this.#opened.database)) this.#discardFile(this.#opened);
     }
     return this.#opened;
   }
 
-  #forget(opened: OpenFile): void {
+  #discardFile(opened: OpenFile): void {
     this.#listening?.[Symbol.dispose]();
     this.#opened = this.#opening = this.#listening = undefined;
-    this.#shared.wake();
-    // Its writer still reports the error.
-    this.#system.platform.endOfTurn(() => void close(opened));
+    this.#sharedWatches.wake();
+    // Close the file only at the end of this tick of the event loop, so that its writer can still report the error.
+    this.#system.platform.endOfTurn(() => void closeFile(opened));
   }
 
   #read<T>(read: () => T): T {
     try {
       return read();
     } catch (error) {
-      throw fileError(error, this.#path, { kind: FILE });
+      throw fileError(error, this.#path, { kind: STORE_FILE_KIND });
     }
   }
 }
 
-/** Returns the error for a duplicate, because throwing it would fail all commits that share the transaction. */
+/**
+ * Commits steps. The error for a duplicate is returned and not thrown, because throwing would fail all commits that
+ * share the transaction.
+ */
 function tryCommit(
   { database, table }: OpenFile,
   steps: readonly KvStep[],
   now: number,
 ): number | undefined | { readonly violation: unknown } {
   try {
-    // SQLite undoes the statement that fails. Only a value after the first step needs a savepoint.
-    if (steps.every(({ value }, at) => at === 0 || !value)) return table.commit(steps, now);
+    // Use a savepoint only if a step after the first writes a value. Otherwise it is enough that SQLite undoes the
+    // failing statement.
+    if (steps.every(({ value }, index) => index === 0 || !value)) return table.commit(steps, now);
     let revision: number | undefined;
     writeAtomically(database, () => revision = table.commit(steps, now));
     return revision;
@@ -454,7 +469,7 @@ function isGone(database: SqlDatabase): boolean {
   try {
     return missingTables(database, TABLES).length > 0;
   } catch {
-    // The operation reports why the file cannot be read.
+    // Ignore the error here: the operation itself will report why the file cannot be read.
     return false;
   }
 }
@@ -463,13 +478,13 @@ function notify(database: SqlDatabase): void {
   try {
     database.notify();
   } catch {
-    // The disk may be full. Watches also poll.
+    // Ignore a failure, such as a full disk, because watches also poll.
   }
 }
 
-async function close({ writer, database }: OpenFile): Promise<void> {
+async function closeFile({ writer, database }: OpenFile): Promise<void> {
   await writer.idle();
-  // The notification of the last write may still be pending.
+  // Notify now, because the notification of the last write may still be pending.
   if (!database.replaced()) notify(database);
   database.close();
 }

@@ -1,59 +1,65 @@
 /**
- * Shares the event loop between the searches of one store and all other work. SQLite runs on this thread, so searches that
- * follow each other would otherwise never let a timer fire.
+ * Shares the event loop between the searches of one store and all other work. SQLite runs on this thread, so
+ * consecutive searches would otherwise never let a timer fire.
  *
  * @module
  */
 
 import type { System } from "../../../../runtime/system/platform.ts";
 
-/** The time after which searches wait for the next turn of the event loop, in ms. */
-const BUDGET = 4;
+/** How long searches may run before they wait for the next tick of the event loop, in ms. */
+const TIME_PER_TICK = 4;
 
-/** Runs slices of work. On a virtual clock they take no time, so only a slice that asks for a turn waits. */
+/**
+ * Runs slices of work within a time budget per tick of the event loop. On a virtual clock, slices take no time, so a
+ * slice waits only if it uses `afterTurn`.
+ */
 export class TimeBudget {
   readonly #system: Pick<System, "clock" | "platform">;
-  /** The slices that wait, oldest first. A long search joins at the end each time, so it delays no short search for long. */
+  /**
+   * The waiting slices, oldest first. A long search rejoins at the end for each slice, so it does not delay a short
+   * search for long.
+   */
   readonly #waiting: (() => void)[] = [];
-  /** The time that slices have taken since the last turn for which any has waited, in ms. */
-  #spent = 0;
+  /** The time that slices have used since the last tick for which a slice waited, in ms. */
+  #spentTime = 0;
 
   constructor(system: Pick<System, "clock" | "platform">) {
     this.#system = system;
   }
 
-  /** Runs a slice now if there is time left, and otherwise after a turn. */
+  /** Runs a slice now if the budget has time left, and otherwise in a later tick of the event loop. */
   async run<T>(slice: () => T): Promise<T> {
-    return this.#spent < BUDGET ? this.#timed(slice) : await this.afterTurn(slice);
+    return this.#spentTime < TIME_PER_TICK ? this.#runTimed(slice) : await this.afterTurn(slice);
   }
 
-  /** Runs a slice after a turn of the event loop, and after the slices that wait already. */
+  /** Runs a slice in a later tick of the event loop, after the slices that are already waiting. */
   afterTurn<T>(slice: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
       const start = (): void => {
         try {
-          resolve(this.#timed(slice));
+          resolve(this.#runTimed(slice));
         } catch (error) {
           reject(error);
         }
       };
-      if (this.#waiting.push(start) === 1) this.#system.platform.endOfTurn(this.#turn);
+      if (this.#waiting.push(start) === 1) this.#system.platform.endOfTurn(this.#runWaitingSlices);
     });
   }
 
-  #timed<T>(slice: () => T): T {
+  #runTimed<T>(slice: () => T): T {
     const { clock } = this.#system;
-    const began = clock.now();
+    const startedAt = clock.now();
     try {
       return slice();
     } finally {
-      this.#spent += clock.now() - began;
+      this.#spentTime += clock.now() - startedAt;
     }
   }
 
-  readonly #turn = (): void => {
-    this.#spent = 0;
-    while (this.#waiting.length > 0 && this.#spent < BUDGET) this.#waiting.shift()!();
-    if (this.#waiting.length > 0) this.#system.platform.endOfTurn(this.#turn);
+  readonly #runWaitingSlices = (): void => {
+    this.#spentTime = 0;
+    while (this.#waiting.length > 0 && this.#spentTime < TIME_PER_TICK) this.#waiting.shift()!();
+    if (this.#waiting.length > 0) this.#system.platform.endOfTurn(this.#runWaitingSlices);
   };
 }
