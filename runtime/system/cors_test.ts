@@ -96,3 +96,13 @@ test("a host is trusted by its whole name, or by whole labels after a wildcard",
     assert.deepEqual([cors.isOwnHost(host), pageAt(host)], [false, "embedding"], host);
   }
 });
+
+test("the refusal of an image on another site names crossSite, and that of a script's request does not", () => {
+  const detailOf = (given) =>
+    new Cors({ origins: [] }).refusal(headers({ "sec-fetch-site": "cross-site", ...given }), "test").detail;
+  assert.match(
+    detailOf({ referer: "https://blog.example/post" }),
+    /"https:\/\/blog.example".*the option crossSite/,
+  );
+  assert.doesNotMatch(detailOf({ origin: "https://blog.example" }), /crossSite/);
+});

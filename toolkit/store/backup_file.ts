@@ -132,7 +132,9 @@ export function backupSource(path: string, name: string = path): Source {
       try {
         const hash = createHash("sha256");
         let whole = false;
+        let cause = "";
         for await (const bytes of linesOf(file)) {
+          cause ||= editorChangeOf(bytes);
           const line: Line | undefined = whole ? undefined : parseLine(bytes);
           whole = line?.sha256 !== undefined && line.sha256 === toHex(hash.digest());
           if (line === undefined || line.sha256 !== undefined && !whole) break;
@@ -145,7 +147,7 @@ export function backupSource(path: string, name: string = path): Source {
           if (line.entry !== undefined) yield line.entry;
           else revision = line.revision ?? revision;
         }
-        if (!whole) throw refusal(`The backup ${name} is damaged or incomplete`);
+        if (!whole) throw refusal(`The backup ${name} is damaged or incomplete${cause}`);
       } finally {
         await file.close();
       }
@@ -217,4 +219,10 @@ async function* linesOf(file: FileHandle): AsyncGenerator<Uint8Array, void> {
     if (rest.length > 0) parts.push(rest);
   }
   if (parts.length > 0) yield concat(parts);
+}
+
+/** Names a change that editors and git make to a line, and that breaks the checksum. Returns an empty text if there is none. */
+function editorChangeOf(line: Uint8Array): string {
+  if (line.at(-2) === 0x0d) return ": its lines end with CRLF. Convert them to LF";
+  return line.length === 1 && line[0] === 0x0a ? ": it has an empty line. Remove that line" : "";
 }

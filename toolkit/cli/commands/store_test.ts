@@ -134,6 +134,8 @@ test("a backup goes through the standard streams, and is refused if it is cut", 
   const { out, err } = await world.store("backup - FROM");
   assert.match(err, /^6 entries/);
   assert.match((await world.store("restore - TO", out.slice(0, -30))).err, /The backup - is damaged/);
+  assert.match((await world.store("restore - TO", out.replaceAll("\n", "\r\n"))).err, /damaged.*CRLF/);
+  assert.match((await world.store("restore - TO", `${out}\n`)).err, /damaged.*an empty line/);
   assert.match((await world.store("restore - TO")).err, /- is no backup/);
   assert.equal(await world.keys(), "");
   await world.store("restore - TO", out);
