@@ -1,5 +1,5 @@
 /**
- * Counts what waits for the queues in Redis.
+ * Counts the events that wait in each queue in Redis.
  *
  * @module
  */
@@ -8,12 +8,15 @@ import type { QueueState } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import { type Keyspace, timeOf } from "./keys.ts";
 
-/** Returns the queues with a name. */
-export async function queuesOf(space: Keyspace): Promise<QueueState[]> {
-  /** Counts the events after a position. Redis knows their number only from version 7 on, and not always. */
+/** Returns the state of each named queue. */
+export async function queuesOf(keyspace: Keyspace): Promise<QueueState[]> {
+  /** Counts the events after a position. Redis reports this number itself only since version 7, and not always. */
   async function countAfter(topic: string, after: Uint8Array): Promise<number> {
     for (let total = 0;;) {
-      const [count, last] = await space.call("muonCount", [space.key("events", topic), text(after)]) as [
+      const [count, last] = await keyspace.call("muonCount", [
+        keyspace.key("events", topic),
+        text(after),
+      ]) as [
         number,
         Uint8Array,
       ];
@@ -24,9 +27,9 @@ export async function queuesOf(space: Keyspace): Promise<QueueState[]> {
   }
 
   async function stateOf(topic: string, queue: string): Promise<QueueState[]> {
-    const reply = await space.call("muonState", [...space.groupKeys(topic, queue), queue]);
+    const reply = await keyspace.call("muonState", [...keyspace.groupKeys(topic, queue), queue]);
     if (reply === null) return [];
-    const [members, pending, lag, delivered, first] = reply as [
+    const [consumers, pending, lag, delivered, oldestPosition] = reply as [
       number,
       number,
       number,
@@ -34,12 +37,19 @@ export async function queuesOf(space: Keyspace): Promise<QueueState[]> {
       Uint8Array,
     ];
     const waiting = pending + (lag < 0 ? await countAfter(topic, delivered) : lag);
-    return [{ topic, queue, members, waiting, oldest: first.length === 0 ? undefined : timeOf(text(first)) }];
+    return [{
+      topic,
+      queue,
+      members: consumers,
+      waiting,
+      oldest: oldestPosition.length === 0 ? undefined : timeOf(text(oldestPosition)),
+    }];
   }
 
-  const topics = (await space.link.run((client) => client.smembers(space.key("topics")))).toSorted();
+  const topics = (await keyspace.link.run((client) => client.smembers(keyspace.key("topics")))).toSorted();
   const states = await Promise.all(topics.map(async (topic) => {
-    const queues = (await space.link.run((client) => client.hkeys(space.key("queues", topic)))).toSorted();
+    const queues = (await keyspace.link.run((client) => client.hkeys(keyspace.key("queues", topic))))
+      .toSorted();
     return await Promise.all(queues.map((queue) => stateOf(topic, queue)));
   }));
   return states.flat(2);

@@ -1,45 +1,48 @@
 /**
- * The keys of the `redis` broker, and how it calls its scripts. `scripts.ts` says what each key holds.
+ * Builds the keys of the `redis` broker, and calls its scripts. `scripts.ts` says what each key holds.
  *
  * @module
  */
 
 import type { RedisLink } from "../client/redis.ts";
 
-/** For what is repeated or expires by itself: a service that stops does not wait long for a server that is away. */
+/**
+ * Run options with a short retry timeout, for operations that are repeated anyway or whose state expires by itself. A
+ * service that is stopping then does not wait long for an unreachable server.
+ */
 export const BRIEF = { patience: 1_000 } as const;
 
-/** A value in a reply. */
+/** A value in a reply from Redis. */
 export type Reply = Uint8Array | number | null | readonly Reply[];
 
 type Scripts = Readonly<Record<string, (...args: readonly unknown[]) => Promise<Reply>>>;
 
 /** The keys of one namespace, and the connection to their server. */
 export class Keyspace {
-  /** The connection. */
+  /** The connection to the server. */
   readonly link: RedisLink;
   readonly #prefix: string;
 
-  /** @param prefix What all keys begin with, before a colon. */
-  constructor(link: RedisLink, prefix: string) {
-    this.link = link;
+  /** @param prefix The first part of every key, before the first colon. */
+  constructor(connection: RedisLink, prefix: string) {
+    this.link = connection;
     this.#prefix = prefix;
   }
 
-  /** Returns a key. Names may contain the separator. */
+  /** Returns a key. The names are escaped, so they may contain colons. */
   key(kind: string, ...names: readonly string[]): string {
     return [this.#prefix, kind, ...names.map((name) => encodeURIComponent(name.toWellFormed()))].join(":");
   }
 
   /** Returns the keys of a consumer group, in the order that the scripts expect. */
   groupKeys(topic: string, group: string): string[] {
-    const own = ["members", "due", "busy", "blocked", "interrupted"].map((kind) =>
+    const groupKeys = ["members", "due", "busy", "blocked", "interrupted"].map((kind) =>
       this.key(kind, topic, group)
     );
-    return [this.key("events", topic), ...own];
+    return [this.key("events", topic), ...groupKeys];
   }
 
-  /** Runs a script. Texts in its reply are bytes. */
+  /** Runs a script. The strings in its reply are returned as bytes. */
   call(
     script: string,
     args: readonly unknown[],
@@ -49,7 +52,7 @@ export class Keyspace {
   }
 }
 
-/** Time of publication, in ms since the epoch: the first part of a position. */
+/** Returns the publication time of an event, in ms since the epoch. It is the first part of the event's position. */
 export function timeOf(position: string): number {
   return Number(position.slice(0, position.indexOf("-")));
 }

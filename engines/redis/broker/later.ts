@@ -1,5 +1,5 @@
 /**
- * Events for later in Redis.
+ * Delayed events in the `redis` broker.
  *
  * @module
  */
@@ -13,17 +13,20 @@ import { BRIEF, type Keyspace } from "./keys.ts";
 import { EVEN_IF_FULL } from "./queue_scripts.ts";
 import { type Command, needs } from "./rights.ts";
 
-/** How often to look for events that other processes have added, in ms. */
-const LOOK = 1_000;
+/** How often to poll for delayed events that other processes have added, in ms. */
+const POLL_INTERVAL = 1_000;
 
-/** How long a topic that has refused an event is left out, in ms. */
-const REFUSED = 5_000;
+/** How long a topic is skipped after it has refused a due event, in ms. */
+const REFUSED_TOPIC_DELAY = 5_000;
 
-/** The commands of the function `index` below. */
-const INDEX: readonly Command[] = ["ZRANGE", "ZADD", "ZREM", "DEL"];
+/** The commands that the Lua function `index` below uses. */
+const INDEX_COMMANDS: readonly Command[] = ["ZRANGE", "ZADD", "ZREM", "DEL"];
 
-/** KEYS of all scripts but `muonLaterNext`: later, later-times, later-events, events, topics. ARGV begins with the topic. */
-const SHARED = `
+/**
+ * The Lua code that all scripts except `muonLaterNext` begin with. Their KEYS are: later, later-times, later-events,
+ * events, topics. Their ARGV begins with the topic.
+ */
+const LUA_PRELUDE = `
 local LATER, TIMES, STORED, EVENTS, TOPICS = unpack(KEYS)
 local call, topic = redis.call, ARGV[1]
 
@@ -45,16 +48,17 @@ local function index()
 end
 `;
 
-/** The scripts by name. */
+/** The Lua scripts for delayed events, by name. */
 export const LATER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   /**
-   * ARGV: topic, id, time, header, body, "=key" or "", and a delay that replaces the time or "". Events with the same time
-   * keep their order by a number.
+   * Stores a delayed event. Events with the same time keep their order, through a sequence number.
+   *
+   * ARGV: topic, id, time, header, body, "=key" or "", and either a delay that overrides the time or "".
    */
   muonLaterAdd: {
     numberOfKeys: 5,
-    lua: `${SHARED}
-${needs(...INDEX, "HGET", "HDEL", "HSET", "TIME")}
+    lua: `${LUA_PRELUDE}
+${needs(...INDEX_COMMANDS, "HGET", "HDEL", "HSET", "TIME")}
 local number = string.format('%016.0f', call('HINCRBY', STORED, 'count', 1))
 remove(ARGV[2])
 call('HSET', STORED, '=' .. ARGV[2], cmsgpack.pack({ number, ARGV[4], ARGV[5], ARGV[6] }))
@@ -67,20 +71,26 @@ call('ZADD', TIMES, at, number .. ARGV[2])
 return index()`,
   },
 
-  /** ARGV: topic, id. Returns 1 if the event was there. */
+  /** Cancels a delayed event. ARGV: topic, id. Returns 1 if the event existed. */
   muonLaterCancel: {
     numberOfKeys: 5,
-    lua: `${SHARED}${EVEN_IF_FULL}
-${needs(...INDEX, "HDEL")}
+    lua: `${LUA_PRELUDE}${EVEN_IF_FULL}
+${needs(...INDEX_COMMANDS, "HDEL")}
 local found = remove(ARGV[2])
 index()
 return found and 1 or 0`,
   },
 
-  /** ARGV: topic, how many, "=id" or "", the bytes at which to stop. Returns id, time, header, body, and "=key" or "" of each event. */
+  /**
+   * Lists the delayed events of a topic.
+   *
+   * ARGV: topic, maximum number of events, "=id" or "", and the total size in bytes at which to stop.
+   *
+   * Returns for each event: id, time, header, body, and "=key" or "".
+   */
   muonLaterFind: {
     numberOfKeys: 5,
-    lua: `${SHARED}
+    lua: `${LUA_PRELUDE}
 local found, room = {}, tonumber(ARGV[4])
 local function add(id)
   local packed = call('HGET', STORED, '=' .. id)
@@ -100,26 +110,29 @@ end
 return found`,
   },
 
-  /** Makes an event due. ARGV: topic, id. Returns 1 if the event was there. */
+  /** Makes a delayed event due now. ARGV: topic, id. Returns 1 if the event existed. */
   muonLaterNow: {
     numberOfKeys: 5,
-    lua: `${SHARED}${EVEN_IF_FULL}
+    lua: `${LUA_PRELUDE}${EVEN_IF_FULL}
 local packed, t = call('HGET', STORED, '=' .. ARGV[2]), call('TIME')
 if not packed then return 0 end
-${needs(...INDEX)}
+${needs(...INDEX_COMMANDS)}
 call('ZADD', TIMES, t[1] * 1000 + math.floor(t[2] / 1000), cmsgpack.unpack(packed)[1] .. ARGV[2])
 index()
 return 1`,
   },
 
-  /** Publishes some events of a topic that are due. ARGV: topic. Returns the error if its stream or channel refuses them. */
+  /**
+   * Publishes a batch of a topic's due events. ARGV: topic. Returns the error message if the topic's stream or channel
+   * refuses them.
+   */
   muonLaterRelease: {
     numberOfKeys: 5,
-    lua: `${SHARED}${EVEN_IF_FULL}
-${needs(...INDEX, "HDEL", "SADD")}
+    lua: `${LUA_PRELUDE}${EVEN_IF_FULL}
+${needs(...INDEX_COMMANDS, "HDEL", "SADD")}
 local t, bytes = call('TIME'), 0
 local function refused(reply)
-  call('ZADD', LATER, t[1] * 1000 + ${REFUSED}, topic)
+  call('ZADD', LATER, t[1] * 1000 + ${REFUSED_TOPIC_DELAY}, topic)
   return reply.err
 end
 -- No listener reads before the script has ended.
@@ -145,7 +158,10 @@ index()
 call('SADD', TOPICS, topic)`,
   },
 
-  /** KEYS: later. Returns the topic whose event is next, and the ms until then; or nothing. */
+  /**
+   * Finds the next delayed event. KEYS: later. Returns its topic and the ms until it is due, or an empty list if there
+   * is none.
+   */
   muonLaterNext: {
     numberOfKeys: 1,
     lua: `
@@ -155,26 +171,29 @@ return { first[1], first[2] - (t[1] * 1000 + math.floor(t[2] / 1000)) }`,
   },
 };
 
-/** Keeps events in a hash for each topic, and adds them to its stream when they are due by the server's clock. */
-export function redisSchedule(space: Keyspace): ScheduleStore {
-  const about = (topic: string): string[] => [
-    space.key("later"),
-    ...["later-times", "later-events", "events"].map((kind) => space.key(kind, topic)),
-    space.key("topics"),
+/**
+ * Returns the store for delayed events. It stores them in a hash for each topic, and adds them to the topic's stream
+ * when they are due by the server's clock.
+ */
+export function redisSchedule(keyspace: Keyspace): ScheduleStore {
+  const keysAndTopicOf = (topic: string): string[] => [
+    keyspace.key("later"),
+    ...["later-times", "later-events", "events"].map((kind) => keyspace.key(kind, topic)),
+    keyspace.key("topics"),
     topic,
   ];
 
-  /** Returns the first events of each topic that match. */
+  /** Yields the earliest matching events of each topic. */
   async function* candidates(query: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
     const topics = query.topic === undefined
-      ? await space.link.run((client) => client.zrange(space.key("later"), 0, "-1"))
+      ? await keyspace.link.run((client) => client.zrange(keyspace.key("later"), 0, "-1"))
       : [query.topic];
-    const wanted = query.id === undefined ? "" : `=${query.id}`;
+    const idArgument = query.id === undefined ? "" : `=${query.id}`;
     for (const topic of topics) {
-      const rows = await space.call("muonLaterFind", [
-        ...about(topic),
+      const rows = await keyspace.call("muonLaterFind", [
+        ...keysAndTopicOf(topic),
         query.limit,
-        wanted,
+        idArgument,
         Math.min(query.bytes ?? Infinity, Number.MAX_SAFE_INTEGER),
       ]) as Uint8Array[][];
       for (const [id, at, header, body, key] of rows) {
@@ -192,38 +211,44 @@ export function redisSchedule(space: Keyspace): ScheduleStore {
   return {
     async add(topic, { id, header, body, key }, { at, delay, signal }) {
       const event = [JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`];
-      await space.call("muonLaterAdd", [...about(topic), id, at, ...event, delay ?? ""], {
+      await keyspace.call("muonLaterAdd", [...keysAndTopicOf(topic), id, at, ...event, delay ?? ""], {
         signal,
         sends: body.length,
       });
     },
 
-    cancel: async (topic, id) => await space.call("muonLaterCancel", [...about(topic), id]) === 1,
+    cancel: async (topic, id) => await keyspace.call("muonLaterCancel", [...keysAndTopicOf(topic), id]) === 1,
 
     findScheduled: (query) => soonestOf(candidates(query), query),
 
-    deliverNow: async (topic, id) => await space.call("muonLaterNow", [...about(topic), id]) === 1,
+    deliverNow: async (topic, id) =>
+      await keyspace.call("muonLaterNow", [...keysAndTopicOf(topic), id]) === 1,
 
     async release(signal, refused) {
-      const how = { ...BRIEF, signal };
-      const [topic, ms = Infinity] = await space.call("muonLaterNext", [space.key("later")], how) as [
+      const runOptions = { ...BRIEF, signal };
+      const [topic, ms = Infinity] = await keyspace.call(
+        "muonLaterNext",
+        [keyspace.key("later")],
+        runOptions,
+      ) as [
         Uint8Array?,
         number?,
       ];
-      if (ms > 0) return Math.min(LOOK, ms);
-      const refusal = await space.call("muonLaterRelease", about(text(topic!)), how);
+      if (ms > 0) return Math.min(POLL_INTERVAL, ms);
+      const refusal = await keyspace.call("muonLaterRelease", keysAndTopicOf(text(topic!)), runOptions);
       if (refusal !== null) refused(text(topic!), new Error(text(refusal as Uint8Array)));
       return 0;
     },
 
     list: () =>
-      space.link.run(async (client) => {
-        const found = await client.zrange(space.key("later"), 0, "-1");
+      keyspace.link.run(async (client) => {
+        const found = await client.zrange(keyspace.key("later"), 0, "-1");
         return await Promise.all(
           found.toSorted().map(async (topic) => ({
             topic,
-            count: await client.zcard(space.key("later-times", topic)),
-            next: Number((await client.zrange(space.key("later-times", topic), 0, "0", "WITHSCORES"))[1]) ||
+            count: await client.zcard(keyspace.key("later-times", topic)),
+            next:
+              Number((await client.zrange(keyspace.key("later-times", topic), 0, "0", "WITHSCORES"))[1]) ||
               undefined,
           })),
         );

@@ -1,5 +1,5 @@
 /**
- * A subscription of the `redis` broker.
+ * A subscription of the `redis` broker: one consumer of a queue.
  *
  * @module
  */
@@ -16,90 +16,96 @@ import type { Notifications } from "./notifications.ts";
 import type { EvictionPolicy } from "./server.ts";
 import { type Claim, MEMBER_TTL, type Place, type RedisStore, type Taken } from "./store.ts";
 
-/** How often a subscription asks for events if no change is announced, in ms. */
+/** How often a subscription polls for events when no change is announced, in ms. */
 export const LOOK = 5_000;
-/** How long the member that got the last event lets others go first, in ms. */
-const YIELD = 2;
-/** How long a member lets others go first with an event that it could not handle, in ms. */
-const FAILED_YIELD = 20;
+/** How long the consumer that got the last event waits, so that other consumers can take the next events first, in ms. */
+const YIELD_DELAY = 2;
+/**
+ * How long a consumer waits before it takes an event again that it has failed to handle, so that other consumers can
+ * try first, in ms.
+ */
+const YIELD_DELAY_AFTER_FAILURE = 20;
 
 /** Options of {@link joinRedis}. */
 export interface RedisMemberOptions {
-  /** The subscription in the server. */
+  /** Identifies the subscription on the server. */
   readonly place: Place;
-  /** The position after which a new queue begins; `$`: with new events. */
+  /** The position after which a new queue begins, or `$` to begin with new events. */
   readonly start: string;
   /** Announces new events. */
   readonly notifications: Notifications;
   /** Warns if the server may delete events. */
   readonly eviction: EvictionPolicy;
-  /** Clock, and the end of the turn. */
+  /** Provides the clock, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock"> & { readonly platform: Pick<Platform, "endOfTurn"> };
-  /** Logs if the queue was gone. */
+  /** Receives an error if the queue has disappeared from the server. */
   readonly log: Logger;
 }
 
-/** Adds a subscription on the server. It creates its queue again if that is gone. */
+/** Adds a subscription on the server. If its queue disappears later, the subscription recreates it. */
 export async function joinRedis(store: RedisStore, options: RedisMemberOptions): Promise<Member> {
-  const { place, start, notifications, eviction, system: { clock, platform }, log } = options;
-  const { topic, queue } = place;
+  const { place: consumer, start, notifications, eviction, system: { clock, platform }, log } = options;
+  const { topic, queue } = consumer;
   const changes = new Changes(clock, LOOK);
   const listening = await notifications.listen(topic, () => changes.wake());
   eviction.refresh();
-  const now = await store.join(place, start).catch((error) => {
+  const joinPosition = await store.join(consumer, start).catch((error) => {
     listening[Symbol.dispose]();
     throw error;
   });
-  const handled = new Batches<string, void>({
+  const acknowledgements = new Batches<string, void>({
     platform,
     sizeOf: () => 0,
-    send: (positions) => store.acknowledge(place, positions),
+    send: (positions) => store.acknowledge(consumer, positions),
   });
-  const share = new RetryShare();
-  /** Positions of the events that it has. */
+  const retryShare = new RetryShare();
+  /** The positions of the events that this consumer holds. */
   const held = new Set<string>();
   /** Position of the last event that was taken. */
-  let at = start === "$" ? now : start;
-  /** Number of connections when events were last asked for. */
+  let lastTakenPosition = start === "$" ? joinPosition : start;
+  /**
+   * The store's connection count at the time of the last request for events. A change means that the connection was
+   * lost.
+   */
   let { connections } = store;
-  /** What to wait for, if the server had nothing. */
+  /** Set if the server had no events: the change count that was seen, and the time at which the next retry is due. */
   let idle: { readonly seen: number; readonly due: number } | undefined;
-  /** While draining, events after this position are not taken. */
-  let last: string | undefined;
-  /** This member got the last event, and the queue has others. */
-  let served = false;
-  /** This member could not handle the last event. */
-  let failed = false;
-  /** The server counts it only for a lease, as it had events. */
-  let leased = false;
+  /** Set while the subscription drains: events after this position are not taken. */
+  let drainLimit: string | undefined;
+  /** Whether this consumer got the last event while the queue has other consumers. */
+  let shouldYield = false;
+  /** Whether this consumer has failed to handle its last event. */
+  let hasFailedLastEvent = false;
+  /** Whether this consumer has had events, so that the server counts it as alive only for the length of a lease. */
+  let isOnLease = false;
 
-  async function ask(count: number, signal: AbortSignal): Promise<Taken> {
-    const current = store.connections;
-    handled.flush();
+  async function requestEvents(count: number, signal: AbortSignal): Promise<Taken> {
+    const currentConnections = store.connections;
+    acknowledgements.flush();
     try {
-      if (current !== connections) await store.recover(place, held);
-      connections = current;
-      return await store.take(place, { count, share, last, signal });
+      if (currentConnections !== connections) await store.recover(consumer, held);
+      connections = currentConnections;
+      return await store.take(consumer, { count, share: retryShare, last: drainLimit, signal });
     } catch (error) {
       if (!messageOf(error).includes("NOGROUP")) throw error;
-      await store.join(place, at);
+      await store.join(consumer, lastTakenPosition);
       log.error("the queue was gone from Redis, and is created again: events that were only there are lost", {
         topic,
         queue,
       });
       connections = store.connections;
-      return await store.take(place, { count, share, last, signal });
+      return await store.take(consumer, { count, share: retryShare, last: drainLimit, signal });
     }
   }
 
   function reserve(claim: Claim): Reserved {
     const { message, attempt, position, interrupted, unreadable } = claim;
-    const settle = async (told: Promise<boolean | void>): Promise<void> => {
-      const isNextDue = await told;
+    const settle = async (report: Promise<boolean | void>): Promise<void> => {
+      const isNextDue = await report;
       held.delete(position);
       if (isNextDue) changes.wake();
     };
-    let counted = !interrupted;
+    let isAttemptCounted = !interrupted;
     held.add(position);
     return {
       topic,
@@ -109,18 +115,21 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
       unreadable,
       begin: interrupted
         ? async () => {
-          await store.count(place, claim);
-          counted = true;
+          await store.count(consumer, claim);
+          isAttemptCounted = true;
         }
         : undefined,
-      done: () => settle(message.key === undefined ? handled.add(position) : store.done(place, claim)),
+      done: () =>
+        settle(message.key === undefined ? acknowledgements.add(position) : store.done(consumer, claim)),
       retry(delay) {
-        failed = true;
-        return settle(store.retry(place, claim, { delay, uncounted: false }));
+        hasFailedLastEvent = true;
+        return settle(store.retry(consumer, claim, { delay, uncounted: false }));
       },
-      postpone: (delay) => settle(store.retry(place, claim, { delay, uncounted: true })),
-      release: ({ begun }) => settle(store.retry(place, claim, { delay: 0, uncounted: counted && !begun })),
-      giveUp: (reason, attempt = claim.attempt) => settle(store.bury(place, { ...claim, attempt }, reason)),
+      postpone: (delay) => settle(store.retry(consumer, claim, { delay, uncounted: true })),
+      release: ({ begun }) =>
+        settle(store.retry(consumer, claim, { delay: 0, uncounted: isAttemptCounted && !begun })),
+      giveUp: (reason, attempt = claim.attempt) =>
+        settle(store.bury(consumer, { ...claim, attempt }, reason)),
     };
   }
 
@@ -134,24 +143,31 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
 
     async take(count, signal) {
       eviction.refresh();
-      if (idle !== undefined && last === undefined) {
+      if (idle !== undefined && drainLimit === undefined) {
         await changes.after(idle.seen, { within: idle.due - clock.now(), signal });
-        const pause = idle.seen === changes.count && failed ? FAILED_YIELD : served ? YIELD : 0;
+        const pause = idle.seen === changes.count && hasFailedLastEvent
+          ? YIELD_DELAY_AFTER_FAILURE
+          : shouldYield
+          ? YIELD_DELAY
+          : 0;
         if (pause > 0) await sleep(clock, pause, { signal, background: true }).catch(() => {});
-        served = false;
+        shouldYield = false;
       }
       idle = undefined;
       while (!signal.aborted) {
         const seen = changes.count;
-        const { claims, others, due, more } = await ask(count, signal);
+        const { claims, others: hasOtherConsumers, due, more: mayHaveMore } = await requestEvents(
+          count,
+          signal,
+        );
         if (claims.length > 0) {
-          served = others;
-          failed = false;
-          leased = true;
-          at = claims.at(-1)!.position;
+          shouldYield = hasOtherConsumers;
+          hasFailedLastEvent = false;
+          isOnLease = true;
+          lastTakenPosition = claims.at(-1)!.position;
           return claims.map(reserve);
         }
-        if (more) continue;
+        if (mayHaveMore) continue;
         notifications.check();
         idle = { seen, due: clock.now() + due };
         break;
@@ -160,20 +176,20 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
     },
 
     async renew({ length }) {
-      if (length === 0 && !leased) return;
-      leased = length > 0;
-      await store.renew(place, leased ? store.lease : MEMBER_TTL);
+      if (length === 0 && !isOnLease) return;
+      isOnLease = length > 0;
+      await store.renew(consumer, isOnLease ? store.lease : MEMBER_TTL);
     },
 
     async retire() {
-      last = await store.retire(place);
+      drainLimit = await store.retire(consumer);
       changes.wake();
     },
 
     leave() {
       listening[Symbol.dispose]();
       changes.close();
-      return store.leave(place, last);
+      return store.leave(consumer, drainLimit);
     },
   };
 }

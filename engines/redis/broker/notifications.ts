@@ -1,6 +1,6 @@
 /**
- * The connection on which Redis announces changes. Events cannot share it: by default, Redis closes a connection that has
- * subscribed to a channel as soon as 32 MB of replies wait for it.
+ * The connection on which Redis announces changes. Events need a separate connection, because by default Redis closes a
+ * connection that has subscribed to a channel as soon as 32 MB of replies are queued for it.
  *
  * @module
  */
@@ -9,39 +9,39 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import type { RedisLink } from "../client/redis.ts";
 import { BRIEF, type Keyspace } from "./keys.ts";
 
-/** Shortest time between two checks of the connection, in ms. */
-const CHECK = 1_000;
+/** The minimum time between two checks of the connection, in ms. */
+const MIN_CHECK_INTERVAL = 1_000;
 
 /** Listens for changes of topics. A process that only publishes never opens this connection. */
 export class Notifications implements AsyncDisposable {
-  readonly #link: RedisLink;
-  readonly #space: Keyspace;
+  readonly #connection: RedisLink;
+  readonly #keyspace: Keyspace;
   readonly #clock: Clock;
-  /** When the last check began, and how many connections for events there had been. */
-  #checked = { at: -Infinity, connections: 0 };
+  /** When the last check began, and how many times the connection for events had been opened by then. */
+  #lastCheck = { at: -Infinity, connections: 0 };
 
-  constructor(link: RedisLink, space: Keyspace, clock: Clock) {
-    this.#link = link;
-    this.#space = space;
+  constructor(connection: RedisLink, keyspace: Keyspace, clock: Clock) {
+    this.#connection = connection;
+    this.#keyspace = keyspace;
     this.#clock = clock;
   }
 
-  /** Calls back when a topic has changed. */
-  listen(topic: string, changed: () => void): Promise<Disposable> {
-    return this.#link.listen(this.#space.key("events", topic), changed);
+  /** Calls `onChange` whenever a topic has changed. */
+  listen(topic: string, onChange: () => void): Promise<Disposable> {
+    return this.#connection.listen(this.#keyspace.key("events", topic), onChange);
   }
 
-  /** Opens the connection again if it is lost. Listeners call this before they wait. */
+  /** Reopens the connection if it was lost. Listeners call this before they wait. */
   check(): void {
     const at = this.#clock.now();
-    const { connections } = this.#space.link;
-    if (at - this.#checked.at < CHECK && connections === this.#checked.connections) return;
-    this.#checked = { at, connections };
-    // Unlike PING, every user may send HELLO.
-    this.#link.run((client) => client.call("HELLO", "3"), BRIEF).catch(() => {});
+    const { connections } = this.#keyspace.link;
+    if (at - this.#lastCheck.at < MIN_CHECK_INTERVAL && connections === this.#lastCheck.connections) return;
+    this.#lastCheck = { at, connections };
+    // Send HELLO instead of PING, because every user is allowed to send HELLO.
+    this.#connection.run((client) => client.call("HELLO", "3"), BRIEF).catch(() => {});
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.#link[Symbol.asyncDispose]();
+    return this.#connection[Symbol.asyncDispose]();
   }
 }

@@ -10,25 +10,26 @@ import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { Batches, COUNT } from "../client/batches.ts";
 
 /**
- * Returns a function that publishes an event, and gives its number of receivers. The events of one turn are sent together.
+ * Returns a function that publishes an event, and resolves with its number of receivers. The events of one tick of the
+ * event loop are sent as one batch.
  *
- * A batch is sent again after a lost connection, so a later one could overtake it. Therefore, from an event with a key on,
- * each batch waits for the one before it. Without keys, none waits.
+ * A batch is sent again after a lost connection, so a later batch could overtake it. Therefore, once an event has a
+ * key, each batch waits for the previous batch. Batches without keys do not wait.
  */
 export function outgoing(
   send: (messages: readonly Message[]) => Promise<number>,
   platform: Pick<Platform, "endOfTurn">,
 ): (message: Message, signal: AbortSignal | undefined) => Promise<number> {
   const sizeOf = ({ body }: Message): number => body.length;
-  const atOnce = new Batches<Message, number>({ platform, sizeOf, send });
-  const inOrder = new OrderedBatches<Message, number>({
+  const unorderedBatches = new Batches<Message, number>({ platform, sizeOf, send });
+  const orderedBatches = new OrderedBatches<Message, number>({
     platform,
     sizeOf,
     most: COUNT,
     send: (messages) => send(messages).then((receivers) => () => receivers),
   });
   return (message, signal) =>
-    message.key === undefined && inOrder.sent === undefined
-      ? atOnce.add(message)
-      : inOrder.add(message, signal);
+    message.key === undefined && orderedBatches.sent === undefined
+      ? unorderedBatches.add(message)
+      : orderedBatches.add(message, signal);
 }

@@ -9,17 +9,18 @@ import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { type Command, needs } from "./rights.ts";
 
-/** Keys of a queue, in the order that the scripts expect. */
-const QUEUE_KEYS = 6;
+/** The number of keys of a queue. `Keyspace.groupKeys` returns them in the order that the scripts expect. */
+const QUEUE_KEY_COUNT = 6;
 
 /**
- * Lets a script run although the memory is full, as every step that leads to free memory must. Redis refuses a command
- * that needs memory only if the script has not written yet, and this write needs none and changes nothing.
+ * Lua that lets a script run even if the server's memory is full, which every step that leads to freeing memory
+ * requires. Redis refuses a command that needs memory only if the script has not written yet, and this write needs no
+ * memory and changes nothing.
  */
 export const EVEN_IF_FULL = `
 redis.pcall('PERSIST', KEYS[1])`;
 
-/** Defines `sizeOf`, which returns the bytes in the values of an entry of a stream. */
+/** Lua that defines `sizeOf`, which returns the total size of the values of a stream entry, in bytes. */
 export const SIZE_OF = `
 local function sizeOf(fields)
   local bytes = 0
@@ -27,13 +28,28 @@ local function sizeOf(fields)
   return bytes
 end`;
 
-/** The commands of the function `finish` below. */
-const FINISH: readonly Command[] = ["XACK", "SREM", "ZRANGEBYLEX", "HDEL", "ZREM", "HSET", "ZADD", "TIME"];
-/** The further commands that `muonTake` must check if events are due. Most calls find none, and save that time. */
-const TAKE_DUE: readonly Command[] = [...FINISH, "SISMEMBER", "HGETALL", "XREADGROUP"];
+/** The commands that the Lua function `finish` below uses. */
+const FINISH_COMMANDS: readonly Command[] = [
+  "XACK",
+  "SREM",
+  "ZRANGEBYLEX",
+  "HDEL",
+  "ZREM",
+  "HSET",
+  "ZADD",
+  "TIME",
+];
+/**
+ * The additional commands whose permissions `muonTake` must check if events are due. Most calls find no due events, and
+ * skip these checks to save time.
+ */
+const TAKE_DUE_COMMANDS: readonly Command[] = [...FINISH_COMMANDS, "SISMEMBER", "HGETALL", "XREADGROUP"];
 
-/** What the scripts share. In the keys of a queue, the member `waiting` holds events that wait for their next delivery. */
-const SHARED = `${EVEN_IF_FULL}
+/**
+ * The Lua code that the queue scripts begin with. In each consumer group, a pseudo-consumer named `waiting` holds the
+ * events that wait for their next delivery.
+ */
+const LUA_PRELUDE = `${EVEN_IF_FULL}
 local EVENTS, MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED = unpack(KEYS)
 local call = redis.call
 
@@ -121,15 +137,21 @@ local function free(group, member, at)
 end
 `;
 
-/** The scripts by name. */
+/** The Lua scripts for queues, by name. */
 export const QUEUE_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   /**
-   * KEYS: those of the queue, queues or alone, topics. ARGV: topic, group, member, where a new group starts, ms until the
-   * member expires, "1" for a queue with a name. Returns the time.
+   * Adds a consumer, and creates its group if that is new.
+   *
+   * KEYS: the queue's keys, queues or alone, topics.
+   *
+   * ARGV: topic, group, consumer, the position at which a new group starts, ms until the consumer expires, "1" for a
+   * named queue.
+   *
+   * Returns the server's time.
    */
   muonJoin: {
-    numberOfKeys: QUEUE_KEYS + 2,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT + 2,
+    lua: `${LUA_PRELUDE}
 local topic, group, member, start, ttl, named = unpack(ARGV)
 ${needs("TIME", "HSET", "ZADD", "SADD")}
 local made = redis.pcall('XGROUP', 'CREATE', EVENTS, group, start, 'MKSTREAM')
@@ -142,21 +164,28 @@ return at`,
   },
 
   /**
-   * Reserves events. KEYS: those of the queue, queues or alone, dead. ARGV: group, member, how many, how many at most if
-   * there are other members, ms until others take over, ms until an idle member expires, the last position to deliver or
-   * "", "1" for a queue with a name, "1" if a new event gets the odd slot. Returns: number of other members, ms until the next
-   * event is due or -1, number of dead letters, 1 if it has stopped at the limit of one step, number of retries, then position, attempt, id, header, body or 0, and key or 0
-   * of each event, in one list, as nested ones cost both sides much more. The attempt is negative if the last delivery was interrupted, and this one is not counted yet.
+   * Reserves events for a consumer.
+   *
+   * KEYS: the queue's keys, queues or alone, dead.
+   *
+   * ARGV: group, consumer, number of events, maximum number of events if there are other consumers, ms until other
+   * consumers take over, ms until an idle consumer expires, the last position to deliver or "", "1" for a named queue,
+   * "1" if a new event rather than a retry gets the odd slot of the batch.
+   *
+   * Returns one flat list, because nested lists cost both sides much more. It begins with: the number of other
+   * consumers, ms until the next event is due or -1, the number of dead letters, 1 if the script has stopped at its
+   * limit for one call, and the number of retries. Then, for each event: position, attempt, id, header, body or 0, and
+   * key or 0. The attempt is negative if the previous delivery was interrupted and this delivery is not counted yet.
    */
   muonTake: {
-    numberOfKeys: QUEUE_KEYS + 2,
-    lua: `${SHARED}${SIZE_OF}
+    numberOfKeys: QUEUE_KEY_COUNT + 2,
+    lua: `${LUA_PRELUDE}${SIZE_OF}
 local group, member, count, share, lease, ttl, last, named, prefersNew = unpack(ARGV)
 local at = now()
 ${needs("XACK", "HSETNX", "ZADD", "XCLAIM", "XPENDING", "ZRANGE", "HSET")}
 for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at, 'LIMIT', 0, 10)) do
   if dead ~= member then
-    ${needs("SADD", "XGROUP DELCONSUMER", "ZCARD", "XLEN", ...TAKE_DUE)}
+    ${needs("SADD", "XGROUP DELCONSUMER", "ZCARD", "XLEN", ...TAKE_DUE_COMMANDS)}
     free(group, dead, at)
     if #call('XPENDING', EVENTS, group, '-', '+', 1, dead) == 0 then
       call('ZREM', MEMBERS, dead)
@@ -198,7 +227,7 @@ end
 -- Retries get their share first, then new events, and then further retries.
 local hasDue = call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
 if hasDue then
-  ${needs(...TAKE_DUE)}
+  ${needs(...TAKE_DUE_COMMANDS)}
   taken[5] = takeDue(0, at, math.floor((count + 1 - prefersNew) / 2))
   takeDue('-inf', -1, count)
 end
@@ -242,12 +271,13 @@ return taken`,
   },
 
   /**
-   * Delivers again what a member has reserved without knowing, because the response was lost. KEYS: those of the queue.
-   * ARGV: group, member, then the positions that it knows.
+   * Redelivers the events that a consumer has reserved without knowing it, because the response was lost.
+   *
+   * KEYS: the queue's keys. ARGV: group, consumer, and then the positions that the consumer knows it holds.
    */
   muonRecover: {
-    numberOfKeys: QUEUE_KEYS,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT,
+    lua: `${LUA_PRELUDE}
 ${needs("TIME", "ZADD")}
 local known = {}
 for i = 3, #ARGV do known[ARGV[i]] = true end
@@ -261,12 +291,15 @@ return 1`,
   },
 
   /**
-   * Extends the time until others take over. KEYS: those of the queue, queues or alone. ARGV: group, member, ms until then,
-   * ms until an idle member expires, "1" for a queue with a name.
+   * Renews a consumer's lease, after which other consumers take over its events.
+   *
+   * KEYS: the queue's keys, queues or alone.
+   *
+   * ARGV: group, consumer, the lease in ms, ms until an idle consumer expires, "1" for a named queue.
    */
   muonRenew: {
-    numberOfKeys: QUEUE_KEYS + 1,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT + 1,
+    lua: `${LUA_PRELUDE}
 local group, member, lease, ttl, named = unpack(ARGV)
 ${needs("ZADD")}
 local at = now()
@@ -274,10 +307,14 @@ seen(KEYS[7], group, at, ttl, named)
 return call('ZADD', MEMBERS, at + lease, member)`,
   },
 
-  /** Counts the delivery of an event that was interrupted. KEYS: those of the queue. ARGV: group, member, position, attempt. */
+  /**
+   * Counts the new delivery of an event whose previous delivery was interrupted.
+   *
+   * KEYS: the queue's keys. ARGV: group, consumer, position, attempt.
+   */
   muonBegin: {
-    numberOfKeys: QUEUE_KEYS,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT,
+    lua: `${LUA_PRELUDE}
 local group, member, id, attempt = unpack(ARGV)
 if not held(group, id, member) then return 0 end
 ${needs("SREM")}
@@ -286,26 +323,29 @@ return call('SREM', INTERRUPTED, id)`,
   },
 
   /**
-   * Reports that an event with a key was handled, whichever member has it now. KEYS: those of the queue. ARGV: group,
-   * position, key. Returns 1 if another event is due now.
+   * Acknowledges an event that has a key, no matter which consumer holds it by now.
+   *
+   * KEYS: the queue's keys. ARGV: group, position, key. Returns 1 if the next event with that key has become due.
    */
   muonDone: {
-    numberOfKeys: QUEUE_KEYS,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT,
+    lua: `${LUA_PRELUDE}
 local group, id, key = unpack(ARGV)
 if call('HGET', BUSY, key) ~= id then return 0 end
-${needs(...FINISH)}
+${needs(...FINISH_COMMANDS)}
 call('ZREM', DUE, id)
 return finish(group, id, key)`,
   },
 
   /**
-   * Delivers an event again. KEYS: those of the queue. ARGV: group, member, position, delay in ms, "1" if the last
-   * delivery counts.
+   * Schedules another delivery of an event.
+   *
+   * KEYS: the queue's keys. ARGV: group, consumer, position, delay in ms, "1" if the last delivery counts as an
+   * attempt.
    */
   muonRetry: {
-    numberOfKeys: QUEUE_KEYS,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT,
+    lua: `${LUA_PRELUDE}
 local group, member, id, delay, counts = unpack(ARGV)
 local deliveries = held(group, id, member)
 if not deliveries then return 0 end
@@ -317,14 +357,16 @@ return 1`,
   },
 
   /**
-   * Turns an event into a dead letter. KEYS: those of the queue, dead. ARGV: group, member, position, topic, queue or "",
-   * attempts, reason. Returns the number of dead letters.
+   * Turns an event into a dead letter.
+   *
+   * KEYS: the queue's keys, dead. ARGV: group, consumer, position, topic, queue or "", attempts, reason. Returns the
+   * number of dead letters.
    */
   muonBury: {
-    numberOfKeys: QUEUE_KEYS + 1,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT + 1,
+    lua: `${LUA_PRELUDE}
 local group, member, id, topic, queue, attempts, reason = unpack(ARGV)
-${needs(...FINISH, "PUBLISH", "XLEN")}
+${needs(...FINISH_COMMANDS, "PUBLISH", "XLEN")}
 if held(group, id, member) then
   local event = call('XRANGE', EVENTS, id, id)[1]
   local key
@@ -349,12 +391,16 @@ return call('XLEN', KEYS[7])`,
   },
 
   /**
-   * Removes a member. KEYS: those of the queue, alone. ARGV: group, member, "1" for a queue with a name, the last position
-   * to deliver or "". Returns how many events a subscription without a queue had not handled, of the next 1,000.
+   * Removes a consumer.
+   *
+   * KEYS: the queue's keys, alone. ARGV: group, consumer, "1" for a named queue, the last position to deliver or "".
+   *
+   * For a subscription without a queue, returns how many events it had not handled. Of the undelivered events, only the
+   * next 1,000 are counted.
    */
   muonLeave: {
-    numberOfKeys: QUEUE_KEYS + 1,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT + 1,
+    lua: `${LUA_PRELUDE}
 local group, member, named, last = unpack(ARGV)
 if named == '1' then
   ${needs("ZADD", "SADD", "ZREM", "XGROUP DELCONSUMER", "PUBLISH")}
@@ -377,12 +423,17 @@ return left`,
   },
 
   /**
-   * KEYS: those of the queue. ARGV: group. Returns the number of its members, of events that it has begun, of others or -1,
-   * the position of the last that it has begun, and of the oldest that waits or "". Nothing if there is no such group.
+   * Returns the state of a queue, or nothing if its group does not exist.
+   *
+   * KEYS: the queue's keys. ARGV: group.
+   *
+   * The state is: the number of consumers, the number of delivered but unacknowledged events, the number of undelivered
+   * events or -1 if unknown, the position of the last delivered event, and the position of the oldest waiting event or
+   * "".
    */
   muonState: {
-    numberOfKeys: QUEUE_KEYS,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT,
+    lua: `${LUA_PRELUDE}
 if call('EXISTS', EVENTS) == 0 then return false end
 for _, group in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
   if field(group, 'name') == ARGV[1] then
@@ -396,10 +447,10 @@ end
 return false`,
   },
 
-  /** Deletes a queue that nobody uses any more. KEYS: those of the queue, queues, alone. ARGV: group. */
+  /** Deletes a queue that is no longer used. KEYS: the queue's keys, queues, alone. ARGV: group. */
   muonDrop: {
-    numberOfKeys: QUEUE_KEYS + 2,
-    lua: `${SHARED}
+    numberOfKeys: QUEUE_KEY_COUNT + 2,
+    lua: `${LUA_PRELUDE}
 ${needs("UNLINK", "HDEL", "ZREM")}
 if call('EXISTS', EVENTS) == 1 then call('XGROUP', 'DESTROY', EVENTS, ARGV[1]) end
 call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED)
@@ -408,13 +459,19 @@ return call('ZREM', KEYS[8], ARGV[1])`,
   },
 
   /**
-   * Deletes old events that all queues have handled. KEYS: events, queues, alone, deleted. ARGV: topic, ms to keep events,
-   * ms to keep queues without members, the same for subscriptions without a queue, "1" to delete handled events of any
-   * age. Returns the queues with a name, and the others, that nobody has used for that long, and how many events it deleted.
+   * Deletes the old events of a topic that all queues have handled.
+   *
+   * KEYS: events, queues, alone, deleted.
+   *
+   * ARGV: topic, ms to retain events, ms to retain queues without consumers, ms to retain subscriptions without a
+   * queue, "1" to delete handled events of any age.
+   *
+   * Returns the named queues that have been unused for too long, the unnamed queues that have, and the number of
+   * deleted events.
    */
   muonSweep: {
     numberOfKeys: 4,
-    lua: `${SHARED}
+    lua: `${LUA_PRELUDE}
 local topic, retention, queueTtl, aloneTtl, early = unpack(ARGV)
 local QUEUES, ALONE, DELETED = KEYS[2], KEYS[3], KEYS[4]
 local at = now()

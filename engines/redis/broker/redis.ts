@@ -32,30 +32,30 @@ import { checkServer, EvictionPolicy, storedIdOf } from "./server.ts";
 import { RedisStore } from "./store.ts";
 import { Sweeper } from "./sweeper.ts";
 
-/** Largest second part of a position. */
-const MOST = "18446744073709551615";
+/** The largest possible sequence number, which is the second part of a position. */
+const MAX_SEQUENCE_NUMBER = "18446744073709551615";
 
 /** Options of {@link createRedisBroker}. */
 export interface RedisBrokerOptions {
   /**
-   * The server: `host:port`, or `redis://user:password@host:port/database`; `rediss://` for TLS.
+   * The address of the server: `host:port`, or `redis://user:password@host:port/database`. Use `rediss://` for TLS.
    *
    * @default {"127.0.0.1:6379"}
    */
   readonly address?: string | undefined;
-  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  /** The namespace, which separates this broker's topics from those of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
-  /** Certificates for `rediss://`. @default {the system's authorities, no client certificate} */
+  /** The TLS certificates for `rediss://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, random numbers, ids, and the end of the turn. */
+  /** Provides the clock, random numbers, ids, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random" | "entropy"> & {
     readonly platform: Pick<Platform, "endOfTurn">;
   };
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
   readonly log?: Logger;
   /**
-   * How long the events of its topics can be read, in ms. Events that a queue has not handled are kept. Redis holds them in
-   * memory.
+   * How long the events of a topic remain readable, in ms. Redis holds them in memory. Events that a queue has not
+   * handled yet are retained beyond that time.
    *
    * @default {as stored with the topic, or 1 hour}
    */
@@ -64,13 +64,13 @@ export interface RedisBrokerOptions {
   readonly retry?: Partial<RetryPolicy>;
   /** Maximum size of a message, in bytes. @default {no limit} */
   readonly maxMessage?: number;
-  /** How long the events of a process that does not respond stay reserved for it, in ms. @default {5000} */
+  /** How long events stay reserved for a process that has stopped responding, in ms. @default {5000} */
   readonly lease?: number | undefined;
 }
 
 /** A broker that stores events in Redis. */
 export interface RedisBroker extends Broker {
-  /** The dead letters of all processes. */
+  /** The dead letters of all processes that use this server. */
   readonly deadLetters: DeadLetters;
 }
 
@@ -78,8 +78,8 @@ export interface RedisBroker extends Broker {
  * Creates a broker that stores events in Redis 6.2 or later, or in Valkey.
  *
  * `publish` resolves when the server has stored the event. A queue receives every event since its first subscription,
- * also those that are published while none of its members runs. Events with the same key are handled one after the
- * other. The connection is opened with the first publication or subscription.
+ * including events that are published while none of its consumers is running. Events with the same key are handled one
+ * after the other. The connection is opened with the first publication or subscription.
  *
  * @throws {StartError} If the package `ioredis` is not installed.
  *
@@ -97,10 +97,11 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
     takesMore: true,
   });
   const { address, namespace, tls, system, log = SILENT, retry, maxMessage } = options;
-  // A script needs all its keys on one node. Each namespace has a slot of its own, so they spread over the shards.
+  // Use a hash tag as the prefix, because a script needs all its keys on one node of a cluster. Each namespace has its
+  // own tag, so namespaces spread over the shards.
   const prefix = namespace !== undefined ? `{muon@${namespace}}` : isCluster(address) ? "{muon}" : "muon";
-  const warned = new Set<string>();
-  const check = (client: Client) => checkServer(client, { prefix, log, warned });
+  const loggedWarnings = new Set<string>();
+  const check = (client: Client) => checkServer(client, { prefix, log, warned: loggedWarnings });
   const settings = {
     address,
     tls,
@@ -110,14 +111,14 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
     check,
     clock: system.clock,
   };
-  const space = new Keyspace(await RedisLink.load({ ...settings, log }), prefix);
-  // The connection for events reports an outage.
+  const keyspace = new Keyspace(await RedisLink.load({ ...settings, log }), prefix);
+  // This connection does not log, because the connection for events already reports an outage.
   const notifications = new Notifications(
     await RedisLink.load({ ...settings, log: SILENT }),
-    space,
+    keyspace,
     system.clock,
   );
-  return createBroker(redisDriver(space, notifications, options), {
+  return createBroker(redisDriver(keyspace, notifications, options), {
     system,
     log,
     retry,
@@ -132,57 +133,61 @@ function isCluster(address: string | undefined): boolean {
 }
 
 function redisDriver(
-  space: Keyspace,
+  keyspace: Keyspace,
   notifications: Notifications,
   options: RedisBrokerOptions,
 ): QueueDriver {
   const { address = "127.0.0.1:6379", system, log = SILENT, retention } = options;
   if (retention !== undefined) checkRetention(retention);
-  const store = new RedisStore(space, checkLease(options.lease));
-  const sweeper = new Sweeper(space, { retention, system, log });
-  const eviction = new EvictionPolicy(space.link, system.clock);
-  const schedule = redisSchedule(space);
+  const store = new RedisStore(keyspace, checkLease(options.lease));
+  const sweeper = new Sweeper(keyspace, { retention, system, log });
+  const eviction = new EvictionPolicy(keyspace.link, system.clock);
+  const schedule = redisSchedule(keyspace);
   const topics = new Map<string, ReturnType<typeof outgoing>>();
 
-  /** Waits for a write. The first one to a topic also stores its retention. */
-  async function written<T>(topics: readonly string[], write: Promise<T>): Promise<T> {
-    const retained = topics.map((topic) => sweeper.retain(topic, "publisher")).filter(Boolean);
+  /** Waits for a write. The first write to a topic also stores the topic's retention. */
+  async function awaitWrite<T>(topics: readonly string[], write: Promise<T>): Promise<T> {
+    const retentionWrites = topics.map((topic) => sweeper.retain(topic, "publisher")).filter(Boolean);
     try {
       return await write;
     } catch (error) {
       if (error instanceof MuonError && error.status === "resource_exhausted") sweeper.relieve();
       throw error;
     } finally {
-      if (retained.length > 0) await Promise.all(retained);
+      if (retentionWrites.length > 0) await Promise.all(retentionWrites);
     }
   }
 
   /**
-   * Returns the position after which to start.
+   * Returns the position after which to start reading.
    *
-   * @throws {MuonError} `out_of_range`, if events after it were deleted.
+   * @throws {MuonError} `out_of_range` if events after that position were deleted.
    */
-  async function start(topic: string, from: Exclude<ReadFrom, "new">): Promise<string> {
+  async function startPositionOf(topic: string, from: Exclude<ReadFrom, "new">): Promise<string> {
     if (from !== "first" && "after" in from && !/^\d{1,16}-\d{1,20}$/.test(from.after)) {
       throw new TypeError(
         `"${from.after}" is not a position of the redis broker: take one from an event that was read`,
       );
     }
-    const { deleted = "0-0" } = await store.read(topic, `0-${MOST}`, 1);
+    const { deleted = "0-0" } = await store.read(topic, `0-${MAX_SEQUENCE_NUMBER}`, 1);
     if (from === "first") return deleted;
     if ("after" in from) {
-      if (isAfter(deleted, from.after)) throw await gone(topic, `after position ${from.after}`);
+      if (isAfter(deleted, from.after)) {
+        throw await createDeletedEventsError(topic, `after position ${from.after}`);
+      }
       return from.after;
     }
     const time = Math.max(1, Math.ceil(Number(from.time)));
-    const after = `${time - 1}-${MOST}`;
-    if (isAfter(deleted, after)) throw await gone(topic, `since ${new Date(time).toISOString()}`);
+    const after = `${time - 1}-${MAX_SEQUENCE_NUMBER}`;
+    if (isAfter(deleted, after)) {
+      throw await createDeletedEventsError(topic, `since ${new Date(time).toISOString()}`);
+    }
     return after;
   }
 
-  async function gone(topic: string, where: string): Promise<MuonError> {
+  async function createDeletedEventsError(topic: string, rangeText: string): Promise<MuonError> {
     const { events: [oldest] } = await store.read(topic, "0-0", 1);
-    return deletedError(topic, where, {
+    return deletedError(topic, rangeText, {
       retention: await sweeper.retentionOf(topic),
       oldest: oldest?.position,
     });
@@ -196,14 +201,14 @@ function redisDriver(
     letters: store,
     schedule: {
       ...schedule,
-      add: (topic, message, how) => written([topic], schedule.add(topic, message, how)),
+      add: (topic, message, addOptions) => awaitWrite([topic], schedule.add(topic, message, addOptions)),
     },
 
     publish(topic, message, { signal }) {
       let send = topics.get(topic);
       if (send === undefined) {
         send = outgoing(async (messages) => {
-          const [receivers] = await written(
+          const [receivers] = await awaitWrite(
             [topic],
             store.publish(messages.map((message) => ({ topic, message }))),
           );
@@ -215,34 +220,36 @@ function redisDriver(
     },
 
     publishAll: (messages, { signal }) =>
-      untilAborted(written(messages.map(({ topic }) => topic), store.publish(messages, signal)), signal),
+      untilAborted(awaitWrite(messages.map(({ topic }) => topic), store.publish(messages, signal)), signal),
 
     async join(topic, { queue, from }) {
-      const place = { topic, queue, id: uuid(system.entropy) };
-      // An existing queue goes on where it is, also if what it once began with is deleted.
+      const consumerId = { topic, queue, id: uuid(system.entropy) };
+      // Resolve `from` only for a new queue. An existing queue continues where it is, even if its original start has
+      // been deleted.
       const isNew = from !== "new" && !await store.hasQueue(topic, queue);
-      const member = await joinRedis(store, {
-        place,
+      const consumer = await joinRedis(store, {
+        place: consumerId,
         eviction,
         notifications,
-        start: isNew ? await start(topic, from) : "$",
+        start: isNew ? await startPositionOf(topic, from) : "$",
         system,
         log,
       });
       await sweeper.retain(topic, "subscriber");
-      return member;
+      return consumer;
     },
 
     async *read(topic, { from = "first", follow = false, signal }) {
       const changes = new Changes(system.clock, LOOK);
       using _listening = follow ? await notifications.listen(topic, () => changes.wake()) : undefined;
-      let after = from === "new" ? await store.head(topic) : await start(topic, from);
-      // "first" is the oldest event that is left at the first read. After that, deleted events are a gap.
-      for (let exact = from !== "first"; !signal.aborted; exact = true) {
+      let after = from === "new" ? await store.head(topic) : await startPositionOf(topic, from);
+      // With "first", reading starts at the oldest event that still exists at the first read. After that, deleted
+      // events are a gap, which is an error.
+      for (let failsOnGap = from !== "first"; !signal.aborted; failsOnGap = true) {
         const seen = changes.count;
         const { deleted, events, next } = await store.read(topic, after);
         if (deleted !== undefined && isAfter(deleted, after)) {
-          if (exact) throw await gone(topic, `after position ${after}`);
+          if (failsOnGap) throw await createDeletedEventsError(topic, `after position ${after}`);
           after = deleted;
         }
         yield* events;
@@ -254,23 +261,23 @@ function redisDriver(
     },
 
     storedId: () =>
-      space.link.run(
-        (client) => storedIdOf(client, { key: space.key("id"), fresh: uuid(system.entropy) }),
+      keyspace.link.run(
+        (client) => storedIdOf(client, { key: keyspace.key("id"), fresh: uuid(system.entropy) }),
         BRIEF,
       ),
-    queues: () => queuesOf(space),
+    queues: () => queuesOf(keyspace),
     deleteQueue: (topic, queue) => sweeper.drop(topic, queue),
 
     async [Symbol.asyncDispose]() {
       sweeper.stop();
-      await Promise.all([space.link[Symbol.asyncDispose](), notifications[Symbol.asyncDispose]()]);
+      await Promise.all([keyspace.link[Symbol.asyncDispose](), notifications[Symbol.asyncDispose]()]);
     },
   };
 }
 
-/** Whether one position is after another. */
-function isAfter(one: string, other: string): boolean {
-  const [ms = 0, n = 0] = one.split("-").map(Number);
+/** Whether `position` comes after `other` in a stream. */
+function isAfter(position: string, other: string): boolean {
+  const [ms = 0, n = 0] = position.split("-").map(Number);
   const [otherMs = 0, otherN = 0] = other.split("-").map(Number);
   return ms > otherMs || (ms === otherMs && n > otherN);
 }

@@ -1,15 +1,16 @@
 /**
- * Lets a script check its rights before its first write. Redis undoes nothing when it refuses a later command, so a
- * script that is repeated would store a dead letter or an event again each time.
+ * Lets a script check its permissions before its first write. Redis rolls nothing back when it refuses a later command,
+ * so a script that is retried would store a dead letter or an event again each time.
  *
  * @module
  */
 
 /**
- * Arguments in Lua with which each command is well formed. Any key will do, because Redis checks all keys of a script
- * before it starts the script. It does not check channels, so for `PUBLISH` the first key must be the channel.
+ * For each command, sample arguments in Lua that make it well formed for a permission check. Any key will do, because
+ * Redis checks all keys of a script before it starts the script. Redis does not check channels in advance, so for
+ * `PUBLISH` the script's first key must be the channel.
  */
-const ARGUMENTS = {
+const SAMPLE_ARGUMENTS = {
   DEL: "KEYS[1]",
   HDEL: "KEYS[1], ''",
   HGET: "KEYS[1], ''",
@@ -38,16 +39,18 @@ const ARGUMENTS = {
   ZREM: "KEYS[1], ''",
 } as const;
 
-/** A command whose right a script can check. */
-export type Command = keyof typeof ARGUMENTS;
+/** A command whose permission a script can check. */
+export type Command = keyof typeof SAMPLE_ARGUMENTS;
 
 /**
- * Returns Lua that ends the script with an error unless the user may run these commands. Name each command that the
- * script may use for the first time after a write. Redis 6 cannot check rights.
+ * Returns Lua that ends the script with an error unless the user may run all these commands. List each command that the
+ * script might use for the first time after a write. On Redis 6, which cannot check permissions, the Lua does nothing.
  */
 export function needs(...commands: readonly Command[]): string {
   const checks = commands.map((command) => {
-    const words = [...command.split(" ").map((word) => `'${word}'`), ARGUMENTS[command]].filter(Boolean);
+    const words = [...command.split(" ").map((word) => `'${word}'`), SAMPLE_ARGUMENTS[command]].filter(
+      Boolean,
+    );
     const channel = command === "PUBLISH" ? " .. ' on ' .. KEYS[1]" : "";
     const refusal = `redis.error_reply('NOPERM This user may not run ${command}'${channel})`;
     return `if not redis.acl_check_cmd(${words.join(", ")}) then return ${refusal} end`;

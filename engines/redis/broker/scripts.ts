@@ -1,26 +1,26 @@
 /**
  * The scripts of the `redis` broker. Redis runs each of them as one atomic step.
  *
- * Each topic is a stream, and each queue is a consumer group of it. A subscription without a queue has a group of its
- * own. Redis knows which member holds which event, until the member acknowledges it.
+ * Each topic is a stream, and each queue is a consumer group of that stream. A subscription without a queue has a group
+ * of its own. Redis tracks which consumer holds which event, until the consumer acknowledges the event.
  *
- * In a namespace, or on a cluster, a hash tag stands in place of `muon`.
+ * In a namespace, or on a cluster, a hash tag replaces the prefix `muon` of the following keys.
  *
  * | key | type | holds |
  * | --- | --- | --- |
  * | `muon:events:TOPIC` | stream | the events; also the channel that announces changes |
- * | `muon:queues:TOPIC` | hash | queues with a name → when a member was last seen |
+ * | `muon:queues:TOPIC` | hash | named queue → when one of its consumers was last seen |
  * | `muon:alone:TOPIC` | sorted set | subscriptions without a queue, by the time when they expire |
- * | `muon:members:TOPIC:QUEUE` | sorted set | members, by the time when others take over what they hold |
+ * | `muon:members:TOPIC:QUEUE` | sorted set | consumers, by the time when other consumers take over their events |
  * | `muon:due:TOPIC:QUEUE` | sorted set | events to deliver again, by the time when they are due |
- * | `muon:busy:TOPIC:QUEUE` | hash | keys of which an event is not handled yet → its position |
- * | `muon:blocked:TOPIC:QUEUE` | sorted set | events that wait for an earlier one with the same key |
+ * | `muon:busy:TOPIC:QUEUE` | hash | ordering key with an unhandled event → the position of that event |
+ * | `muon:blocked:TOPIC:QUEUE` | sorted set | events that wait for an earlier event with the same key |
  * | `muon:interrupted:TOPIC:QUEUE` | set | events whose last delivery ended without a result |
- * | `muon:later` | sorted set | topics with events for later, by the time when the first is due |
- * | `muon:later-times:TOPIC` | sorted set | a number and the id of each of these events, by the time when it is due |
- * | `muon:later-events:TOPIC` | hash | `=ID` → the event; `count` → the last number |
- * | `muon:id` | string | a random id of the broker, once an outbox has asked for it |
- * | `muon:retention` | hash | topic → how long its events are kept, 0 for the default; others are not deleted |
+ * | `muon:later` | sorted set | topics with delayed events, by the time when their first event is due |
+ * | `muon:later-times:TOPIC` | sorted set | the sequence number and id of each delayed event, by due time |
+ * | `muon:later-events:TOPIC` | hash | `=ID` → the delayed event; `count` → the last sequence number |
+ * | `muon:id` | string | a random id of the broker, created when an outbox first requests it |
+ * | `muon:retention` | hash | topic → its retention in ms, or 0 for the default; unlisted topics are not swept |
  * | `muon:dead` | stream | dead letters, with a copy of the event |
  * | `muon:topics` | set | all topics |
  * | `muon:deleted` | hash | topic → position of the last event that was deleted |
@@ -34,8 +34,11 @@ import { LATER_SCRIPTS } from "./later.ts";
 import { EVEN_IF_FULL, QUEUE_SCRIPTS, SIZE_OF } from "./queue_scripts.ts";
 import { needs } from "./rights.ts";
 
-/** Defines `page`, which returns the next entries of a stream. `XRANGE` alone cannot stop at a number of bytes. */
-const PAGE = `${SIZE_OF}
+/**
+ * Lua that defines `page`, which returns the next entries of a stream, up to a size limit. `XRANGE` alone cannot stop
+ * at a number of bytes.
+ */
+const PAGE_LUA = `${SIZE_OF}
 local function page(stream, after, count)
   local found, bytes = {}, 0
   while #found < count and bytes < ${PAGE_BYTES} do
@@ -48,19 +51,25 @@ local function page(stream, after, count)
   return found
 end`;
 
-/** The scripts by name. */
+/** All Lua scripts of the broker, by name. */
 export const SCRIPTS: Readonly<Record<string, RedisScript>> = {
   ...QUEUE_SCRIPTS,
   ...LATER_SCRIPTS,
 
-  /** KEYS: retention. ARGV: topic, ms. The default replaces nothing. */
+  /**
+   * Stores the retention of a topic. KEYS: retention. ARGV: topic, retention in ms. The value 0, which means the
+   * default, does not replace a stored retention.
+   */
   muonRetain: {
     numberOfKeys: 1,
     lua: `${EVEN_IF_FULL}
 return redis.call(ARGV[2] == '0' and 'HSETNX' or 'HSET', KEYS[1], ARGV[1], ARGV[2])`,
   },
 
-  /** Lets one process go on in a time. KEYS: any. ARGV: ms. Returns nothing to the others. */
+  /**
+   * Lets only one process proceed in each period. KEYS: any key, to use as the lock. ARGV: the period in ms. Returns
+   * nothing to the other processes.
+   */
   muonTurn: {
     numberOfKeys: 1,
     lua: `
@@ -68,17 +77,25 @@ if redis.call('EXISTS', KEYS[1]) == 1 then return false end${EVEN_IF_FULL}
 return redis.call('SET', KEYS[1], 1, 'PX', ARGV[1])`,
   },
 
-  /** Counts some events. KEYS: events. ARGV: the position after which to begin. Returns their number and the last. */
+  /**
+   * Counts one page of events. KEYS: events. ARGV: the position after which to begin. Returns the number of events, and
+   * the position of the last.
+   */
   muonCount: {
     numberOfKeys: 1,
-    lua: `${PAGE}
+    lua: `${PAGE_LUA}
 local found = page(KEYS[1], ARGV[1], 512)
 return { #found, found[1] and found[#found][1] or '' }`,
   },
 
   /**
-   * KEYS: events, queues and alone of each topic, then topics. ARGV: the topics, then for each event the number of its
-   * topic from 1, id, header, body, and "=key" or "". Returns the receivers of each topic.
+   * Adds events to their topics.
+   *
+   * KEYS: events, queues and alone of each topic, and then topics.
+   *
+   * ARGV: the topics, and then for each event: the 1-based index of its topic, id, header, body, and "=key" or "".
+   *
+   * Returns the number of receivers of each topic.
    */
   muonPublish: {
     lua: `
@@ -102,16 +119,23 @@ redis.call('SADD', KEYS[#KEYS], unpack(ARGV, 1, topics))
 return receivers`,
   },
 
-  /** KEYS: dead. ARGV: the position after which to begin. Returns the number of all dead letters, then the next letters. */
+  /**
+   * Lists dead letters. KEYS: dead. ARGV: the position after which to begin. Returns the total number of dead letters,
+   * and the next page of them.
+   */
   muonLetters: {
     numberOfKeys: 1,
-    lua: `${PAGE}
+    lua: `${PAGE_LUA}
 return { redis.call('XLEN', KEYS[1]), page(KEYS[1], ARGV[1], 64) }`,
   },
 
   /**
-   * Delivers a dead letter again to its group. KEYS: events, queues, alone, dead. ARGV: position of the letter. Returns -1
-   * if it is not there, -2 if its group has ended, else the number of letters that are left.
+   * Delivers a dead letter again to its group.
+   *
+   * KEYS: events, queues, alone, dead. ARGV: the position of the dead letter.
+   *
+   * Returns -1 if the dead letter does not exist, -2 if its group no longer exists, and otherwise the number of
+   * remaining dead letters.
    */
   muonRedrive: {
     numberOfKeys: 4,
@@ -129,8 +153,8 @@ return redis.call('XLEN', KEYS[4])`,
   },
 
   /**
-   * Stops counting a subscription without a queue. KEYS: events, alone. ARGV: group. Returns the position of the last
-   * event that it still gets.
+   * Stops counting a subscription without a queue as a receiver. KEYS: events, alone. ARGV: group. Returns the position
+   * of the last event that the subscription still gets.
    */
   muonRetire: {
     numberOfKeys: 2,
@@ -141,12 +165,12 @@ return last and last[1] or '0-0'`,
   },
 
   /**
-   * Reads events. KEYS: events, deleted. ARGV: topic, the position after which to begin, how many. Returns the position of
-   * the last event that was deleted or "", then the events.
+   * Reads events. KEYS: events, deleted. ARGV: topic, the position after which to begin, maximum number of events.
+   * Returns the position of the last deleted event or "", and then the events.
    */
   muonRead: {
     numberOfKeys: 2,
-    lua: `${PAGE}
+    lua: `${PAGE_LUA}
 return {
   redis.call('HGET', KEYS[2], ARGV[1]) or '',
   page(KEYS[1], ARGV[2], tonumber(ARGV[3]))

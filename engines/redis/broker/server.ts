@@ -1,5 +1,5 @@
 /**
- * Checks that a Redis server can keep events.
+ * Checks that a Redis server is suitable for storing events.
  *
  * @module
  */
@@ -12,51 +12,62 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { BRIEF } from "./keys.ts";
 
-const NOT_PERSISTED = "Redis loses events when it ends: start it with --appendonly yes";
-/** How long the result of a look at the eviction policy is used, in ms. */
-const FRESH = 60_000;
+const NOT_PERSISTED_WARNING = "Redis loses events when it ends: start it with --appendonly yes";
+/** The minimum time between two checks of the eviction policy, in ms. */
+const POLICY_CHECK_INTERVAL = 60_000;
 
-/** Returns a warning if the server may evict muon's keys. Those have no expiry, so the `volatile` policies spare them. */
+/**
+ * Returns a warning if the server may evict muon's keys. The `volatile` policies are safe, because muon's keys have no
+ * expiry.
+ */
 function evictionWarnings(info: string): string[] {
   const [, policy] = /^maxmemory_policy:(allkeys\S*)/m.exec(info) ?? [];
-  // A hosted server may have a limit and not show it.
+  // Warn unless `maxmemory` is reported as 0, because a hosted server may have a limit without showing it.
   if (policy === undefined || /^maxmemory:0\b/m.test(info)) return [];
   return [
     `Redis may delete events when its memory is full: change maxmemory-policy from ${policy} to noeviction`,
   ];
 }
 
-/** Follows the eviction policy, which an operator can change while the server runs. */
+/** Tracks the server's eviction policy, which an operator can change while the server runs. */
 export class EvictionPolicy {
-  /** What an operator has to change. */
+  /** The warnings about the current policy, which say what an operator has to change. */
   warnings: readonly string[] = [];
-  readonly #link: RedisLink;
+  readonly #connection: RedisLink;
   readonly #clock: Clock;
-  #lookedAt = -Infinity;
+  #checkedAt = -Infinity;
 
-  constructor(link: RedisLink, clock: Clock) {
-    this.#link = link;
+  constructor(connection: RedisLink, clock: Clock) {
+    this.#connection = connection;
     this.#clock = clock;
   }
 
-  /** Asks the server in the background, at most once a minute. If the server is away, the warnings stay as they are. */
+  /**
+   * Queries the policy in the background, at most once a minute. If the server is unreachable, the warnings stay as
+   * they are.
+   */
   refresh(): void {
-    if (this.#clock.now() - this.#lookedAt < FRESH) return;
-    this.#lookedAt = this.#clock.now();
-    this.#link.run((client) => infoOf(client, "memory"), BRIEF).then((info) => {
+    if (this.#clock.now() - this.#checkedAt < POLICY_CHECK_INTERVAL) return;
+    this.#checkedAt = this.#clock.now();
+    this.#connection.run((client) => infoOf(client, "memory"), BRIEF).then((info) => {
       this.warnings = evictionWarnings(info);
     }, () => {});
   }
 }
 
 /**
- * Checks a server after it was connected. Logs settings with which events can be lost, each once.
+ * Checks a server after connecting to it. Logs one warning for each setting with which events can be lost.
  *
- * @throws {MuonError} `failed_precondition`, if the server is too old, is part of a cluster while the keys have no hash tag, or has events of a newer format.
+ * @throws {MuonError} `failed_precondition` if the server is too old, is part of a cluster while the keys have no hash
+ *   tag, or has events in a newer format.
  */
 export async function checkServer(
   client: Redis,
-  { prefix, log, warned }: { readonly prefix: string; readonly log: Logger; readonly warned: Set<string> },
+  { prefix, log, warned: loggedWarnings }: {
+    readonly prefix: string;
+    readonly log: Logger;
+    readonly warned: Set<string>;
+  },
 ): Promise<void> {
   const info = await ifAllowed(client.info()) ?? "";
   const [, version = "", major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(info) ?? [];
@@ -67,13 +78,21 @@ export async function checkServer(
     : undefined;
   if (problem !== undefined) throw new MuonError("failed_precondition", problem, { id: "muon.broker" });
   checkFormat("the events in Redis", await ifAllowed(client.get(`${prefix}:format`)));
-  for (const warning of [.../^aof_enabled:0/m.test(info) ? [NOT_PERSISTED] : [], ...evictionWarnings(info)]) {
-    if (!warned.has(warning)) log.warn(warning);
-    warned.add(warning);
+  for (
+    const warning of [
+      .../^aof_enabled:0/m.test(info) ? [NOT_PERSISTED_WARNING] : [],
+      ...evictionWarnings(info),
+    ]
+  ) {
+    if (!loggedWarnings.has(warning)) log.warn(warning);
+    loggedWarnings.add(warning);
   }
 }
 
-/** Returns the id under a key, which gets `fresh` if it is missing; `undefined` if this user may not read or add it. */
+/**
+ * Returns the id that is stored under `key`, and first stores `fresh` there if the key is missing. Returns `undefined`
+ * if this user may not read or write the key.
+ */
 export async function storedIdOf(
   client: Redis,
   { key, fresh }: { readonly key: string; readonly fresh: string },
@@ -82,7 +101,7 @@ export async function storedIdOf(
   return await ifAllowed(client.get(key)) ?? undefined;
 }
 
-/** Returns `undefined` if this user may not ask. */
+/** Returns the reply, or `undefined` if this user lacks the permission for the command. */
 function ifAllowed<T>(reply: Promise<T>): Promise<T | undefined> {
   return reply.catch((error) => /^NOPERM /.test(messageOf(error)) ? undefined : Promise.reject(error));
 }

@@ -1,5 +1,5 @@
 /**
- * What the `redis` broker asks the server for: its scripts with types.
+ * Typed wrappers for the scripts and commands that the `redis` broker runs on the server.
  *
  * @module
  */
@@ -14,58 +14,64 @@ import { EMPTY, looseText, plainBytes, text, utf8 } from "../../../runtime/util/
 import { argumentOf } from "../client/redis.ts";
 import { BRIEF, type Keyspace, type Reply, timeOf } from "./keys.ts";
 
-/** How long a member without events is counted, in ms. It asks for events more often than that. */
+/**
+ * How long a consumer that holds no events counts as alive, in ms. An idle consumer polls for events more often than
+ * that.
+ */
 export const MEMBER_TTL = 15_000;
-/** Maximum number of events that a member takes at once while its queue has others. */
-const SHARE = 16;
+/** The maximum number of events that a consumer takes at once while its queue has other consumers. */
+const MAX_TAKE_WHEN_SHARED = 16;
 
-/** A member of a queue, or a subscription without a queue. */
+/** Identifies a consumer of a queue, or a subscription without a queue. */
 export interface Place {
-  /** Topic. */
+  /** The topic that the consumer subscribes to. */
   readonly topic: string;
-  /** Name of its queue. */
+  /** The name of the consumer's queue, or `undefined` if it has none. */
   readonly queue: string | undefined;
-  /** Unique id. */
+  /** The consumer's unique id. */
   readonly id: string;
 }
 
-/** An event that a member has reserved. */
+/** An event that a consumer has reserved. */
 export interface Claim {
   /** Position of the event. */
   readonly position: string;
-  /** Number of this delivery, from 1. */
+  /** The number of this delivery, starting at 1. */
   readonly attempt: number;
-  /** Whether the last delivery ended without a result. This one is not counted yet then. */
+  /** Whether the previous delivery ended without a result. If so, this delivery has not been counted yet. */
   readonly interrupted: boolean;
   /** The event. */
   readonly message: Message;
-  /** The bytes of its key on the server, if it has a key. */
+  /** The event's key as it is stored on the server, if the event has a key. */
   readonly storedKey: Uint8Array | undefined;
-  /** Why the entry is no event. @default {it is one} */
+  /** The reason why the stream entry is not a valid event. @default {it is one} */
   readonly unreadable?: string | undefined;
 }
 
-/** The names and values with which a dead letter begins: its topic, group, queue, attempts and reason. */
-const LETTER_FIELDS = 10;
+/**
+ * The number of names and values at the start of a dead letter's entry: two each for topic, group, queue, attempts and
+ * reason.
+ */
+const DEAD_LETTER_HEADER_LENGTH = 10;
 
-const WITHOUT_BODY =
+const NO_BODY_REASON =
   'the entry has no field "body", so it is no event of muon; its fields stay in this letter';
 
 /** Result of {@link RedisStore.take}. */
 export interface Taken {
-  /** The events. */
+  /** The reserved events. */
   readonly claims: readonly Claim[];
-  /** Whether the queue has other members. */
+  /** Whether the queue has other consumers. */
   readonly others: boolean;
-  /** How long until an event is due for another delivery, in ms; `Infinity`: there is none. */
+  /** The time until an event is due for another delivery, in ms, or `Infinity` if there is no such event. */
   readonly due: number;
-  /** Whether it has stopped at the limit of one step, so that more may be there now. */
+  /** Whether the script has stopped at its limit for one call, so that more events may be available at once. */
   readonly more: boolean;
 }
 
 /** Result of {@link RedisStore.read}. */
 export interface Read {
-  /** Position of the last event that was deleted. @default {none was} */
+  /** The position of the last event that was deleted from the topic. @default {none was} */
   readonly deleted: string | undefined;
   /** The events. */
   readonly events: readonly StoredMessage[];
@@ -73,66 +79,77 @@ export interface Read {
   readonly next: string;
 }
 
-/** Runs the scripts of the broker, and has its dead letters. Their ids are positions. */
+/**
+ * Runs the broker's scripts, and gives access to its dead letters. The id of a dead letter is its position in their
+ * stream.
+ */
 export class RedisStore implements LetterStore {
-  /** Number of dead letters when the server last responded, at most 5 seconds ago if this process subscribes. */
+  /**
+   * The number of dead letters, as of the server's last response. If this process subscribes, the number is at most 5
+   * seconds old.
+   */
   size = 0;
-  /** How long a member's events stay reserved, in ms. */
+  /** How long a consumer's events stay reserved, in ms. */
   readonly lease: number;
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
 
-  constructor(space: Keyspace, lease: number) {
-    this.#space = space;
+  constructor(keyspace: Keyspace, lease: number) {
+    this.#keyspace = keyspace;
     this.lease = lease;
   }
 
-  /** Adds events in one step. Returns the number of receivers for each event. */
+  /** Adds events in one atomic step. Returns the number of receivers for each event. */
   async publish(events: readonly TopicMessage[], signal?: AbortSignal): Promise<readonly number[]> {
     const topics = [...new Set(events.map(({ topic }) => topic))];
     const keys = topics.flatMap((topic) => [
-      this.#space.key("events", topic),
-      this.#space.key("queues", topic),
-      this.#space.key("alone", topic),
+      this.#keyspace.key("events", topic),
+      this.#keyspace.key("queues", topic),
+      this.#keyspace.key("alone", topic),
     ]);
-    const args: unknown[] = [keys.length + 1, ...keys, this.#space.key("topics"), ...topics];
-    let sends = 0;
+    const args: unknown[] = [keys.length + 1, ...keys, this.#keyspace.key("topics"), ...topics];
+    let bytesToSend = 0;
     for (const { topic, message: { id, header, body, key } } of events) {
       const number = topics.indexOf(topic) + 1;
       args.push(number, id, JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`);
-      sends += body.length;
+      bytesToSend += body.length;
     }
-    const receivers = await this.#space.call("muonPublish", args, { signal, sends }) as number[];
+    const receivers = await this.#keyspace.call("muonPublish", args, {
+      signal,
+      sends: bytesToSend,
+    }) as number[];
     return events.map(({ topic }) => receivers[topics.indexOf(topic)]!);
   }
 
   /** Whether a topic has a queue of this name. */
   async hasQueue(topic: string, queue: string | undefined): Promise<boolean> {
     return queue !== undefined &&
-      await this.#space.link.run((client) => client.hexists(this.#space.key("queues", topic), queue)) === 1;
+      await this.#keyspace.link.run((client) =>
+          client.hexists(this.#keyspace.key("queues", topic), queue)
+        ) === 1;
   }
 
   /**
-   * Adds a member. A new queue begins after the position `start`; `$`: with new events. Returns the position after which
-   * events are new.
+   * Adds a consumer. A new queue begins after the position `start`, or with new events if `start` is `$`. Returns a
+   * position for the current time, after which events are new.
    */
-  async join(member: Place, start: string): Promise<string> {
-    const time = await this.#space.call("muonJoin", [
-      ...this.#keysOf(member),
-      this.#listOf(member),
-      this.#space.key("topics"),
-      member.topic,
-      groupOf(member),
-      member.id,
+  async join(consumer: Place, start: string): Promise<string> {
+    const time = await this.#keyspace.call("muonJoin", [
+      ...this.#keysOf(consumer),
+      this.#queueListKeyOf(consumer),
+      this.#keyspace.key("topics"),
+      consumer.topic,
+      groupOf(consumer),
+      consumer.id,
       start,
       MEMBER_TTL,
-      named(member),
+      isNamedFlag(consumer),
     ]);
     return `${time}-0`;
   }
 
   /** Reserves up to `count` events, up to the position `last`. */
   async take(
-    member: Place,
+    consumer: Place,
     { count, share, last = "", signal }: {
       readonly count: number;
       readonly share: RetryShare;
@@ -140,32 +157,32 @@ export class RedisStore implements LetterStore {
       readonly signal?: AbortSignal;
     },
   ): Promise<Taken> {
-    const reply = await this.#space.call("muonTake", [
-      ...this.#keysOf(member),
-      this.#listOf(member),
-      this.#space.key("dead"),
-      groupOf(member),
-      member.id,
+    const reply = await this.#keyspace.call("muonTake", [
+      ...this.#keysOf(consumer),
+      this.#queueListKeyOf(consumer),
+      this.#keyspace.key("dead"),
+      groupOf(consumer),
+      consumer.id,
       count,
-      SHARE,
+      MAX_TAKE_WHEN_SHARED,
       this.lease,
       MEMBER_TTL,
       last,
-      named(member),
+      isNamedFlag(consumer),
       share.prefersNew ? 1 : 0,
     ], { signal, patience: 2_000 }) as Reply[];
-    const [others, due, letters, more, retries] = reply as number[];
-    this.size = letters!;
+    const [otherConsumers, due, deadLetterCount, more, retries] = reply as number[];
+    this.size = deadLetterCount!;
     const claims: Claim[] = [];
-    for (let at = 5; at < reply.length; at += 6) {
-      const position = text(reply[at] as Uint8Array);
-      const attempt = reply[at + 1] as number;
-      const id = textOfField(reply[at + 2] as Uint8Array);
-      const header = storedHeader(looseText(reply[at + 3] as Uint8Array));
-      const storedBody = reply[at + 4] as Uint8Array | 0;
+    for (let index = 5; index < reply.length; index += 6) {
+      const position = text(reply[index] as Uint8Array);
+      const attempt = reply[index + 1] as number;
+      const id = textOfField(reply[index + 2] as Uint8Array);
+      const header = storedHeader(looseText(reply[index + 3] as Uint8Array));
+      const storedBody = reply[index + 4] as Uint8Array | 0;
       const body = storedBody === 0 ? EMPTY : plainBytes(storedBody);
-      const unreadable = storedBody === 0 ? WITHOUT_BODY : undefined;
-      const storedKey = (reply[at + 5] as Uint8Array | 0) || undefined;
+      const unreadable = storedBody === 0 ? NO_BODY_REASON : undefined;
+      const storedKey = (reply[index + 5] as Uint8Array | 0) || undefined;
       const message = storedKey === undefined
         ? { id, header, body }
         : { id, header, body, key: textOfField(storedKey) };
@@ -179,93 +196,109 @@ export class RedisStore implements LetterStore {
       });
     }
     share.record(retries!, claims.length);
-    return { claims, others: others! > 0, due: due! < 0 ? Infinity : due!, more: more === 1 };
+    return { claims, others: otherConsumers! > 0, due: due! < 0 ? Infinity : due!, more: more === 1 };
   }
 
-  /** Number of connections so far. Call {@link recover} when it has changed. */
+  /** How many connections have been opened so far. Call {@link recover} when this number has changed. */
   get connections(): number {
-    return this.#space.link.connections;
+    return this.#keyspace.link.connections;
   }
 
-  /** Makes events due that the member has reserved without knowing, because the connection was lost. */
-  async recover(member: Place, known: Iterable<string>): Promise<void> {
-    await this.#space.call("muonRecover", [...this.#keysOf(member), groupOf(member), member.id, ...known]);
+  /** Makes the events due again that the consumer has reserved without knowing it, because the connection was lost. */
+  async recover(consumer: Place, heldPositions: Iterable<string>): Promise<void> {
+    await this.#keyspace.call("muonRecover", [
+      ...this.#keysOf(consumer),
+      groupOf(consumer),
+      consumer.id,
+      ...heldPositions,
+    ]);
   }
 
-  /** Counts the delivery of an event that was interrupted. */
-  async count(member: Place, { position, attempt }: Claim): Promise<void> {
-    await this.#space.call(
+  /** Counts the new delivery of an event whose previous delivery was interrupted. */
+  async count(consumer: Place, { position, attempt }: Claim): Promise<void> {
+    await this.#keyspace.call(
       "muonBegin",
-      [...this.#keysOf(member), groupOf(member), member.id, position, attempt],
+      [...this.#keysOf(consumer), groupOf(consumer), consumer.id, position, attempt],
       BRIEF,
     );
   }
 
-  /** Lets others take over a member's events only after so many ms from now. */
-  async renew(member: Place, ms: number): Promise<void> {
-    const args = [groupOf(member), member.id, ms, MEMBER_TTL, named(member)];
-    await this.#space.call("muonRenew", [...this.#keysOf(member), this.#listOf(member), ...args], BRIEF);
+  /** Renews a consumer's lease: other consumers take over its events only after `ms` ms from now. */
+  async renew(consumer: Place, ms: number): Promise<void> {
+    const args = [groupOf(consumer), consumer.id, ms, MEMBER_TTL, isNamedFlag(consumer)];
+    await this.#keyspace.call("muonRenew", [
+      ...this.#keysOf(consumer),
+      this.#queueListKeyOf(consumer),
+      ...args,
+    ], BRIEF);
   }
 
   /** Acknowledges events without keys. */
-  async acknowledge(member: Place, positions: readonly string[]): Promise<void> {
-    const { topic } = member;
-    await this.#space.link.run(
-      (client) => client.xack(this.#space.key("events", topic), groupOf(member), ...positions),
+  async acknowledge(consumer: Place, positions: readonly string[]): Promise<void> {
+    const { topic } = consumer;
+    await this.#keyspace.link.run(
+      (client) => client.xack(this.#keyspace.key("events", topic), groupOf(consumer), ...positions),
       BRIEF,
     );
   }
 
   /** Acknowledges an event with a key. Returns whether another event can be delivered now. */
-  async done(member: Place, { position, storedKey }: Claim): Promise<boolean> {
-    const args = [...this.#keysOf(member), groupOf(member), position, argumentOf(storedKey!)];
-    return await this.#space.call("muonDone", args, BRIEF) === 1;
+  async done(consumer: Place, { position, storedKey }: Claim): Promise<boolean> {
+    const args = [...this.#keysOf(consumer), groupOf(consumer), position, argumentOf(storedKey!)];
+    return await this.#keyspace.call("muonDone", args, BRIEF) === 1;
   }
 
-  /** Delivers an event again after `delay` ms. `uncounted`: the last delivery does not count as an attempt. */
+  /** Delivers an event again after `delay` ms. With `uncounted`, the last delivery does not count as an attempt. */
   async retry(
-    member: Place,
+    consumer: Place,
     { position }: Claim,
     { delay, uncounted }: { readonly delay: number; readonly uncounted: boolean },
   ): Promise<void> {
-    const args = [groupOf(member), member.id, position, Math.round(delay), uncounted ? 0 : 1];
-    await this.#space.call("muonRetry", [...this.#keysOf(member), ...args], BRIEF);
+    const args = [groupOf(consumer), consumer.id, position, Math.round(delay), uncounted ? 0 : 1];
+    await this.#keyspace.call("muonRetry", [...this.#keysOf(consumer), ...args], BRIEF);
   }
 
   /** Turns an event into a dead letter. */
-  async bury(member: Place, { position, attempt }: Claim, reason: string): Promise<void> {
-    const { topic, queue = "", id } = member;
-    const args = [groupOf(member), id, position, topic, queue, attempt, reason];
-    this.size = await this.#space.call("muonBury", [
-      ...this.#keysOf(member),
-      this.#space.key("dead"),
+  async bury(consumer: Place, { position, attempt }: Claim, reason: string): Promise<void> {
+    const { topic, queue = "", id } = consumer;
+    const args = [groupOf(consumer), id, position, topic, queue, attempt, reason];
+    this.size = await this.#keyspace.call("muonBury", [
+      ...this.#keysOf(consumer),
+      this.#keyspace.key("dead"),
       ...args,
     ], BRIEF) as number;
   }
 
-  /** Stops counting a subscription without a queue. Returns the position of the last event that it still gets. */
-  async retire(member: Place): Promise<string> {
-    const args = [this.#space.key("events", member.topic), this.#listOf(member), groupOf(member)];
-    return text(await this.#space.call("muonRetire", args, BRIEF) as Uint8Array);
+  /**
+   * Stops counting a subscription without a queue as a receiver. Returns the position of the last event that the
+   * subscription still gets.
+   */
+  async retire(consumer: Place): Promise<string> {
+    const args = [
+      this.#keyspace.key("events", consumer.topic),
+      this.#queueListKeyOf(consumer),
+      groupOf(consumer),
+    ];
+    return text(await this.#keyspace.call("muonRetire", args, BRIEF) as Uint8Array);
   }
 
-  /** Removes a member. Returns how many events a subscription without a queue had not handled. */
-  async leave(member: Place, last = ""): Promise<number> {
+  /** Removes a consumer. For a subscription without a queue, returns how many events it had not handled. */
+  async leave(consumer: Place, last = ""): Promise<number> {
     const args = [
-      ...this.#keysOf(member),
-      this.#listOf(member),
-      groupOf(member),
-      member.id,
-      named(member),
+      ...this.#keysOf(consumer),
+      this.#queueListKeyOf(consumer),
+      groupOf(consumer),
+      consumer.id,
+      isNamedFlag(consumer),
       last,
     ];
-    return await this.#space.call("muonLeave", args, BRIEF) as number;
+    return await this.#keyspace.call("muonLeave", args, BRIEF) as number;
   }
 
   /** Returns the next events of a topic after a position. */
   async read(topic: string, after: string, count = 256): Promise<Read> {
-    const args = [this.#space.key("events", topic), this.#space.key("deleted"), topic, after, count];
-    const [deleted, found] = await this.#space.call("muonRead", args) as [
+    const args = [this.#keyspace.key("events", topic), this.#keyspace.key("deleted"), topic, after, count];
+    const [deleted, found] = await this.#keyspace.call("muonRead", args) as [
       Uint8Array,
       [Uint8Array, Uint8Array[]][],
     ];
@@ -281,19 +314,19 @@ export class RedisStore implements LetterStore {
 
   /** Returns the position of the newest event of a topic. */
   async head(topic: string): Promise<string> {
-    const [last] = await this.#space.link.run((client) =>
-      client.xrevrange(this.#space.key("events", topic), "+", "-", "COUNT", 1)
+    const [last] = await this.#keyspace.link.run((client) =>
+      client.xrevrange(this.#keyspace.key("events", topic), "+", "-", "COUNT", 1)
     );
     return last?.[0] ?? "0-0";
   }
 
   async refreshSize(): Promise<void> {
-    this.size = await this.#space.link.run((client) => client.xlen(this.#space.key("dead")));
+    this.size = await this.#keyspace.link.run((client) => client.xlen(this.#keyspace.key("dead")));
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
     for (let id = "0-0";;) {
-      const [size, found] = await this.#space.call("muonLetters", [this.#space.key("dead"), id]) as [
+      const [size, found] = await this.#keyspace.call("muonLetters", [this.#keyspace.key("dead"), id]) as [
         number,
         [Uint8Array, Uint8Array[]][],
       ];
@@ -301,59 +334,63 @@ export class RedisStore implements LetterStore {
       if (found.length === 0) return;
       for (const [position, fields] of found) {
         id = text(position);
-        const { message } = messageOf(fields.slice(LETTER_FIELDS), id);
-        const [, topic = "", , , , queue, , attempts, , reason = ""] = fields.slice(0, LETTER_FIELDS).map((
+        const { message } = messageOf(fields.slice(DEAD_LETTER_HEADER_LENGTH), id);
+        const [, topic = "", , , , queue, , attempts, , reason = ""] = fields.slice(
+          0,
+          DEAD_LETTER_HEADER_LENGTH,
+        ).map((
           field,
         ) => looseText(field));
-        const letter = { topic, queue: queue || undefined, message, attempts: Number(attempts), reason };
-        yield { id, letter: { ...letter, time: timeOf(id) } };
+        const deadLetter = { topic, queue: queue || undefined, message, attempts: Number(attempts), reason };
+        yield { id, letter: { ...deadLetter, time: timeOf(id) } };
       }
     }
   }
 
   async remove(id: string): Promise<boolean> {
-    const [removed, left] = await this.#space.link.run((client) =>
-      Promise.all([client.xdel(this.#space.key("dead"), id), client.xlen(this.#space.key("dead"))])
+    const [removed, remaining] = await this.#keyspace.link.run((client) =>
+      Promise.all([client.xdel(this.#keyspace.key("dead"), id), client.xlen(this.#keyspace.key("dead"))])
     );
-    this.size = left;
+    this.size = remaining;
     return removed > 0;
   }
 
   async redrive(id: string, { topic }: DeadLetter): Promise<"missing" | "closed" | "delivered"> {
     const keys = [
-      this.#space.key("events", topic),
-      this.#space.key("queues", topic),
-      this.#space.key("alone", topic),
-      this.#space.key("dead"),
+      this.#keyspace.key("events", topic),
+      this.#keyspace.key("queues", topic),
+      this.#keyspace.key("alone", topic),
+      this.#keyspace.key("dead"),
     ];
-    const left = await this.#space.call("muonRedrive", [...keys, id]) as number;
-    if (left < 0) return left === -1 ? "missing" : "closed";
-    this.size = left;
+    const remaining = await this.#keyspace.call("muonRedrive", [...keys, id]) as number;
+    if (remaining < 0) return remaining === -1 ? "missing" : "closed";
+    this.size = remaining;
     return "delivered";
   }
 
-  #keysOf(member: Place): string[] {
-    return this.#space.groupKeys(member.topic, groupOf(member));
+  #keysOf(consumer: Place): string[] {
+    return this.#keyspace.groupKeys(consumer.topic, groupOf(consumer));
   }
 
-  /** The key that lists the member's queue. */
-  #listOf({ topic, queue }: Place): string {
-    return this.#space.key(queue === undefined ? "alone" : "queues", topic);
+  /** Returns the key that lists the consumer's queue: `queues` for a named queue, and otherwise `alone`. */
+  #queueListKeyOf({ topic, queue }: Place): string {
+    return this.#keyspace.key(queue === undefined ? "alone" : "queues", topic);
   }
 }
 
-/** The consumer group. No queue has a name that begins with `~` and a UUID. */
+/** Returns the name of the Redis consumer group. Without a queue, it is `~` and a UUID, which no queue has as its name. */
 function groupOf({ queue, id }: Place): string {
   return queue ?? `~${id}`;
 }
 
-function named({ queue }: Place): number {
+function isNamedFlag({ queue }: Place): number {
   return queue === undefined ? 0 : 1;
 }
 
 /**
- * Reads an id or a key, for which another program may have written any bytes. muon writes bytes in their form as text,
- * because earlier releases can read only UTF-8. So text must not be encoded a second time.
+ * Decodes an id or a key, for which another program may have written any bytes. Valid UTF-8 is returned unchanged, and
+ * only other bytes get muon's text encoding. muon itself stores binary ids and keys in that encoding, because earlier
+ * releases can read only UTF-8, so text must not be encoded a second time.
  */
 function textOfField(bytes: Uint8Array): string {
   try {
@@ -363,7 +400,10 @@ function textOfField(bytes: Uint8Array): string {
   }
 }
 
-/** Reads an entry. An entry of another program gets its position as its id, and without a body its fields as JSON. */
+/**
+ * Converts a stream entry to a message. An entry from another program gets its position as its id. If it has no body,
+ * its fields become the body, as JSON.
+ */
 function messageOf(
   fields: readonly Uint8Array[],
   position: string,
@@ -372,20 +412,20 @@ function messageOf(
   let header: Message["header"] = {};
   let body: Uint8Array | undefined;
   let key: string | undefined;
-  const others = new Map<string, string>();
-  for (let at = 0; at < fields.length; at += 2) {
-    const value = fields[at + 1]!;
-    const name = looseText(fields[at]!);
+  const otherFields = new Map<string, string>();
+  for (let index = 0; index < fields.length; index += 2) {
+    const value = fields[index + 1]!;
+    const name = looseText(fields[index]!);
     if (name === "id") id = textOfField(value);
     else if (name === "header") header = storedHeader(looseText(value));
     else if (name === "body") body = plainBytes(value);
     else if (name === "key") key = textOfField(value);
-    else others.set(name, textOfField(value));
+    else otherFields.set(name, textOfField(value));
   }
   if (body === undefined) header = { "Content-Type": "application/x-redis-fields" };
-  body ??= utf8(JSON.stringify(Object.fromEntries(others)));
+  body ??= utf8(JSON.stringify(Object.fromEntries(otherFields)));
   return {
     message: { id, header, body, ...(key === undefined ? {} : { key }) },
-    isRedriven: others.has("to"),
+    isRedriven: otherFields.has("to"),
   };
 }

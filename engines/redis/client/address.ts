@@ -1,5 +1,5 @@
 /**
- * Addresses of Redis: one server, the nodes of a cluster, or Sentinels.
+ * Parses the addresses of Redis, which name one server, the nodes of a cluster, or Sentinels.
  *
  * @module
  */
@@ -18,7 +18,7 @@ import { isIpHost, nodeTlsOptions } from "../../../runtime/engine_support/tls_op
 import { withServerNames } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "Redis",
   usage: "host:port, or redis://user:password@host:port/database, with rediss: for TLS, or unix:///path",
   sockets: true,
@@ -39,30 +39,30 @@ const FORM: AddressForm = {
   },
 };
 
-/** Where a server listens. */
+/** The network location of a server. */
 export interface Node extends Pick<Server, "host" | "port" | "socket"> {
-  /** The name that a node of a cluster announces besides its IP address. @default {none} */
+  /** The host name that a node of a cluster announces in addition to its IP address. @default {none} */
   readonly hostname?: string | undefined;
 }
 
-/** What an address says. */
+/** A parsed address of Redis. */
 export class RedisAddress {
-  /** The servers that it names. */
+  /** The servers that the address names. */
   readonly nodes: readonly Node[];
-  /** The same, for messages. */
+  /** The servers as text, for error and log messages. */
   readonly text: string;
   /** Number of the database. */
   readonly database: number;
-  /** If the servers are Sentinels: the name of the primary. */
+  /** The name of the primary, if the servers are Sentinels. */
   readonly masterName: string | undefined;
-  /** How many replicas must confirm each operation, if it says so. */
+  /** How many replicas must confirm each operation, if the address sets `?wait=`. */
   readonly wait: number | undefined;
   readonly #address: Address;
   readonly #tls: DialTlsOptions;
 
-  /** @throws {TypeError} If the address is invalid. The message has no password. */
+  /** @throws {TypeError} If the address is invalid. The message contains no password. */
   constructor(written: string, tls: DialTlsOptions = {}) {
-    const { options, path, servers, text } = this.#address = parseAddress(written, FORM);
+    const { options, path, servers, text } = this.#address = parseAddress(written, ADDRESS_FORMAT);
     this.#tls = tls;
     this.masterName = options.get("master_name");
     this.nodes = servers;
@@ -100,19 +100,23 @@ export class RedisAddress {
       connectionName: "muon",
       disableClientInfo: true,
       lazyConnect: true,
-      // It prints a warning if the user may not run INFO. A command that meets LOADING is sent again.
+      // Turn off the ready check of `ioredis`, which prints a warning if the user may not run INFO. A command that gets
+      // a LOADING error is retried instead.
       enableReadyCheck: false,
-      // The callers open the next connection.
+      // Do not let `ioredis` reconnect: the callers open the next connection themselves.
       retryStrategy: null,
     };
   }
 
-  /** Sentinels and clusters give IP addresses, while certificates have names such as those in the address. */
+  /**
+   * Returns the names to accept in a server's certificate. Sentinels and clusters report IP addresses, while
+   * certificates contain host names, such as those in the address.
+   */
   #serverNamesOf({ host, hostname }: Node): readonly string[] {
-    const chosen = this.#address.options.get("servername");
-    if (chosen !== undefined) return [chosen];
+    const configuredName = this.#address.options.get("servername");
+    if (configuredName !== undefined) return [configuredName];
     if (!isIpHost(host)) return [];
-    const written = this.nodes.map((node) => node.host).filter((name) => !isIpHost(name));
-    return hostname ? [hostname, ...written] : written;
+    const hostNames = this.nodes.map((node) => node.host).filter((name) => !isIpHost(name));
+    return hostname ? [hostname, ...hostNames] : hostNames;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Sends what is asked for in one turn of the event loop together.
+ * Collects the items that are added in one tick of the event loop, and sends them as one batch.
  *
  * @module
  */
@@ -8,18 +8,18 @@ import type { Platform } from "../../../runtime/system/platform.ts";
 
 /** Options of {@link Batches}. */
 export interface BatchesOptions<T, R> {
-  /** Sends items. The promise is that of each of them. */
+  /** Sends a batch. Its promise becomes the result of every item in the batch. */
   readonly send: (items: readonly T[]) => Promise<R>;
   /** Size of an item in bytes. */
   readonly sizeOf: (item: T) => number;
-  /** Runs a function at the end of the turn. */
+  /** Runs a function at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
 }
 
-/** Maximum number of items that are sent together, so that they do not block the server. */
+/** The maximum number of items in a batch, so that a batch does not block the server. */
 export const COUNT = 1_024;
-/** Maximum total size of items that are sent together, in bytes. A larger one is sent alone. */
-const SIZE = 1_048_576;
+/** The maximum total size of a batch, in bytes. A larger item is sent alone. */
+const MAX_BATCH_BYTES = 1_048_576;
 
 interface Batch<T, R> {
   readonly items: T[];
@@ -27,7 +27,7 @@ interface Batch<T, R> {
   size: number;
 }
 
-/** Collects items, and sends them at the end of the turn. */
+/** Collects items, and sends them as a batch at the end of the current tick of the event loop. */
 export class Batches<T, R> {
   readonly #options: BatchesOptions<T, R>;
   #batch: Batch<T, R> | undefined;
@@ -39,10 +39,13 @@ export class Batches<T, R> {
   /** Adds an item. Resolves or rejects as its batch does. */
   add(item: T): Promise<R> {
     const size = this.#options.sizeOf(item);
-    if (this.#batch !== undefined && (this.#batch.items.length === COUNT || this.#batch.size + size > SIZE)) {
+    if (
+      this.#batch !== undefined &&
+      (this.#batch.items.length === COUNT || this.#batch.size + size > MAX_BATCH_BYTES)
+    ) {
       this.#flush(this.#batch);
     }
-    const batch = this.#batch ??= this.#begin();
+    const batch = this.#batch ??= this.#startBatch();
     batch.items.push(item);
     batch.size += size;
     return batch.sent.promise;
@@ -53,14 +56,14 @@ export class Batches<T, R> {
     if (this.#batch !== undefined) this.#flush(this.#batch);
   }
 
-  #begin(): Batch<T, R> {
+  #startBatch(): Batch<T, R> {
     const batch: Batch<T, R> = { items: [], sent: Promise.withResolvers(), size: 0 };
     this.#options.platform.endOfTurn(() => this.#flush(batch));
     return batch;
   }
 
   #flush(batch: Batch<T, R>): void {
-    if (this.#batch !== batch) return; // It is sent already.
+    if (this.#batch !== batch) return; // The batch was already sent.
     this.#batch = undefined;
     this.#options.send(batch.items).then(batch.sent.resolve, batch.sent.reject);
   }

@@ -1,5 +1,5 @@
 /**
- * What the errors of Redis and of `ioredis` mean.
+ * Classifies the errors of Redis and of `ioredis`.
  *
  * @module
  */
@@ -7,8 +7,11 @@
 import type { Failure } from "../../../runtime/engine_support/errors.ts";
 import { isError, messageOf, MuonError } from "../../../runtime/model/errors.ts";
 
-/** Before version 7, Redis puts a text and a dash before the error of a script. */
-const ADVICE: readonly (readonly [RegExp, Failure, string])[] = [
+/**
+ * Maps error messages to a kind of failure and advice for the user. Some patterns also match after a dash, because
+ * before version 7, Redis puts a text and a dash before the error of a script.
+ */
+const KNOWN_ERRORS: readonly (readonly [RegExp, Failure, string])[] = [
   [/(^|-)OOM /, "full", ". Give it more memory, or keep less"],
   [/(^|-)MISCONF /, "full", ". Its disk may be full"],
   [
@@ -36,23 +39,26 @@ const ADVICE: readonly (readonly [RegExp, Failure, string])[] = [
 ];
 
 /** Returns the kind of a known failure, and what the user can do about it. */
-export function adviceFor(error: unknown): typeof ADVICE[number] | undefined {
-  return ADVICE.find(([pattern]) => pattern.test(messageOf(error)));
+export function adviceFor(error: unknown): typeof KNOWN_ERRORS[number] | undefined {
+  return KNOWN_ERRORS.find(([pattern]) => pattern.test(messageOf(error)));
 }
 
-/** Whether the server sent the error, and not the client or the network. */
+/** Whether the error is a reply from the server, rather than an error of the client or the network. */
 export function isReply(error: unknown): boolean {
   return isError(error) && error.name === "ReplyError";
 }
 
-/** Whether a later attempt may help: the server starts, is a replica since a moment ago, or hands its slot over. */
+/**
+ * Whether a later attempt may succeed, because the server is starting, has just become a replica, or is handing over
+ * its cluster slot.
+ */
 export function isTemporary(error: unknown): boolean {
   return /(^|-)(LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|MOVED|ASK) |non local key/.test(
     messageOf(error),
   );
 }
 
-/** Whether another attempt would fail, too. */
+/** Whether the error is permanent, so that another attempt would fail too. */
 export function isFinal(error: unknown): boolean {
   return error instanceof MuonError || /certificate/i.test(messageOf(error)) ||
     ["login", "denied", "refused"].includes(adviceFor(error)?.[1] ?? "");

@@ -1,7 +1,9 @@
 /**
- * Finds the primary among Redis servers, and notices when another one takes over. All of muon's keys are on one server,
- * so the `Cluster` of `ioredis` is not needed; and its Sentinel connections would keep a process alive.
- * Sources: {@link https://redis.io/docs/latest/develop/reference/sentinel-clients/ | Sentinel clients},
+ * Finds the primary among Redis servers, and notices when another server takes over.
+ *
+ * The support for this in `ioredis` is not used. Its `Cluster` is not needed, because all of muon's keys are on one
+ * server, and its Sentinel connections would keep a process alive. Sources:
+ * {@link https://redis.io/docs/latest/develop/reference/sentinel-clients/ | Sentinel clients},
  * {@link https://redis.io/docs/latest/commands/cluster-slots/ | CLUSTER SLOTS}.
  *
  * @module
@@ -12,29 +14,30 @@ import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Node } from "./address.ts";
 
-/** Time between two questions, in ms. */
-const POLL = 500;
-/** How long the first response waits for others, which may know of a later failover, in ms. */
-const OTHERS = 100;
-/** Number of servers that are asked. */
-const ASKED = 3;
+/** The time between two lookups of the primary, in ms. */
+const POLL_INTERVAL = 500;
+/** How long to wait after the first response for other servers, which may know of a later failover, in ms. */
+const OTHER_RESPONSES_WAIT = 100;
+/** The number of servers that each lookup queries. */
+const SERVERS_PER_LOOKUP = 3;
 
-/** What one server knows. */
-interface Report {
+/** One server's view of which node is the primary. */
+interface PrimaryReport {
   readonly primary: Node;
-  /** Grows with each failover. */
+  /** The configuration epoch, which increases with each failover. */
   readonly epoch: number;
-  /** More servers that can be asked. */
+  /** Further servers that can be queried. */
   readonly others: readonly Node[];
 }
 
-/** Asks one server. */
-export type Question = (client: Redis, asked: Node) => Promise<Report>;
+/** Queries one server for the primary. */
+export type Question = (client: Redis, queriedNode: Node) => Promise<PrimaryReport>;
 
-/** Asks a Sentinel for the primary with a name. */
+/** Returns the query that gets the primary with this name from a Sentinel. */
 export function askSentinel(name: string): Question {
   return async (client) => {
-    // The epoch first: with an older address, it would outvote those who know better.
+    // Read the epoch before the address. A new epoch with an old address would override the servers that have the
+    // correct address.
     const [state, [host, port]] = await Promise.all([
       client.call("SENTINEL", "MASTER", name),
       client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name) as Promise<[string, string]>,
@@ -47,24 +50,24 @@ export function askSentinel(name: string): Question {
   };
 }
 
-/** Asks a node of a cluster for the primary that has a key. */
+/** Returns the query that gets the primary that serves `key` from a node of a cluster. */
 export function askCluster(key: string): Question {
-  type Range = [
+  type SlotRange = [
     first: number,
     last: number,
     ...nodes: [host: string | null, port: number, id: string, more?: unknown][],
   ];
-  return async (client, asked) => {
+  return async (client, queriedNode) => {
     const [info, slot, ranges] = await Promise.all([
       client.call("CLUSTER", "INFO") as Promise<string>,
       client.call("CLUSTER", "KEYSLOT", key) as Promise<number>,
-      client.call("CLUSTER", "SLOTS") as Promise<Range[]>,
+      client.call("CLUSTER", "SLOTS") as Promise<SlotRange[]>,
     ]);
-    const nodesOf = ([, , ...nodes]: Range) =>
-      nodes.map(([host, port, , more]) => ({
-        host: host || asked.host,
+    const nodesOf = ([, , ...nodes]: SlotRange) =>
+      nodes.map(([host, port, , nodeMetadata]) => ({
+        host: host || queriedNode.host,
         port,
-        hostname: fieldsOf(more).hostname as string | undefined,
+        hostname: fieldsOf(nodeMetadata).hostname as string | undefined,
       }));
     const range = ranges.find(([first, last]) => first <= slot && slot <= last);
     if (range === undefined) throw new Error(`CLUSTERDOWN No node serves the slot ${slot}`);
@@ -73,61 +76,66 @@ export function askCluster(key: string): Question {
   };
 }
 
-/** Returns a reply that is a map as an object. */
+/** Converts a map reply, which may be a flat list of names and values, to an object. */
 export function fieldsOf(reply: unknown): Readonly<Record<string, unknown>> {
   if (!Array.isArray(reply)) return Object(reply);
-  return Object.fromEntries(reply.flatMap((name, at) => at % 2 === 0 ? [[name, reply[at + 1]]] : []));
+  return Object.fromEntries(
+    reply.flatMap((name, index) => index % 2 === 0 ? [[name, reply[index + 1]]] : []),
+  );
 }
 
 /** Options of {@link Primary}. */
 export interface PrimaryOptions {
-  /** The servers to ask first. */
+  /** The servers to query first. */
   readonly nodes: readonly Node[];
-  /** What they are asked. */
+  /** The query that is sent to the servers. */
   readonly question: Question;
-  /** Connects to one of them. */
+  /** Connects to one of the servers. */
   readonly connect: (node: Node) => Promise<Redis>;
-  /** Told twice a second where the primary is, as `host:port`. */
+  /** Called twice a second with the primary's current address, as `host:port`. */
   readonly found: (primary: string) => void;
-  /** Clock. */
+  /** The clock for polling. */
   readonly clock: Clock;
 }
 
-/** Asks a few servers, and others if they fail. Its connections do not keep the process alive. */
+/**
+ * Tracks the primary by polling a few servers, and other servers if those fail. Its connections do not keep the process
+ * alive.
+ */
 export class Primary implements Disposable {
   readonly #options: PrimaryOptions;
   readonly #closing = new AbortController();
-  /** The servers by `host:port`; those that failed are last. */
+  /** The known servers, by `host:port`. Servers that have failed come last. */
   readonly #nodes = new Map<string, Node>();
   readonly #clients = new Map<string, Promise<Redis>>();
-  /** A silent server is not asked again before it has responded. */
-  readonly #asking = new Map<string, Promise<Report>>();
+  /** The running query for each server. A server is not queried again before it has responded. */
+  readonly #runningQueries = new Map<string, Promise<PrimaryReport>>();
 
   constructor(options: PrimaryOptions) {
     this.#options = options;
     for (const node of options.nodes) this.#nodes.set(hostAndPort(node), node);
-    void this.#follow();
+    void this.#pollPrimary();
   }
 
   /**
-   * Returns the primary.
+   * Looks up the current primary.
    *
-   * @throws The error of the first server, if all fail.
+   * @throws The error of the first server, if all queried servers fail.
    */
   async find(): Promise<Node> {
     const { clock } = this.#options;
-    const reports: Report[] = [];
-    const questions = [...this.#nodes].slice(0, ASKED).map(async ([name, node]) => {
-      if (!this.#asking.has(name)) {
-        this.#asking.set(
+    const reports: PrimaryReport[] = [];
+    const queries = [...this.#nodes].slice(0, SERVERS_PER_LOOKUP).map(async ([name, node]) => {
+      if (!this.#runningQueries.has(name)) {
+        this.#runningQueries.set(
           name,
-          this.#ask(node).finally(() => this.#asking.delete(name)),
+          this.#queryNode(node).finally(() => this.#runningQueries.delete(name)),
         );
       }
-      reports.push(await this.#asking.get(name)!);
+      reports.push(await this.#runningQueries.get(name)!);
     });
-    await Promise.any(questions).catch(({ errors }: AggregateError) => Promise.reject(errors[0]));
-    await waitAtMost(clock, OTHERS, Promise.allSettled(questions));
+    await Promise.any(queries).catch(({ errors }: AggregateError) => Promise.reject(errors[0]));
+    await waitAtMost(clock, OTHER_RESPONSES_WAIT, Promise.allSettled(queries));
     const { primary, others } = reports.reduce((best, report) => report.epoch > best.epoch ? report : best);
     const names = new Set([...this.#options.nodes, ...others].map(hostAndPort));
     for (const name of this.#nodes.keys()) if (!names.has(name)) this.#forget(name);
@@ -140,17 +148,17 @@ export class Primary implements Disposable {
     for (const name of this.#clients.keys()) this.#forget(name);
   }
 
-  async #follow(): Promise<void> {
-    const { clock, found } = this.#options;
+  async #pollPrimary(): Promise<void> {
+    const { clock, found: onPrimaryFound } = this.#options;
     const { signal } = this.#closing;
     while (!signal.aborted) {
-      // While nobody responds, the last primary counts.
-      await sleep(clock, POLL, { signal, background: true }).then(() => this.find())
-        .then((primary) => found(hostAndPort(primary)), () => {});
+      // While no server responds, the last known primary stays in use.
+      await sleep(clock, POLL_INTERVAL, { signal, background: true }).then(() => this.find())
+        .then((primary) => onPrimaryFound(hostAndPort(primary)), () => {});
     }
   }
 
-  async #ask(node: Node): Promise<Report> {
+  async #queryNode(node: Node): Promise<PrimaryReport> {
     this.#closing.signal.throwIfAborted();
     const name = hostAndPort(node);
     if (!this.#clients.has(name)) this.#clients.set(name, this.#options.connect(node));

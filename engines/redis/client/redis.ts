@@ -20,18 +20,18 @@ import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./pri
 import type { TransferOptions } from "../../../runtime/engine_support/silence.ts";
 import { Transfers } from "../../../runtime/engine_support/transfers.ts";
 
-/** How long a command waits for a connection, if it does not say, in ms. */
-const PATIENCE = 5_000;
+/** The default time for which a command waits for a connection, in ms. */
+const CONNECT_TIMEOUT = 5_000;
 /** Pause before the next attempt to connect, in ms. */
-const RETRY = 100;
-/** How long the server may take to respond, in ms, before the connection counts as lost. */
-const SILENCE = 10_000;
-/** How long a server that is only asked for the primary may take, and a replica to confirm, in ms. */
-const BRIEF = 2_000;
+const RETRY_DELAY = 100;
+/** How long the server may take to respond before the connection is treated as lost, in ms. */
+const SILENCE_TIMEOUT = 10_000;
+/** The timeout for a server that is only queried for the primary, and for replicas to confirm a write, in ms. */
+const SHORT_TIMEOUT = 2_000;
 
-/** A script that runs on the server, and how many of its arguments are keys. */
+/** A Lua script that runs on the server, and how many of its arguments are keys. */
 export interface RedisScript {
-  /** Its text. */
+  /** The script's Lua source. */
   readonly lua: string;
   /** Number of keys, which come first among the arguments. @default {each call begins with that number} */
   readonly numberOfKeys?: number;
@@ -40,25 +40,35 @@ export interface RedisScript {
 /** Options of {@link RedisLink}. */
 export interface RedisLinkOptions {
   /**
-   * The server: `host:port`, or `redis://user:password@host:port/database`; `rediss://` for TLS. With `?master_name=`,
-   * the servers are Sentinels. With `?wait=1`, each operation waits until so many replicas have it.
+   * The address of the server: `host:port`, or `redis://user:password@host:port/database`. Use `rediss://` for TLS.
+   * With `?master_name=`, the servers are Sentinels. With `?wait=N`, each operation waits until N replicas have
+   * confirmed it.
    *
    * @default {"127.0.0.1:6379"}
    */
   readonly address?: string | undefined;
-  /** Certificates for `rediss://`. @default {the system's authorities, no client certificate} */
+  /** The TLS certificates for `rediss://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** A key in the slot of all keys. With it, the address may name nodes of a cluster. @default {no cluster} */
+  /**
+   * A key in the cluster slot that all keys of this connection share. If it is set, the address may name the nodes of a
+   * cluster. @default {no cluster}
+   */
   readonly slot?: string;
-  /** The rules of an ACL that allow all commands of this link, for the error about a missing right. @default {none} */
+  /**
+   * The ACL rules that allow all commands of this connection. The error about a missing permission quotes them.
+   * @default {none}
+   */
   readonly rights?: string;
-  /** Scripts by name. */
+  /** The Lua scripts that can be called on the connection, by name. */
   readonly scripts?: Readonly<Record<string, RedisScript>>;
-  /** Checks the server after each connection. If it throws, the command that needed the connection fails. */
+  /** Checks the server each time a connection is opened. If it throws, the command that needed the connection fails. */
   readonly check?: (client: Redis) => Promise<void>;
-  /** Whether the commands of one turn of the event loop are sent together. Not for commands that wait. @default {false} */
+  /**
+   * Whether the commands of one tick of the event loop are sent together. Not suitable for blocking commands.
+   * @default {false}
+   */
   readonly batch?: boolean;
-  /** Clock. */
+  /** The clock for timeouts and retries. */
   readonly clock: Clock;
   /** Logs when the connection is lost, and when it is back. */
   readonly log: Logger;
@@ -66,13 +76,19 @@ export interface RedisLinkOptions {
 
 /** Options of {@link RedisLink.run}. */
 export interface RunOptions extends TransferOptions {
-  /** Ends the wait for a connection. @default {none} */
+  /** Cancels waiting for a connection. @default {none} */
   readonly signal?: AbortSignal | undefined;
-  /** Instead of `signal`, for a caller that creates its signal only when the signal is read. @default {none} */
+  /**
+   * An alternative to `signal`, for a caller that creates its signal lazily, when the property is first read.
+   * @default {none}
+   */
   readonly caller?: Caller;
   /** How long to wait for a connection, in ms. @default {5000} */
   readonly patience?: number;
-  /** Whether the work is one command, which runs again only if the server has refused it. @default {false} */
+  /**
+   * Whether the work is a single command that must not run twice. It is then retried only if the server has refused it.
+   * @default {false}
+   */
   readonly once?: boolean;
 }
 
@@ -87,13 +103,14 @@ interface Channel {
   readonly subscribed: Promise<unknown>;
 }
 
-/** What muon uses of the package. */
-interface Library {
+/** The part of the package `ioredis` that muon uses. */
+interface IoredisPackage {
   readonly Redis: new (options: RedisOptions) => Redis;
 }
 
 /**
- * One connection to a Redis server, or to the primary of several. It is opened when it is first needed, and opened again after it was lost.
+ * One connection to a Redis server, or to the primary of several servers. It is opened when it is first needed, and
+ * reopened after it was lost.
  *
  * @example
  * ```ts
@@ -102,26 +119,26 @@ interface Library {
  * ```
  */
 export class RedisLink implements AsyncDisposable {
-  /** `host:port` of the server, for messages. */
+  /** The server's `host:port`, for error and log messages. */
   readonly server: string;
-  /** Number of connections so far. If it has changed, responses may have been lost. */
+  /** How many times the connection has been opened. If this number has changed, responses may have been lost. */
   connections = 0;
-  readonly #library: Library;
+  readonly #library: IoredisPackage;
   readonly #options: RedisLinkOptions;
   readonly #address: RedisAddress;
   readonly #channels = new Map<string, Channel>();
   readonly #transfers: Transfers;
   #client: Redis | undefined;
-  /** The newest connection, even while it is opened, and where it leads. */
+  /** The newest connection, even while it is still being opened, and the `host:port` of its server. */
   #latest: { readonly client: Redis; readonly node: string } | undefined;
-  #primary: Primary | undefined;
-  #warned = false;
+  #primaryTracker: Primary | undefined;
+  #hasWarnedOfFailover = false;
   #opening: Promise<Redis> | undefined;
   #running = 0;
-  #lost = false;
-  #closed = false;
+  #wasLost = false;
+  #isClosed = false;
 
-  private constructor(library: Library, options: RedisLinkOptions) {
+  private constructor(library: IoredisPackage, options: RedisLinkOptions) {
     this.#address = new RedisAddress(options.address ?? "127.0.0.1:6379", options.tls);
     this.server = this.#address.text;
     this.#library = library;
@@ -134,13 +151,13 @@ export class RedisLink implements AsyncDisposable {
   }
 
   /**
-   * Loads the package.
+   * Loads the package `ioredis`, and creates a connection that is not open yet.
    *
    * @throws {StartError} If the package `ioredis` is not installed.
    * @throws {TypeError} If the address is invalid.
    */
   static async load(options: RedisLinkOptions): Promise<RedisLink> {
-    const library = await loadPackage<Library>("ioredis", {
+    const library = await loadPackage<IoredisPackage>("ioredis", {
       neededBy: "Redis",
       load: async () => {
         try {
@@ -150,7 +167,8 @@ export class RedisLink implements AsyncDisposable {
         }
       },
     });
-    // npm accepts version 5, so that a project that uses it for other things can install muon.
+    // Check the version here, because muon's npm package accepts `ioredis` 5, so that a project that uses it for other
+    // things can still install muon.
     if (new library.Redis({ lazyConnect: true }).options.protocol === undefined) {
       throw new PackageError(
         `Redis needs ioredis 6 or later, for RESP3. Run: ${
@@ -162,120 +180,123 @@ export class RedisLink implements AsyncDisposable {
     return new RedisLink(library, options);
   }
 
-  /** For the work of {@link RedisLink.run}: whether no other work is running. */
+  /** Whether no other work is running. Only meaningful inside the work of {@link RedisLink.run}. */
   get isAlone(): boolean {
     return this.#running === 1;
   }
 
   /**
-   * Runs commands. If there is no connection, waits for one. If the connection is lost meanwhile, runs them again, so that
-   * the server may see them twice.
+   * Runs commands, after waiting for a connection if necessary. If the connection is lost while they run, they are run
+   * again, so the server may receive them twice.
    *
-   * @param work Must not keep the client.
-   * @throws {MuonError} `unavailable`, if there is no connection. Errors of the server with a status that fits.
+   * @param work Must not use the client after it has finished.
+   * @throws {MuonError} `unavailable` if no connection can be made. An error from the server gets a matching status.
    */
   async run<T>(work: (client: Redis) => Promise<T>, options: RunOptions = {}): Promise<T> {
-    const { caller = options, patience = PATIENCE, once = false } = options;
+    const { caller = options, patience: retryTimeout = CONNECT_TIMEOUT, once = false } = options;
     const { clock } = this.#options;
-    const until = clock.now() + patience;
+    const retryUntil = clock.now() + retryTimeout;
     for (;;) {
       throwIfAborted(caller);
       let client: Redis | undefined;
-      let sent = false;
+      let wasSent = false;
       try {
         client = this.#client ??
-          await (this.#opening ??= this.#open(patience).finally(() => this.#opening = undefined));
-        // The caller may have given up meanwhile, and must not find later that it was done.
+          await (this.#opening ??= this.#open(retryTimeout).finally(() => this.#opening = undefined));
+        // Check again after connecting. If the caller has canceled in the meantime, the work must not take effect.
         throwIfAborted(caller);
-        if (clock.now() > until) throw new Error("connected too late");
-        sent = true;
-        return await this.#busy(client, work, options);
+        if (clock.now() > retryUntil) throw new Error("connected too late");
+        wasSent = true;
+        return await this.#runOnClient(client, work, options);
       } catch (error) {
         throwIfAborted(caller);
-        if (once && sent && !isReply(error)) throw this.#error("unknown", messageOf(error), error);
-        const broken = client === undefined || client !== this.#client || client.status !== "ready" ||
+        if (once && wasSent && !isReply(error)) throw this.#error("unknown", messageOf(error), error);
+        const isConnectionBroken = client === undefined || client !== this.#client ||
+          client.status !== "ready" ||
           isTemporary(error);
-        if (!broken || isFinal(error) || this.#closed || clock.now() + RETRY >= until) {
-          throw this.#explain(error);
+        if (
+          !isConnectionBroken || isFinal(error) || this.#isClosed || clock.now() + RETRY_DELAY >= retryUntil
+        ) {
+          throw this.#toMuonError(error);
         }
-        // After a failover, the address leads to the new primary, but this connection does not.
+        // Drop the connection after a failover: the address now leads to the new primary, but this connection does not.
         if (/(^|-)(READONLY|MOVED) /.test(messageOf(error))) this.#drop(client);
-        await sleep(clock, RETRY, { signal: caller.signal, background: patience === Infinity });
+        await sleep(clock, RETRY_DELAY, { signal: caller.signal, background: retryTimeout === Infinity });
       }
     }
   }
 
   /**
-   * Calls back for each notification on a channel, and when a lost connection is back, as notifications were missed
-   * then.
+   * Calls `notified` for each notification on a channel. Also calls it when a lost connection is restored, because
+   * notifications may have been missed.
    */
   async listen(channel: string, notified: () => void): Promise<Disposable> {
-    let one = this.#channels.get(channel);
-    if (one === undefined) {
-      // A later connection subscribes by itself.
+    let subscription = this.#channels.get(channel);
+    if (subscription === undefined) {
+      // Subscribe only once: each later connection subscribes to all channels by itself.
       const subscribed = this.run((client) => client.subscribe(channel));
-      this.#channels.set(channel, one = { listeners: new Set(), subscribed });
+      this.#channels.set(channel, subscription = { listeners: new Set(), subscribed });
     }
-    const { listeners, subscribed } = one;
+    const { listeners, subscribed } = subscription;
     listeners.add(notified);
-    const leave = () => {
+    const unsubscribe = () => {
       listeners.delete(notified);
-      if (listeners.size > 0 || this.#channels.get(channel) !== one) return;
+      if (listeners.size > 0 || this.#channels.get(channel) !== subscription) return;
       this.#channels.delete(channel);
       this.#client?.unsubscribe(channel).catch(() => {});
     };
     try {
       await subscribed;
     } catch (error) {
-      leave();
+      unsubscribe();
       throw error;
     }
-    return { [Symbol.dispose]: leave };
+    return { [Symbol.dispose]: unsubscribe };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    this.#primary?.[Symbol.dispose]();
-    // Also one that is being opened, as a silent server would keep it waiting.
+    this.#isClosed = true;
+    this.#primaryTracker?.[Symbol.dispose]();
+    // Also disconnect a connection that is still being opened, because an unresponsive server would keep it waiting.
     this.#latest?.client.disconnect();
     await this.#opening?.catch((): undefined => undefined);
   }
 
-  async #open(patience: number): Promise<Redis> {
+  async #open(retryTimeout: number): Promise<Redis> {
     const { log, check, clock } = this.#options;
     const { server } = this;
-    // The connections that ask for the primary do not keep the process alive.
-    const waiting = clock.after(SILENCE, () => {}, { background: patience === Infinity });
-    const client = await this.#connectPrimary().finally(() => waiting.cancel());
-    let problem: unknown;
-    client.on("error", (error) => problem = error);
+    // This timer keeps the process alive while it connects, because the connections that look up the primary do not.
+    const keepAliveTimer = clock.after(SILENCE_TIMEOUT, () => {}, { background: retryTimeout === Infinity });
+    const client = await this.#connectPrimary().finally(() => keepAliveTimer.cancel());
+    let connectionError: unknown;
+    client.on("error", (error) => connectionError = error);
     client.on("message", (channel: string) => {
       for (const notified of [...this.#channels.get(channel)?.listeners ?? []]) notified();
     });
     try {
-      // `ioredis` would go on with database 0 after an error.
+      // Select the database here, because after an error `ioredis` would continue with database 0.
       if (this.#address.database !== 0) await client.select(this.#address.database);
       await check?.(client);
       await this.#checkReplicas(client);
       const channels = [...this.#channels.keys()];
       if (channels.length > 0) await client.subscribe(...channels);
-      if (this.#closed) throw new Error("the connection was closed");
+      if (this.#isClosed) throw new Error("the connection was closed");
     } catch (error) {
       client.disconnect();
       throw error;
     }
     client.on("end", () => {
       if (this.#client === client) this.#client = undefined;
-      if (this.#closed) return;
-      this.#lost = true;
-      log.warn("the connection to Redis is lost, and is opened again", { server, error: problem });
+      if (this.#isClosed) return;
+      this.#wasLost = true;
+      log.warn("the connection to Redis is lost, and is opened again", { server, error: connectionError });
     });
     client.stream.on("data", () => this.#transfers.received());
     if (this.#running === 0) client.stream.unref();
     this.#client = client;
     this.connections++;
-    if (this.#lost) {
-      this.#lost = false;
+    if (this.#wasLost) {
+      this.#wasLost = false;
       log.info("connected to Redis again", { server });
       for (const { listeners } of this.#channels.values()) for (const notified of [...listeners]) notified();
     }
@@ -283,31 +304,31 @@ export class RedisLink implements AsyncDisposable {
   }
 
   async #connectPrimary(): Promise<Redis> {
-    if (this.#closed) throw new Error("the connection was closed");
+    if (this.#isClosed) throw new Error("the connection was closed");
     const { nodes, masterName } = this.#address;
     const { scripts, batch = false, slot } = this.#options;
-    if (masterName !== undefined) this.#primary ??= this.#follow(askSentinel(masterName));
-    else if (nodes.length > 1) this.#primary ??= this.#follow(askCluster(slot!));
-    const node = await this.#primary?.find() ?? nodes[0]!;
+    if (masterName !== undefined) this.#primaryTracker ??= this.#trackPrimary(askSentinel(masterName));
+    else if (nodes.length > 1) this.#primaryTracker ??= this.#trackPrimary(askCluster(slot!));
+    const node = await this.#primaryTracker?.find() ?? nodes[0]!;
     const client = new this.#library.Redis({
       ...this.#address.settingsFor(node, "data"),
       scripts: { ...scripts },
-      connectTimeout: PATIENCE,
-      socketTimeout: SILENCE,
+      connectTimeout: CONNECT_TIMEOUT,
+      socketTimeout: SILENCE_TIMEOUT,
       enableAutoPipelining: batch,
       // With RESP3, notifications and commands share a connection.
       protocol: 3,
     });
     this.#latest = { client, node: hostAndPort(node) };
     try {
-      const { mode, role } = fieldsOf(await (await connected(client)).call("HELLO", "3"));
+      const { mode, role } = fieldsOf(await (await connectClient(client)).call("HELLO", "3"));
       if (mode === "sentinel") {
         throw this.#error("refused", "it is a Sentinel. Add ?master_name=NAME to the address");
       }
-      if (this.#primary !== undefined && role !== "master") {
+      if (this.#primaryTracker !== undefined && role !== "master") {
         throw new Error(`${hostAndPort(node)} is no primary yet`);
       }
-      if (mode !== "cluster" || slot === undefined || this.#primary !== undefined || this.#closed) {
+      if (mode !== "cluster" || slot === undefined || this.#primaryTracker !== undefined || this.#isClosed) {
         return client;
       }
     } catch (error) {
@@ -315,34 +336,37 @@ export class RedisLink implements AsyncDisposable {
       throw error;
     }
     client.disconnect();
-    this.#primary = this.#follow(askCluster(slot));
+    this.#primaryTracker = this.#trackPrimary(askCluster(slot));
     return await this.#connectPrimary();
   }
 
-  #follow(question: Question): Primary {
+  #trackPrimary(query: Question): Primary {
     const { nodes, masterName } = this.#address;
     const role = masterName === undefined ? "data" : "sentinel";
     const limits = {
-      connectTimeout: BRIEF,
-      socketTimeout: BRIEF,
+      connectTimeout: SHORT_TIMEOUT,
+      socketTimeout: SHORT_TIMEOUT,
       disconnectTimeout: 0,
     };
     return new Primary({
       nodes,
-      question,
+      question: query,
       connect: (node) =>
-        connected(new this.#library.Redis({ ...this.#address.settingsFor(node, role), ...limits })),
+        connectClient(new this.#library.Redis({ ...this.#address.settingsFor(node, role), ...limits })),
       found: (node) => void (node === this.#latest?.node || this.#drop(this.#latest?.client)),
       clock: this.#options.clock,
     });
   }
 
-  /** Nothing runs on a server whose replicas are missing: it may have been replaced. */
+  /**
+   * With `?wait=`, fails unless enough replicas confirm, because a server without its replicas may have been replaced
+   * as the primary. Without that option, warns once if the server has replicas.
+   */
   async #checkReplicas(client: Redis): Promise<void> {
-    if (this.#address.wait) return await this.#confirm(client);
-    if (this.#address.wait === 0 || this.#warned) return;
+    if (this.#address.wait) return await this.#waitForReplicas(client);
+    if (this.#address.wait === 0 || this.#hasWarnedOfFailover) return;
     if (!/^connected_slaves:[1-9]/m.test(await infoOf(client, "replication"))) return;
-    this.#warned = true;
+    this.#hasWarnedOfFailover = true;
     this.#options.log.warn(
       "a failover of Redis can lose acknowledged writes, and grant a lock twice: add ?wait=1 to the address, or " +
         "?wait=0 to accept that",
@@ -350,51 +374,59 @@ export class RedisLink implements AsyncDisposable {
     );
   }
 
-  /** Waits until the replicas have all that this connection has written. */
-  async #confirm(client: Redis): Promise<void> {
-    const wanted = this.#address.wait!;
-    const count = await client.wait(wanted, BRIEF).catch((error) =>
+  /** Waits until the replicas have confirmed everything that this connection has written. */
+  async #waitForReplicas(client: Redis): Promise<void> {
+    const requiredReplicas = this.#address.wait!;
+    const count = await client.wait(requiredReplicas, SHORT_TIMEOUT).catch((error) =>
       isFinal(error) ? Promise.reject(error) : 0
     );
-    if (count >= wanted) return;
+    if (count >= requiredReplicas) return;
     this.#drop(client);
-    throw new Error(`${count} of the ${wanted} replicas that ?wait= asks for have confirmed`);
+    throw new Error(`${count} of the ${requiredReplicas} replicas that ?wait= asks for have confirmed`);
   }
 
-  /** Unlike `disconnect`, it does not wait for the server. */
+  /** Closes a connection at once. Unlike `disconnect`, this does not wait for the server. */
   #drop(client: Redis | undefined): void {
     if (this.#client === client) this.#client = undefined;
     client?.stream?.destroy();
   }
 
-  /** The connection keeps the process alive only while a command runs. */
-  async #busy<T>(client: Redis, work: (client: Redis) => Promise<T>, transfer: TransferOptions): Promise<T> {
+  /** Runs the work on a connection. The connection keeps the process alive only while work is running. */
+  async #runOnClient<T>(
+    client: Redis,
+    work: (client: Redis) => Promise<T>,
+    transfer: TransferOptions,
+  ): Promise<T> {
     const isWatched = transfer.progressed !== undefined || transfer.sends !== undefined;
     const watched = isWatched ? this.#transfers.add(transfer) : undefined;
-    // The server is silent until it has a whole command. `ioredis` reads the option whenever it begins to wait.
-    client.options.socketTimeout = SILENCE + this.#transfers.timeToSend;
+    // Extend the timeout by the time for sending, because the server sends nothing until it has received a whole
+    // command. `ioredis` reads this option each time it begins to wait.
+    client.options.socketTimeout = SILENCE_TIMEOUT + this.#transfers.timeToSend;
     if (this.#running++ === 0) client.stream.ref();
     try {
       const result = await (this.isAlone ? withoutPipelining(client, work) : work(client));
-      // As a reply of the server, a failure would count as a refusal of `work`.
+      // Rethrow a failure as a plain error. As a reply from the server, it would be mistaken for a refusal of `work`.
       if (this.#address.wait) {
-        await this.#confirm(client).catch((error) => Promise.reject(new Error(messageOf(error))));
+        await this.#waitForReplicas(client).catch((error) => Promise.reject(new Error(messageOf(error))));
       }
       return result;
     } finally {
       if (watched !== undefined) this.#transfers.delete(watched);
-      if (--this.#running === 0) { for (const one of [client, this.#client]) one?.stream.unref(); }
+      if (--this.#running === 0) {
+        for (const candidate of [client, this.#client]) candidate?.stream.unref();
+      }
     }
   }
 
-  #explain(error: unknown): MuonError {
+  #toMuonError(error: unknown): MuonError {
     if (error instanceof MuonError) return error;
     const [, failure = "unreachable", advice = ""] = adviceFor(error) ?? [];
     const { rights } = this.#options;
-    const needs = failure === "denied" && rights !== undefined ? `. muon needs: ${rights}` : "";
+    const rightsAdvice = failure === "denied" && rights !== undefined ? `. muon needs: ${rights}` : "";
     return this.#error(
       failure,
-      messageOf(error) + advice + needs + (this.#latest?.client.options.tls ? certificateAdvice(error) : ""),
+      messageOf(error) + advice + rightsAdvice +
+        (this.#latest?.client.options.tls ? certificateAdvice(error) : ""),
       error,
     );
   }
@@ -404,7 +436,7 @@ export class RedisLink implements AsyncDisposable {
   }
 }
 
-/** Returns a section of `INFO`, or `""` if this user may not ask. */
+/** Returns a section of `INFO`, or `""` if this user may not run that command. */
 export function infoOf(client: Redis, section: string): Promise<string> {
   return client.info(section).catch((error) => isReply(error) ? "" : Promise.reject(error));
 }
@@ -413,7 +445,10 @@ function throwIfAborted(caller: Caller): void {
   if (caller.aborted !== false) caller.signal?.throwIfAborted();
 }
 
-/** Sends the first commands of some work at once. They would overtake commands that wait for the end of the turn. */
+/**
+ * Sends the first commands of `work` at once, instead of at the end of the tick. Use it only if no other commands are
+ * waiting, because they would be overtaken.
+ */
 function withoutPipelining<T>(client: Redis, work: (client: Redis) => Promise<T>): Promise<T> {
   const { enableAutoPipelining } = client.options;
   client.options.enableAutoPipelining = false;
@@ -424,24 +459,25 @@ function withoutPipelining<T>(client: Redis, work: (client: Redis) => Promise<T>
   }
 }
 
-async function connected(client: Redis): Promise<Redis> {
-  let problem: unknown;
-  client.on("error", (error) => problem ??= error);
-  // `ioredis` listens for one error. Deno reports a second one if the server refuses the client after the handshake.
+async function connectClient(client: Redis): Promise<Redis> {
+  let connectionError: unknown;
+  client.on("error", (error) => connectionError ??= error);
+  // Ignore further socket errors, because `ioredis` listens for only one. Deno reports a second error if the server
+  // refuses the client after the handshake.
   client.on("connect", () => client.stream.on("error", () => {}));
   try {
     await client.connect();
     return client;
   } catch (error) {
     client.disconnect();
-    // The error of `connect` only says that the connection was closed.
-    throw problem ?? error;
+    // Prefer the earlier error, because the error of `connect` only says that the connection was closed.
+    throw connectionError ?? error;
   }
 }
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Returns bytes as an argument of a command: as text if they are UTF-8, which `ioredis` writes much faster. */
+/** Converts bytes to an argument of a command. Valid UTF-8 becomes a string, which `ioredis` writes much faster. */
 export function argumentOf(bytes: Uint8Array): string | Uint8Array {
   try {
     return UTF8.decode(bytes);

@@ -1,6 +1,6 @@
 /**
- * Sends the commits of the store `redis`. A call of a script costs Redis more than a write does, so the plain writes of a
- * turn share one call. A plain write is a commit of one value, without a condition or an expiry.
+ * Sends the commits of the `redis` store. A plain write is a commit of one value, without a condition or an expiry. The
+ * plain writes of one tick of the event loop share one script call, because a call costs Redis more than a write does.
  *
  * @module
  */
@@ -12,7 +12,10 @@ import { Batches } from "../client/batches.ts";
 import { argumentOf } from "../client/redis.ts";
 import { type Client, type Layout, PLAIN } from "./scripts.ts";
 
-/** Plain writes do not sweep expired entries and old changes. So after this time, in ms, one is sent as other commits are. */
+/**
+ * How often a plain write is sent as an ordinary commit, in ms. This is needed because plain writes do not sweep
+ * expired entries and old changes.
+ */
 const SWEEP_INTERVAL = 1_000;
 
 interface PlainWrite {
@@ -25,9 +28,15 @@ interface PlainWrite {
 type PlainReply = readonly [firstRevision: number, ...failures: (readonly [number: number, error: Error])[]];
 type StepsReply = readonly [revision?: number, hasMoreToSweep?: 0 | 1];
 
-/** The commits on one connection, in their order. Each has its own revision, and succeeds or fails by itself. */
+/**
+ * Sends the commits of one connection, in order. Each commit gets its own revision, and succeeds or fails
+ * independently.
+ */
 export class Commits {
-  /** The connection. A write never moves to another connection: only its caller knows whether it is still wanted. */
+  /**
+   * The connection. A write is never moved to another connection, because only its caller knows whether it is still
+   * wanted.
+   */
   readonly client: Client;
   readonly #layout: Layout;
   readonly #clock: Clock;
@@ -46,9 +55,9 @@ export class Commits {
   }
 
   /**
-   * Returns the revision of a commit, or `undefined` if a condition does not hold.
+   * Sends a commit. Returns its revision, or `undefined` if a condition does not hold.
    *
-   * @param options `atOnce`: no write is waiting, and this one need not wait for others either.
+   * @param options `atOnce` sends a plain write without waiting for a batch. Set it only if no other write is waiting.
    */
   add(steps: readonly KvStep[], { atOnce }: { readonly atOnce: boolean }): Promise<number | undefined> {
     if (!isPlain(steps)) return this.#sendSteps(steps);
@@ -74,9 +83,9 @@ export class Commits {
       const args: (string | Uint8Array)[] = [...this.#layout.keys, PLAIN];
       for (const { key, value } of writes) args.push(key, argumentOf(value));
       const [firstRevision, ...failures] = await this.client.muonKvCommit<PlainReply>(...args);
-      for (const [number, error] of failures) writes[number]!.reject(error);
-      // A write that was rejected stays so.
-      writes.forEach(({ resolve }, number) => resolve(firstRevision + number));
+      for (const [index, error] of failures) writes[index]!.reject(error);
+      // Resolving has no effect on the writes that were just rejected.
+      writes.forEach(({ resolve }, index) => resolve(firstRevision + index));
     } catch (error) {
       for (const { reject } of writes) reject(error);
     }
@@ -99,7 +108,7 @@ export class Commits {
       if (hasMoreToSweep) this.#sweepAt = -Infinity;
       return revision;
     } catch (error) {
-      // A commit that fails has not swept.
+      // Sweep with the next commit, because a failed commit has not swept.
       this.#sweepAt = -Infinity;
       throw error;
     }

@@ -1,5 +1,5 @@
 /**
- * The store `redis`, with the package `ioredis`. Each commit runs in a Lua script.
+ * The `redis` store, which uses the package `ioredis`. Each commit runs in a Lua script.
  *
  * @module
  */
@@ -37,22 +37,29 @@ import {
   WRITTEN_SINCE,
 } from "../../../os/store/written_since.ts";
 
-/** How often a watch looks for changes if none is announced, in ms. */
-const LOOK = 5_000;
+/** How often a watch polls for changes when none is announced, in ms. */
+const FALLBACK_POLL_INTERVAL = 5_000;
 
-/** For a reader of writes: how soon it should ask again in ms, the most changes that it reads, and how far it may lag in µs. */
-const WRITES = { askAgainIn: 10_000, most: 100_000, lag: 10_000_000 } as const;
+/**
+ * The limits for queries of the writes since a position. `askAgainIn` is how soon the caller should query again, in ms.
+ * `most` is the maximum number of changes that one query reads. `lag` is how far the position may fall behind while
+ * nothing matches, in µs.
+ */
+const WRITTEN_SINCE_LIMITS = { askAgainIn: 10_000, most: 100_000, lag: 10_000_000 } as const;
 
-/** How far a watch has read. A server that lost its data has another first revision. */
-interface Seen {
-  /** After a new connection, the server may be a former replica that lacks the last writes. */
+/** How far a watch has read. `first` is the store's first revision, which changes if the server has lost its data. */
+interface WatchPosition {
+  /**
+   * The connection count at the time of the read. After a reconnection, the server may be a former replica that lacks
+   * the latest writes.
+   */
   readonly connection: number;
   readonly first: number;
   readonly revision: number;
 }
 
-/** Settings of the server that void the store's promises, as `INFO` shows them. */
-const WARNINGS: readonly (readonly [RegExp, string])[] = [
+/** The server settings that break the store's guarantees, as patterns for the output of `INFO`, each with its warning. */
+const UNSAFE_SETTINGS: readonly (readonly [RegExp, string])[] = [
   [
     /^maxmemory:[1-9][^]*^maxmemory_policy:(?!noeviction)/m,
     "Redis may delete entries when its memory is full, and grant a lock twice: set maxmemory-policy to noeviction",
@@ -74,21 +81,24 @@ export class RedisKv implements Kv {
     keepTtl: true,
     ranges: true,
   };
-  readonly #link: RedisLink;
+  readonly #connection: RedisLink;
   readonly #layout: Layout;
   readonly #watches: Watches;
-  readonly #shared: SharedWatches;
-  /** A script could measure each page, but would slow every list. */
+  readonly #sharedWatches: SharedWatches;
+  /** Estimates page sizes from earlier pages. A script could measure each page exactly, but would slow down every list. */
   readonly #pageSizes = new PageSizes();
   readonly #system: System;
   #commits: Commits | undefined;
 
-  constructor(link: RedisLink, { layout, system }: { readonly layout: Layout; readonly system: System }) {
+  constructor(
+    connection: RedisLink,
+    { layout, system }: { readonly layout: Layout; readonly system: System },
+  ) {
     this.#layout = layout;
-    this.#link = link;
+    this.#connection = connection;
     this.#system = system;
     this.#watches = new Watches(system.clock);
-    this.#shared = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
+    this.#sharedWatches = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
   }
 
   get(key: string, caller: KvOptions = {}): Promise<KvEntry | undefined> {
@@ -96,16 +106,16 @@ export class RedisKv implements Kv {
   }
 
   commit(steps: readonly KvStep[], caller: KvOptions = {}): Promise<number | undefined> {
-    return this.#link.run((client) => {
+    return this.#connection.run((client) => {
       if (this.#commits?.client !== client) {
         this.#commits = new Commits(client as Client, this.#layout, this.#system);
       }
-      return this.#commits.add(steps, { atOnce: this.#link.isAlone });
+      return this.#commits.add(steps, { atOnce: this.#connection.isAlone });
     }, { caller, progressed: caller.progressed, sends: bytesIn(steps), once: true });
   }
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    return this.#each(prefix, { ...options, read: (client, key) => this.#read(client, key) });
+    return this.#readRange(prefix, { ...options, read: (client, key) => this.#read(client, key) });
   }
 
   dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
@@ -118,11 +128,11 @@ export class RedisKv implements Kv {
       if (Number(after) !== (before?.revision ?? 0)) return await read(client, key);
       return before && { ...before, ttl: ttl < 0 ? undefined : Math.max(1, ttl) };
     };
-    return this.#each("", { signal, progressed, read });
+    return this.#readRange("", { signal, progressed, read });
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#shared.follow(prefix, session, options), options);
+    return this.#watches.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
   }
 
   async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery, caller: KvOptions = {}): Promise<Writes> {
@@ -131,50 +141,56 @@ export class RedisKv implements Kv {
       const [first, revision] = await client.hmget(head, "first", "revision");
       const origin = `redis ${first}`;
       const from = Number(momentOf(since, origin));
-      const unknown: Writes = {
+      const unknownWrites: Writes = {
         entries: undefined,
         position: positionOf(origin, revision ?? 0),
-        askAgainIn: WRITES.askAgainIn,
+        askAgainIn: WRITTEN_SINCE_LIMITS.askAgainIn,
       };
-      if (!(from <= Number(revision))) return unknown;
+      if (!(from <= Number(revision))) return unknownWrites;
       const [names, forgotten] = await Promise.all([
-        client.zrangebyscore(changes, `(${from}`, "+inf", "LIMIT", 0, WRITES.most),
+        client.zrangebyscore(changes, `(${from}`, "+inf", "LIMIT", 0, WRITTEN_SINCE_LIMITS.most),
         client.hget(head, "forgotten"),
       ]);
       const keys = names.filter((name) => name.startsWith(prefix));
-      if (from < Number(forgotten) || names.length === WRITES.most || keys.length > limit) return unknown;
+      if (from < Number(forgotten) || names.length === WRITTEN_SINCE_LIMITS.most || keys.length > limit) {
+        return unknownWrites;
+      }
       const entries = await Promise.all(keys.map((key) => this.#read(client, key)));
       return {
-        ...unknown,
+        ...unknownWrites,
         entries: entries.filter((entry) => entry !== undefined),
-        ...keys.length === 0 && Number(revision) - from < WRITES.lag && { position: since! },
+        ...keys.length === 0 && Number(revision) - from < WRITTEN_SINCE_LIMITS.lag && { position: since! },
       };
     }, { caller });
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {
     const { signal } = feed;
-    using _listening = await this.#link.listen(this.#layout.channel + feed.bucket, feed.wake);
-    let seen: Seen | undefined;
+    using _listening = await this.#connection.listen(this.#layout.channel + feed.bucket, feed.wake);
+    let seen: WatchPosition | undefined;
     for (;;) {
       feed.beginRead();
-      const next = await this.#run((client) => client.muonKvExpire(...this.#layout.keys), { signal });
-      const read = await this.#changes(feed, seen);
+      const untilNextExpiry = await this.#run((client) => client.muonKvExpire(...this.#layout.keys), {
+        signal,
+      });
+      const read = await this.#readChangesSince(feed, seen);
       if (read === undefined) return;
       feed.endRead(read.changes);
       seen = read.now;
-      await feed.wait(next < 0 ? LOOK : Math.min(LOOK, next + 1));
+      await feed.wait(
+        untilNextExpiry < 0 ? FALLBACK_POLL_INTERVAL : Math.min(FALLBACK_POLL_INTERVAL, untilNextExpiry + 1),
+      );
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    await this.#link[Symbol.asyncDispose]();
+    await this.#connection[Symbol.asyncDispose]();
   }
 
-  /** Runs commands after the plain writes that began before them. */
+  /** Runs commands, after first sending the plain writes that are waiting, so that the commands do not overtake them. */
   #run<T>(work: (client: Client) => Promise<T>, options: RunOptions): Promise<T> {
-    return this.#link.run((client) => {
+    return this.#connection.run((client) => {
       this.#commits?.flush();
       return work(client as Client);
     }, options);
@@ -185,7 +201,7 @@ export class RedisKv implements Kv {
     return value == null ? undefined : { key, value: plainBytes(value), revision: Number(revision) };
   }
 
-  async *#each<T extends KvEntry>(
+  async *#readRange<T extends KvEntry>(
     prefix: string,
     { after, before, limit = Infinity, signal, progressed, read }: KvListOptions & {
       readonly read: (client: Redis, key: string) => Promise<T | undefined>;
@@ -195,36 +211,36 @@ export class RedisKv implements Kv {
     const bucket = bucketOf(prefix);
     const to = `(${endOfRange(prefix, before)}`;
     let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
-    for (let left = limit; left > 0;) {
-      const size = Math.min(this.#pageSizes.next(bucket), left);
+    for (let remaining = limit; remaining > 0;) {
+      const size = Math.min(this.#pageSizes.next(bucket), remaining);
       const { names, entries } = await this.#run(async (client) => {
         const names = await client.zrangebylex(index, from, to, "LIMIT", 0, size);
         return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
       }, { signal, progressed });
-      // The index may still name entries that have expired.
+      // Skip missing entries, because the index may still list entries that have expired.
       const found = entries.filter((entry) => entry !== undefined);
       this.#pageSizes.note(bucket, found);
       yield* found;
       if (names.length < size) return;
-      left -= found.length;
+      remaining -= found.length;
       from = `(${names.at(-1)!}`;
     }
   }
 
-  /** Returns the changes since a feed last looked; `undefined` if some are forgotten. */
-  async #changes(
+  /** Returns the changes since a feed's last read, or `undefined` if some of them are no longer known. */
+  async #readChangesSince(
     { signal, wants }: BucketFeed,
-    seen: Seen | undefined,
-  ): Promise<{ readonly now: Seen; readonly changes: readonly KeyChange[] } | undefined> {
+    seen: WatchPosition | undefined,
+  ): Promise<{ readonly now: WatchPosition; readonly changes: readonly KeyChange[] } | undefined> {
     const [head, , changes] = this.#layout.keys;
-    const { now, forgotten, names } = await this.#run(async (client) => {
+    const { now: currentPosition, forgotten, names } = await this.#run(async (client) => {
       const [[first, revision, forgotten], names] = await Promise.all([
         client.hmget(head, "first", "revision", "forgotten"),
         seen === undefined ? [] : client.zrangebyscore(changes, `(${seen.revision}`, "+inf"),
       ]);
       return {
         now: {
-          connection: this.#link.connections,
+          connection: this.#connection.connections,
           first: Number(first ?? 0),
           revision: Number(revision ?? 0),
         },
@@ -232,24 +248,27 @@ export class RedisKv implements Kv {
         names,
       };
     }, { signal });
-    if (seen === undefined) return { now, changes: [] };
-    const lost = seen.connection !== now.connection || seen.first !== 0 && seen.first !== now.first;
-    if (lost || seen.revision < forgotten) return undefined;
+    if (seen === undefined) return { now: currentPosition, changes: [] };
+    const mayHaveLostWrites = seen.connection !== currentPosition.connection ||
+      seen.first !== 0 && seen.first !== currentPosition.first;
+    if (mayHaveLostWrites || seen.revision < forgotten) return undefined;
     const found = names.filter(wants).map(async (key): Promise<KeyChange> => {
       const entry = await this.get(key, { signal });
       return entry === undefined ? { type: "delete", key } : { type: "set", entry };
     });
-    return { now, changes: await Promise.all(found) };
+    return { now: currentPosition, changes: await Promise.all(found) };
   }
 }
 
-/** Returns a check that logs each setting once with which entries can be lost. */
+/** Returns a function that checks a server, and logs one warning for each setting with which entries can be lost. */
 function warnOfSettings(log: Logger): (client: Redis) => Promise<void> {
-  const left = new Set(WARNINGS);
+  const unloggedWarnings = new Set(UNSAFE_SETTINGS);
   return async (client) => {
     const info = (await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section))))
       .join();
-    for (const warning of left) if (warning[0].test(info) && left.delete(warning)) log.warn(warning[1]);
+    for (const warning of unloggedWarnings) {
+      if (warning[0].test(info) && unloggedWarnings.delete(warning)) log.warn(warning[1]);
+    }
   };
 }
 
@@ -260,7 +279,7 @@ export default definePlugin({
   async create({ address, namespace, system, tls, log }) {
     const layout = layoutOf(nameIn(namespace, "muon.kv"));
     const { scripts, entry: slot } = layout;
-    const link = await RedisLink.load({
+    const connection = await RedisLink.load({
       address,
       tls,
       scripts,
@@ -270,6 +289,6 @@ export default definePlugin({
       clock: system.clock,
       log,
     });
-    return new RedisKv(link, { layout, system });
+    return new RedisKv(connection, { layout, system });
   },
 });

@@ -1,5 +1,5 @@
 /**
- * The keys and the Lua scripts of the store `redis`.
+ * The keys and the Lua scripts of the `redis` store.
  *
  * @module
  */
@@ -7,38 +7,41 @@
 import type { Redis } from "ioredis";
 import type { RedisScript } from "../client/redis.ts";
 
-/** Where one store is. All its keys have the same hash tag, so that a cluster keeps them on one node. */
+/** The keys and scripts of one store. All its keys have the same hash tag, so that a cluster keeps them on one node. */
 export interface Layout {
-  /** Before the name of each entry. An entry is a hash of its value `v` and its revision `r`. */
+  /** The key prefix of the entries. Each entry is a hash with its value in `v` and its revision in `r`. */
   readonly entry: string;
-  /** Channel on which each change is announced. It is also announced on this name followed by its bucket. */
+  /**
+   * The channel on which each change is announced. A change is also announced on a channel with this name followed by
+   * the change's bucket.
+   */
   readonly channel: string;
   /**
-   * The keys besides the entries. `head`: a hash with the `first` and the last `revision`, and the last one whose change is
-   * `forgotten`. `index`: the names of the entries, for lists. `changes`: the names by their last revision. `expires`: the
-   * names by the time when they expire, in ms.
+   * The store's keys other than the entries. `head` is a hash with the `first` revision, the latest `revision`, and the
+   * latest revision whose change is `forgotten`. `index` has the names of all entries, for lists. `changes` has the
+   * names, sorted by their last revision. `expires` has the names, sorted by their expiry time in ms.
    */
   readonly keys: readonly [head: string, index: string, changes: string, expires: string];
   /** The scripts by name. */
   readonly scripts: Readonly<Record<"muonKvCommit" | "muonKvExpire", RedisScript>>;
 }
 
-/** A connection that has the scripts. */
+/** A Redis client on which the store's scripts are defined. */
 export type Client = Redis & {
   muonKvCommit<Result>(...args: readonly (string | Uint8Array)[]): Promise<Result>;
   muonKvExpire(...keys: readonly string[]): Promise<number>;
 };
 
-/** As the first argument of the commit script, it says that plain writes follow, and not the steps of one commit. */
+/** The first argument of the commit script if the other arguments are plain writes, rather than the steps of one commit. */
 export const PLAIN = "plain";
 
-/** How long changes are kept for watches that have not seen them yet, in µs. */
-const REMEMBERED = 600_000_000;
-/** The most expired entries that one script removes. */
-const SWEEP = 1_000;
+/** How long changes are retained for watches that have not seen them yet, in µs. */
+const CHANGE_RETENTION_MICROS = 600_000_000;
+/** The maximum number of expired entries that one script call removes. */
+const MAX_SWEPT_ENTRIES = 1_000;
 
-/** The beginning of both scripts. */
-const START = `
+/** The Lua code that both scripts begin with. */
+const LUA_PRELUDE = `
 local head, index, changes, expires = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local tag = string.sub(head, 1, -#"!head" - 1)
 local channel = tag .. "!changed:"
@@ -58,10 +61,14 @@ end
 `;
 
 /**
- * ARGV: {@link PLAIN}, then the name and the value of each write. Returns the revision of the first write; each further
- * write has the next revision. Then follow the number and the error of each write that failed and changed nothing.
+ * The part of the commit script that performs plain writes.
+ *
+ * ARGV: {@link PLAIN}, and then the name and the value of each write.
+ *
+ * Returns the revision of the first write, and each further write has the next revision. After that come the index and
+ * the error of each write that has failed, and so changed nothing.
  */
-const PLAIN_WRITES = `
+const PLAIN_WRITES_LUA = `
 -- Tries a command. Its right needs no check before, as its write has not changed anything yet.
 local function failure_of(command, key, ...)
   local reply = redis.pcall(command, key, ...)
@@ -106,10 +113,11 @@ end
 return reply`;
 
 /**
- * Functions for commits and sweeps. Redis undoes nothing if a script fails. So a script only reads and plans, and `run` writes
- * after it has checked the rights. If its memory is full, Redis refuses a script only if its first write needs memory.
+ * Lua functions for commits and sweeps. Redis rolls nothing back if a script fails. So a script first only reads and
+ * plans its writes, and `run` performs them after it has checked the permissions. When its memory is full, Redis
+ * refuses a script only if the script's first write needs memory.
  */
-const PLANNING = `
+const WRITE_PLANNING_LUA = `
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local revision = digits(next_revision)
 local plan, channels, expired, has_changed = {}, {}, {}, false
@@ -120,7 +128,7 @@ local function changed(name)
 end
 -- Returns whether more entries may have expired.
 local function expire(except)
-  local due = redis.call("ZRANGEBYSCORE", expires, "-inf", now, "LIMIT", 0, ${SWEEP})
+  local due = redis.call("ZRANGEBYSCORE", expires, "-inf", now, "LIMIT", 0, ${MAX_SWEPT_ENTRIES})
   for _, name in ipairs(due) do
     if not except[name] then
       expired[#expired + 1] = name
@@ -129,7 +137,7 @@ local function expire(except)
       changed(name)
     end
   end
-  return #due == ${SWEEP}
+  return #due == ${MAX_SWEPT_ENTRIES}
 end
 local function run()
   if has_changed then
@@ -153,10 +161,15 @@ end
 `;
 
 /**
- * ARGV: for each step `set`, `keep`, `del` or `if`, the name, the revision that it must have, its ttl and its value. Returns
- * the revision, and 1 if expired entries may be left; or an empty list if a condition does not hold.
+ * The part of the commit script that performs the steps of one commit.
+ *
+ * ARGV, for each step: `set`, `keep`, `del` or `if`, the entry's name, the revision that it must have, its TTL, and its
+ * value.
+ *
+ * Returns the revision, and 1 if expired entries may be left to sweep. Returns an empty list if a condition does not
+ * hold.
  */
-const STEPS = `
+const COMMIT_STEPS_LUA = `
 local touched = {}
 for i = 1, #ARGV, 5 do
   local action, name, wanted, ttl = ARGV[i], ARGV[i + 1], ARGV[i + 2], ARGV[i + 3]
@@ -185,7 +198,7 @@ for i = 1, #ARGV, 5 do
   end
   touched[name] = touched[name] or writes or found
 end
-local old = revision - ${REMEMBERED}
+local old = revision - ${CHANGE_RETENTION_MICROS}
 local forgotten = redis.call("ZREVRANGEBYSCORE", changes, old, "-inf", "WITHSCORES", "LIMIT", 0, 1)[2]
 if forgotten and has_changed then
   will("HSET", head, "forgotten", forgotten)
@@ -196,27 +209,30 @@ local refusal = run()
 return refusal and redis.error_reply(refusal) or { next_revision, has_more and 1 or 0 }`;
 
 /**
- * Both kinds of write are in one script. If Redis had lost only one of two scripts, a write would be sent again after a
- * later write had run.
+ * The commit script. Both kinds of write share one script to keep their order: if Redis had lost only one of two
+ * scripts, a write would be sent again after a later write had run.
  */
-const COMMIT = `${START}
-if ARGV[1] == "${PLAIN}" then${PLAIN_WRITES}
-end${PLANNING}${STEPS}`;
+const COMMIT_SCRIPT = `${LUA_PRELUDE}
+if ARGV[1] == "${PLAIN}" then${PLAIN_WRITES_LUA}
+end${WRITE_PLANNING_LUA}${COMMIT_STEPS_LUA}`;
 
-/** Notes that entries have expired, if this user may. Returns the time until the next one expires, in ms, or -1. */
-const EXPIRE = `${START}${PLANNING}
+/**
+ * The script that records expired entries as changes, if this user has the permission. Returns the time until the next
+ * entry expires, in ms, or -1.
+ */
+const EXPIRE_SCRIPT = `${LUA_PRELUDE}${WRITE_PLANNING_LUA}
 expire({})
 if run() then return -1 end
 local next = redis.call("ZRANGE", expires, 0, 0, "WITHSCORES")
 return next[2] and math.max(0, next[2] - now) or -1`;
 
-/** Returns the layout of the store with a name, which becomes its hash tag. */
+/** Returns the layout of the store with this name. The name becomes the hash tag of its keys. */
 export function layoutOf(name: string): Layout {
   const tag = `{${name}}`;
   const keys = [`${tag}!head`, `${tag}!index`, `${tag}!changes`, `${tag}!expires`] as const;
   const scripts = {
-    muonKvCommit: { lua: COMMIT, numberOfKeys: keys.length },
-    muonKvExpire: { lua: EXPIRE, numberOfKeys: keys.length },
+    muonKvCommit: { lua: COMMIT_SCRIPT, numberOfKeys: keys.length },
+    muonKvExpire: { lua: EXPIRE_SCRIPT, numberOfKeys: keys.length },
   };
   return { entry: `${tag}:`, channel: `${tag}!changed:`, keys, scripts };
 }
