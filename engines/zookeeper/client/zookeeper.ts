@@ -1,8 +1,9 @@
 /**
- * Sessions of ZooKeeper, over `node-zookeeper-client`.
+ * ZooKeeper sessions, which use the package `node-zookeeper-client`.
  *
- * That client waits for ever for a silent server, cannot be closed while it reconnects, and never returns to a server that
- * has lost its data. So each of its objects is used for one connection only, and the session decides on the next.
+ * That package's client waits for ever for an unresponsive server, cannot be closed while it reconnects, and never
+ * reconnects to a server that has lost its data. So each of its client objects is used for only one connection, and the
+ * session here decides when and where to reconnect.
  *
  * @module
  */
@@ -15,15 +16,18 @@ import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { looseText } from "../../../runtime/util/bytes.ts";
 
 /** How long a server may take to respond, in ms. */
-const TIMEOUT = 5_000;
-/** How long it may take to accept a session, if there are other servers to try, in ms. */
-const HANDSHAKE = 2_000;
-/** Longest time between two checks that it still responds, in ms. */
-const HEARTBEAT = 3_000;
-/** How long it may take to end a session, in ms. */
-const CLOSING = 1_000;
+const REQUEST_TIMEOUT = 5_000;
+/** How long a server may take to accept a session if there are other servers to try, in ms. */
+const HANDSHAKE_TIMEOUT = 2_000;
+/** The maximum time between two checks that the server still responds, in ms. */
+const MAX_HEARTBEAT_INTERVAL = 3_000;
+/** How long a server may take to end a session, in ms. */
+const CLOSE_TIMEOUT = 1_000;
 
-/** The parts of the client that have no public way to be reached. Its version is fixed, and has not changed for years. */
+/**
+ * The internals of the package's client that have no public API. Using them is safe enough, because the package's
+ * version is pinned and has not changed for years.
+ */
 interface ConnectionManager {
   servers: readonly Pick<Server, "host" | "port">[];
   socket?: { destroy(): void; unref(): void };
@@ -35,39 +39,39 @@ interface ConnectionManager {
 }
 
 type Buffer = ReturnType<Library.Client["getSessionId"]>;
-type Failed = Error | Library.Exception | null | undefined;
-type Callback<T> = (error: Failed, result: T) => void;
+type CallbackError = Error | Library.Exception | null | undefined;
+type Callback<T> = (error: CallbackError, result: T) => void;
 
-/** The servers, and the client's package. */
+/** A ZooKeeper cluster, with everything that is needed to connect to it. */
 export interface Ensemble {
-  /** The servers and the login. */
+  /** The parsed address, with the servers and the login. */
   readonly address: Address;
-  /** The package. */
+  /** The loaded package `node-zookeeper-client`. */
   readonly library: unknown;
-  /** Time. */
+  /** The clock for timeouts and heartbeats. */
   readonly clock: Clock;
 }
 
-/** What a path holds. */
+/** The content of a ZooKeeper node. */
 export interface Znode {
-  /** Its data. */
+  /** The node's data, as text. */
   readonly text: string;
-  /** Changes with each write. */
+  /** The node's version, which changes with each write. */
   readonly version: number;
-  /** Whether it is an ephemeral node of this session. */
+  /** Whether the node is an ephemeral node of this session. */
   readonly isOwn: boolean;
 }
 
-/** With these, a client continues a session on another connection. */
+/** The credentials with which a client continues a session on another connection. */
 interface Credentials {
   readonly sessionId: Buffer;
   readonly sessionPassword: Buffer;
 }
 
 /**
- * Loads the client's package.
+ * Loads the package `node-zookeeper-client`, and returns it with the address and the clock.
  *
- * @throws {PackageError} If it is not installed.
+ * @throws {PackageError} If the package is not installed.
  */
 export async function openEnsemble(address: Address, clock: Clock): Promise<Ensemble> {
   const module = await loadPackage<{ readonly default?: unknown }>("node-zookeeper-client", {
@@ -83,23 +87,29 @@ export async function openEnsemble(address: Address, clock: Clock): Promise<Ense
   return { address, clock, library: module.default ?? module };
 }
 
-/** A session, which connects when it is needed. Once it has expired, the next connection begins another. */
+/**
+ * A ZooKeeper session, which connects when it is needed. After the session has expired, the next connection starts a
+ * new session.
+ */
 export class ZooKeeperSession {
   readonly #ensemble: Ensemble;
   readonly #timeout: number;
   #connecting: Promise<ZooKeeperConnection> | undefined;
   #current: ZooKeeperConnection | undefined;
   #credentials: Credentials | undefined;
-  #next = 0;
+  #nextServerIndex = 0;
   #isClosed = false;
 
-  /** @param timeout How long the servers keep the session without a connection, in ms. They may choose another time. */
+  /**
+   * @param timeout How long the servers keep the session alive without a connection, in ms. The servers may choose a
+   *   different time.
+   */
   constructor(ensemble: Ensemble, timeout: number) {
     this.#ensemble = ensemble;
     this.#timeout = Math.min(Math.ceil(timeout), 2 ** 31 - 1);
   }
 
-  /** Returns the connection, or tries each server once. */
+  /** Returns the current connection. If there is none, tries each server once. */
   connection(): Promise<ZooKeeperConnection> {
     return this.#connecting ??= this.#connect().then((connection) => {
       connection.lost.throwIfAborted();
@@ -111,7 +121,7 @@ export class ZooKeeperSession {
     });
   }
 
-  /** Ends the session, and with it its ephemeral nodes. */
+  /** Ends the session, which deletes its ephemeral nodes. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#current?.close();
@@ -119,12 +129,12 @@ export class ZooKeeperSession {
 
   async #connect(): Promise<ZooKeeperConnection> {
     const { address: { servers, text } } = this.#ensemble;
-    for (let left = servers.length;;) {
+    for (let serversLeft = servers.length;;) {
       if (this.#isClosed) {
         throw new EngineError("refused", "the session is closed", { engine: "ZooKeeper", servers: text });
       }
       const connection = this.#current = new ZooKeeperConnection(this.#ensemble, {
-        server: servers[this.#next++ % servers.length]!,
+        server: servers[this.#nextServerIndex++ % servers.length]!,
         timeout: this.#timeout,
         credentials: this.#credentials,
       });
@@ -134,8 +144,8 @@ export class ZooKeeperSession {
       } catch (error) {
         if (connection.hasExpired && this.#credentials !== undefined) {
           this.#credentials = undefined;
-          this.#next--;
-        } else if (--left === 0) throw error;
+          this.#nextServerIndex--;
+        } else if (--serversLeft === 0) throw error;
       }
     }
   }
@@ -145,47 +155,54 @@ export class ZooKeeperSession {
 export class ZooKeeperConnection {
   /** Resolves when the server has accepted the session. */
   readonly opened: Promise<Credentials>;
-  /** Is aborted when the connection has ended, with the error. */
+  /** Aborts when the connection has ended, with the error as its reason. */
   readonly lost: AbortSignal;
-  /** Are called with the path of each watch that fires. A watch fires once. */
+  /** The callbacks that receive the path of each watch that fires. A watch fires only once. */
   readonly listeners: Set<(path: string) => void> = new Set();
-  /** Whether the server has said that the session is over. */
+  /** Whether the server has reported that the session has expired. */
   hasExpired = false;
   readonly #ensemble: Ensemble;
   readonly #library: typeof Library;
   readonly #client: Library.Client;
   readonly #manager: ConnectionManager;
   readonly #server: Server;
-  /** Rejects each request that waits for its response. */
-  readonly #waiting = new Set<(error: EngineError) => void>();
+  /** The `reject` function of each request that awaits its response. */
+  readonly #pendingRejections = new Set<(error: EngineError) => void>();
   readonly #watcher = ({ path }: Library.Event): void => {
     for (const listener of this.listeners) listener(path);
   };
-  readonly #ending = new AbortController();
+  readonly #lossController = new AbortController();
   #heartbeat: Timer | undefined;
 
   constructor(
     ensemble: Ensemble,
-    how: { readonly server: Server; readonly timeout: number; readonly credentials: Credentials | undefined },
+    settings: {
+      readonly server: Server;
+      readonly timeout: number;
+      readonly credentials: Credentials | undefined;
+    },
   ) {
     const { user, password, servers } = ensemble.address;
     this.#ensemble = ensemble;
-    this.#server = how.server;
+    this.#server = settings.server;
     this.#library = ensemble.library as typeof Library;
-    const options = { sessionTimeout: how.timeout, ...how.credentials };
-    const client = this.#client = this.#library.createClient(hostAndPort(how.server), options);
+    const options = { sessionTimeout: settings.timeout, ...settings.credentials };
+    const client = this.#client = this.#library.createClient(hostAndPort(settings.server), options);
     this.#manager = (client as unknown as { connectionManager: ConnectionManager }).connectionManager;
-    this.lost = this.#ending.signal;
-    if (user !== "") client.addAuthInfo("digest", this.#bytesOf(`${user}:${password}`));
+    this.lost = this.#lossController.signal;
+    if (user !== "") client.addAuthInfo("digest", this.#bufferOf(`${user}:${password}`));
     this.opened = this.#request<Credentials>(
       "",
       (done) => this.#open(done),
-      servers.length > 1 ? HANDSHAKE : TIMEOUT,
+      servers.length > 1 ? HANDSHAKE_TIMEOUT : REQUEST_TIMEOUT,
     )
       .then((credentials) => credentials!);
   }
 
-  /** Returns the names below a path. With `watch`, the listeners learn when they change, or the path comes to exist. */
+  /**
+   * Returns the names of a path's children. With `watch`, the listeners are notified when the children change, or when
+   * the path is created.
+   */
   async children(path: string, watch = false): Promise<readonly string[]> {
     const names = await this.#request<string[]>(
       path,
@@ -197,54 +214,60 @@ export class ZooKeeperConnection {
     return exists ? await this.children(path, watch) : [];
   }
 
-  /** Returns what a path holds. With `watch`, the listeners learn when that changes, if the path exists. */
+  /**
+   * Returns the content of a path. With `watch`, the listeners are notified when the content changes, provided that the
+   * path exists now.
+   */
   get(path: string, watch = false): Promise<Znode | undefined> {
     return this.#request<Znode>(path, (done) => {
-      const got = (error: Failed, data: Buffer | undefined, stat?: Library.Stat) =>
+      const onData = (error: CallbackError, data: Buffer | undefined, stat?: Library.Stat) =>
         done(error, {
           text: data ? looseText(data) : "",
           version: stat?.version ?? -1,
           isOwn: stat?.ephemeralOwner.equals(this.#client.getSessionId()) ?? false,
         });
-      if (watch) this.#client.getData(path, this.#watcher, got);
-      else this.#client.getData(path, got);
+      if (watch) this.#client.getData(path, this.#watcher, onData);
+      else this.#client.getData(path, onData);
     });
   }
 
   /**
-   * Makes a path an ephemeral node of this session with this text, in one step, and creates the paths above it.
+   * Atomically makes a path an ephemeral node of this session with this text. Creates missing parent paths first.
    *
-   * @param write `replaces`: what the path holds now.
-   * @returns `false` if the path has changed since.
+   * @param write `replaces` is the content that the path is expected to have, or `undefined` if it should not exist.
+   * @returns `false` if the path no longer has the expected content.
    */
   async putEphemeral(
     path: string,
     { text, replaces }: { readonly text: string; readonly replaces: Znode | undefined },
   ): Promise<boolean> {
-    const data = this.#bytesOf(text);
+    const data = this.#bufferOf(text);
     if (replaces === undefined) await this.#createPath(path.slice(0, path.lastIndexOf("/")));
     const transaction = this.#client.transaction();
     if (replaces?.isOwn) transaction.setData(path, data, replaces.version);
     else {
       if (replaces !== undefined) transaction.remove(path, replaces.version);
-      transaction.create(path, data, this.#rights(), this.#library.CreateMode.EPHEMERAL);
+      transaction.create(path, data, this.#aclForNewNodes(), this.#library.CreateMode.EPHEMERAL);
     }
-    return await this.#request(path, (done) => transaction.commit((error: Failed) => done(error, true))) ??
+    return await this.#request(
+      path,
+      (done) => transaction.commit((error: CallbackError) => done(error, true)),
+    ) ??
       false;
   }
 
-  /** Removes a path, unless it has changed. */
+  /** Removes a path, unless its version has changed. */
   async remove(path: string, { version }: Znode): Promise<void> {
     await this.#request(
       path,
-      (done) => this.#client.remove(path, version, (error: Failed) => done(error, true)),
+      (done) => this.#client.remove(path, version, (error: CallbackError) => done(error, true)),
     );
   }
 
   /** Ends the session. */
   async close(): Promise<void> {
     if (this.#heartbeat !== undefined) {
-      await this.#request("", () => this.#client.close(), CLOSING).catch(() => {});
+      await this.#request("", () => this.#client.close(), CLOSE_TIMEOUT).catch(() => {});
     }
     this.#end("the session is closed");
   }
@@ -253,10 +276,11 @@ export class ZooKeeperConnection {
     const client = this.#client;
     const manager = this.#manager;
     const receive = manager.onSocketData.bind(manager);
-    // Its own parser does not know IPv6.
+    // Set the server directly, because the package's address parser does not support IPv6.
     manager.servers = [{ host: this.#server.host, port: this.#server.port }];
     manager.onSocketError = (error) => this.#end(reasonOf(error) || String(Object(error).code));
-    // Its timer would outlive a failed attempt, and keep the process alive. The request has a timeout of its own.
+    // Disable the package's connect timer, which would outlive a failed attempt and keep the process alive. The request
+    // has a timeout of its own.
     manager.connectTimeout = 0;
     manager.onSocketConnectTimeout = () => {};
     manager.onSocketData = (bytes) => {
@@ -269,7 +293,7 @@ export class ZooKeeperConnection {
     client.once("connected", () => {
       if (this.lost.aborted) return manager.socket?.destroy();
       manager.socket?.unref();
-      this.#beat();
+      this.#scheduleHeartbeat();
       done(null, { sessionId: client.getSessionId(), sessionPassword: client.getSessionPassword() });
     });
     client.once("expired", () => {
@@ -277,7 +301,7 @@ export class ZooKeeperConnection {
       this.#end("the session has expired");
     });
     client.once("authenticationFailed", () => this.#end("the login is refused", "login"));
-    // Its own method would connect again.
+    // Replace the package's handler, which would reconnect by itself.
     manager.onSocketClosed = () =>
       this.#end(
         this.#heartbeat === undefined
@@ -287,11 +311,11 @@ export class ZooKeeperConnection {
     client.connect();
   }
 
-  #beat(): void {
-    const wait = Math.min(HEARTBEAT, this.#client.getSessionTimeout() / 3);
+  #scheduleHeartbeat(): void {
+    const wait = Math.min(MAX_HEARTBEAT_INTERVAL, this.#client.getSessionTimeout() / 3);
     this.#heartbeat = this.#ensemble.clock.after(wait, () => {
       this.#request("/", (done) => this.#client.exists("/", done)).catch(() => {})
-        .then(() => this.lost.aborted || this.#beat());
+        .then(() => this.lost.aborted || this.#scheduleHeartbeat());
     });
   }
 
@@ -300,25 +324,29 @@ export class ZooKeeperConnection {
     await this.#createPath(path.slice(0, path.lastIndexOf("/")));
     await this.#request(
       path,
-      (done) => this.#client.create(path, this.#rights(), this.#library.CreateMode.PERSISTENT, done),
+      (done) => this.#client.create(path, this.#aclForNewNodes(), this.#library.CreateMode.PERSISTENT, done),
     );
   }
 
-  /** With a login, others may only read. */
-  #rights(): Library.ACL[] {
+  /** Returns the ACL for new nodes. With a login, other users may only read them. */
+  #aclForNewNodes(): Library.ACL[] {
     const { ACL, Id, Permission } = this.#library;
     const anyone = new Id("world", "anyone");
     if (this.#ensemble.address.user === "") return [new ACL(Permission.ALL, anyone)];
     return [new ACL(Permission.ALL, new Id("auth", "")), new ACL(Permission.READ, anyone)];
   }
 
-  /** Resolves to `undefined` if the path is missing, exists already, or has another version. */
-  #request<T>(path: string, send: (done: Callback<T>) => void, timeout = TIMEOUT): Promise<T | undefined> {
+  /** Sends a request. Resolves to `undefined` if the path is missing, already exists, or has a different version. */
+  #request<T>(
+    path: string,
+    send: (done: Callback<T>) => void,
+    timeout = REQUEST_TIMEOUT,
+  ): Promise<T | undefined> {
     if (this.lost.aborted) return Promise.reject(this.lost.reason);
     const { promise, resolve, reject } = Promise.withResolvers<T | undefined>();
-    const late = () => this.#end(`no response within ${timeout / 1_000} s`);
-    const timer = this.#ensemble.clock.after(timeout, late, { background: false });
-    this.#waiting.add(reject);
+    const onTimeout = () => this.#end(`no response within ${timeout / 1_000} s`);
+    const timer = this.#ensemble.clock.after(timeout, onTimeout, { background: false });
+    this.#pendingRejections.add(reject);
     const { NO_NODE, NODE_EXISTS, BAD_VERSION, NO_AUTH } = this.#library.Exception;
     try {
       send((error, result) => {
@@ -335,25 +363,28 @@ export class ZooKeeperConnection {
     }
     return promise.finally(() => {
       timer.cancel();
-      this.#waiting.delete(reject);
+      this.#pendingRejections.delete(reject);
     });
   }
 
   #end(reason: string, failure: Failure = "unreachable"): void {
     if (this.lost.aborted) return;
     const error = this.#errorOf(failure, reason);
-    this.#ending.abort(error);
+    this.#lossController.abort(error);
     this.#heartbeat?.cancel();
     this.#manager.socket?.destroy();
-    for (const reject of this.#waiting) reject(error);
+    for (const reject of this.#pendingRejections) reject(error);
   }
 
   #errorOf(failure: Failure, reason: string): EngineError {
     return new EngineError(failure, reason, { engine: "ZooKeeper", servers: hostAndPort(this.#server) });
   }
 
-  /** The client takes only Buffers, which are no global everywhere. */
-  #bytesOf(text: string): Buffer {
+  /**
+   * Converts a text to a `Buffer`, which the package requires. It takes the class from an existing instance, because
+   * `Buffer` is not a global in every runtime.
+   */
+  #bufferOf(text: string): Buffer {
     return (this.#client.getSessionId().constructor as unknown as { from(text: string): Buffer }).from(text);
   }
 }

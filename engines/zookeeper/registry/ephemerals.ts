@@ -1,5 +1,5 @@
 /**
- * Registers nodes as ephemeral nodes of ZooKeeper, and brings them back after their session has expired.
+ * Registers the nodes of services as ephemeral ZooKeeper nodes, and recreates them after their session has expired.
  *
  * @module
  */
@@ -19,42 +19,45 @@ import {
 } from "../client/zookeeper.ts";
 import { pathsOfNode } from "./format.ts";
 
-/** Largest record, in bytes. A server drops the connection at a request of 1 MiB. */
-const MAX_RECORD = 1_000_000;
-/** Time between two attempts to connect again, in ms. */
-const RETRY = 250;
-/** Attempts to write a path that others write, too. */
-const TRIES = 3;
+/** The maximum size of a record, in bytes. A server drops the connection if a request reaches 1 MiB. */
+const MAX_RECORD_BYTES = 1_000_000;
+/** The time between two attempts to reconnect, in ms. */
+const RECONNECT_DELAY = 250;
+/** The maximum number of attempts to write a path that other processes are writing too. */
+const MAX_WRITE_ATTEMPTS = 3;
 
 /** Options of {@link Ephemerals}. */
 export interface EphemeralsOptions {
-  /** The servers. */
+  /** The ZooKeeper cluster. */
   readonly ensemble: Ensemble;
-  /** The path above all services. */
+  /** The parent path of all services. */
   readonly root: string;
   /** Returns a connection on which to remove the nodes of other processes. */
   readonly connection: () => Promise<ZooKeeperConnection>;
-  /** Logs if another process has the same node id. */
+  /** Receives a warning if another process uses the same node id. */
   readonly log: Logger;
 }
 
 /** A node that this process has registered. */
-interface Own {
+interface RegisteredNode {
   readonly record: ServiceRecord;
   readonly text: string;
   readonly session: ZooKeeperSession;
 }
 
-/** The timeout of a session is the time to live of its nodes, so there is one session for each. */
+/**
+ * Writes records as ephemeral nodes. It has one session for each distinct time to live, because the session's timeout
+ * serves as the time to live of its nodes.
+ */
 export class Ephemerals implements RecordWriter {
   readonly attached = "a record lives as long as the session of its process";
   readonly #options: EphemeralsOptions;
   readonly #sessions = new Map<number, ZooKeeperSession>();
-  readonly #kept = new Set<ZooKeeperSession>();
-  readonly #own = new Map<string, Own>();
-  readonly #ending = new AbortController();
+  readonly #maintainedSessions = new Set<ZooKeeperSession>();
+  readonly #registeredNodes = new Map<string, RegisteredNode>();
+  readonly #closing = new AbortController();
   #queue: Promise<unknown> = Promise.resolve();
-  #hasWarned = false;
+  #hasWarnedOfSharedId = false;
 
   constructor(options: EphemeralsOptions) {
     this.#options = options;
@@ -63,34 +66,37 @@ export class Ephemerals implements RecordWriter {
   async put(record: ServiceRecord, ttl: number): Promise<void> {
     const session = this.#sessions.get(ttl) ?? new ZooKeeperSession(this.#options.ensemble, ttl);
     this.#sessions.set(ttl, session);
-    for (const one of byNode(record)) {
-      const own = { record: one, text: JSON.stringify(one), session };
-      const size = utf8(own.text).length;
-      if (size > MAX_RECORD) {
+    for (const nodeRecord of byNode(record)) {
+      const registered = { record: nodeRecord, text: JSON.stringify(nodeRecord), session };
+      const size = utf8(registered.text).length;
+      if (size > MAX_RECORD_BYTES) {
         throw new RangeError(
-          `Record of service "${record.name}" must fit into ${MAX_RECORD} bytes: it has ${size}; split the service`,
+          `Record of service "${record.name}" must fit into ${MAX_RECORD_BYTES} bytes: it has ${size}; split the service`,
         );
       }
       const connection = await session.connection();
-      await this.#inTurn(async () => {
-        await this.#write(connection, own);
-        this.#own.set(keyOf(one), own);
+      await this.#runExclusively(async () => {
+        await this.#write(connection, registered);
+        this.#registeredNodes.set(keyOf(nodeRecord), registered);
       });
-      if (!this.#kept.has(session)) void this.#keep(session, connection);
+      if (!this.#maintainedSessions.has(session)) void this.#maintainSession(session, connection);
     }
   }
 
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
-    for (const one of byNode(record)) {
-      const own = this.#own.get(keyOf(one));
-      if (own === undefined || own.session !== this.#sessions.get(ttl) || own.text !== JSON.stringify(one)) {
+    for (const nodeRecord of byNode(record)) {
+      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
+      if (
+        registered === undefined || registered.session !== this.#sessions.get(ttl) ||
+        registered.text !== JSON.stringify(nodeRecord)
+      ) {
         return false;
       }
-      const { there } = await this.#find(await own.session.connection(), one);
-      if (there?.isOwn && there.text === own.text) continue;
-      if (there !== undefined && there.text !== own.text && !this.#hasWarned) {
-        this.#hasWarned = true;
-        this.#options.log.warn(SHARED_ID, { service: one.name, id: one.nodes[0]!.id });
+      const { there: storedZnode } = await this.#locate(await registered.session.connection(), nodeRecord);
+      if (storedZnode?.isOwn && storedZnode.text === registered.text) continue;
+      if (storedZnode !== undefined && storedZnode.text !== registered.text && !this.#hasWarnedOfSharedId) {
+        this.#hasWarnedOfSharedId = true;
+        this.#options.log.warn(SHARED_ID, { service: nodeRecord.name, id: nodeRecord.nodes[0]!.id });
       }
       return false;
     }
@@ -98,63 +104,69 @@ export class Ephemerals implements RecordWriter {
   }
 
   async remove(record: ServiceRecord): Promise<void> {
-    for (const one of byNode(record)) {
-      await this.#inTurn(async () => {
-        const own = this.#own.get(keyOf(one));
-        this.#own.delete(keyOf(one));
-        const connection = await (own?.session.connection() ?? this.#options.connection());
-        const { path, there } = await this.#find(connection, one);
-        const { address } = one.nodes[0]!;
-        const found = recordIn(there);
+    for (const nodeRecord of byNode(record)) {
+      await this.#runExclusively(async () => {
+        const registered = this.#registeredNodes.get(keyOf(nodeRecord));
+        this.#registeredNodes.delete(keyOf(nodeRecord));
+        const connection = await (registered?.session.connection() ?? this.#options.connection());
+        const { path, there: storedZnode } = await this.#locate(connection, nodeRecord);
+        const { address } = nodeRecord.nodes[0]!;
+        const found = tryParseRecord(storedZnode);
         if (
-          found !== undefined && keyOf(found) === keyOf(one) &&
+          found !== undefined && keyOf(found) === keyOf(nodeRecord) &&
           ["", found.nodes[0]!.address].includes(address)
         ) {
-          await connection.remove(path, there!);
+          await connection.remove(path, storedZnode!);
         }
       });
     }
   }
 
-  /** Ends the sessions, and with them the nodes. */
+  /** Ends the sessions, which deletes their nodes. */
   async close(): Promise<void> {
-    this.#ending.abort();
+    this.#closing.abort();
     await Promise.all([...this.#sessions.values()].map((session) => session.close()));
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
+  #runExclusively(work: () => Promise<void>): Promise<void> {
     const done = this.#queue.then(work);
     this.#queue = done.catch(() => {});
     return done;
   }
 
-  /** Connects again after each loss: the session may expire before the next renewal. */
-  async #keep(session: ZooKeeperSession, first: ZooKeeperConnection): Promise<void> {
-    const { signal } = this.#ending;
-    this.#kept.add(session);
-    await lossOf(first);
+  /**
+   * Reconnects a session after each loss of its connection, and writes its nodes again. Waiting for the next renewal
+   * would be too late, because the session may expire before that.
+   */
+  async #maintainSession(session: ZooKeeperSession, firstConnection: ZooKeeperConnection): Promise<void> {
+    const { signal } = this.#closing;
+    this.#maintainedSessions.add(session);
+    await untilLost(firstConnection);
     while (!signal.aborted) {
       try {
-        await sleep(this.#options.ensemble.clock, RETRY, { signal, background: true });
+        await sleep(this.#options.ensemble.clock, RECONNECT_DELAY, { signal, background: true });
         const connection = await session.connection();
-        await this.#inTurn(async () => {
-          for (const own of this.#own.values()) {
-            if (own.session === session) await this.#write(connection, own);
+        await this.#runExclusively(async () => {
+          for (const registered of this.#registeredNodes.values()) {
+            if (registered.session === session) await this.#write(connection, registered);
           }
         });
-        await lossOf(connection);
+        await untilLost(connection);
       } catch {
-        // Renewals fail, too, and that is logged.
+        // Do not log here: the renewals fail too, and they log the error.
       }
     }
   }
 
-  /** After a quick restart, the path still belongs to the old session, and would end with it. */
-  async #write(connection: ZooKeeperConnection, { record, text }: Own): Promise<void> {
-    for (let tries = 0; tries < TRIES; tries++) {
-      const { path, there } = await this.#find(connection, record);
-      if (there?.isOwn && there.text === text) return;
-      if (await connection.putEphemeral(path, { text, replaces: there })) return;
+  /**
+   * Writes a node, and takes over its path if another session owns it. After a quick restart, the path still belongs to
+   * the old session, and would be deleted when that session ends.
+   */
+  async #write(connection: ZooKeeperConnection, { record, text }: RegisteredNode): Promise<void> {
+    for (let tries = 0; tries < MAX_WRITE_ATTEMPTS; tries++) {
+      const { path, there: storedZnode } = await this.#locate(connection, record);
+      if (storedZnode?.isOwn && storedZnode.text === text) return;
+      if (await connection.putEphemeral(path, { text, replaces: storedZnode })) return;
     }
     throw new EngineError("refused", `another process keeps writing the node ${record.nodes[0]!.id}`, {
       engine: "ZooKeeper",
@@ -162,29 +174,35 @@ export class Ephemerals implements RecordWriter {
     });
   }
 
-  /** Returns the path of a node, and what it holds. */
-  async #find(
+  /** Returns the path to use for a node, and the current content of that path. */
+  async #locate(
     connection: ZooKeeperConnection,
     record: ServiceRecord,
   ): Promise<{ readonly path: string; readonly there: Znode | undefined }> {
-    const [usual, second] = pathsOfNode(this.#options.root, record);
-    const [atUsual, atSecond] = await Promise.all([connection.get(usual), connection.get(second)]);
-    const other = recordIn(atUsual);
-    const isTaken = other !== undefined && keyOf(other) !== keyOf(record);
-    return isTaken || atSecond !== undefined
-      ? { path: second, there: atSecond }
-      : { path: usual, there: atUsual };
+    const [plainPath, hashedPath] = pathsOfNode(this.#options.root, record);
+    const [atPlainPath, atHashedPath] = await Promise.all([
+      connection.get(plainPath),
+      connection.get(hashedPath),
+    ]);
+    const recordAtPlainPath = tryParseRecord(atPlainPath);
+    const isTaken = recordAtPlainPath !== undefined && keyOf(recordAtPlainPath) !== keyOf(record);
+    return isTaken || atHashedPath !== undefined
+      ? { path: hashedPath, there: atHashedPath }
+      : { path: plainPath, there: atPlainPath };
   }
 }
 
-function lossOf({ lost }: ZooKeeperConnection): Promise<unknown> {
+function untilLost({ lost }: ZooKeeperConnection): Promise<unknown> {
   return new Promise((resolve) =>
     lost.aborted ? resolve(undefined) : lost.addEventListener("abort", resolve)
   );
 }
 
-/** Readers report an invalid record. */
-function recordIn(znode: Znode | undefined): ServiceRecord | undefined {
+/**
+ * Parses a stored record. Returns `undefined` for an invalid record without logging it, because the code that reads the
+ * registry reports it.
+ */
+function tryParseRecord(znode: Znode | undefined): ServiceRecord | undefined {
   try {
     return znode && parseStored(znode.text);
   } catch {

@@ -1,6 +1,7 @@
 /**
- * Records in ZooKeeper. As in Go Micro, `/micro-registry/SERVICE/NODE` holds the service with that one node, as JSON.
- * Apache Curator, which Spring Cloud uses, has the same layout under another path, with JSON of its own.
+ * How records are stored in ZooKeeper. As in Go Micro, `/micro-registry/SERVICE/NODE` holds the service with that one
+ * node, as JSON. Apache Curator, which Spring Cloud uses, has the same layout under another path, but its own JSON
+ * format.
  *
  * @module
  */
@@ -10,26 +11,32 @@ import { isObject, type ServiceRecord } from "../../../runtime/model/record/reco
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import { hashOf } from "../../../runtime/registry/stored/format.ts";
 
-/** Returns the path of a service below a root. Services may share it. */
+/**
+ * Returns the path of a service below a root. Different services may get the same path, because special characters are
+ * replaced.
+ */
 export function pathOfService(root: string, service: string): string {
   return `${root}/${segmentOf(service)}`;
 }
 
-/** Returns the paths that a node may have: Go Micro's, and one for a node that also serves another version. */
+/**
+ * Returns the two paths that a node may have: Go Micro's path, and a path with a hash for a node that also serves
+ * another version.
+ */
 export function pathsOfNode(
   root: string,
   { name, version, nodes }: ServiceRecord,
 ): readonly [string, string] {
   const { id } = nodes[0]!;
-  const usual = `${pathOfService(root, name)}/${segmentOf(id)}`;
-  return [usual, `${usual}@${hashOf(name, version, id)}`];
+  const plainPath = `${pathOfService(root, name)}/${segmentOf(id)}`;
+  return [plainPath, `${plainPath}@${hashOf(name, version, id)}`];
 }
 
 /**
- * Reads a `ServiceInstance` of Curator. Returns no record for one that is disabled.
+ * Parses a `ServiceInstance` of Curator. Returns no record for an instance that is disabled.
  *
- * @param options Those of the registry's address.
- * @throws {TypeError | SyntaxError} If it is none.
+ * @param options The query options of the registry's address.
+ * @throws {TypeError | SyntaxError} If the JSON is not a valid `ServiceInstance`.
  */
 export function parseCurator(json: string, options: ReadonlyMap<string, string>): ServiceRecord[] {
   const { name, id, address: host, port, sslPort, payload, enabled } = Object(JSON.parse(json));
@@ -49,7 +56,10 @@ export function parseCurator(json: string, options: ReadonlyMap<string, string>)
   ];
 }
 
-/** Go Micro writes `-` for a slash. ZooKeeper refuses control characters, `.` and `..`. */
+/**
+ * Converts a name to a valid path segment. A slash becomes `-`, as in Go Micro. Control characters and the names `.`
+ * and `..`, which ZooKeeper refuses, become `_`.
+ */
 function segmentOf(text: string): string {
   return text.replaceAll("/", "-").replace(/[^ -~\u00a0-\ud7ff]|^\.\.?$|^$/g, "_");
 }

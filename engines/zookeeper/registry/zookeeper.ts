@@ -1,5 +1,6 @@
 /**
- * The `zookeeper` registry: an ephemeral node for each node of a service, at Go Micro's paths and with its JSON.
+ * The `zookeeper` registry. Each node of a service is an ephemeral ZooKeeper node, with the same path and JSON as in Go
+ * Micro.
  *
  * @module
  */
@@ -31,10 +32,10 @@ import { Skipped } from "../../../runtime/registry/skipped.ts";
 import { Ephemerals } from "./ephemerals.ts";
 import { parseCurator, pathOfService } from "./format.ts";
 
-/** Timeout of the session that reads, in ms. */
-const READING = 10_000;
+/** The timeout of the session that is used for reading, in ms. */
+const READ_SESSION_TIMEOUT = 10_000;
 
-const FORM: AddressForm = {
+const ADDRESS_FORMAT: AddressForm = {
   engine: "ZooKeeper",
   usage:
     "user:password@host:port,host:port/path, with a digest login or none; its client has neither TLS nor SASL",
@@ -47,22 +48,22 @@ const FORM: AddressForm = {
 /** Options of {@link createZooKeeperRegistry}. */
 export interface ZooKeeperRegistryOptions {
   /**
-   * `user:password@host:port,host:port/path`. All of muon's paths are below the path. The options after `?` are `curator`,
-   * `protocol` and `secure`.
+   * The address: `user:password@host:port,host:port/path`. All of muon's paths are below `/path`. The options after `?`
+   * are `curator`, `protocol` and `secure`.
    *
    * @default {"127.0.0.1:2181"}
    */
   readonly address?: string | undefined;
-  /** Its records are below `/muon/NAMESPACE/registry`. @default {none} */
+  /** The namespace. Its records are below `/muon/NAMESPACE/registry`. @default {none} */
   readonly namespace?: string | undefined;
-  /** Time. */
+  /** The clock for timeouts and heartbeats. */
   readonly clock: Clock;
-  /** Logs invalid records, and when ZooKeeper cannot be reached. @default {SILENT} */
+  /** Receives a message when a record is invalid, or when ZooKeeper cannot be reached. @default {SILENT} */
   readonly log?: Logger;
 }
 
 /**
- * Creates a registry in ZooKeeper. A node lives as long as the session of its process.
+ * Creates a registry in ZooKeeper. A node stays registered for as long as the ZooKeeper session of its process lasts.
  *
  * @throws {TypeError} If the address is invalid, or asks for TLS or SASL.
  * @throws {PackageError} If `node-zookeeper-client` is not installed.
@@ -79,8 +80,8 @@ export async function createZooKeeperRegistry(options: ZooKeeperRegistryOptions)
     takesMore: true,
   });
   const { address = "127.0.0.1", namespace, clock, log } = options;
-  const ensemble = await openEnsemble(parseAddress(address, FORM), clock);
-  // All watches share one connection.
+  const ensemble = await openEnsemble(parseAddress(address, ADDRESS_FORMAT), clock);
+  // Any number of services can be followed, because all watches share one connection.
   return createFollowedRegistry(new ZooKeeperBackend(ensemble, options), {
     namespace,
     clock,
@@ -89,14 +90,17 @@ export async function createZooKeeperRegistry(options: ZooKeeperRegistryOptions)
   });
 }
 
-/** A path with services below it, and how their nodes are read. */
-interface Tree {
+/** A root path with services below it, and the parser for their nodes. */
+interface ServiceTree {
   readonly root: string;
   readonly parse: (json: string) => readonly ServiceRecord[];
 }
 
-/** What was read with a watch that has not fired since, by path: the names below it, or its records. */
-interface Watched {
+/**
+ * A cache, by path, of the children and the records that were read with a watch. An entry is valid until its watch
+ * fires.
+ */
+interface WatchCache {
   readonly names: Map<string, Promise<readonly string[]>>;
   readonly records: Map<string, Promise<readonly ServiceRecord[]>>;
 }
@@ -107,17 +111,17 @@ class ZooKeeperBackend implements FollowedBackend {
   readonly writer: RecordWriter;
   readonly #ephemerals: Ephemerals;
   readonly #session: ZooKeeperSession;
-  readonly #trees: readonly Tree[];
+  readonly #trees: readonly ServiceTree[];
   readonly #clock: Clock;
-  readonly #skipped: Skipped;
+  readonly #skippedRecords: Skipped;
 
   constructor(ensemble: Ensemble, { namespace, clock, log = SILENT }: ZooKeeperRegistryOptions) {
     const { address } = ensemble;
-    const root = baseOf(address) +
+    const root = basePathOf(address) +
       (namespace === undefined ? "/micro-registry" : `/muon/${namespace}/registry`);
     const curator = address.options.get("curator");
-    this.address = address.text + baseOf(address);
-    this.#session = new ZooKeeperSession(ensemble, READING);
+    this.address = address.text + basePathOf(address);
+    this.#session = new ZooKeeperSession(ensemble, READ_SESSION_TIMEOUT);
     this.writer = this.#ephemerals = new Ephemerals({
       ensemble,
       root,
@@ -126,34 +130,36 @@ class ZooKeeperBackend implements FollowedBackend {
     });
     this.#trees = [
       { root, parse: (json) => [parseStored(json)] },
-      ...curator === undefined
-        ? []
-        : [{ root: baseOf(address) + curator, parse: (json: string) => parseCurator(json, address.options) }],
+      ...curator === undefined ? [] : [{
+        root: basePathOf(address) + curator,
+        parse: (json: string) => parseCurator(json, address.options),
+      }],
     ];
     this.#clock = clock;
-    this.#skipped = new Skipped(this.name, log);
+    this.#skippedRecords = new Skipped(this.name, log);
   }
 
   async read(service: string | undefined): Promise<readonly ServiceRecord[]> {
-    return await this.#walk(await this.#session.connection(), service);
+    return await this.#readRecords(await this.#session.connection(), service);
   }
 
   async follow(service: string | undefined, { signal, report }: Follower): Promise<void> {
     const connection = await this.#session.connection();
-    // Many callers take only the first event. A watch cannot be taken back, so none is set for them.
-    report(await this.#walk(connection, service));
+    // Read without watches first. Many callers take only the first event, and a ZooKeeper watch cannot be removed once
+    // it is set.
+    report(await this.#readRecords(connection, service));
     await sleep(this.#clock, 0, { signal, background: true });
-    const watched: Watched = { names: new Map(), records: new Map() };
+    const watched: WatchCache = { names: new Map(), records: new Map() };
     let changed = Promise.withResolvers<void>();
     const listener = (path: string) => {
       if (watched.names.delete(path) || watched.records.delete(path)) changed.resolve();
     };
     connection.listeners.add(listener);
-    const ending = AbortSignal.any([signal, connection.lost]);
+    const stopSignal = AbortSignal.any([signal, connection.lost]);
     try {
       for (;;) {
-        report(await this.#walk(connection, service, watched));
-        await untilAborted(changed.promise, ending);
+        report(await this.#readRecords(connection, service, watched));
+        await untilAborted(changed.promise, stopSignal);
         changed = Promise.withResolvers();
       }
     } finally {
@@ -165,62 +171,68 @@ class ZooKeeperBackend implements FollowedBackend {
     await Promise.all([this.#ephemerals.close(), this.#session.close()]);
   }
 
-  /** Reads the records of a service, or of all. With `watched`, it sets watches, and reads only what has changed. */
-  async #walk(
+  /**
+   * Reads the records of a service, or of all services. With `watched`, it sets watches, and reads only what has
+   * changed.
+   */
+  async #readRecords(
     connection: ZooKeeperConnection,
     service: string | undefined,
-    watched?: Watched,
+    watched?: WatchCache,
   ): Promise<readonly ServiceRecord[]> {
     const watch = watched !== undefined;
-    const below = async (path: string) =>
-      (await remembered(watched?.names, path, () => connection.children(path, watch))).map((name) =>
+    const childPathsOf = async (path: string) =>
+      (await getOrRead(watched?.names, path, () => connection.children(path, watch))).map((name) =>
         `${path}/${name}`
       );
-    const recordsAt = async (path: string, { parse }: Tree) => {
+    const recordsAt = async (path: string, { parse }: ServiceTree) => {
       const znode = await connection.get(path, watch).catch((error): undefined => {
-        // A node that this account may not read hides no other.
+        // Skip a node that this account may not read, so that the other nodes are still found.
         if (failureOf(error) !== "denied") throw error;
-        this.#skipped.note(path, error);
+        this.#skippedRecords.note(path, error);
       });
-      // A path that is gone has no watch.
+      // Do not cache a missing path, because no watch was set on it.
       if (znode === undefined) watched?.records.delete(path);
       try {
         return znode === undefined ? [] : parse(znode.text);
       } catch (error) {
-        return this.#skipped.note(path, error);
+        return this.#skippedRecords.note(path, error);
       }
     };
     return await flatMap(this.#trees, async (tree) => {
-      const services = service === undefined ? await below(tree.root) : [pathOfService(tree.root, service)];
-      return await flatMap(services, async (place) => {
+      const services = service === undefined
+        ? await childPathsOf(tree.root)
+        : [pathOfService(tree.root, service)];
+      return await flatMap(services, async (servicePath) => {
         try {
-          const nodes = await below(place);
+          const nodes = await childPathsOf(servicePath);
           return await flatMap(
             nodes,
-            (path) => remembered(watched?.records, path, () => recordsAt(path, tree)),
+            (path) => getOrRead(watched?.records, path, () => recordsAt(path, tree)),
           );
         } catch (error) {
-          // A service that this account may not read hides no other.
+          // When listing all services, skip a service that this account may not read, so that the others are still
+          // found.
           if (service !== undefined || failureOf(error) !== "denied") throw error;
-          return this.#skipped.note(place, error);
+          return this.#skippedRecords.note(servicePath, error);
         }
       });
     });
   }
 }
 
-function baseOf({ path }: Address): string {
+function basePathOf({ path }: Address): string {
   return path === "" ? "" : `/${path}`;
 }
 
-function remembered<T>(known: Map<string, T> | undefined, key: string, read: () => T): T {
-  const value = known?.get(key) ?? read();
-  known?.set(key, value);
+function getOrRead<T>(cache: Map<string, T> | undefined, key: string, read: () => T): T {
+  const value = cache?.get(key) ?? read();
+  cache?.set(key, value);
   return value;
 }
 
-async function flatMap<T, U>(all: readonly T[], read: (one: T) => Promise<readonly U[]>): Promise<U[]> {
-  return (await Promise.all(all.map(read))).flat();
+async function flatMap<T, U>(items: readonly T[], read: (item: T) => Promise<readonly U[]>): Promise<U[]> {
+  return (await Promise.all(items.map(read))).flat();
 }
 
 /** The plugin for `--registry zookeeper`. The address may be a list of servers. */
