@@ -5,12 +5,10 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, BuiltIn, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { waitAtMost } from "../../runtime/system/clock.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -24,21 +22,19 @@ import {
   type WriteOptions,
 } from "../kv/bucket.ts";
 import type { Draft } from "../kv/draft.ts";
-import type { Recent } from "../recent.ts";
-import { isCompound, storedIndexesOf } from "../store/compound_index.ts";
+import { isCompound } from "../store/compound_index.ts";
 import { LOCKS } from "../store/fence.ts";
-import { longTextsField, MAX_INDEXED } from "../store/long_texts.ts";
+import { MAX_INDEXED } from "../store/long_texts.ts";
 import { checkName, isField, listOf } from "../store/names.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
-import { addIndex, addUnique } from "../store/query_abilities.ts";
-import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
-import { databases, searchable } from "./databases.ts";
+import { duplicateError, duplicateField } from "../store/unique.ts";
+import { databases } from "./databases.ts";
 import { dateFieldsOf } from "./date_fields.ts";
 import { comparableRow, digestFieldOf, isStoredAsRead } from "./row_values.ts";
-import { type SearchedTable, TablePages } from "./table_pages.ts";
+import { type SharedTable, TableIndexes, UNPARSED_UNIQUE_WARNING } from "./table_indexes.ts";
+import { TablePages } from "./table_pages.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
-import type { Db, DbAbilities, DbQuery } from "../store/db.ts";
-import { isUnavailable, type KvOptions } from "../store/kv.ts";
+import type { DbQuery } from "../store/db.ts";
 import {
   type AnyQuery,
   compile,
@@ -51,9 +47,6 @@ import {
   type Query,
 } from "../store/query.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
-
-/** How long an operation waits for an index to be built before it goes on without the index, in ms. */
-const INDEX_WAIT_TIMEOUT = 2_000;
 
 /** An entry that a query found. */
 export interface Row<T> extends Entry<T> {
@@ -162,119 +155,28 @@ function checkedCompound(table: string, fields: unknown): readonly string[] {
   );
 }
 
-/** The time between two checks that a table's indexes still exist, in ms. Readiness is checked far more often. */
-const INDEX_CHECK_INTERVAL = 60_000;
-/** How long a readiness check waits for the check of the indexes if the table has been ready before, in ms. */
-const REBUILD_WAIT_TIMEOUT = 250;
-
-const UNPARSED_UNIQUE_WARNING = "a unique field is compared as it was given, not as it is read";
-
-/** The state of a table that all handlers share. */
-export interface SharedTable extends SearchedTable {
-  /** Until when the store is assumed to enforce the unique fields without a new check, in ms on the monotonic clock. */
-  uniqueUntil?: number;
-  /**
-   * For each unique field: until when the unique index on its digests is assumed to exist, and the promise that writes
-   * await while it is created.
-   */
-  digestChecks?: Map<string, { readonly until: number; readonly waited: Promise<void> }>;
-  /** The most recently logged message about existing duplicates. */
-  duplicates?: string;
-  /** Whether queries have stopped waiting for the indexes to be built. */
-  indexed?: boolean;
-  /** Until when readiness checks assume that the indexes are complete, in ms on the monotonic clock. */
-  trustedUntil?: number;
-  /** Whether a readiness check has passed, so that later checks need not wait for an index to be built. */
-  wasReady?: boolean;
-  /** The running check and rebuild of the indexes that a readiness check has started, if there is one. */
-  rebuilding?: Promise<void> | undefined;
-  /** The reasons of the warnings that have been logged, so that none is repeated. */
-  warned?: Set<string>;
-}
-
 /** Implements {@link Table}. */
 export class TableCore extends BucketCore {
   /** Reads the table's stored rows, a page at a time. */
   readonly pages: TablePages;
   readonly #shared: SharedTable;
   readonly #call: StoreCall | undefined;
+  readonly #indexes: TableIndexes;
 
   constructor(shared: SharedTable, call?: StoreCall, draft?: Draft) {
     super(shared, call, draft);
     this.pages = new TablePages(shared, call);
     this.#shared = shared;
     this.#call = call;
+    this.#indexes = new TableIndexes(shared, this.pages, call);
   }
 
   override within(call: StoreCall | undefined, draft?: Draft): TableCore {
     return new TableCore(this.#shared, call, draft);
   }
 
-  /**
-   * Checks readiness, and creates the indexes, also if the store has lost them. If the table has been ready before, a
-   * build continues in the background. Otherwise all nodes would wait for the same build, and none would accept calls.
-   */
-  override async ready(): Promise<void> {
-    const shared = this.#shared;
-    const { store } = shared;
-    if (store.defersChecks) return await store.ready().then(() => this.#checkUnique());
-    const can = await this.#probe();
-    if (!shared.wasReady) {
-      await this.#createIndexes();
-      await this.#checkUnique();
-      shared.wasReady = can.unindexed !== false;
-      return;
-    }
-    store.throwIfEmptied();
-    if (shared.rebuilding !== undefined) return;
-    shared.rebuilding = this.#rebuild().finally(() => shared.rebuilding = undefined);
-    await waitAtMost(store.system.clock, REBUILD_WAIT_TIMEOUT, shared.rebuilding);
-  }
-
-  /** Checks that the table can be read, and returns the abilities of its store. */
-  #probe(): Promise<DbAbilities> {
-    return this.pages.use("index", async (db, options) => {
-      await db.find({ table: this.#shared.name, where: [], limit: 1 }, options);
-      return db.can;
-    });
-  }
-
-  /**
-   * Builds an index in a store that has just responded. A timeout is therefore reported as an unfinished index, and not
-   * as an unhealthy store.
-   */
-  #buildIndex(work: (db: Db) => Promise<void>): Promise<void> {
-    let runningOptions: KvOptions | undefined;
-    return this.pages.use("index", (db, options) => (runningOptions = options, work(db))).catch((error) => {
-      if (!runningOptions?.aborted) throw error;
-      const message =
-        `An index of the table ${this.#shared.name} is not complete yet. The store is building it, ` +
-        "or the build waits for the end of an open transaction in the database";
-      throw new MuonError("unavailable", message, { id: "muon.db" });
-    });
-  }
-
-  /** Builds the missing indexes. Fails only if the table cannot accept writes until an operator has acted. */
-  async #rebuild(): Promise<void> {
-    await this.#createIndexes().catch((error) => {
-      if (!isUnavailable(error)) this.#warnOfMissingIndex(MuonError.from(error));
-    });
-    await this.#checkUnique().catch((error) => {
-      if (isUnavailable(error)) return;
-      this.#shared.wasReady = false;
-      throw error;
-    });
-  }
-
-  async #checkUnique(): Promise<void> {
-    const { context } = this.#shared;
-    if (this.#areUniqueFieldsConfirmed) return;
-    await this.#buildIndex((db) => this.#makeUnique(db)).catch((error) => {
-      // Show the keys of duplicates only in the start error of a process, which an operator reads. On the edge, the
-      // start is part of a request, so a caller would see them.
-      const isForOperator = context!.isolate === undefined && partsOf(context!).isStarting?.();
-      throw isForOperator ? error : this.#withoutKeys(error);
-    });
+  override ready(): Promise<void> {
+    return this.#indexes.ready();
   }
 
   override set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
@@ -289,9 +191,8 @@ export class TableCore extends BucketCore {
     return this.explained(super.update(key, change, options));
   }
 
-  /** Makes a write wait until the store enforces the unique fields. */
   override prepareWrite(): Promise<void> | undefined {
-    return this.#areUniqueFieldsConfirmed ? undefined : this.pages.use("index", (db) => this.#makeUnique(db));
+    return this.#indexes.prepareWrite();
   }
 
   /** Converts a write's errors about unique fields into errors that callers may see. */
@@ -301,7 +202,7 @@ export class TableCore extends BucketCore {
       const field = this.#shared.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
       // Take the table's name from the error, because in a transaction the error may be about another table.
       if (field !== undefined) throw duplicateError({ table: error.details[0].value.table, field });
-      throw this.#call === undefined ? error : this.#withoutKeys(error);
+      throw this.#call === undefined ? error : this.#indexes.withoutKeys(error);
     });
   }
 
@@ -314,8 +215,8 @@ export class TableCore extends BucketCore {
       if (stored !== given && (stored ?? null) !== null) await this.#refuseIfTaken(key, { field, given });
       if (isStoredAsRead(row, field)) continue;
       const reason = `The schema of ${name} transforms ${field}, and keeps or refuses unknown fields`;
-      if (digest === undefined) this.#warnOnce(UNPARSED_UNIQUE_WARNING, reason);
-      else await this.#makeDigestsUnique(field);
+      if (digest === undefined) this.#indexes.warnOnce(UNPARSED_UNIQUE_WARNING, reason);
+      else await this.#indexes.makeDigestsUnique(field);
     }
     return row;
   }
@@ -333,112 +234,6 @@ export class TableCore extends BucketCore {
     const where = [{ field, in: [given] }];
     const [row] = await this.pages.use("find", (db, options) => db.find({ table, where, limit: 1 }, options));
     if (row !== undefined && row.key !== `${table}/${key}`) throw duplicateError({ table, field });
-  }
-
-  /**
-   * Adds a unique index on the digests of a field. Writes go on if this fails or is slow, because the field itself is
-   * already unique.
-   */
-  async #makeDigestsUnique(field: string): Promise<void> {
-    const { name: table, store, context } = this.#shared;
-    const { clock } = context!.system;
-    const checks = this.#shared.digestChecks ??= new Map();
-    if (clock.now() >= (checks.get(field)?.until ?? -Infinity)) {
-      // Pass no call, so that the end of this call does not cancel the work for other writes.
-      const adding = store.use((kv) => addUnique(searchable(kv), { table, field: digestFieldOf(field) }))
-        .catch((error) => this.#warnOnce(UNPARSED_UNIQUE_WARNING, MuonError.from(error).detail));
-      const waitEnded = Promise.withResolvers<void>();
-      const timer = clock.after(INDEX_WAIT_TIMEOUT, waitEnded.resolve);
-      void adding.finally(() => (timer.cancel(), waitEnded.resolve()));
-      checks.set(field, { until: clock.now() + INDEX_CHECK_INTERVAL, waited: waitEnded.promise });
-    }
-    await checks.get(field)!.waited;
-  }
-
-  /**
-   * If existing rows prevent a field from being made unique, logs the error, and returns an error without their keys.
-   * The callers of a handler or of `/readyz` must not learn the keys.
-   */
-  #withoutKeys(error: MuonError): MuonError {
-    const { name, context } = this.#shared;
-    const field = notUniqueField(error) ?? longTextsField(error);
-    if (field === undefined) return error;
-    if (this.#shared.duplicates !== error.detail) {
-      context?.log.error("a table takes no writes", { table: name, reason: error.detail });
-    }
-    this.#shared.duplicates = error.detail;
-    const problem = notUniqueField(error) === undefined ? "texts that are too long" : "duplicates";
-    const message =
-      `The table ${name} has ${problem} in its unique field ${field}. The service's log has their keys`;
-    return new MuonError("failed_precondition", message, { id: "muon.db" });
-  }
-
-  /** Whether the store has recently confirmed that it enforces all unique fields. */
-  get #areUniqueFieldsConfirmed(): boolean {
-    const { unique, uniqueUntil = -Infinity, context } = this.#shared;
-    return !unique?.length || context!.system.clock.now() < uniqueUntil ||
-      this.#isolateUniqueFlag?.get() !== undefined;
-  }
-
-  async #makeUnique(db: Db): Promise<void> {
-    const { name: table, unique = [], context } = this.#shared;
-    for (const field of unique) await addUnique(db, { table, field });
-    this.#shared.uniqueUntil = context!.system.clock.now() + INDEX_CHECK_INTERVAL;
-    this.#isolateUniqueFlag?.set(true);
-  }
-
-  /** The isolate's cached flag that the fields are unique. On the edge, it saves later requests the check. */
-  get #isolateUniqueFlag(): Recent<true> | undefined {
-    const { name, unique, store } = this.#shared;
-    return store.recent(`unique ${name} ${unique?.join()}`, INDEX_CHECK_INTERVAL);
-  }
-
-  async #createIndexes(): Promise<void> {
-    const { name, context, trustedUntil = 0 } = this.#shared;
-    const clock = context?.system.clock;
-    await this.#buildIndex(async (db) => {
-      if (clock !== undefined && clock.now() < trustedUntil) return;
-      for (const field of this.#storedIndexes) {
-        await addIndex(db, { table: name, field }).catch((error) => this.#onIndexRefused(db, error));
-      }
-      if (clock !== undefined) this.#shared.trustedUntil = clock.now() + INDEX_CHECK_INTERVAL;
-    });
-    this.#shared.indexed = true;
-    this.#isolateIndexedFlag?.set(true);
-    this.#shared.store.throwIfEmptied();
-  }
-
-  /** The indexes that the store needs, in the format that `addIndex` takes. */
-  get #storedIndexes(): string[] {
-    const { index, compound = [] } = this.#shared;
-    return [...new Set([...index, ...compound.flatMap(storedIndexesOf).map((fields) => fields.join())])];
-  }
-
-  /** The isolate's cached flag that the indexes exist. On the edge, it saves later requests the check. */
-  get #isolateIndexedFlag(): Recent<true> | undefined {
-    const { name, store } = this.#shared;
-    return store.recent(`indexes ${name} ${this.#storedIndexes.join(" ")}`, Infinity);
-  }
-
-  /**
-   * Logs a warning, instead of failing, if the database user may not create an index or the existing rows do not fit
-   * it. The table works without the index, and the logged error says what to do.
-   */
-  #onIndexRefused({ can }: Db, error: unknown): void {
-    if (can.unindexed === false) throw error;
-    if (!(error instanceof MuonError && error.status === "failed_precondition")) throw error;
-    this.#warnOfMissingIndex(error);
-  }
-
-  #warnOfMissingIndex({ detail }: MuonError): void {
-    if (!this.#shared.store.closed) this.#warnOnce("an index is missing, so queries read more rows", detail);
-  }
-
-  #warnOnce(message: string, reason: string): void {
-    const { name, context } = this.#shared;
-    if ((this.#shared.warned ??= new Set()).has(reason)) return;
-    this.#shared.warned.add(reason);
-    context?.log.warn(message, { table: name, reason });
   }
 
   override report(): ResourceFact[] {
@@ -518,35 +313,13 @@ export class TableCore extends BucketCore {
     const dates = dateFieldsOf(schema, (error, field) => {
       if (deletes) throw error;
       const reason = `Give from and to of ${field} a Date, or an ISO text such as 2030-02-01`;
-      this.#warnOnce(
+      this.#indexes.warnOnce(
         "a query compares a date field with a value that is no date, and may find wrong rows",
         reason,
       );
     });
     const compiled = compile(name, query, dates);
-    if (!indexed) await this.#indexBeforeFirstQuery();
+    if (!indexed) await this.#indexes.indexBeforeFirstQuery();
     return { ...compiled, where: await this.pages.withParsedValues(compiled.where) };
-  }
-
-  /** Creates the indexes before the first query. If the store can search without indexes, waits only briefly for them. */
-  async #indexBeforeFirstQuery(): Promise<void> {
-    const shared = this.#shared;
-    if (shared.context === undefined || this.#isolateIndexedFlag?.get()) return;
-    const can = await shared.store.use((kv) => Promise.resolve(searchable(kv).can), this.#call);
-    if (can.unindexed === false) return await this.ready();
-    const { log, system: { clock } } = shared.context;
-    const waitEnded = Promise.withResolvers<void>();
-    const timer = clock.after(INDEX_WAIT_TIMEOUT, () => {
-      shared.indexed = true;
-      waitEnded.resolve();
-    });
-    const creating = shared.store.isBilled
-      ? this.#createIndexes()
-      : this.#probe().then(() => this.#createIndexes());
-    void creating.catch((error) => {
-      log.debug("the indexes of a table are not ready", { table: shared.name, error });
-    }).finally(waitEnded.resolve);
-    await waitEnded.promise;
-    timer.cancel();
   }
 }
