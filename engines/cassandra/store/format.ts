@@ -100,33 +100,35 @@ export type Restriction = readonly [cql: string, ...values: unknown[]];
  * each value of the shortest `in` list becomes a search of its own, and other lists with several values are ignored.
  */
 export function searchesOf(where: readonly DbCondition[]): Restriction[][] {
-  const alternativesByField = new Map<string, Restriction[]>();
+  const restrictionsByField = new Map<string, Restriction[]>();
   for (const condition of where) {
     const { field } = condition;
     const [text, number] = columnsOf(field);
     if ("in" in condition) {
       const cells = [...new Set(condition.in)].map(cellsOf);
-      alternativesByField.set(
+      restrictionsByField.set(
         field,
-        cells.map(([one, other]) => [`"${one === null ? number : text}" = ?`, one ?? other]),
+        cells.map((
+          [textCell, numberCell],
+        ) => [`"${textCell === null ? number : text}" = ?`, textCell ?? numberCell]),
       );
-    } else if (!alternativesByField.has(field)) {
+    } else if (!restrictionsByField.has(field)) {
       const bounds = [condition.from, condition.to ?? Infinity].map((end) => Number(end) + 0);
-      alternativesByField.set(
+      restrictionsByField.set(
         field,
         bounds[0]! > bounds[1]! ? [] : [[`"${number}" >= ? AND "${number}" <= ?`, ...bounds]],
       );
     }
   }
   // Sort the fields, so that queries on the same fields share a prepared statement.
-  const alternativesPerField = [...alternativesByField.keys()].sort().map((field) =>
-    alternativesByField.get(field)!
+  const alternativesPerField = [...restrictionsByField.keys()].sort().map((field) =>
+    restrictionsByField.get(field)!
   );
-  const commonRestrictions = alternativesPerField.filter((one) => one.length === 1).flat();
-  const [shortest] = alternativesPerField.filter((one) => one.length !== 1).sort((a, b) =>
+  const commonRestrictions = alternativesPerField.filter((alternatives) => alternatives.length === 1).flat();
+  const [shortest] = alternativesPerField.filter((alternatives) => alternatives.length !== 1).sort((a, b) =>
     a.length - b.length
   );
-  return shortest?.map((one) => [...commonRestrictions, one]) ?? [commonRestrictions];
+  return shortest?.map((restriction) => [...commonRestrictions, restriction]) ?? [commonRestrictions];
 }
 
 /** Returns the statement that reads the rows of a table, in the order of their tokens. */

@@ -43,12 +43,12 @@ interface PartialValue {
 /** Turns the bytes of one connection into replies. */
 export class ReplyParser {
   readonly #maxValue: number;
-  readonly #onReply: (onReply: Reply) => void;
+  readonly #onReply: (reply: Reply) => void;
   #partialLine: Uint8Array = EMPTY;
   #partialValue: PartialValue | undefined;
 
   /** @param maxValue The maximum size of a value, in bytes. Larger values are skipped without being buffered. */
-  constructor(maxValue: number, onReply: (onReply: Reply) => void) {
+  constructor(maxValue: number, onReply: (reply: Reply) => void) {
     this.#maxValue = maxValue;
     this.#onReply = onReply;
   }

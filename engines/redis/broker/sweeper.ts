@@ -17,7 +17,7 @@ import { text } from "../../../runtime/util/bytes.ts";
 import type { Keyspace } from "./keys.ts";
 
 /** The default retention, in ms. It is short because Redis holds events in memory. */
-const DEFAULT_RETENTION_MS = 3_600_000;
+const FALLBACK_RETENTION = 3_600_000;
 /** How long a queue without consumers is retained, in ms. */
 const QUEUE_TTL = 30 * 86_400_000;
 /** How long a subscription without a queue is retained after its process was last seen, in ms. */
@@ -68,7 +68,7 @@ export class Sweeper {
     return Number(
       await this.#keyspace.link.run((client) => client.hget(this.#keyspace.key("retention"), topic)),
     ) ||
-      DEFAULT_RETENTION_MS;
+      FALLBACK_RETENTION;
   }
 
   /**
@@ -104,7 +104,7 @@ export class Sweeper {
       client.hget(this.#keyspace.key("retention"), topic)
     );
     const stored = found === null ? undefined : Number(found);
-    const next = nextRetention(stored, { topic, role, own: ownRetention, usual: DEFAULT_RETENTION_MS, log });
+    const next = nextRetention(stored, { topic, role, own: ownRetention, usual: FALLBACK_RETENTION, log });
     if (next !== stored) {
       await this.#keyspace.call("muonRetain", [this.#keyspace.key("retention"), topic, next]);
     }
@@ -112,7 +112,7 @@ export class Sweeper {
 
   /** Schedules the next sweep. Sweeps run ten times in each retention period, but at least every 10 minutes on average. */
   #scheduleSweep(): Timer {
-    const { retention = DEFAULT_RETENTION_MS, system: { clock, random } } = this.#options;
+    const { retention = FALLBACK_RETENTION, system: { clock, random } } = this.#options;
     const interval = Math.ceil(Math.min(600_000, Math.max(MIN_SWEEP_INTERVAL, retention / 10)));
     return clock.after(interval * (0.5 + random.next()), async () => {
       await this.#sweep({ every: interval, full: false });
@@ -166,7 +166,7 @@ export class Sweeper {
     ];
     const args = [
       topic,
-      Math.round(retention || DEFAULT_RETENTION_MS),
+      Math.round(retention || FALLBACK_RETENTION),
       QUEUE_TTL,
       UNNAMED_QUEUE_TTL,
       deletesEarly ? 1 : 0,
