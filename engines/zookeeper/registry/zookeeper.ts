@@ -49,7 +49,7 @@ const ADDRESS_FORMAT: AddressForm = {
 export interface ZooKeeperRegistryOptions {
   /**
    * The address: `user:password@host:port,host:port/path`. All of muon's paths are below `/path`. The options after `?`
-   * are `curator`, `protocol` and `secure`.
+   * are `curator`, `protocol`, `secure` and `servername`.
    *
    * @default {"127.0.0.1:2181"}
    */
