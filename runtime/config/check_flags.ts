@@ -8,7 +8,14 @@ import { type OwnFlag, type OwnFlags, typeOfFlag } from "../model/custom_flags.t
 import { FLAGS } from "./flag_table.ts";
 import type { FlagKind } from "./flag_values.ts";
 
-const OWN_TYPES: readonly OwnFlag["type"][] = ["boolean", "string", "number", "duration", "period", "pairs"];
+const CUSTOM_FLAG_TYPES: readonly OwnFlag["type"][] = [
+  "boolean",
+  "string",
+  "number",
+  "duration",
+  "period",
+  "pairs",
+];
 
 /** Returns the type of a custom flag's value. */
 export function kindOf({ type }: OwnFlag): FlagKind {
@@ -16,13 +23,13 @@ export function kindOf({ type }: OwnFlag): FlagKind {
 }
 
 /**
- * Checks the flags that a program or a plugin adds.
+ * Validates the custom flags that a program or a plugin declares.
  *
  * @throws {TypeError} If a name is taken or invalid, or a type or default is wrong.
  */
-export function checkOwn(own: OwnFlags): void {
-  for (const [name, flag] of Object.entries(own)) {
-    const { type, default: initial } = flag;
+export function checkOwn(customFlags: OwnFlags): void {
+  for (const [name, flag] of Object.entries(customFlags)) {
+    const { type, default: defaultValue } = flag;
     if (!/^[a-z][a-z0-9_]*$/.test(name)) {
       throw new TypeError(
         `A flag's name must be lower-case letters, digits and "_": current value is ${JSON.stringify(name)}`,
@@ -31,19 +38,19 @@ export function checkOwn(own: OwnFlags): void {
     if (name === "help" || Object.hasOwn(FLAGS, name) && FLAGS[name]!.yields !== true) {
       throw new TypeError(`The flag --${name} is muon's own; give yours another name`);
     }
-    if (!OWN_TYPES.includes(type)) {
+    if (!CUSTOM_FLAG_TYPES.includes(type)) {
       throw new TypeError(
-        `The type of the flag --${name} must be one of ${OWN_TYPES.join(", ")}: current value is ${
+        `The type of the flag --${name} must be one of ${CUSTOM_FLAG_TYPES.join(", ")}: current value is ${
           JSON.stringify(type)
         }`,
       );
     }
-    const wanted = typeOfFlag(flag);
-    if (initial !== undefined && typeof initial !== wanted) {
+    const expectedType = typeOfFlag(flag);
+    if (defaultValue !== undefined && typeof defaultValue !== expectedType) {
       throw new TypeError(
         `The default of the flag --${name} must be ${
-          wanted === "object" ? "an" : "a"
-        } ${wanted}: current value is ${JSON.stringify(initial)}`,
+          expectedType === "object" ? "an" : "a"
+        } ${expectedType}: current value is ${JSON.stringify(defaultValue)}`,
       );
     }
   }

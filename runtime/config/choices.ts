@@ -1,6 +1,7 @@
 /**
- * Chooses the registry, broker, transport and selector of a process if several settings name one. A flag comes first,
- * then an object passed in code, variables, the config file, and a name passed in code.
+ * Chooses the registry, broker, transport and selector of a process when several settings name one. The precedence,
+ * from the highest: a flag, an object passed in code, environment variables, the config file, and a name passed in
+ * code.
  *
  * @module
  */
@@ -14,18 +15,18 @@ import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "./plugin_cata
 
 /** The text of a setting, and where it was set. */
 export interface Written {
-  /** The text. */
+  /** The value of the setting, as text that is not parsed yet. */
   readonly value: string;
   /** Where it was set: `--registry`, `MICRO_REGISTRY`, `"registry" in muon.json`. */
   readonly from: string;
 }
 
-/** Returns a setting from one source, by the name of its flag. */
+/** Looks up a setting in one source, by the name of its flag. Returns `undefined` if the source does not set it. */
 export type Lookup = (flag: string) => Written | undefined;
 
 /** The sources of settings. */
 export interface Places {
-  /** The command line. */
+  /** Looks up a setting on the command line. */
   readonly line: Lookup;
   /** Variables and the config file, in order of precedence. */
   readonly others: readonly Lookup[];
@@ -37,7 +38,10 @@ export interface Places {
 
 /** The result of {@link chooseParts}. */
 export interface Choices {
-  /** Options with the choices: plugins, objects passed in code, and names of strategies. */
+  /**
+   * The chosen implementations as mesh options. Each is a plugin, an object passed in code, or the name of a load
+   * balancing strategy.
+   */
   readonly options: MeshOptions;
   /** The flag, variable or file that set each option. Options set in code are not listed. */
   readonly from: ReadonlyMap<Setting, string>;
@@ -45,10 +49,10 @@ export interface Choices {
   readonly notes: readonly string[];
 }
 
-/** The settings for one kind of implementation from one source. */
-interface Layer {
+/** What one source of settings says about one kind of implementation, such as the registry. */
+interface SourceLayer {
   readonly place: "line" | "code" | "other";
-  /** A name, or an object passed in code. */
+  /** The chosen implementation: a name, or an object passed in code. */
   readonly choice?: string | object | undefined;
   readonly address?: string | undefined;
   /** Where the choice and the address were set. */
@@ -56,83 +60,95 @@ interface Layer {
 }
 
 /**
- * Chooses the implementations, and loads those that are given by path or package.
+ * Chooses the registry, broker, transport and selector, and loads those that are given as a path or a package name.
  *
  * @throws {TypeError} If a name is unknown, or an address is given twice.
  * @throws {StartError} If a module cannot be loaded.
  */
-export async function chooseParts(places: Places, catalog: PluginCatalog): Promise<Choices> {
+export async function chooseParts(sources: Places, catalog: PluginCatalog): Promise<Choices> {
   const options: Record<string, unknown> = {};
   const from = new Map<Setting, string>();
-  const notes: string[] = [];
+  const messages: string[] = [];
   for (const kind of CHOICE_KINDS) {
-    const layers = layersOf(kind, places, { notes, catalog });
+    const layers = layersOf(kind, sources, { notes: messages, catalog });
     const winner = layers.find(({ choice }) => choice !== undefined);
     let chosen = winner?.choice;
-    // The default broker depends on the registry, and a tool that only reads the registry needs no transport.
-    const isLater = kind === "broker" || kind === "transport";
-    if (typeof chosen === "string" || (chosen === undefined && !isLater)) {
+    // Do not load a default broker or transport yet. The default broker depends on the registry, and a tool that only
+    // reads the registry needs no transport.
+    const isDefaultDeferred = kind === "broker" || kind === "transport";
+    if (typeof chosen === "string" || (chosen === undefined && !isDefaultDeferred)) {
       const found = chosen === undefined
         ? await catalog.findDefault(kind as "registry" | "selector")
         : await catalog.find(kind, chosen as string, winner!.from.choice);
       chosen = typeof found === "string" ? found : { plugin: found, settings: {} };
     }
-    // An address that is set together with another name belongs to that implementation.
-    const addressed = layers.filter(({ address, choice }) =>
+    // Ignore an address if its source names an implementation that was not chosen: the address belongs to that other
+    // implementation.
+    const addressLayers = layers.filter(({ address, choice }) =>
       address !== undefined &&
       (choice === undefined || winner === undefined || nameOf(choice) === nameOf(winner.choice))
     );
-    let at = addressed.at(0);
-    if (at?.place === "other" && typeof chosen === "object" && !isConfigured(chosen)) {
-      notes.push(`${at.from.address} has no effect: the program passes its own ${kind}, "${nameOf(chosen)}"`);
-      at = undefined;
+    let addressLayer = addressLayers.at(0);
+    if (addressLayer?.place === "other" && typeof chosen === "object" && !isConfigured(chosen)) {
+      messages.push(
+        `${addressLayer.from.address} has no effect: the program passes its own ${kind}, "${nameOf(chosen)}"`,
+      );
+      addressLayer = undefined;
     }
-    notes.push(...overridden(layers, winner, at === undefined ? [] : addressed));
-    if (isConfigured(chosen)) chosen = { ...chosen, settings: { ...chosen.settings, address: at?.address } };
+    messages.push(...overrideMessages(layers, winner, addressLayer === undefined ? [] : addressLayers));
+    if (isConfigured(chosen)) {
+      chosen = { ...chosen, settings: { ...chosen.settings, address: addressLayer?.address } };
+    }
     if (chosen !== undefined) options[kind] = chosen;
     if (winner !== undefined && winner.place !== "code") from.set(kind, winner.from.choice);
     if (kind !== "selector") {
       // An address from code is removed if it belongs to another implementation.
-      if (at !== undefined || places.code[`${kind}Address`] !== undefined) {
-        options[`${kind}Address`] = at?.address;
+      if (addressLayer !== undefined || sources.code[`${kind}Address`] !== undefined) {
+        options[`${kind}Address`] = addressLayer?.address;
       }
-      if (at !== undefined && at.place !== "code") from.set(`${kind}Address`, at.from.address);
-    } else if (at !== undefined && !isConfigured(chosen)) {
-      throw new UsageError(`The selector "${nameOf(chosen)}" has no address (${at.from.address})`);
+      if (addressLayer !== undefined && addressLayer.place !== "code") {
+        from.set(`${kind}Address`, addressLayer.from.address);
+      }
+    } else if (addressLayer !== undefined && !isConfigured(chosen)) {
+      throw new UsageError(`The selector "${nameOf(chosen)}" has no address (${addressLayer.from.address})`);
     }
   }
-  return { options, from, notes };
+  return { options, from, notes: messages };
 }
 
-/** Returns the settings from each source, in order of precedence. */
+/** Returns one layer for each source of settings, in order of precedence. */
 function layersOf(
   kind: ChoiceKind,
   { line, others, code, codeOnly }: Places,
-  { notes, catalog }: { readonly notes: string[]; readonly catalog: PluginCatalog },
-): readonly Layer[] {
+  { notes: messages, catalog }: { readonly notes: string[]; readonly catalog: PluginCatalog },
+): readonly SourceLayer[] {
   const isPlugin = (name: string) => catalog.has(kind, name);
-  const written = (lookup: Lookup, place: Layer["place"]): Layer => {
+  const readLayer = (lookup: Lookup, place: SourceLayer["place"]): SourceLayer => {
     const choice = lookup(kind);
     const address = kind === "selector" ? undefined : lookup(`${kind}_address`);
-    const unused = choice === undefined ? undefined : FLAGS[kind]!.unusedValues?.[choice.value];
-    if (unused !== undefined) notes.push(`${choice!.from} ${choice!.value} has no effect: ${unused}`);
-    return layerOf(place, { choice: unused === undefined ? choice : undefined, address, isPlugin });
+    const unusedReason = choice === undefined ? undefined : FLAGS[kind]!.unusedValues?.[choice.value];
+    if (unusedReason !== undefined) {
+      messages.push(`${choice!.from} ${choice!.value} has no effect: ${unusedReason}`);
+    }
+    return layerOf(place, { choice: unusedReason === undefined ? choice : undefined, address, isPlugin });
   };
-  const given = code[kind];
-  const address = isConfigured(given) && given.settings.address !== undefined
-    ? { value: String(given.settings.address), from: `the address of the option ${kind}` }
+  const codeOption = code[kind];
+  const address = isConfigured(codeOption) && codeOption.settings.address !== undefined
+    ? { value: String(codeOption.settings.address), from: `the address of the option ${kind}` }
     : kind === "selector" || code[`${kind}Address`] === undefined
     ? undefined
     : { value: code[`${kind}Address`]!, from: `the option ${kind}Address` };
-  const choice = given === undefined ? undefined : { value: given, from: `the option ${kind}` };
-  const inCode = layerOf("code", { choice, address, isPlugin });
+  const choice = codeOption === undefined ? undefined : { value: codeOption, from: `the option ${kind}` };
+  const codeLayer = layerOf("code", { choice, address, isPlugin });
   if (codeOnly && kind !== "selector") {
-    notes.push(...ignoredInSandbox([kind, `${kind}_address`], [line, ...others]));
-    return [inCode];
+    messages.push(...ignoredInSandbox([kind, `${kind}_address`], [line, ...others]));
+    return [codeLayer];
   }
-  const first = written(line, "line");
-  const rest = others.map((lookup) => written(lookup, "other"));
-  return typeof given === "object" ? [first, inCode, ...rest] : [first, ...rest, inCode];
+  const commandLineLayer = readLayer(line, "line");
+  const otherLayers = others.map((lookup) => readLayer(lookup, "other"));
+  return typeof codeOption === "object"
+    ? [commandLineLayer, codeLayer, ...otherLayers]
+    : [commandLineLayer, ...otherLayers, codeLayer];
 }
 
 /** Returns a message for each source that sets one of these flags, which a sandbox ignores. */
@@ -141,18 +157,18 @@ export function ignoredInSandbox(flags: readonly string[], sources: readonly Loo
     .map(({ from }) => `${from} has no effect: the program uses inMemory()`);
 }
 
-/** `consul:8500` is a host with its port, and not the name `consul` with an address. */
+/** Matches a host with a port, such as `consul:8500`, which must not be read as the name `consul` with an address. */
 const HOST_AND_PORT = /^[^:]+:\d+(?:,[^{]*)?$/;
 
 /** Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. */
 function layerOf(
-  place: Layer["place"],
+  place: SourceLayer["place"],
   { choice, address, isPlugin }: {
     readonly isPlugin: (name: string) => boolean;
     readonly choice: { readonly value: string | object; readonly from: string } | undefined;
     readonly address: Written | undefined;
   },
-): Layer {
+): SourceLayer {
   const from = { choice: choice?.from ?? "", address: address?.from ?? choice?.from ?? "" };
   if (typeof choice?.value !== "string" || HOST_AND_PORT.test(choice.value)) {
     return { place, choice: choice?.value, address: address?.value, from };
@@ -165,23 +181,27 @@ function layerOf(
   return { place, choice: url.name, address: url.address ?? address?.value, from };
 }
 
-/** Returns messages about choices and addresses that override others. */
-function overridden(
-  layers: readonly Layer[],
-  winner: Layer | undefined,
-  [at, ...others]: readonly Layer[],
+/** Returns log messages about the choices and addresses that were overridden by a source with a higher precedence. */
+function overrideMessages(
+  layers: readonly SourceLayer[],
+  winner: SourceLayer | undefined,
+  [addressLayer, ...others]: readonly SourceLayer[],
 ): readonly string[] {
-  const notes: string[] = [];
-  const shown = ({ choice, from }: Layer) => `${from.choice} ("${nameOf(choice)}")`;
+  const messages: string[] = [];
+  const describeChoice = ({ choice, from }: SourceLayer) => `${from.choice} ("${nameOf(choice)}")`;
   const losers = layers.filter(({ choice }) =>
     winner !== undefined && choice !== undefined && nameOf(choice) !== nameOf(winner.choice)
   );
-  if (losers.length > 0) notes.push(`${shown(winner!)} overrides ${losers.map(shown).join(" and ")}`);
-  const ignored = others.filter(({ address }) => address !== at!.address);
-  if (ignored.length > 0) {
-    notes.push(`${at!.from.address} overrides ${ignored.map(({ from }) => from.address).join(" and ")}`);
+  if (losers.length > 0) {
+    messages.push(`${describeChoice(winner!)} overrides ${losers.map(describeChoice).join(" and ")}`);
   }
-  return notes;
+  const ignored = others.filter(({ address }) => address !== addressLayer!.address);
+  if (ignored.length > 0) {
+    messages.push(
+      `${addressLayer!.from.address} overrides ${ignored.map(({ from }) => from.address).join(" and ")}`,
+    );
+  }
+  return messages;
 }
 
 function nameOf(choice: string | object | undefined): string {

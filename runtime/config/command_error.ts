@@ -1,5 +1,5 @@
 /**
- * The error of a command that has advice for its user.
+ * The error with which a command of the `muon` tool fails and advises the user what to do.
  *
  * @module
  */
@@ -8,26 +8,29 @@ import type { Status } from "../model/status.ts";
 
 /** Why a command failed, and what to do next. */
 export class CommandError extends Error {
-  /** A command line to try, or a sentence. */
+  /** What the user should do next: a command line to try, or a sentence of advice. */
   readonly next: string;
-  /** 2: the command line is wrong, and nothing was sent. */
+  /** The exit code of the process. 2 means that the command line is wrong and nothing was sent; 1 is any other failure. */
   readonly exitCode: 1 | 2;
-  /** Its status in JSON. By default `invalid_argument` for the exit code 2, else `not_found`. */
+  /**
+   * The status that the command reports in its JSON output. By default `invalid_argument` for the exit code 2, else
+   * `not_found`.
+   */
   readonly status: Status;
 
-  /** @param how `exitCode` is 1 unless it says so. */
+  /** @param options The fields of the error. `exitCode` is 1 by default. */
   constructor(
     message: string,
-    how: {
+    options: {
       readonly next: string;
       readonly exitCode?: 1 | 2;
       readonly status?: Status;
       readonly cause?: unknown;
     },
   ) {
-    super(message, { cause: how.cause });
-    this.next = how.next;
-    this.exitCode = how.exitCode ?? 1;
-    this.status = how.status ?? (this.exitCode === 2 ? "invalid_argument" : "not_found");
+    super(message, { cause: options.cause });
+    this.next = options.next;
+    this.exitCode = options.exitCode ?? 1;
+    this.status = options.status ?? (this.exitCode === 2 ? "invalid_argument" : "not_found");
   }
 }

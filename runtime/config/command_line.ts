@@ -16,13 +16,13 @@ import { UsageError } from "./usage_error.ts";
 
 /** A parsed command line. */
 export interface Line {
-  /** Values by flag. */
+  /** The values of the flags on the command line, by flag name. */
   readonly given: ReadonlyMap<string, Given>;
   /** Arguments that are not flags. */
   readonly words: readonly string[];
 }
 
-/** Used if the command line is not read. */
+/** A command line without flags or arguments, for a process that does not read its real command line. */
 export const EMPTY_LINE: Line = { given: new Map(), words: [] };
 
 /**
@@ -30,26 +30,26 @@ export const EMPTY_LINE: Line = { given: new Map(), words: [] };
  * may be looking for the right ones.
  */
 export function asksForHelp(args: readonly string[]): boolean {
-  return beforeDashes(args).some((word) => /^(?:-h|--help(?:=true|=1)?)$/.test(word));
+  return argsBeforeDoubleDash(args).some((word) => /^(?:-h|--help(?:=true|=1)?)$/.test(word));
 }
 
-/** Whether a command line asks a service to describe its methods, and to end. */
+/** Whether a command line asks a service to describe its methods and then exit. */
 export function asksForDescription(args: readonly string[]): boolean {
-  return beforeDashes(args).includes("--describe");
+  return argsBeforeDoubleDash(args).includes("--describe");
 }
 
 /** Whether the command line asks for the `.proto` files of the services, as `muon proto` does. */
 export function asksForProto(args: readonly string[]): boolean {
-  return beforeDashes(args).includes("--describe=proto");
+  return argsBeforeDoubleDash(args).includes("--describe=proto");
 }
 
-function beforeDashes(args: readonly string[]): readonly string[] {
+function argsBeforeDoubleDash(args: readonly string[]): readonly string[] {
   const end = args.indexOf("--");
   return end < 0 ? args : args.slice(0, end);
 }
 
 /**
- * Whether one of muon's flags takes a value; `undefined`: muon has no such flag.
+ * Returns whether one of muon's flags takes a value, or `undefined` if muon has no such flag.
  *
  * @param flag As written on the command line: `--registry-address`.
  */
@@ -58,7 +58,7 @@ export function takesValue(flag: string): boolean | undefined {
   return Object.hasOwn(FLAGS, name) ? FLAGS[name]!.kind !== "boolean" : undefined;
 }
 
-/** Finds the first value of a flag on a command line that is not checked yet. */
+/** Finds the first value of a flag, on a command line that has not been validated yet. */
 export function findFlag(args: readonly string[], name: string): Written | undefined {
   const found = findFlags(args, name);
   return found && { value: found.values[0]!, from: found.from };
@@ -66,24 +66,24 @@ export function findFlag(args: readonly string[], name: string): Written | undef
 
 /** Like {@link findFlag}, for a flag that may be repeated. */
 export function findFlags(args: readonly string[], name: string): Given | undefined {
-  const words = beforeDashes(args);
+  const words = argsBeforeDoubleDash(args);
   const values: string[] = [];
-  for (const [at, word] of words.entries()) {
+  for (const [index, word] of words.entries()) {
     const [flag, ...rest] = word.split("=");
     if (flag!.slice(0, 2) !== "--" || flag!.slice(2).replaceAll("-", "_") !== name) continue;
-    const value = rest.length > 0 ? rest.join("=") : words[at + 1];
+    const value = rest.length > 0 ? rest.join("=") : words[index + 1];
     if (value === undefined || (rest.length === 0 && value.startsWith("-"))) break;
     values.push(value);
   }
   return values.length === 0 ? undefined : { values, from: `--${name}` };
 }
 
-/** Converts muon's flags on a checked command line into the equivalent variables. */
+/** Converts muon's flags on a validated command line into the equivalent `MUON_*` environment variables. */
 export function asVariables(args: readonly string[]): Readonly<Record<string, string>> {
-  const found: Record<string, string> = {};
+  const variables: Record<string, string> = {};
   const end = args.indexOf("--");
   const words = end < 0 ? args : args.slice(0, end);
-  for (const [at, word] of words.entries()) {
+  for (const [index, word] of words.entries()) {
     const [flag, ...rest] = word.split("=");
     const name = flag!.slice(2).replaceAll("-", "_");
     if (!flag!.startsWith("--") || !Object.hasOwn(FLAGS, name)) continue;
@@ -91,17 +91,17 @@ export function asVariables(args: readonly string[]): Readonly<Record<string, st
       ? rest.join("=")
       : FLAGS[name]!.kind === "boolean"
       ? "true"
-      : words[at + 1] ?? "";
+      : words[index + 1] ?? "";
     const variable = `MUON_${name.toUpperCase()}`;
-    found[variable] = found[variable] === undefined ? value : `${found[variable]},${value}`;
+    variables[variable] = variables[variable] === undefined ? value : `${variables[variable]},${value}`;
   }
-  return found;
+  return variables;
 }
 
 /** Parses all flags of a command line, and checks their names. */
 export function parseLine(
   args: readonly string[],
-  { options, known }: {
+  { options, known: builtInFlags }: {
     readonly options: {
       readonly own?: OwnFlags;
       readonly catalog: Pick<PluginCatalog, "flags" | "names">;
@@ -111,49 +111,49 @@ export function parseLine(
   },
 ): Line {
   const kinds = new Map<string, FlagKind>([["help", "boolean"]]);
-  for (const name of known) kinds.set(name, FLAGS[name]!.kind);
+  for (const name of builtInFlags) kinds.set(name, FLAGS[name]!.kind);
   for (const [name, flag] of Object.entries(options.own ?? {})) kinds.set(name, kindOf(flag));
   for (const [name, { flag }] of options.catalog.flags) kinds.set(name, kindOf(flag));
 
-  const flags = beforeDashes(args);
-  const valuesOf = new Map<string, string[]>();
+  const flags = argsBeforeDoubleDash(args);
+  const valuesByFlag = new Map<string, string[]>();
   const words: string[] = [];
-  for (let at = 0; at < flags.length; at++) {
-    const word = flags[at]!;
+  for (let index = 0; index < flags.length; index++) {
+    const word = flags[index]!;
     if (!word.startsWith("-") || word === "-") {
       words.push(word);
       continue;
     }
     const equals = word.indexOf("=");
-    const written = equals < 0 ? word : word.slice(0, equals);
-    const name = written.slice(2).replaceAll("-", "_");
+    const flagAsTyped = equals < 0 ? word : word.slice(0, equals);
+    const name = flagAsTyped.slice(2).replaceAll("-", "_");
     const kind = kinds.get(name);
     if (!word.startsWith("--") || kind === undefined) {
       if (name.startsWith("no_") && kinds.get(name.slice(3)) === "boolean") {
-        throw unknownFlag(`${written}: write --${name.slice(3)}=false`);
+        throw unknownFlagError(`${flagAsTyped}: write --${name.slice(3)}=false`);
       }
-      const meant = didYouMean(`--${name}`, [...kinds.keys()].map((one) => `--${one}`));
+      const suggestion = didYouMean(`--${name}`, [...kinds.keys()].map((one) => `--${one}`));
       const [kind] = name.split("_");
-      const owner = meant === "" && kinds.has(kind!) && CHOICE_KINDS.includes(kind as ChoiceKind)
-        ? ` If it belongs to a ${kind}, name that, too: --${kind} NAME ${written}.`
+      const pluginHint = suggestion === "" && kinds.has(kind!) && CHOICE_KINDS.includes(kind as ChoiceKind)
+        ? ` If it belongs to a ${kind}, name that, too: --${kind} NAME ${flagAsTyped}.`
         : "";
-      throw unknownFlag(`${written}${meant || "."}${owner} See --help`);
+      throw unknownFlagError(`${flagAsTyped}${suggestion || "."}${pluginHint} See --help`);
     }
-    const values = valuesOf.get(name) ?? [];
-    valuesOf.set(name, values);
-    const next = flags[at + 1];
+    const values = valuesByFlag.get(name) ?? [];
+    valuesByFlag.set(name, values);
+    const next = flags[index + 1];
     if (equals >= 0) values.push(word.slice(equals + 1));
     else if (kind !== "boolean") {
       if (next === undefined || (next.startsWith("-") && next !== "-")) {
         const { names } = FLAGS[name] ?? {};
         const choices = names === undefined ? kind : options.catalog.names[names];
-        throw new UsageError(noValue(written, { choices, next }));
+        throw new UsageError(missingValueMessage(flagAsTyped, { choices, next }));
       }
       values.push(next);
-      at++;
+      index++;
     } else if (next === "true" || next === "false") {
-      // The flag would be true, and the next word a separate argument.
-      throw new UsageError(`The value of ${written} comes after "=": write --${name}=${next}`);
+      // Reject `--flag false`: the flag would be set to true, and `false` would be a separate argument.
+      throw new UsageError(`The value of ${flagAsTyped} comes after "=": write --${name}=${next}`);
     } else values.push("true");
   }
   words.push(...args.slice(flags.length + 1));
@@ -163,33 +163,33 @@ export function parseLine(
       `Unexpected ${JSON.stringify(words[0])} on the command line: only flags are known; see --help`,
     );
   }
-  const found = new Map<string, Given>();
+  const flagValues = new Map<string, Given>();
   for (const [name, kind] of kinds) {
-    const values = valuesOf.get(name);
+    const values = valuesByFlag.get(name);
     if (values === undefined) continue;
     if (values.length > 1 && !isList(kind)) {
-      const said = values.map((value) => JSON.stringify(value)).join(", then ");
-      throw new UsageError(`--${name} is given ${values.length} times: ${said}`);
+      const quotedValues = values.map((value) => JSON.stringify(value)).join(", then ");
+      throw new UsageError(`--${name} is given ${values.length} times: ${quotedValues}`);
     }
-    found.set(name, { values, from: `--${name}` });
+    flagValues.set(name, { values, from: `--${name}` });
   }
-  // `--help` itself was handled before. This only rejects invalid values, such as `--help=x`.
-  const help = found.get("help");
+  // A valid `--help` was handled before parsing. Parse its value only to reject an invalid one, such as `--help=x`.
+  const help = flagValues.get("help");
   if (help !== undefined) parseValue("boolean", help.values, help.from);
-  return { given: found, words };
+  return { given: flagValues, words };
 }
 
-function noValue(
+function missingValueMessage(
   flag: string,
   { choices, next }: { readonly choices: FlagKind | undefined; readonly next: string | undefined },
 ): string {
-  const what = Array.isArray(choices) ? `it must be one of ${choices.join(", ")}` : "see --help";
-  const dash = next === undefined || next.startsWith("--")
+  const valueHint = Array.isArray(choices) ? `it must be one of ${choices.join(", ")}` : "see --help";
+  const dashHint = next === undefined || next.startsWith("--")
     ? ""
     : `; a value that starts with "-" is written ${flag}=${next}`;
-  return `${flag} has no value: ${what}${dash}`;
+  return `${flag} has no value: ${valueHint}${dashHint}`;
 }
 
-function unknownFlag(flagAndAdvice: string): UsageError {
+function unknownFlagError(flagAndAdvice: string): UsageError {
   return withReason(new UsageError(`Unknown flag ${flagAndAdvice}`), "unknown_flag");
 }

@@ -16,54 +16,65 @@ import { type FlagKind, type Given, given, isList } from "./flag_values.ts";
 import type { PluginCatalog } from "./plugin_catalog.ts";
 import { UsageError } from "./usage_error.ts";
 
-/** The entries of a config file by flag, not checked yet. */
-export type Config = ReadonlyMap<string, Entry>;
+/** The entries of a config file, by flag name. They have not been validated yet. */
+export type Config = ReadonlyMap<string, ConfigEntry>;
 
-interface Entry {
+interface ConfigEntry {
   readonly value: unknown;
-  /** The value with its numbers as they were typed. */
+  /** The same value, but with numbers and booleans as the text that is in the file. */
   readonly typed: unknown;
   readonly from: string;
 }
 
-/** Reads the local files that `--config_file` names. A later one overrides an earlier one, flag by flag. */
+/** Reads the local files that `--config_file` names. A later file overrides an earlier file, flag by flag. */
 export async function readConfig(
   config: Given,
   { platform, environment }: { readonly platform: Platform; readonly environment: string | undefined },
 ): Promise<Config> {
   const { configFiles, parseConfig } = await import("./config_formats.ts");
-  const all: Config[] = [];
+  const configs: Config[] = [];
   for (const { path, kind } of configFiles(config.values.join(","), environment)) {
     if (kind === "url" || kind === "overlay" && await platform.files?.stat(path) === undefined) continue;
-    const what = `the file ${path} (${config.from})`;
-    all.push(entriesOf(await parseConfig(await readFile(path, { platform, what }), { path, what }), path));
+    const fileDescription = `the file ${path} (${config.from})`;
+    configs.push(
+      entriesOf(
+        await parseConfig(await readFile(path, { platform, what: fileDescription }), {
+          path,
+          what: fileDescription,
+        }),
+        path,
+      ),
+    );
   }
-  return new Map(all.flatMap((entries) => [...entries]));
+  return new Map(configs.flatMap((entries) => [...entries]));
 }
 
 function entriesOf({ values, texts }: ConfigContent, path: string): Config {
-  const found = new Map<string, Entry>();
+  const entries = new Map<string, ConfigEntry>();
   for (const [key, value] of Object.entries(values)) {
     const name = key.replaceAll("-", "_");
     const from = `"${key}" in ${path}`;
-    if (found.has(name)) throw new UsageError(`${from} is there twice`);
+    if (entries.has(name)) throw new UsageError(`${from} is there twice`);
     if (name === "config_file") {
       throw new UsageError(`${from} cannot be: a file names no other; leave it out`);
     }
-    if (value !== null) found.set(name, { value, typed: texts[key], from });
+    if (value !== null) entries.set(name, { value, typed: texts[key], from });
   }
-  return found;
+  return entries;
 }
 
-/** Returns the text of an entry that is not checked yet. */
+/**
+ * Returns an entry of a config file that has not been validated yet, or `undefined` if the entry is missing or is not a
+ * string.
+ */
 export function textIn(content: Config | undefined, name: string): Written | undefined {
-  const found = content?.get(name);
-  return typeof found?.value === "string" ? { value: found.value, from: found.from } : undefined;
+  const entry = content?.get(name);
+  return typeof entry?.value === "string" ? { value: entry.value, from: entry.from } : undefined;
 }
 
 /** Checks that each entry is a flag or a section, and that its value has the right type. */
 export function checkConfig(content: Config, { flags }: PluginCatalog): Map<string, Given> {
-  const found = new Map<string, Given>();
+  const flagValues = new Map<string, Given>();
   for (const [name, entry] of content) {
     const { value, from } = entry;
     const plugin = flags.get(name);
@@ -74,23 +85,30 @@ export function checkConfig(content: Config, { flags }: PluginCatalog): Map<stri
       : undefined;
     if (flag === undefined) {
       if (isSection(name, value)) continue;
-      throw new UsageError(unknown(from, name, [...Object.keys(FLAGS), ...flags.keys()]));
+      throw new UsageError(unknownEntryMessage(from, name, [...Object.keys(FLAGS), ...flags.keys()]));
     }
-    // A released program may have a section with the name of a newer flag.
+    // Accept a section that has the name of a flag marked `yields`: an existing program may have used the name before
+    // muon added the flag.
     if (plugin === undefined && FLAGS[name]!.yields && isSection(name, value)) continue;
-    found.set(name, { values: configValues(flag, entry), from });
+    flagValues.set(name, { values: configValues(flag, entry), from });
   }
-  return found;
+  return flagValues;
 }
 
-/** Whether an entry holds the settings of a `config(name, schema)`: an object, and not a misspelled flag that takes one. */
+/**
+ * Whether an entry is a section, which holds the settings of a `config(name, schema)`. Any object is a section, unless
+ * its name looks like a mistake for a flag that takes an object.
+ */
 function isSection(name: string, value: unknown): boolean {
   const isTypo = name === "settings" || didYouMean(name, ["server_metadata"]) !== "";
   return typeof value === "object" && !Array.isArray(value) && !isTypo;
 }
 
-/** Flags for which the format says what a number means: `1_000` in TOML, `0x10` in YAML. */
-const NUMERIC: readonly FlagKind[] = [
+/**
+ * The kinds of flag that use a number as the file format parses it, not its text. So `1_000` works in TOML, and `0x10`
+ * in YAML.
+ */
+const NUMERIC_KINDS: readonly FlagKind[] = [
   "number",
   "count",
   "positive",
@@ -100,7 +118,10 @@ const NUMERIC: readonly FlagKind[] = [
   "subset",
 ];
 
-function configValues(flag: { readonly kind: FlagKind }, { value, typed, from }: Entry): readonly string[] {
+function configValues(
+  flag: { readonly kind: FlagKind },
+  { value, typed, from }: ConfigEntry,
+): readonly string[] {
   if ((flag.kind === "pairs" || flag.kind === "routes") && isObject(typed)) {
     return Object.entries(typed).map(([key, inner]) => {
       if (!isObject(inner)) return `${key}=${inner ?? ""}`;
@@ -108,21 +129,21 @@ function configValues(flag: { readonly kind: FlagKind }, { value, typed, from }:
     });
   }
   if (typeof typed === "string") {
-    const isParsed = typeof value === "boolean" ? flag.kind !== "text" : NUMERIC.includes(flag.kind);
+    const isParsed = typeof value === "boolean" ? flag.kind !== "text" : NUMERIC_KINDS.includes(flag.kind);
     return given(flag, isParsed ? String(value) : typed, from).values;
   }
-  const several = isList(flag.kind) && flag.kind !== "pairs";
-  if (several && Array.isArray(value) && value.every((each) => typeof each === "string")) return value;
-  const wanted = flag.kind === "pairs"
+  const acceptsArray = isList(flag.kind) && flag.kind !== "pairs";
+  if (acceptsArray && Array.isArray(value) && value.every((each) => typeof each === "string")) return value;
+  const expected = flag.kind === "pairs"
     ? "an object of strings"
-    : several
+    : acceptsArray
     ? "a string or an array of strings"
     : "a string, a number, true or false";
-  throw new UsageError(`${from} must be ${wanted}: current value is ${shown(value)}`);
+  throw new UsageError(`${from} must be ${expected}: current value is ${shown(value)}`);
 }
 
-function unknown(what: string, word: string, words: readonly string[]): string {
-  return `Unknown ${what}${didYouMean(word, words) || "."} There are ${words.join(", ")}`;
+function unknownEntryMessage(entryDescription: string, word: string, words: readonly string[]): string {
+  return `Unknown ${entryDescription}${didYouMean(word, words) || "."} There are ${words.join(", ")}`;
 }
 
 /** Reads a PEM file with keys or certificates. */
@@ -136,18 +157,19 @@ export async function readPem(
     const pem = looseFileText(bytes);
     if (pem.includes("-----BEGIN ")) return pem;
   } catch {
-    // A binary file, such as DER, gets the same error as any other text.
+    // Ignore the decoding error: a binary file, such as DER, gets the same "not PEM" error as a text file that is not
+    // PEM.
   }
   throw new StartError(`The file ${path} (${from}) is not PEM: it has no line -----BEGIN …-----`);
 }
 
 async function readFile(
   path: string,
-  { platform, what }: { readonly platform: Platform; readonly what: string },
+  { platform, what: fileDescription }: { readonly platform: Platform; readonly what: string },
 ): Promise<Uint8Array> {
   const bytes = await platform.files?.read(path).catch((cause: Error) => {
-    throw new StartError(`Cannot read ${what}: ${cause.message}`, { cause });
+    throw new StartError(`Cannot read ${fileDescription}: ${cause.message}`, { cause });
   });
-  if (bytes === undefined) throw new StartError(`Cannot read ${what}: there is none`);
+  if (bytes === undefined) throw new StartError(`Cannot read ${fileDescription}: there is none`);
   return bytes;
 }

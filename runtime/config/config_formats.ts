@@ -1,5 +1,5 @@
 /**
- * Which files `--config_file` names, and their formats: JSON, YAML and TOML.
+ * Lists the files that `--config_file` names, and parses their formats: JSON, YAML and TOML.
  *
  * @module
  */
@@ -13,16 +13,20 @@ import { UsageError } from "./usage_error.ts";
 
 /** A config file. */
 export interface ConfigFile {
-  /** Its path or URL. */
+  /** The path or URL of the file. */
   readonly path: string;
-  /** `overlay`: the file of an environment, which may be missing. */
+  /**
+   * Whether this is a local file, a URL, or an overlay. An overlay is the variant of a file for one environment, such
+   * as `app.production.json`, and may be missing.
+   */
   readonly kind: "file" | "overlay" | "url";
 }
 
 /**
- * Returns the files of a comma-separated list. A later one overrides an earlier one.
+ * Returns the config files of a comma-separated list, in order. A later file overrides an earlier file.
  *
- * @param environment With `production`, `app.production.json` follows `app.json`.
+ * @param environment The name of the environment. With `production`, `app.json` is followed by its overlay
+ *   `app.production.json`.
  */
 export function configFiles(list: string, environment: string | undefined): readonly ConfigFile[] {
   return list.split(",").map((path) => path.trim()).filter((path) => path !== "").flatMap(
@@ -36,49 +40,51 @@ export function configFiles(list: string, environment: string | undefined): read
 }
 
 /**
- * What a file says. A parser decides on types before muon knows which are wanted, so there are two readings: `1.10` is
- * a number in `values`, and text in `texts`.
+ * The content of a config file, parsed in two ways, because the parser chooses types before muon knows which types it
+ * needs. For example, `1.10` is a number in `values`, and a string in `texts`.
  */
 export interface ConfigContent {
   /** The values, with the types of the format. An integer beyond 2⁵³ is a `bigint`. */
   readonly values: Readonly<Record<string, unknown>>;
-  /** The same, with numbers and booleans as the text that was typed. */
+  /** The same values, but with numbers and booleans as the text that is in the file. */
   readonly texts: Readonly<Record<string, unknown>>;
 }
 
-/** The two readings of any value. */
-type Readings = readonly [values: unknown, texts: unknown];
+/** A value parsed in two ways: with the types of its format, and with numbers and booleans as text. */
+type ValuesAndTexts = readonly [values: unknown, texts: unknown];
 
 /**
  * Parses a config file. Its extension chooses the format; the default is JSON.
  *
- * @param file `what` names it in errors, which quote nothing of it: it may contain secrets.
- * @throws {UsageError} If it is not an object in that format.
+ * @param file `what` describes the file in error messages. They never quote its content, which may contain secrets.
+ * @throws {UsageError} If the content is not an object in that format.
  * @throws {StartError} If the package for the format is not installed.
  */
 export async function parseConfig(
   bytes: Uint8Array,
   { path, what }: { readonly path: string; readonly what: string },
 ): Promise<ConfigContent> {
-  const unreadable = (why: string) => new UsageError(`Cannot read ${what}: ${why}`);
+  const unreadableError = (reason: string) => new UsageError(`Cannot read ${what}: ${reason}`);
   const format = /\.ya?ml$/i.test(path) ? "YAML" : /\.toml$/i.test(path) ? "TOML" : "JSON";
   const parse = await parserOf(format, `Reading ${what}`);
-  const text = settingsText(bytes, unreadable);
-  let readings: Readings;
+  const text = settingsText(bytes, unreadableError);
+  let parsed: ValuesAndTexts;
   try {
-    readings = parse(text);
+    parsed = parse(text);
   } catch (error) {
-    throw unreadable(`it is not ${format}: ${messageOf(error)}`);
+    throw unreadableError(`it is not ${format}: ${messageOf(error)}`);
   }
-  const [values, texts] = readings;
+  const [values, texts] = parsed;
   if (isObject(values) && isObject(texts)) return { values, texts };
-  throw unreadable(`it must be an object of flags, as { "registry": "memory" }, and sections of settings`);
+  throw unreadableError(
+    `it must be an object of flags, as { "registry": "memory" }, and sections of settings`,
+  );
 }
 
 async function parserOf(
   format: "JSON" | "YAML" | "TOML",
   neededBy: string,
-): Promise<(text: string) => Readings> {
+): Promise<(text: string) => ValuesAndTexts> {
   if (format === "JSON") return readingsOfJson;
   if (format === "YAML") {
     const yaml: typeof import("yaml") = await loadPackage("yaml", {
@@ -91,7 +97,7 @@ async function parserOf(
         }
       },
     });
-    return (text) => readingsOfYaml(text, yaml);
+    return (text) => parseYamlValuesAndTexts(text, yaml);
   }
   const toml: typeof import("smol-toml") = await loadPackage("smol-toml", {
     neededBy,
@@ -103,21 +109,21 @@ async function parserOf(
       }
     },
   });
-  return (text) => readingsOfToml(text, toml);
+  return (text) => parseTomlValuesAndTexts(text, toml);
 }
 
 /**
- * Returns both readings of JSON.
+ * Parses JSON in two ways: with its normal types, and with numbers and booleans as text.
  *
  * @throws {SyntaxError} If it is not JSON.
  */
-export function readingsOfJson(text: string): Readings {
-  const asTyped = (_: string, value: unknown, context?: { readonly source?: string }) =>
+export function readingsOfJson(text: string): ValuesAndTexts {
+  const keepSourceText = (_: string, value: unknown, context?: { readonly source?: string }) =>
     typeof value === "number" || typeof value === "boolean" ? context?.source ?? String(value) : value;
-  return [fileJson(text), JSON.parse(text, asTyped)];
+  return [fileJson(text), JSON.parse(text, keepSourceText)];
 }
 
-const YAML_MISTAKES: Readonly<Record<string, string>> = {
+const YAML_ERROR_DESCRIPTIONS: Readonly<Record<string, string>> = {
   BAD_DQ_ESCAPE: "a backslash that must be doubled",
   BAD_INDENT: "a wrong indentation, or a bracket that is not closed",
   BAD_SCALAR_START: "a value that needs quotes",
@@ -129,54 +135,67 @@ const YAML_MISTAKES: Readonly<Record<string, string>> = {
   TAG_RESOLVE_FAILED: "a value that begins with ! and needs quotes",
 };
 
-function readingsOfYaml(
+function parseYamlValuesAndTexts(
   text: string,
   { LineCounter, parseDocument, visit }: typeof import("yaml"),
-): Readings {
+): ValuesAndTexts {
   const lineCounter = new LineCounter();
-  const mistake = (at: number, what: string) => mistakeIn(text, { line: lineCounter.linePos(at).line, what });
-  // At other levels, the package prints warnings with their lines.
+  const syntaxErrorAt = (offset: number, what: string) =>
+    syntaxErrorIn(text, { line: lineCounter.linePos(offset).line, what });
+  // Keep `logLevel` at "error": at other levels, the `yaml` package prints warnings that quote lines of the file.
   const document = parseDocument(text, { merge: true, intAsBigInt: true, logLevel: "error", lineCounter });
-  const [problem] = [...document.errors, ...document.warnings.filter(({ code }) => code in YAML_MISTAKES)];
-  if (problem !== undefined) throw mistake(problem.pos[0], YAML_MISTAKES[problem.code] ?? "a mistake");
-  const typed: Scalar[] = [];
+  const [problem] = [
+    ...document.errors,
+    ...document.warnings.filter(({ code }) => code in YAML_ERROR_DESCRIPTIONS),
+  ];
+  if (problem !== undefined) {
+    throw syntaxErrorAt(problem.pos[0], YAML_ERROR_DESCRIPTIONS[problem.code] ?? "a mistake");
+  }
+  const nonStringScalars: Scalar[] = [];
   visit(document, {
     Alias(_, alias) {
       if (alias.resolve(document) !== undefined) return;
-      throw mistake(alias.range![0], "a value that begins with * and names no anchor");
+      throw syntaxErrorAt(alias.range![0], "a value that begins with * and names no anchor");
     },
     Scalar(role, scalar) {
       const { value, source } = scalar;
       if (typeof value !== "number" && typeof value !== "bigint" && typeof value !== "boolean") return;
       if (role === "key") scalar.value = source;
-      else typed.push(scalar);
+      else nonStringScalars.push(scalar);
       if (typeof scalar.value === "bigint" && Number.isSafeInteger(Number(value))) {
         scalar.value = Number(value);
       }
     },
   });
   const values = document.toJS() ?? {};
-  for (const scalar of typed) scalar.value = scalar.source;
+  for (const scalar of nonStringScalars) scalar.value = scalar.source;
   return [values, document.toJS() ?? {}];
 }
 
-/** A comment, a string, or a number after `=`, `[` or `,` that is no part of a name. */
+/**
+ * Matches a TOML comment, string or table header, or a number or boolean that is a value and not part of a key. Only
+ * such a value is captured.
+ */
 const TOML_TOKEN =
   /#.*|"""(?:\\[^]|[^\\])*?"{3,5}|'''[^]*?'{3,5}|"(?:\\.|[^"\\\n])*"|'[^'\n]*'|^[ \t]*\[\[?[\w. -]+\]\]?[ \t]*$|(?<=[=[,\s])([+-]?\d[\w.+-]*|true|false)(?=[ \t]*(?:[,\]}#]|$))/gm;
 
-function readingsOfToml(text: string, { parse }: typeof import("smol-toml")): Readings {
+function parseTomlValuesAndTexts(text: string, { parse }: typeof import("smol-toml")): ValuesAndTexts {
   try {
-    // The package does not keep what was typed, so it reads the text again with the numbers in quotes.
-    const quoted = text.replace(TOML_TOKEN, (token, typed) => typed === undefined ? token : `"${typed}"`);
+    // Parse the text a second time with numbers and booleans in quotes, because `smol-toml` does not keep their
+    // original text.
+    const quoted = text.replace(
+      TOML_TOKEN,
+      (token, literal) => literal === undefined ? token : `"${literal}"`,
+    );
     return [parse(text, { integersAsBigInt: "asNeeded" }), parse(quoted, { integersAsBigInt: "asNeeded" })];
   } catch (error) {
-    // Only the lines after the first quote the file.
+    // Use only the first line of the error message: the other lines quote the file, which may contain secrets.
     const [reason] = messageOf(error).replace("Invalid TOML document: ", "").split("\n");
-    throw mistakeIn(text, { line: Object(error).line, what: `a mistake: ${reason}` });
+    throw syntaxErrorIn(text, { line: Object(error).line, what: `a mistake: ${reason}` });
   }
 }
 
-function mistakeIn(
+function syntaxErrorIn(
   text: string,
   { line, what }: { readonly line: number; readonly what: string },
 ): SyntaxError {

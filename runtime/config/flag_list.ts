@@ -1,5 +1,5 @@
 /**
- * Reads lists in flags and in files.
+ * Parses the comma-separated lists that flags and config files contain.
  *
  * @module
  */

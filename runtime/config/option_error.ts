@@ -1,5 +1,6 @@
 /**
- * The error with which the gateway and the toolkit's libraries refuse an option. A command shows it as a mistake in its command line.
+ * The error with which the gateway and the toolkit's libraries reject an invalid option. A command reports this error
+ * as a mistake in its command line.
  *
  * @module
  */
@@ -14,7 +15,10 @@ export class OptionError extends CommandError {
   }
 }
 
-/** Runs code that uses an option. Its `TypeError` or `RangeError` becomes an {@link OptionError} with the advice `next`. */
+/**
+ * Runs code that uses an option. If the code throws a `TypeError` or `RangeError`, throws an {@link OptionError} with
+ * the advice `next` instead.
+ */
 export async function checkedOption<T>(action: () => T | Promise<T>, next: string): Promise<T> {
   try {
     return await action();

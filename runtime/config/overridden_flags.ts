@@ -1,5 +1,5 @@
 /**
- * The option `overrideFlags`: flags for which code has the last word.
+ * The option `overrideFlags`, which lists the flags whose values come only from code.
  *
  * @module
  */
@@ -9,9 +9,10 @@ import { didYouMean } from "../util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";
 
 /**
- * Returns the flags that only code sets. An address belongs to its implementation, so each brings the other.
+ * Returns the flags that only code may set. An implementation and its address belong together, so listing `registry`
+ * also includes `registry_address`, and the reverse.
  *
- * @throws {TypeError} If the option is no list of muon's flags.
+ * @throws {TypeError} If the option is not a list of muon's flags.
  */
 export function overriddenFlags(option: readonly string[] = []): ReadonlySet<string> {
   if (!Array.isArray(option)) {
@@ -20,10 +21,10 @@ export function overriddenFlags(option: readonly string[] = []): ReadonlySet<str
   const names = Object.keys(FLAGS);
   return new Set(option.flatMap((name): readonly string[] => {
     if (!names.includes(name)) {
-      const meant = names.find((flag) => FLAGS[flag]!.sets === name);
+      const suggestion = names.find((flag) => FLAGS[flag]!.sets === name);
       throw new TypeError(
         `Option "overrideFlags" must have names of muon's flags, and has ${valueText(name)}` +
-          (meant === undefined ? didYouMean(String(name), names) : `; did you mean "${meant}"?`),
+          (suggestion === undefined ? didYouMean(String(name), names) : `; did you mean "${suggestion}"?`),
       );
     }
     const kind = name.replace(/_address$/, "");

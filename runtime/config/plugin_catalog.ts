@@ -1,6 +1,6 @@
 /**
- * The values of `--registry`, `--broker`, `--transport` and `--selector`: muon's own implementations, the program's
- * plugins, and modules given by path or package.
+ * Resolves the values of `--registry`, `--broker`, `--transport` and `--selector` to muon's built-in implementations,
+ * the program's plugins, or modules given as a path or a package name.
  *
  * @module
  */
@@ -27,13 +27,13 @@ import {
 import { installCommand } from "../system/installer.ts";
 import { failedImport } from "../system/system_error.ts";
 
-const loaded = new WeakMap<PluginLoader, PluginDefinition>();
+const loadedPlugins = new WeakMap<PluginLoader, PluginDefinition>();
 
-/** Loads a built-in plugin. Later calls return the same one. */
+/** Loads a built-in plugin. Later calls with the same loader return the same plugin object. */
 export async function loadPlugin(load: PluginLoader): Promise<PluginDefinition> {
-  let plugin = loaded.get(load);
+  let plugin = loadedPlugins.get(load);
   if (plugin === undefined) {
-    loaded.set(load, plugin = (await Promise.resolve(importApart(load)).catch(failedImport)).default);
+    loadedPlugins.set(load, plugin = (await Promise.resolve(importApart(load)).catch(failedImport)).default);
   }
   return plugin;
 }
@@ -51,19 +51,31 @@ export type PluginLoader = () => Promise<{ readonly default: PluginDefinition }>
 export interface BuiltIn {
   /** Loaders by kind and name. Only chosen plugins are loaded. */
   readonly plugins: Readonly<Record<Exclude<ChoiceKind, "selector">, Readonly<Record<string, PluginLoader>>>>;
-  /** The names that always mean muon's own plugin. Over any other built-in one, a program's plugin wins. @default {all} */
+  /**
+   * The names that always refer to muon's built-in plugin. For any other name, a plugin of the program replaces the
+   * built-in plugin. @default {all}
+   */
   readonly reserved?: Readonly<Partial<Record<PluginKind, readonly string[]>>>;
-  /** Names that still work and are not listed. A program's own plugin wins over them. @default {none} */
+  /**
+   * Loaders for deprecated names, which still work but are not listed as choices. A program's plugin with the same name
+   * takes precedence. @default {none}
+   */
   readonly deprecated?: Readonly<Partial<Record<PluginKind, Readonly<Record<string, PluginLoader>>>>>;
-  /** Load the packages of the brokers that external topics can use, without connecting. @default {none} */
+  /**
+   * Functions that load the client package of a broker without connecting, for each broker that external topics can
+   * use. @default {none}
+   */
   readonly clientLoaders?: Readonly<Record<string, ClientLoader>>;
-  /** Names of the load balancing strategies. They are not plugins, because a single call can choose one, too. */
+  /** Names of the load balancing strategies. They are not plugins, because a single call can also choose a strategy. */
   readonly strategies: readonly string[];
-  /** Default names. The default broker depends on the registry: see `brokerFor`. */
+  /** The name of the default implementation of each kind. The default broker depends on the registry: see `brokerFor`. */
   readonly defaults: Readonly<Record<ChoiceKind, string>>;
   /** Returns the name of the default broker for a registry. */
   brokerFor(registry: Registry, platform: Platform): string;
-  /** Transports that share a service's port, in the order in which callers prefer them. A service has all or none. */
+  /**
+   * The transports that share a service's port, in the order in which callers prefer them. A service serves either all
+   * of them or none.
+   */
   readonly sharedPort: readonly string[];
 }
 
@@ -75,10 +87,10 @@ type ClientLoader = (
 /** All kinds of plugin that are chosen by name. */
 export const CHOICE_KINDS: readonly ChoiceKind[] = ["registry", "broker", "transport", "selector"];
 
-/** `./my_registry.ts`, `../x`, `/opt/x.js`, `C:\x.js`. */
-const PATH = /^(?:\.{1,2}[\\/]|\/|[A-Za-z]:[\\/])/;
-/** `acme-registry`, `@acme/registry`, `@acme/muon/registry`. */
-const PACKAGE = /^(?:@[\w.~-]+\/)?[\w~-][\w.~-]*(?:\/[\w.~/-]+)?$/;
+/** Matches a file path, such as `./my_registry.ts`, `../x`, `/opt/x.js` or `C:\x.js`. */
+const PATH_PATTERN = /^(?:\.{1,2}[\\/]|\/|[A-Za-z]:[\\/])/;
+/** Matches a package name, such as `acme-registry`, `@acme/registry` or `@acme/muon/registry`. */
+const PACKAGE_PATTERN = /^(?:@[\w.~-]+\/)?[\w~-][\w.~-]*(?:\/[\w.~/-]+)?$/;
 
 /** The plugins that a process can use, by kind and name. */
 export class PluginCatalog {
@@ -86,26 +98,26 @@ export class PluginCatalog {
   readonly #builtIn: BuiltIn;
   readonly #plugins: PluginDefinition[] = [];
   readonly #flags = new Map<string, { readonly flag: OwnFlag; readonly plugin: PluginDefinition }>();
-  readonly #own: OwnFlags;
+  readonly #programFlags: OwnFlags;
 
   /**
    * Adds the plugins in the option `plugins`, and those that other options use.
    *
-   * @param from `builtIn`: muon's own implementations. `own`: the program's flags.
+   * @param sources `builtIn`: muon's built-in implementations. `own`: the program's custom flags.
    * @throws {TypeError} If two plugins have the same name or the same flag.
    */
-  constructor(from: {
+  constructor(sources: {
     readonly platform: Pick<Platform, "importModule">;
     readonly builtIn: BuiltIn;
     readonly options: MeshOptions;
     readonly own?: OwnFlags;
   }) {
-    this.#platform = from.platform;
-    this.#builtIn = from.builtIn;
-    this.#own = from.own ?? {};
-    const { options } = from;
+    this.#platform = sources.platform;
+    this.#builtIn = sources.builtIn;
+    this.#programFlags = sources.own ?? {};
+    const { options } = sources;
     for (const plugin of options.plugins ?? []) {
-      const kind = CHOICE_KINDS.find((one) => one === plugin.kind);
+      const kind = CHOICE_KINDS.find((candidate) => candidate === plugin.kind);
       if (kind !== undefined && this.#isReserved(kind, plugin.name)) {
         throw new TypeError(
           `The ${plugin.kind} plugin "${plugin.name}" has the name of one of muon's own; give it another name`,
@@ -113,8 +125,8 @@ export class PluginCatalog {
       }
       this.#add(plugin);
     }
-    const used = [...CHOICE_KINDS.map((kind) => options[kind]), ...options.codecs ?? []];
-    for (const one of used) if (isConfigured(one)) this.#add(one.plugin);
+    const optionValues = [...CHOICE_KINDS.map((kind) => options[kind]), ...options.codecs ?? []];
+    for (const candidate of optionValues) if (isConfigured(candidate)) this.#add(candidate.plugin);
   }
 
   /** All plugins added so far. */
@@ -131,10 +143,10 @@ export class PluginCatalog {
   get names(): ImplementationNames {
     const names = (kind: ChoiceKind) => {
       const { strategies, plugins } = this.#builtIn;
-      const own = kind === "selector" ? strategies : Object.keys(plugins[kind]);
+      const builtInNames = kind === "selector" ? strategies : Object.keys(plugins[kind]);
       return [
         ...new Set([
-          ...own,
+          ...builtInNames,
           ...this.#plugins.filter((plugin) => plugin.kind === kind).map(({ name }) => name),
         ]),
       ];
@@ -163,18 +175,19 @@ export class PluginCatalog {
   async find(kind: ChoiceKind, name: string, from: string): Promise<PluginDefinition | string> {
     if (this.#isBuiltIn(kind, name) && (this.#isReserved(kind, name) || !this.has(kind, name))) {
       if (kind === "selector") return name;
-      const plugin = this.#withFreeFlags(await loadPlugin(this.#builtIn.plugins[kind][name]!));
+      const plugin = this.#withoutConflictingFlags(await loadPlugin(this.#builtIn.plugins[kind][name]!));
       this.#add(plugin);
       return plugin;
     }
-    return await this.#findOther(kind, { name, from, names: () => this.names[kind] });
+    return await this.#findCustom(kind, { name, from, names: () => this.names[kind] });
   }
 
   /**
-   * Finds and loads a plugin of a kind whose built-in ones are not part of muon's core.
+   * Finds and loads a plugin of a kind whose built-in plugins are not part of muon's core, so the caller passes their
+   * loaders.
    *
-   * @param builtIn Loaders by name.
-   * @throws As {@link PluginCatalog.find}.
+   * @param builtIn The loaders of the built-in plugins, by name.
+   * @throws The same errors as {@link PluginCatalog.find}.
    */
   async findIn(
     builtIn: Readonly<Record<string, PluginLoader>>,
@@ -182,16 +195,17 @@ export class PluginCatalog {
   ): Promise<PluginDefinition> {
     const isReplaced = this.has(kind, name) && this.#builtIn.reserved?.[kind]?.includes(name) === false;
     if (Object.hasOwn(builtIn, name) && !isReplaced) return await loadPlugin(builtIn[name]!);
-    const added = () => this.#plugins.filter((plugin) => plugin.kind === kind).map((plugin) => plugin.name);
-    return await this.#findOther(kind, {
+    const addedNames = () =>
+      this.#plugins.filter((plugin) => plugin.kind === kind).map((plugin) => plugin.name);
+    return await this.#findCustom(kind, {
       name,
       from,
-      names: () => [...new Set([...Object.keys(builtIn), ...added()])],
+      names: () => [...new Set([...Object.keys(builtIn), ...addedNames()])],
     });
   }
 
   /** Finds a plugin of the program, or loads one by path or package. */
-  async #findOther(
+  async #findCustom(
     kind: PluginKind,
     { name, from, names }: {
       readonly name: string;
@@ -199,27 +213,27 @@ export class PluginCatalog {
       readonly names: () => readonly string[];
     },
   ): Promise<PluginDefinition> {
-    const known = this.#plugins.find((plugin) => plugin.kind === kind && plugin.name === name);
-    if (known !== undefined) return known;
+    const addedPlugin = this.#plugins.find((plugin) => plugin.kind === kind && plugin.name === name);
+    if (addedPlugin !== undefined) return addedPlugin;
     const deprecated = this.#builtIn.deprecated?.[kind] ?? {};
     if (Object.hasOwn(deprecated, name)) return await loadPlugin(deprecated[name]!);
-    const isPath = PATH.test(name);
-    if (name === "https" || (!isPath && !PACKAGE.test(name))) {
-      throw unknown(kind, { name, from, names: names() });
+    const isPath = PATH_PATTERN.test(name);
+    if (name === "https" || (!isPath && !PACKAGE_PATTERN.test(name))) {
+      throw unknownPluginError(kind, { name, from, names: names() });
     }
-    const what = isPath ? `the file ${name}` : `the package ${name}`;
+    const moduleDescription = isPath ? `the file ${name}` : `the package ${name}`;
     let module: Readonly<Record<string, unknown>> | undefined;
     try {
       module = await this.#platform.importModule?.(name);
     } catch (cause) {
-      throw new StartError(`Cannot load ${what} (${from}): ${messageOf(cause)}`, { cause });
+      throw new StartError(`Cannot load ${moduleDescription} (${from}): ${messageOf(cause)}`, { cause });
     }
     if (module === undefined) {
       throw isPath && this.#platform.importModule !== undefined
         ? new UsageError(
-          `Cannot load ${what} (${from}): there is none, neither in the working directory nor beside the program`,
+          `Cannot load ${moduleDescription} (${from}): there is none, neither in the working directory nor beside the program`,
         )
-        : unknown(kind, { name, from, names: names() });
+        : unknownPluginError(kind, { name, from, names: names() });
     }
     const plugin = module.default as PluginDefinition;
     const problem = plugin === undefined
@@ -227,7 +241,7 @@ export class PluginCatalog {
       : pluginProblem(plugin) ?? (plugin.kind === kind ? undefined : `its kind is ${plugin.kind}`);
     if (problem !== undefined) {
       throw new UsageError(
-        `Cannot use ${what} as ${kind} (${from}): ${problem}. Its default export must be ` +
+        `Cannot use ${moduleDescription} as ${kind} (${from}): ${problem}. Its default export must be ` +
           `definePlugin({ kind: "${kind}", name, create })`,
       );
     }
@@ -241,9 +255,9 @@ export class PluginCatalog {
   }
 
   /** Loads the plugins that a command line names, so that `--help` shows their flags. Ignores errors. */
-  async load(args: (name: string) => string | undefined): Promise<void> {
+  async load(flagValueOf: (name: string) => string | undefined): Promise<void> {
     for (const kind of CHOICE_KINDS) {
-      const url = args(kind);
+      const url = flagValueOf(kind);
       if (url !== undefined) await this.find(kind, splitUrl(url).name, `--${kind}`).catch(() => {});
     }
   }
@@ -258,15 +272,15 @@ export class PluginCatalog {
       this.#isBuiltIn(kind, name);
   }
 
-  /** Returns a built-in plugin without the flags that the program or its plugins have, too. */
-  #withFreeFlags(plugin: PluginDefinition): PluginDefinition {
-    const all = Object.entries(plugin.flags ?? {});
-    const free = all.filter(([name, flag]) =>
-      !Object.hasOwn(this.#own, name) && (this.#flags.get(name)?.flag ?? flag) === flag
+  /** Returns a built-in plugin without those of its flags whose names the program or another plugin already uses. */
+  #withoutConflictingFlags(plugin: PluginDefinition): PluginDefinition {
+    const allFlags = Object.entries(plugin.flags ?? {});
+    const freeFlags = allFlags.filter(([name, flag]) =>
+      !Object.hasOwn(this.#programFlags, name) && (this.#flags.get(name)?.flag ?? flag) === flag
     );
-    if (free.length === all.length) return plugin;
-    return this.#plugins.find((known) => Object.getPrototypeOf(known) === plugin) ??
-      Object.create(plugin, { flags: { value: Object.fromEntries(free) } });
+    if (freeFlags.length === allFlags.length) return plugin;
+    return this.#plugins.find((addedPlugin) => Object.getPrototypeOf(addedPlugin) === plugin) ??
+      Object.create(plugin, { flags: { value: Object.fromEntries(freeFlags) } });
   }
 
   #add(plugin: PluginDefinition): void {
@@ -281,12 +295,14 @@ export class PluginCatalog {
       throw new TypeError(`The ${kind} plugin "${name}": ${messageOf(error)}`);
     }
     for (const [flag, spec] of Object.entries(flags)) {
-      const known = this.#flags.get(flag);
-      // Plugins may share a flag, such as the retention of brokers: they declare the same object.
-      if (known?.flag === spec) continue;
-      const other = known?.plugin;
-      if (other !== undefined || Object.hasOwn(this.#own, flag)) {
-        const owner = other === undefined ? "this program" : `the ${other.kind} plugin "${other.name}"`;
+      const existing = this.#flags.get(flag);
+      // Plugins may share a flag by declaring the same flag object. For example, brokers share the flag for retention.
+      if (existing?.flag === spec) continue;
+      const otherPlugin = existing?.plugin;
+      if (otherPlugin !== undefined || Object.hasOwn(this.#programFlags, flag)) {
+        const owner = otherPlugin === undefined
+          ? "this program"
+          : `the ${otherPlugin.kind} plugin "${otherPlugin.name}"`;
         throw new TypeError(`The flag --${flag} of the ${kind} plugin "${name}" is also a flag of ${owner}`);
       }
       this.#flags.set(flag, { flag: spec, plugin });
@@ -295,21 +311,22 @@ export class PluginCatalog {
   }
 }
 
-function unknown(
+function unknownPluginError(
   kind: PluginKind,
   { name, from, names }: { readonly name: string; readonly from: string; readonly names: readonly string[] },
 ): TypeError {
-  const meant = didYouMean(name, names);
-  // A plain word, such as "consul", is most likely an unrelated package on npm.
+  const suggestion = didYouMean(name, names);
+  // Suggest an install command only for a scoped name or a name with "muon": a plain word, such as "consul", is most
+  // likely an unrelated package on npm.
   const install = /^@|muon/.test(name) ? `: ${installCommand([name])}` : "";
   const hint = name === "https"
     ? `. "https:" is reserved: muon loads no code from the network`
-    : PACKAGE.test(name)
+    : PACKAGE_PATTERN.test(name)
     ? `. If it is the package of a plugin, install it${install}. Otherwise pass the plugin to the option ` +
       "plugins, or write the path of its file instead of its name"
     : "";
   const message = `Unknown ${kind} ${JSON.stringify(withoutLogin(name))} (${from}); there is ${
     names.join(", ")
-  }${meant || hint}`;
+  }${suggestion || hint}`;
   return from.startsWith("the option ") ? new TypeError(message) : new UsageError(message);
 }

@@ -12,19 +12,19 @@ import type { MeshOptions } from "./options.ts";
 import type { Written } from "./choices.ts";
 import { UsageError } from "./usage_error.ts";
 
-/** A plugin that a resource chooses. */
+/** The plugin that a resource asks for, named by a URL. */
 export interface PluginByUrl {
   /** Kind of the plugin. */
   readonly kind: ResourcePluginKind;
-  /** Its name, and its address if it has one: `redis://10.0.0.2`. */
+  /** The name of the plugin, followed by an address if there is one: `redis://10.0.0.2`. */
   readonly url: string;
-  /** Plugins that are always known. */
+  /** The loaders of the built-in plugins of this kind, by name. */
   readonly builtIn: Readonly<Record<string, PluginLoader>>;
 }
 
 /** Finds settings and plugins for the resources of a mesh. */
 export interface ResourceSettings {
-  /** Returns a setting, and where it was set; `undefined`: it is not set. */
+  /** Returns a setting and where it was set, or `undefined` if it is not set. */
   setting(name: string): Written | undefined;
   /** Whether a flag of the program or of a plugin replaces muon's flag of this name. @default {none does} */
   isReplaced?(flag: string): boolean;
@@ -33,13 +33,16 @@ export interface ResourceSettings {
   /**
    * Finds and loads a plugin, with the values of its flags.
    *
-   * @throws {UsageError | TypeError} If there is none.
-   * @throws {StartError} If it cannot be loaded.
+   * @throws {UsageError | TypeError} If there is no such plugin.
+   * @throws {StartError} If the plugin cannot be loaded.
    */
   plugin(choice: PluginByUrl): Promise<ConfiguredPlugin>;
 }
 
-/** For a mesh that reads no flags, variables and files: only options passed in code count. */
+/**
+ * Returns resource settings that come only from the options passed in code, for a mesh that reads no flags, variables
+ * or files.
+ */
 export function settingsOfCode({ settings = {} }: Pick<MeshOptions, "settings">): ResourceSettings {
   return {
     setting: (name) => settingInCode(settings, name),
@@ -53,7 +56,7 @@ export function settingsOfCode({ settings = {} }: Pick<MeshOptions, "settings">)
   };
 }
 
-/** Returns a setting of the option `settings`. */
+/** Looks up a setting in the option `settings`, which is passed in code. */
 export function settingInCode(
   settings: NonNullable<MeshOptions["settings"]>,
   name: string,
@@ -66,10 +69,10 @@ export function settingInCode(
 /**
  * Creates the {@link ResourceSettings} of a process.
  *
- * @param from `lookups`: the sources of settings, in order of precedence. `configure`: adds the values of its flags to a
- * plugin. `asked`: is called with the name of each setting that is looked up.
+ * @param dependencies `lookups`: the sources of settings, in order of precedence. `configure`: returns a plugin
+ *   together with the values of its flags. `asked`: is called with the name of each setting that is looked up.
  */
-export function resourceSettings(from: {
+export function resourceSettings(dependencies: {
   readonly lookups: readonly ((name: string) => Written | undefined)[];
   readonly variables: Pick<Platform, "env" | "envNames">;
   readonly asked?: (name: string) => void;
@@ -78,8 +81,8 @@ export function resourceSettings(from: {
   readonly isReplaced: (flag: string) => boolean;
 }): ResourceSettings {
   const setting = (name: string) => {
-    from.asked?.(name);
-    for (const lookup of from.lookups) {
+    dependencies.asked?.(name);
+    for (const lookup of dependencies.lookups) {
       const found = lookup(name);
       if (found !== undefined) return found;
     }
@@ -87,22 +90,22 @@ export function resourceSettings(from: {
   };
   return {
     setting,
-    isReplaced: from.isReplaced,
+    isReplaced: dependencies.isReplaced,
     variables(prefix) {
-      const names = from.variables.envNames?.().filter((name) => name.startsWith(prefix)) ?? [];
+      const names = dependencies.variables.envNames?.().filter((name) => name.startsWith(prefix)) ?? [];
       return Object.fromEntries(
-        names.map((name) => [name, from.variables.env(name)]).filter(([, value]) => value),
+        names.map((name) => [name, dependencies.variables.env(name)]).filter(([, value]) => value),
       );
     },
     async plugin({ kind, url, builtIn }) {
-      const { name, address } = splitUrl(url, (name) => from.catalog.has(kind, name));
-      const written = setting(kind);
-      const source = written?.value === url ? written.from : `the URL of the ${kind}`;
-      const plugin = await from.catalog.findIn(builtIn, { kind, name, from: source });
+      const { name, address } = splitUrl(url, (name) => dependencies.catalog.has(kind, name));
+      const kindSetting = setting(kind);
+      const source = kindSetting?.value === url ? kindSetting.from : `the URL of the ${kind}`;
+      const plugin = await dependencies.catalog.findIn(builtIn, { kind, name, from: source });
       if (address !== undefined && plugin.takesAddress === false) {
         throw new UsageError(`The ${kind} "${name}" takes no address (${source})`);
       }
-      return from.configure({ plugin, settings: { address } });
+      return dependencies.configure({ plugin, settings: { address } });
     },
   };
 }

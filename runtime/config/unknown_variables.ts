@@ -1,7 +1,7 @@
 /**
- * Finds the `MUON_*` variables that have no effect. No list has all valid names: a resource may read any setting, and may
- * be opened long after the start. So a name that is almost a known name is reported at once, and any other name only if
- * it stays unread. Reports never contain a value.
+ * Finds the `MUON_*` variables that have no effect. There is no list of all valid names, because a resource may read
+ * any setting, and may be opened long after the start. So a name that closely resembles a known name is reported at
+ * once, and any other name only if nothing reads it. Reports never contain the value of a variable.
  *
  * @module
  */
@@ -23,25 +23,34 @@ const PREFIX = "MUON_";
 export const COMMAND_VARIABLES: RegExp =
   /^(?:api|web|sidecar|healthcheck|proxy|mcp|bot|slack|discord|enable|stats)_/;
 
-/** The variables that the `muon` command sets for the processes that it starts, besides those of flags. */
-const SET_BY_MUON: readonly string[] = [HANDOVER, PARENT_TERMINAL, STOP_FILE, TRACE_PAYLOADS, UNDER_DEV];
+/** The variables that the `muon` command sets for its child processes, apart from the variables that stand for flags. */
+const SET_BY_MUON_COMMAND: readonly string[] = [
+  HANDOVER,
+  PARENT_TERMINAL,
+  STOP_FILE,
+  TRACE_PAYLOADS,
+  UNDER_DEV,
+];
 
 /** Matches the settings that only tests and their tools read. */
 const TEST_SETTINGS = /^(?:test_.*|seed|mutate|require_backends)$/;
 
-/** Matches what Kubernetes adds to each container for a Service. The group is the name of that Service. */
-const SERVICE_LINK = /^(\w+?)_(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_\w+)?)$/;
+/**
+ * Matches the variables that Kubernetes adds to each container for a Service. The capture group is the name of that
+ * Service.
+ */
+const KUBERNETES_SERVICE_VARIABLE = /^(\w+?)_(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_\w+)?)$/;
 
-/** From this number of letters on, a name with two wrong letters counts as misspelt. */
-const LONG_NAME = 10;
+/** The length from which a name with two wrong letters still counts as a misspelling of a known name. */
+const MIN_LENGTH_FOR_TWO_TYPOS = 10;
 
-const environments = new WeakMap<Variables, TrackedVariables>();
+const trackers = new WeakMap<Variables, TrackedVariables>();
 
-/** An environment that remembers which variables were asked for. Each unknown variable is reported once. */
+/** Wraps the environment variables and records which of them were read. Each unknown variable is reported once. */
 export class TrackedVariables implements Variables {
   readonly #source: Variables;
-  readonly #known = new Set<string>([...Object.keys(FLAGS).map(variableOf), ...SET_BY_MUON]);
-  readonly #reported = new Set<string>();
+  readonly #knownNames = new Set<string>([...Object.keys(FLAGS).map(variableOf), ...SET_BY_MUON_COMMAND]);
+  readonly #reportedNames = new Set<string>();
 
   private constructor(source: Variables) {
     this.#source = source;
@@ -49,8 +58,8 @@ export class TrackedVariables implements Variables {
 
   /** Returns the tracker of an environment. All services and meshes of a process share it. */
   static of(source: Variables): TrackedVariables {
-    const tracked = environments.get(source) ?? new TrackedVariables(source);
-    environments.set(source, tracked);
+    const tracked = trackers.get(source) ?? new TrackedVariables(source);
+    trackers.set(source, tracked);
     return tracked;
   }
 
@@ -63,47 +72,58 @@ export class TrackedVariables implements Variables {
     return this.#source.envNames?.() ?? [];
   }
 
-  /** Notes that a variable has a meaning, although it may never be read because a flag overrides it. */
+  /** Marks a variable as known, even though it may never be read because a flag overrides it. */
   expect(name: string): void {
-    if (name.startsWith(PREFIX)) this.#known.add(name);
+    if (name.startsWith(PREFIX)) this.#knownNames.add(name);
   }
 
-  /** Returns a warning for each variable whose name is almost a known name. */
+  /**
+   * Returns a warning for each variable that looks like a misspelling of a known name, and marks those variables as
+   * reported.
+   */
   takeMisspelt(): readonly string[] {
     const warnings: string[] = [];
-    for (const name of this.#unknown()) {
-      const meant = [...this.#known].find((known) => this.#mayMean(name, known));
-      if (meant === undefined) continue;
-      this.#reported.add(name);
-      warnings.push(`the variable ${name} is unknown; did you mean ${meant}?`);
+    for (const name of this.#unreportedUnknownNames()) {
+      const suggestion = [...this.#knownNames].find((knownName) => this.#isLikelyTypoOf(name, knownName));
+      if (suggestion === undefined) continue;
+      this.#reportedNames.add(name);
+      warnings.push(`the variable ${name} is unknown; did you mean ${suggestion}?`);
     }
     return warnings;
   }
 
-  /** Returns the variables that nothing has read so far, except those for the `muon` command. */
+  /**
+   * Returns the variables that nothing has read so far, and marks them as reported. Variables for the `muon` command
+   * are left out.
+   */
   takeUnread(): readonly string[] {
-    const unread = this.#unknown().filter((name) => !COMMAND_VARIABLES.test(settingOf(name)));
-    for (const name of unread) this.#reported.add(name);
+    const unread = this.#unreportedUnknownNames().filter((name) => !COMMAND_VARIABLES.test(settingOf(name)));
+    for (const name of unread) this.#reportedNames.add(name);
     return unread;
   }
 
-  #unknown(): readonly string[] {
+  #unreportedUnknownNames(): readonly string[] {
     return this.envNames().filter((name) => {
-      if (!name.startsWith(PREFIX) || this.#known.has(name) || this.#reported.has(name)) return false;
-      return this.#isSet(name) && !TEST_SETTINGS.test(settingOf(name)) && !this.#isOfKubernetes(name);
+      if (!name.startsWith(PREFIX) || this.#knownNames.has(name) || this.#reportedNames.has(name)) {
+        return false;
+      }
+      return this.#isSet(name) && !TEST_SETTINGS.test(settingOf(name)) && !this.#isSetByKubernetes(name);
     }).sort();
   }
 
-  #mayMean(name: string, known: string): boolean {
-    // `MUON_SQL2` beside `MUON_SQL` is probably the setting of a second resource.
-    if (this.#isSet(known) && !Object.hasOwn(FLAGS, settingOf(known))) return false;
-    return isMisspelling(settingOf(name), settingOf(known));
+  #isLikelyTypoOf(name: string, knownName: string): boolean {
+    // Do not suggest the name of a setting that is set too: with `MUON_SQL` set, `MUON_SQL2` is probably the setting of
+    // a second resource.
+    if (this.#isSet(knownName) && !Object.hasOwn(FLAGS, settingOf(knownName))) return false;
+    return isMisspelling(settingOf(name), settingOf(knownName));
   }
 
-  #isOfKubernetes(name: string): boolean {
-    // The variable with the port of the Service `muon-service` looks like that of the Service `muon`.
-    const services = [SERVICE_LINK.exec(name)?.[1], name.split("_PORT")[0]];
-    return SERVICE_LINK.test(name) && services.some((service) => this.#isSet(`${service}_SERVICE_HOST`));
+  #isSetByKubernetes(name: string): boolean {
+    // Try two ways to extract the Service name, because it is ambiguous: `MUON_SERVICE_PORT` may belong to the Service
+    // `muon` or to the Service `muon-service`.
+    const services = [KUBERNETES_SERVICE_VARIABLE.exec(name)?.[1], name.split("_PORT")[0]];
+    return KUBERNETES_SERVICE_VARIABLE.test(name) &&
+      services.some((service) => this.#isSet(`${service}_SERVICE_HOST`));
   }
 
   #isSet(name: string): boolean {
@@ -120,10 +140,17 @@ function settingOf(variable: string): string {
   return variable.slice(PREFIX.length).toLowerCase();
 }
 
-/** This is stricter than the suggestion for a wrong flag, because the name may be right: `sender` is not `server`. */
-function isMisspelling(name: string, known: string): boolean {
-  const letters = (word: string): string => [...word].sort().join("");
-  const isReordered = letters(name) === letters(known);
-  const allowed = isReordered || known.length >= LONG_NAME ? 2 : known.length > 3 ? 1 : 0;
-  return distance(name, known) <= allowed;
+/**
+ * Whether `name` is probably a misspelling of `knownName`. The test is stricter than the one that suggests a flag,
+ * because an unknown variable may be correct: `sender` is not a misspelling of `server`.
+ */
+function isMisspelling(name: string, knownName: string): boolean {
+  const sortedLetters = (word: string): string => [...word].sort().join("");
+  const isReordered = sortedLetters(name) === sortedLetters(knownName);
+  const maxDistance = isReordered || knownName.length >= MIN_LENGTH_FOR_TWO_TYPOS
+    ? 2
+    : knownName.length > 3
+    ? 1
+    : 0;
+  return distance(name, knownName) <= maxDistance;
 }

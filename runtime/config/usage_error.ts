@@ -7,8 +7,8 @@
 import { withoutLaterLines } from "../system/start_error.ts";
 
 /**
- * A mistake on the command line, in a variable or in the config file. The message names the place and the value. `run`
- * prints it without a stack trace and exits with code 2.
+ * A mistake on the command line, in a variable or in the config file. The message names the wrong value and where it
+ * was set. `run` prints the message without a stack trace and exits with code 2.
  */
 export class UsageError extends TypeError {
   constructor(message = "", options?: ErrorOptions) {
