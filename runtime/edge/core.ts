@@ -1,6 +1,6 @@
 /**
- * A service on the edge. It has no port and no process of its own: the runtime passes each request to it. Only plain data
- * is kept between requests: see `visit.ts`.
+ * The core of a service on the edge. Such a service has no port and no process of its own: the runtime passes each
+ * request to it. Only plain data is retained between requests: see `visit.ts`.
  *
  * @module
  */
@@ -44,30 +44,33 @@ import { checkWorkflows } from "./workflows.ts";
 import { OPEN_DOOR, type SiteDoorOptions } from "../rest/web.ts";
 import type { Outgoing } from "../server/server_call.ts";
 
-/** The key under which the result of `edge` gives the entry of a platform its {@link EdgeCore}. */
+/** The key of the method with which a platform's entry module gets the {@link EdgeCore} from the result of `edge`. */
 export const CORE: unique symbol = Symbol.for("muon.edge.core");
 
-/** The result of `edge`, as the entry of a platform sees it. */
+/** The result of `edge`, as a platform's entry module uses it. */
 export interface HasCore {
-  /** Returns the core for an environment, which its first invocation starts. Without one, it has the runtime's variables. */
+  /**
+   * Returns the core for an environment. The first invocation with that environment starts the core. If `environment`
+   * is `undefined`, the runtime's own variables are used.
+   */
   [CORE](environment: EdgeEnvironment | undefined, waitUntil: WaitUntil): Promise<EdgeCore>;
 }
 
-/** What an {@link EdgeCore} is made of. */
+/** The options for starting an {@link EdgeCore}. */
 export interface EdgeCoreOptions {
-  /** The services. */
+  /** The services to serve, each with its definition and its implementation. */
   readonly services: readonly Handled[];
   /** The user's options. */
   readonly options: HostedOptions;
   /** Variables and bindings. */
   readonly environment: WatchedEnvironment;
-  /** Creates the system, if the options have none. */
+  /** Creates the clock, random sources and platform, unless the user's options have a `system`. */
   readonly system: () => System;
-  /** The code of the parts that it has. */
+  /** Functions that import the optional parts of the edge that this bundle includes. */
   readonly loaders: Loaders;
   /** Whether the runtime accepts WebSockets. */
   readonly acceptsSockets: boolean;
-  /** Returns the head of a request. */
+  /** Returns the method, path and headers of a request. */
   readonly headOf: (request: Request) => RequestHead;
 }
 
@@ -75,69 +78,78 @@ export interface EdgeCoreOptions {
 export class EdgeCore {
   /** Options and variables. */
   readonly settings: EdgeSettings;
-  /** The system, the log and the codecs. */
+  /** The dependencies that handlers share, such as the system, the logger and the codecs. */
   readonly parts: EventParts;
   /** The subscriptions of all services. */
   subscriptions: readonly EdgeSubscription[] = [];
-  readonly #how: EdgeCoreOptions;
-  readonly #place: Place | undefined;
+  readonly #coreOptions: EdgeCoreOptions;
+  readonly #advertisedAddress: Place | undefined;
   readonly #key: EdgeKey | undefined;
   readonly #outgoing: Outgoing;
-  readonly #door: Door;
-  /** Whether strangers may call only the routes of at least one service. */
-  readonly #isGuarded: boolean;
+  readonly #dispatcher: Door;
+  /** Whether at least one service allows unauthenticated callers to use only its `http` routes. */
+  readonly #hasRoutesOnlyService: boolean;
   readonly #server: Server;
-  readonly #uses: readonly AnyResource[];
-  readonly #visits = new WeakMap<Peer, Visit>();
-  #link: SystemLink | undefined;
-  #lasting: MeshCore | undefined;
+  readonly #resources: readonly AnyResource[];
+  readonly #invocations = new WeakMap<Peer, Visit>();
+  #systemClient: SystemLink | undefined;
+  #longLivedMesh: MeshCore | undefined;
 
   /**
    * Creates and starts a core.
    *
    * @throws {TypeError | RangeError | UsageError} If an option or a variable is invalid.
-   * @throws {StartError | MuonError} If a service needs what the platform or the bundle lacks.
+   * @throws {StartError | MuonError} If a service needs a feature that the platform or the bundle does not have.
    */
-  static async start(how: EdgeCoreOptions, waitUntil: WaitUntil): Promise<EdgeCore> {
-    const { recorder } = how.loaders;
-    const core = new EdgeCore(how, recorder && (await importApart(recorder)).Recorder);
-    await core.#check(await core.#start(), waitUntil);
+  static async start(coreOptions: EdgeCoreOptions, waitUntil: WaitUntil): Promise<EdgeCore> {
+    const { recorder } = coreOptions.loaders;
+    const core = new EdgeCore(coreOptions, recorder && (await importApart(recorder)).Recorder);
+    await core.#checkAndStartResources(await core.#start(), waitUntil);
     return core;
   }
 
-  private constructor(how: EdgeCoreOptions, Spans: typeof Recorder | undefined) {
-    this.#how = how;
-    const { options } = this.settings = new EdgeSettings(how.options, how.environment.view);
-    const { advertise, codecs: own = [], system = how.system() } = options;
+  private constructor(coreOptions: EdgeCoreOptions, RecorderClass: typeof Recorder | undefined) {
+    this.#coreOptions = coreOptions;
+    const { options } = this.settings = new EdgeSettings(coreOptions.options, coreOptions.environment.view);
+    const { advertise, codecs: customCodecs = [], system = coreOptions.system() } = options;
     const { clock, entropy, platform } = system;
     const log = edgeLogger(system, options);
-    const codecs = createCodecs(own, limitsOf(options.limits));
-    const recorder = Spans && new Spans(system);
+    const codecs = createCodecs(customCodecs, limitsOf(options.limits));
+    const recorder = RecorderClass && new RecorderClass(system);
     this.parts = { options, system, log, codecs, recorder };
-    this.#place = advertise === undefined ? undefined : advertisedPlace(advertise);
+    this.#advertisedAddress = advertise === undefined ? undefined : advertisedPlace(advertise);
     const secret = this.settings.setting(EDGE_SECRET)?.value;
     const key = this.#key = secret === undefined ? undefined : new EdgeKey(secret, clock);
-    const isClosed = (service: HasEdition): boolean => publicOf(service, options) === "routes";
-    const partlyClosed = this.#isGuarded = options.public === "routes" ||
-      how.services.some(({ definition }) => isClosed(definition));
-    const closed = partlyClosed && how.services.every(({ definition }) => isClosed(definition));
-    this.#door = new Door({ closed, partlyClosed, key, address: this.#place?.address, log });
-    const visitOf = ({ peer }: Context): Visit =>
-      this.#visits.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
+    const isRoutesOnly = (service: HasEdition): boolean => publicOf(service, options) === "routes";
+    const partlyClosed = this.#hasRoutesOnlyService = options.public === "routes" ||
+      coreOptions.services.some(({ definition }) => isRoutesOnly(definition));
+    const closed = partlyClosed && coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
+    this.#dispatcher = new Door({
+      closed,
+      partlyClosed,
+      key,
+      address: this.#advertisedAddress?.address,
+      log,
+    });
+    const invocationOf = ({ peer }: Context): Visit =>
+      this.#invocations.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
     const debug = {
-      node: options.id ?? this.#place?.address ?? uuid(entropy),
+      node: options.id ?? this.#advertisedAddress?.address ?? uuid(entropy),
       started: clock.wall(),
       now: () => clock.wall(),
       health: () => "ok",
-      failing: () => this.#inVisit(() => {}, (visit) => unready(this.#ops(visit))),
-      deaf: () => this.#link?.registration?.deaf ?? {},
-      registryAway: () => this.#link?.registry?.away ?? 0,
+      failing: () => this.#runInInvocation(() => {}, (invocation) => unready(this.#opsOptions(invocation))),
+      deaf: () => this.#systemClient?.registration?.deaf ?? {},
+      registryAway: () => this.#systemClient?.registry?.away ?? 0,
       interceptors: options.interceptors,
       editionRows: (service: string) =>
-        openRowsOf(service, how.services, { ...options, editionRows: options.public ? [] : ["closedEdge"] }),
+        openRowsOf(service, coreOptions.services, {
+          ...options,
+          editionRows: options.public ? [] : ["closedEdge"],
+        }),
     };
-    this.#outgoing = outgoingOf(visitOf);
-    const interceptors = [holding(visitOf), ...options.interceptors ?? []];
+    this.#outgoing = outgoingOf(invocationOf);
+    const interceptors = [holding(invocationOf), ...options.interceptors ?? []];
     this.#server = createServerWith(
       {
         clock,
@@ -149,12 +161,14 @@ export class EdgeCore {
         debug,
         interceptors,
         outgoing: this.#outgoing,
-        refusalOf: ({ peer }, service) => isClosed(service) ? this.#door.refusalOf(peer) : undefined,
+        refusalOf: ({ peer }, service) =>
+          isRoutesOnly(service) ? this.#dispatcher.refusalOf(peer) : undefined,
       },
-      how.loaders.protobuf ?? (() => Promise.reject(lacksPart("This call needs protobuf", "withProtobuf"))),
+      coreOptions.loaders.protobuf ??
+        (() => Promise.reject(lacksPart("This call needs protobuf", "withProtobuf"))),
     );
     const uses = [...options.uses ?? []];
-    for (const { definition, implementation } of how.services) {
+    for (const { definition, implementation } of coreOptions.services) {
       this.#server.handle(definition, implementation);
       if (servesNothing(definition)) log.warn(NOTHING_SERVED, { service: definition.name });
       warnOfMistakes(definition, log);
@@ -164,83 +178,96 @@ export class EdgeCore {
         ...prepareInterceptors(definition, { ...options, log }),
       );
     }
-    this.#uses = [...new Set(uses)];
+    this.#resources = [...new Set(uses)];
   }
 
   /** Returns the response to a request. */
-  answer(asked: EdgeRequest): Promise<Response> {
-    const registration = this.#link?.registration;
-    // That probe registers by itself, and waits for it.
-    const isProbe = registration?.subscribes && asked.head.path === "/healthz";
-    if (registration?.isDue && !isProbe) asked.waitUntil(this.register());
-    this.#visits.set(asked.peer, this.visit(asked.waitUntil, asked.environment));
-    setDestination(asked.peer, { url: asked.request.url, host: asked.head.header("host") });
-    return this.#door.answer(asked);
+  answer(edgeRequest: EdgeRequest): Promise<Response> {
+    const registration = this.#systemClient?.registration;
+    // Do not start a background registration for this health probe: the probe registers by itself and waits for the
+    // result.
+    const isProbe = registration?.subscribes && edgeRequest.head.path === "/healthz";
+    if (registration?.isDue && !isProbe) edgeRequest.waitUntil(this.register());
+    this.#invocations.set(edgeRequest.peer, this.visit(edgeRequest.waitUntil, edgeRequest.environment));
+    setDestination(edgeRequest.peer, { url: edgeRequest.request.url, host: edgeRequest.head.header("host") });
+    return this.#dispatcher.answer(edgeRequest);
   }
 
-  /** Registers the services, or renews their records, if there are a registry and `advertise`. It never rejects. */
+  /** Registers the services or renews their records, if a registry and the option `advertise` are set. Never rejects. */
   async register(): Promise<void> {
-    await this.#link?.registration?.register(this.visit(() => {}));
+    await this.#systemClient?.registration?.register(this.visit(() => {}));
   }
 
   /**
-   * Runs the jobs that are due. Returns when the next is, in ms since the epoch; `Infinity`: never.
+   * Runs the jobs that are due. Returns when the next job is due, in ms since the epoch, or `Infinity` if there is
+   * none.
    *
-   * @param only `service/member` of one job. @default {all}
+   * @param only Runs only the job with this name, written as `service/member`. @default {all}
    */
   async runJobs(waitUntil: WaitUntil, only?: string): Promise<number> {
-    if (this.#how.loaders.jobs === undefined) return Infinity;
-    const { runDueJobs } = await importApart(this.#how.loaders.jobs);
-    return await this.#inVisit(
+    if (this.#coreOptions.loaders.jobs === undefined) return Infinity;
+    const { runDueJobs } = await importApart(this.#coreOptions.loaders.jobs);
+    return await this.#runInInvocation(
       waitUntil,
-      (visit) => runDueJobs(this.#how.services, { ...this.parts, only }, visit),
+      (invocation) => runDueJobs(this.#coreOptions.services, { ...this.parts, only }, invocation),
     );
   }
 
-  /** Publishes what is due in the SQL outboxes of `uses`, whose relays end with each request. It never rejects. */
+  /**
+   * Publishes the due events of the SQL outboxes in `uses`. This is needed because an outbox's relay stops at the end
+   * of each request. Never rejects.
+   */
   async relayOutboxes(waitUntil: WaitUntil): Promise<void> {
-    const relay = (listed: AnyResource): Promise<void> =>
-      this.#inVisit(waitUntil, async (visit) => {
-        const { resources } = visit.mesh;
-        await Reflect.get(resources.actual(listed), RELAY_DUE)?.(resources.use(listed));
+    const relay = (resource: AnyResource): Promise<void> =>
+      this.#runInInvocation(waitUntil, async (invocation) => {
+        const { resources } = invocation.mesh;
+        await Reflect.get(resources.actual(resource), RELAY_DUE)?.(resources.use(resource));
       }).catch((error) => this.parts.log.error("a cron trigger cannot open an outbox", { error }));
-    await Promise.all(this.#uses.filter((listed) => RELAY_DUE in listed).map(relay));
+    await Promise.all(this.#resources.filter((resource) => RELAY_DUE in resource).map(relay));
   }
 
-  /** Begins an invocation by the platform. */
-  visit(waitUntil: WaitUntil, environment: EdgeEnvironment = this.#how.environment.latest): Visit {
-    const lasts = this.settings.host?.lasting === true;
-    const open = (visit: Visit): MeshCore => this.#linked.mesh(visit);
-    // A mesh that lasts must not keep the values of the handler that needs it first.
-    const run = lasts && this.#lasting === undefined ? captureContext(this.parts.system.platform) : undefined;
+  /** Creates the state for one invocation by the platform, such as a request or a timer. */
+  visit(waitUntil: WaitUntil, environment: EdgeEnvironment = this.#coreOptions.environment.latest): Visit {
+    const isMeshLongLived = this.settings.host?.lasting === true;
+    const open = (invocation: Visit): MeshCore => this.#requiredSystemClient.mesh(invocation);
+    // Open a mesh that outlives requests in the async context captured here. Otherwise the mesh would retain the
+    // context values of the first handler that needs it.
+    const runInCapturedContext = isMeshLongLived && this.#longLivedMesh === undefined
+      ? captureContext(this.parts.system.platform)
+      : undefined;
     return new Visit({
       environment,
       waitUntil,
-      open: lasts ? (visit) => this.#lasting ??= run!(open, visit) : open,
-      close: (mesh, visit) => {
-        const closing = this.#link?.close(lasts ? undefined : mesh, visit);
+      open: isMeshLongLived
+        ? (invocation) => this.#longLivedMesh ??= runInCapturedContext!(open, invocation)
+        : open,
+      close: (mesh, invocation) => {
+        const closing = this.#systemClient?.close(isMeshLongLived ? undefined : mesh, invocation);
         if (this.parts.options.onError === undefined) return closing;
         return Promise.resolve(closing).then(() => untilReported(this.parts.system.clock));
       },
     });
   }
 
-  /** Returns the records of the services, as callers that reach them at a place need them. */
-  recordsAt(place: Place): readonly ServiceRecord[] {
-    return this.#linked.recordsAt(place);
+  /** Returns the registry records of the services, for callers that reach them at the given address. */
+  recordsAt(address: Place): readonly ServiceRecord[] {
+    return this.#requiredSystemClient.recordsAt(address);
   }
 
-  get #linked(): SystemLink {
-    if (this.#link !== undefined) return this.#link;
+  get #requiredSystemClient(): SystemLink {
+    if (this.#systemClient !== undefined) return this.#systemClient;
     throw lacksPart("A handler calls, publishes or uses a resource", "withCalls");
   }
 
-  /** Returns why its subscriptions get no events, if they do not. */
+  /**
+   * Sets up the subscriptions, the protocols and the connection to other services. Returns why the subscriptions cannot
+   * receive events, or `undefined` if they can.
+   */
   async #start(): Promise<string | undefined> {
     const { settings, parts } = this;
-    const pushed = !settings.host?.delivers;
-    let problemOf: typeof pushProblem | undefined;
-    const { loaders, headOf, services } = this.#how;
+    const needsPush = !settings.host?.delivers;
+    let findPushProblem: typeof pushProblem | undefined;
+    const { loaders, headOf, services } = this.#coreOptions;
     for (const { definition } of services) checkWorkflows(definition, parts.options, settings.host);
     if (
       services.some(({ definition: { subscriptions, jobs = [] } }) => subscriptions.length + jobs.length > 0)
@@ -248,26 +275,34 @@ export class EdgeCore {
       if (loaders.events === undefined) throw lacksPart("A service has @Subscribe or @Every", "withEvents");
       const { subscriptionsOf, pushProtocol, pushProblem } = await importApart(loaders.events);
       const subscriptions = this.subscriptions = subscriptionsOf(services, parts);
-      const visitOf = (peer: Peer): Visit => this.#visits.get(peer)!;
+      const invocationOf = (peer: Peer): Visit => this.#invocations.get(peer)!;
       const register = (): Promise<void> => this.register();
-      if (pushed) this.#door.mount(pushProtocol({ ...parts, subscriptions, visitOf, register }), "proved");
-      if (pushed) problemOf = pushProblem;
+      if (needsPush) {
+        this.#dispatcher.mount(
+          pushProtocol({ ...parts, subscriptions, visitOf: invocationOf, register }),
+          "proved",
+        );
+      }
+      if (needsPush) findPushProblem = pushProblem;
     }
-    const Link = loaders.link && (await importApart(loaders.link)).SystemLink;
-    if (Link === undefined && (this.#place ?? parts.options.plugins ?? this.#uses[0]) !== undefined) {
+    const SystemClientClass = loaders.link && (await importApart(loaders.link)).SystemLink;
+    if (
+      SystemClientClass === undefined &&
+      (this.#advertisedAddress ?? parts.options.plugins ?? this.#resources[0]) !== undefined
+    ) {
       throw lacksPart("A service is advertised, or has plugins or resources", "withCalls");
     }
-    const protocols = await this.#mount(Link);
-    this.#link = await Link?.open({
+    const protocols = await this.#mountProtocols(SystemClientClass);
+    this.#systemClient = await SystemClientClass?.open({
       ...parts,
       settings,
       builtIn: loaders.builtIn!,
       services: this.#server.services.map(({ definition }) => definition),
       node: this.#server.debug.node,
-      place: this.#place,
+      place: this.#advertisedAddress,
       protocols,
       key: this.#key,
-      subscriptions: pushed ? this.subscriptions : [],
+      subscriptions: needsPush ? this.subscriptions : [],
       answer: (request, { waitUntil, environment }) =>
         this.answer({
           request,
@@ -278,22 +313,22 @@ export class EdgeCore {
           trusted: true,
         }),
     });
-    const problem = problemOf?.(this.subscriptions, {
-      calls: Link !== undefined,
-      registry: (this.#link?.registry ?? this.#link?.problem) !== undefined,
-      place: this.#place !== undefined,
+    const problem = findPushProblem?.(this.subscriptions, {
+      calls: SystemClientClass !== undefined,
+      registry: (this.#systemClient?.registry ?? this.#systemClient?.problem) !== undefined,
+      place: this.#advertisedAddress !== undefined,
       key: this.#key !== undefined,
     });
     return problem && problem + (settings.host?.advice ?? "");
   }
 
-  /** Returns the names of the protocols for calls. */
-  async #mount(Link: typeof SystemLink | undefined): Promise<readonly string[]> {
+  /** Mounts the protocols for calls, the `http` routes and the probes. Returns the names of the protocols for calls. */
+  async #mountProtocols(SystemClientClass: typeof SystemLink | undefined): Promise<readonly string[]> {
     const { settings, parts: { system, log, options } } = this;
     const { codecs = [], cors = options.origins ?? [], advertise } = options;
     const { accept } = this.#server;
     const advertised = (): string | undefined => advertise && new URL(advertise).host;
-    const how = {
+    const protocolOptions = {
       clock: system.clock,
       limits: limitsOf(options.limits),
       accept,
@@ -304,86 +339,99 @@ export class EdgeCore {
       reconnectStreams: options.reconnectStreams,
     };
     const contentTypes = [...CONTENT_TYPES, ...codecs.map(({ contentType }) => contentType)];
-    const reached = { address: advertised, secure: this.#place?.secure ?? false, cors };
-    const protocols: Protocol[] = [new HttpServer({ ...how, contentTypes })];
+    const advertisedInfo = { address: advertised, secure: this.#advertisedAddress?.secure ?? false, cors };
+    const protocols: Protocol[] = [new HttpServer({ ...protocolOptions, contentTypes })];
     for (
-      const protocol of await Link?.protocols({ settings, system, log }, { advertised: reached, accept }) ??
+      const protocol of await SystemClientClass?.protocols({ settings, system, log }, {
+        advertised: advertisedInfo,
+        accept,
+      }) ??
         []
     ) {
-      if (protocol.socket === undefined || this.#how.acceptsSockets) protocols.push(protocol);
+      if (protocol.socket === undefined || this.#coreOptions.acceptsSockets) protocols.push(protocol);
       else {log.warn("this runtime accepts no WebSockets on the edge; callers use HTTP", {
           protocol: protocol.name,
         });}
     }
 
-    const services = this.#how.services.map(({ definition }) => definition);
-    const load = this.#how.loaders.routes ??
+    const services = this.#coreOptions.services.map(({ definition }) => definition);
+    const loadRoutes = this.#coreOptions.loaders.routes ??
       (() => Promise.reject(lacksPart("A method has an http route", "withRoutes")));
-    const ofSite: SiteDoorOptions = {
-      ...how,
+    const siteOptions: SiteDoorOptions = {
+      ...protocolOptions,
       log,
       interceptors: options.interceptors,
       process: () => ({ ...this.parts, services, outgoing: this.#outgoing, hasMeshPerRequest: true }),
     };
-    const web = this.#door.web = options.web?.[OPEN_DOOR](services, ofSite);
+    const web = this.#dispatcher.web = options.web?.[OPEN_DOOR](services, siteOptions);
     log.debug("serves", {
       paths: web?.paths ?? routesOf(services),
-      public: this.#isGuarded ? "routes" : "all",
+      public: this.#hasRoutesOnlyService ? "routes" : "all",
     });
     const routes = web === undefined && declareRoutes(services)
-      ? (await importApart(load)).serviceRoutes(services, { ...how, log, local: false })
+      ? (await importApart(loadRoutes)).serviceRoutes(services, { ...protocolOptions, log, local: false })
       : undefined;
-    for (const protocol of protocols) this.#door.mount(protocol, "inner", routes);
-    if (routes !== undefined) this.#door.mount(routes, "open");
-    this.#door.mount(this.#probe("/healthz"), "open");
-    this.#door.mount(this.#probe("/readyz"), "inner");
-    if (routes !== undefined) this.#door.mount(routes.otherMethods, "open");
+    for (const protocol of protocols) this.#dispatcher.mount(protocol, "inner", routes);
+    if (routes !== undefined) this.#dispatcher.mount(routes, "open");
+    this.#dispatcher.mount(this.#probeProtocol("/healthz"), "open");
+    this.#dispatcher.mount(this.#probeProtocol("/readyz"), "inner");
+    if (routes !== undefined) this.#dispatcher.mount(routes.otherMethods, "open");
     return protocols.map(({ name }) => name);
   }
 
-  #probe(at: string): Protocol {
+  #probeProtocol(probePath: string): Protocol {
     return {
       name: "ops",
-      matches: ({ method, path }) => (method === "GET" || method === "HEAD") && path.split("?", 1)[0] === at,
+      matches: ({ method, path }) =>
+        (method === "GET" || method === "HEAD") && path.split("?", 1)[0] === probePath,
       fetch: async (request, peer) => {
-        const visit = this.#visits.get(peer)!;
-        // Strangers may ask, so only the log has the reason.
-        if (at === "/healthz" && await this.#link?.registration?.listens(visit) === false) {
+        const invocation = this.#invocations.get(peer)!;
+        // Leave the reason out of the response, because anybody may request this path. The log has the reason.
+        if (
+          probePath === "/healthz" && await this.#systemClient?.registration?.listens(invocation) === false
+        ) {
           return Response.json({ status: "not subscribed" }, { status: 503 });
         }
-        return visit.during(() => createOps(this.#ops(visit)).fetch!(request, peer));
+        return invocation.during(() => createOps(this.#opsOptions(invocation)).fetch!(request, peer));
       },
     };
   }
 
-  /** Without metrics: each isolate would report its own counts at the same address. */
-  #ops(visit: Visit): OpsOptions {
-    const resources = this.#uses.length === 0 ? {} : visit.mesh.resources.checks(this.#uses);
+  /**
+   * Returns the options of the operations endpoints, such as the probes. They serve no metrics, because each isolate
+   * would report its own counts at the same address.
+   */
+  #opsOptions(invocation: Visit): OpsOptions {
+    const resources = this.#resources.length === 0 ? {} : invocation.mesh.resources.checks(this.#resources);
     const checks = { ...resources, ...this.settings.options.checks };
     return { clock: this.parts.system.clock, debug: this.#server.debug, checks, metrics: () => "" };
   }
 
   /**
-   * Fails the first request if a service cannot work here. A program without the option `public`, an edition and a platform
-   * may serve its other methods, so it only logs that.
+   * Checks that the services can work here, and starts their resources. A problem fails the first request. A program
+   * that has neither the option `public`, nor an edition, nor a platform host only logs the problem, because it may
+   * still serve its other methods.
    */
-  async #check(deaf: string | undefined, waitUntil: WaitUntil): Promise<void> {
+  async #checkAndStartResources(
+    subscriptionProblem: string | undefined,
+    waitUntil: WaitUntil,
+  ): Promise<void> {
     const { options, host } = this.settings;
-    const problems = [this.#link?.problem ?? [], deaf ?? []].flat();
-    if (host === undefined && options.public === undefined && !this.#isGuarded) {
+    const problems = [this.#systemClient?.problem ?? [], subscriptionProblem ?? []].flat();
+    if (host === undefined && options.public === undefined && !this.#hasRoutesOnlyService) {
       for (const problem of problems) this.parts.log.error("a part of this service cannot work", { problem });
       return;
     }
     if (problems.length > 0) throw new StartError(problems.join(". "));
-    if (this.#uses.length === 0) return;
-    await this.#inVisit(waitUntil, async (visit) => {
-      await this.#linked.prepare(visit);
-      await visit.mesh.resources.start(this.#uses, new AbortController().signal);
+    if (this.#resources.length === 0) return;
+    await this.#runInInvocation(waitUntil, async (invocation) => {
+      await this.#requiredSystemClient.prepare(invocation);
+      await invocation.mesh.resources.start(this.#resources, new AbortController().signal);
     });
   }
 
-  #inVisit<T>(waitUntil: WaitUntil, work: (visit: Visit) => Promise<T>): Promise<T> {
-    const visit = this.visit(waitUntil);
-    return visit.during(() => work(visit));
+  #runInInvocation<T>(waitUntil: WaitUntil, work: (invocation: Visit) => Promise<T>): Promise<T> {
+    const invocation = this.visit(waitUntil);
+    return invocation.during(() => work(invocation));
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Gives each invocation the core that was started with its environment.
+ * Gives each invocation the {@link EdgeCore} that was started with the same variables and bindings.
  *
  * @module
  */
@@ -11,48 +11,56 @@ import type { EdgeEnvironment } from "./options.ts";
 import { SecretReader } from "./stored_secrets.ts";
 import type { WaitUntil } from "./visit.ts";
 
-/** Most cores that are kept. Environments may alternate, for example if a library wraps only the Worker's own. */
-const MOST = 4;
+/**
+ * The maximum number of cores that an isolate retains. More than one is needed if environments alternate, for example
+ * because a library wraps only the Worker's own environment.
+ */
+const MAX_CORES = 4;
 
 /** Starts a core. */
 export type StartCore = (environment: WatchedEnvironment, waitUntil: WaitUntil) => Promise<EdgeCore>;
 
-interface Started {
+interface StartedCore {
   readonly watched: WatchedEnvironment;
   readonly core: Promise<EdgeCore>;
 }
 
-/** The cores of an isolate. Nearly always, there is one. */
+/** The cores of an isolate, one for each distinct environment. Nearly always, there is only one. */
 export class Cores {
   readonly #start: StartCore;
   readonly #secrets: SecretReader;
-  /** The newest is first. */
-  #started: readonly Started[] = [];
+  /** The cores that were started, newest first. */
+  #started: readonly StartedCore[] = [];
 
   constructor(start: StartCore, clock: Clock) {
     this.#start = start;
     this.#secrets = new SecretReader(clock);
   }
 
-  /** Returns the core for an environment, and starts it if there is none. After a failure, the next call tries again. */
+  /**
+   * Returns the core for an environment, and starts a core if there is none. If the start fails, the next call tries
+   * again.
+   */
   async of(environment: EdgeEnvironment, waitUntil: WaitUntil): Promise<EdgeCore> {
     const secrets = await this.#secrets.read(environment);
-    let changed: string | undefined;
+    let changedName: string | undefined;
     for (const { watched, core } of this.#started) {
       const difference = watched.differenceTo(environment, secrets);
       if (difference === undefined) {
         watched.latest = environment;
         return await core;
       }
-      changed ??= difference;
+      changedName ??= difference;
     }
     const watched = new WatchedEnvironment(environment, secrets);
     const core = this.#start(watched, waitUntil);
-    this.#started = [{ watched, core }, ...this.#started].slice(0, MOST);
-    // Other requests may wait for this start, so it must outlast its own request.
-    waitUntil(core.catch(() => this.#started = this.#started.filter((one) => one.core !== core)));
+    this.#started = [{ watched, core }, ...this.#started].slice(0, MAX_CORES);
+    // Keep the start running after this request ends, because other requests may be waiting for it.
+    waitUntil(core.catch(() => this.#started = this.#started.filter((entry) => entry.core !== core)));
     const started = await core;
-    if (changed !== undefined) started.parts.log.info("started again, because env has changed", { changed });
+    if (changedName !== undefined) {
+      started.parts.log.info("started again, because env has changed", { changed: changedName });
+    }
     return started;
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Decides which protocol gets a request to the edge, and keeps strangers out of those that are not public.
+ * Chooses the protocol that handles a request to the edge, and rejects unauthenticated requests to protocols that are
+ * not public.
  *
  * @module
  */
@@ -20,48 +21,57 @@ import type { LocalDoor, Upgrade } from "../rest/web.ts";
 export interface EdgeRequest {
   /** The request. */
   readonly request: Request;
-  /** Its method, path and headers. */
+  /** The method, path and headers of the request. */
   readonly head: RequestHead;
-  /** Who sent it. Each request has an object of its own. */
+  /** The sender of the request. Each request has its own `Peer` object. */
   readonly peer: Peer;
-  /** Its variables and bindings. @default {those of the latest invocation} */
+  /** The variables and bindings of the request. @default {those of the latest invocation} */
   readonly environment?: EdgeEnvironment;
   /** Keeps the isolate alive until a promise is settled. */
   readonly waitUntil: WaitUntil;
-  /** workerd's `ctx`, for the site. @default {the platform has none} */
+  /** workerd's `ctx` object, which is passed on to the web site. @default {the platform has none} */
   readonly context?: object | undefined;
-  /** Whether it has come through a binding, which strangers cannot reach. @default {false} */
+  /** Whether the request came through a service binding, which outside callers cannot use. @default {false} */
   readonly trusted?: boolean;
-  /** Accepts its WebSocket. @default {the platform accepts none} */
+  /** Accepts the request as a WebSocket. @default {the platform accepts none} */
   readonly upgrade?: Upgrade | undefined;
 }
 
-/** Who may use a protocol: anybody, those whom the option `public` admits, or only callers with a proof or a binding. */
+/**
+ * Who may use a protocol. `open`: anybody. `inner`: the callers that the option `public` admits. `proved`: only callers
+ * that use a service binding, or prove that they know `MUON_EDGE_SECRET`.
+ */
 export type Access = "open" | "inner" | "proved";
 
 /** Options of {@link Door}. */
 export interface DoorOptions {
-  /** Whether `inner` protocols need a proof. */
+  /** Whether callers of `inner` protocols must prove that they know `MUON_EDGE_SECRET`. */
   readonly closed: boolean;
-  /** Whether some services need a proof, although the door is not `closed`. @default {false} */
+  /** Whether some of the services require proof of `MUON_EDGE_SECRET`, even if `closed` is false. @default {false} */
   readonly partlyClosed?: boolean;
-  /** Checks proofs. `undefined`: none holds. */
+  /** Verifies that a caller knows `MUON_EDGE_SECRET`. If it is `undefined`, every proof is rejected. */
   readonly key: EdgeKey | undefined;
-  /** The `host:port` that proofs are for. @default {that of each request} */
+  /** The `host:port` for which a caller's proof must be signed. @default {that of each request} */
   readonly address: string | undefined;
-  /** Log. */
+  /** The logger. */
   readonly log: Logger;
 }
 
-/** Passes requests to protocols. */
+/** Passes each request to the protocol that matches it, after checking that the caller may use that protocol. */
 export class Door {
-  /** Gets the requests of strangers, and those that no protocol matches. */
+  /**
+   * The web site, if there is one. It handles the requests of unauthenticated callers, and requests that no protocol
+   * matches.
+   */
   web: LocalDoor | undefined;
   readonly #options: DoorOptions;
   readonly #router: ProtocolRouter;
   readonly #access = new Map<Protocol, Access>();
-  /** What is wrong with the proof of each peer that a partly closed door has let through to an `inner` protocol. */
-  readonly #strangers = new WeakMap<Peer, string>();
+  /**
+   * For each peer that reached an `inner` protocol without a valid proof, why its proof is missing or invalid. This is
+   * used if only some of the services require a proof.
+   */
+  readonly #proofProblems = new WeakMap<Peer, string>();
 
   constructor(options: DoorOptions) {
     this.#options = options;
@@ -69,9 +79,9 @@ export class Door {
   }
 
   /**
-   * Adds a protocol. The first one that matches a request gets it.
+   * Adds a protocol. A request goes to the first mounted protocol that matches it.
    *
-   * @param routes They get the requests for which the protocol would only say "not found".
+   * @param routes The `http` routes, which get the requests to which the protocol would only respond "not found".
    */
   mount(protocol: Protocol, access: Access, routes?: Protocol): void {
     if (routes !== undefined && protocol.yields !== undefined) {
@@ -86,25 +96,25 @@ export class Door {
   }
 
   /** Returns the response to a request. */
-  async answer(asked: EdgeRequest): Promise<Response> {
-    const { request, head, peer, upgrade } = asked;
+  async answer(edgeRequest: EdgeRequest): Promise<Response> {
+    const { request, head, peer, upgrade } = edgeRequest;
     const { web } = this;
     const isProbe = head.path === "/healthz" && !web?.declares(head.path);
-    if (web && !asked.trusted && head.header(EDGE_PROOF) === null && !isProbe) {
-      return web.respond(request, asked);
+    if (web && !edgeRequest.trusted && head.header(EDGE_PROOF) === null && !isProbe) {
+      return web.respond(request, edgeRequest);
     }
     const socket = upgrade !== undefined && asksForSocket(head) ? this.#router.socket(head) : undefined;
     if (socket !== undefined && "refusal" in socket) return toResponse(socket.refusal);
     const protocol: Protocol | undefined = socket?.protocol ?? this.#router.http(head);
     if (protocol === undefined) {
-      return web?.respond(request, asked) ?? toResponse(this.#router.notFound(head));
+      return web?.respond(request, edgeRequest) ?? toResponse(this.#router.notFound(head));
     }
     const access = this.#access.get(protocol);
     const needsProof = access !== "inner" || this.#options.closed;
-    if (!asked.trusted && access !== "open" && (needsProof || this.#options.partlyClosed)) {
-      const problem = await this.#problemOf(asked);
-      if (problem !== undefined && needsProof) return refusal(problem);
-      if (problem !== undefined) this.#strangers.set(peer, problem);
+    if (!edgeRequest.trusted && access !== "open" && (needsProof || this.#options.partlyClosed)) {
+      const problem = await this.#proofProblemOf(edgeRequest);
+      if (problem !== undefined && needsProof) return forbiddenResponse(problem);
+      if (problem !== undefined) this.#proofProblems.set(peer, problem);
     }
     try {
       if (socket === undefined) return await protocol.fetch!(request, peer);
@@ -120,13 +130,16 @@ export class Door {
     }
   }
 
-  /** Returns why a peer may not call a service that needs a proof, at a door that is partly closed. */
+  /**
+   * Returns the error for a peer that calls a protected service without a valid proof, or `undefined` if the peer may
+   * call it. This is used if only some of the services require a proof.
+   */
   refusalOf(peer: Peer): MuonError | undefined {
-    const problem = this.#strangers.get(peer);
-    return problem === undefined ? undefined : notPublic(problem);
+    const problem = this.#proofProblems.get(peer);
+    return problem === undefined ? undefined : notPublicError(problem);
   }
 
-  async #problemOf({ request, head }: EdgeRequest): Promise<string | undefined> {
+  async #proofProblemOf({ request, head }: EdgeRequest): Promise<string | undefined> {
     const { key, address = placeOf(new URL(request.url)).address } = this.#options;
     const proof = head.header(EDGE_PROOF);
     if (proof === null) {
@@ -136,12 +149,15 @@ export class Door {
   }
 }
 
-function notPublic(problem: string): MuonError {
+function notPublicError(problem: string): MuonError {
   return ownError("permission_denied", `This path is not public: ${problem}`);
 }
 
-/** In the form of Connect's errors, which muon's clients read. */
-function refusal(problem: string): Response {
-  const { status, detail } = notPublic(problem);
+/**
+ * Returns the 403 response for a missing or invalid proof. It has the format of a Connect error, which muon's clients
+ * can parse.
+ */
+function forbiddenResponse(problem: string): Response {
+  const { status, detail } = notPublicError(problem);
   return Response.json({ code: status, message: detail }, { status: 403 });
 }

@@ -1,6 +1,6 @@
 /**
- * Notices when the `env` of a request differs from the `env` that the services were started with. Cloudflare keeps an
- * isolate through a deployment that changes only secrets or bindings.
+ * Detects when the `env` of a request differs from the `env` that the services were started with. This can happen
+ * because Cloudflare keeps an isolate running through a deployment that changes only secrets or bindings.
  *
  * @module
  */
@@ -9,17 +9,21 @@ import type { EdgeEnvironment } from "./options.ts";
 import { isBinding, isOwnName, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
 
 /**
- * Remembers the values that a start depends on: muon's own variables and bindings, and every other value that is read
- * through {@link WatchedEnvironment.view}. So a router may add a value for each request without causing a new start.
+ * Records the environment values that the started services depend on: muon's own variables and bindings, and every
+ * other value that is read through {@link WatchedEnvironment.view}. Other values are not compared, so a router may set
+ * a different value for each request without causing a restart.
  */
 export class WatchedEnvironment {
-  /** The environment, for all that is derived from it and kept. */
+  /**
+   * A view of the environment that records which values are read. Anything that outlives a request must read the
+   * environment through this view.
+   */
   readonly view: EdgeEnvironment;
-  /** The environment of the latest invocation that had no difference. */
+  /** The environment of the latest invocation whose values matched the recorded values. */
   latest: EdgeEnvironment;
   readonly #names: ReadonlySet<string>;
   readonly #secrets: StoredSecrets;
-  readonly #used = new Map<string, unknown>();
+  readonly #recordedValues = new Map<string, unknown>();
 
   constructor(environment: EdgeEnvironment, secrets: StoredSecrets) {
     this.latest = environment;
@@ -29,36 +33,43 @@ export class WatchedEnvironment {
     for (const name of this.#names) {
       Object.defineProperty(this.view, name, {
         enumerable: true,
-        get: () => this.#use(name),
+        get: () => this.#readAndRecord(name),
         set: (value) => Reflect.set(this.latest, name, value),
       });
-      // Some are read only by a later request, such as the operator's token.
-      if (isOwnName(name)) this.#use(name);
+      // Record muon's own values at once, because some of them, such as the operator's token, are first read by a later
+      // request.
+      if (isOwnName(name)) this.#readAndRecord(name);
     }
   }
 
-  /** Returns the name of a value that was added, removed, or used and then changed; `undefined` if there is none. */
+  /**
+   * Returns the name of a value that was added, was removed, or has changed since it was read. Returns `undefined` if
+   * there is no difference.
+   */
   differenceTo(environment: EdgeEnvironment, secrets: StoredSecrets): string | undefined {
     const names = Object.keys(environment);
     for (const name of names) if (!this.#names.has(name)) return name;
     if (names.length < this.#names.size) return [...this.#names].find((name) => !names.includes(name));
-    for (const [name, used] of this.#used) {
-      if (!isStill(used, environment, name) || secrets.get(name) !== this.#secrets.get(name)) return name;
+    for (const [name, recorded] of this.#recordedValues) {
+      if (!isUnchanged(recorded, environment, name) || secrets.get(name) !== this.#secrets.get(name)) {
+        return name;
+      }
     }
     return undefined;
   }
 
-  #use(name: string): unknown {
+  #readAndRecord(name: string): unknown {
     const value = this.latest[name];
-    if (!this.#used.has(name)) this.#used.set(name, value);
+    if (!this.#recordedValues.has(name)) this.#recordedValues.set(name, value);
     return value;
   }
 }
 
-function isStill(used: unknown, environment: EdgeEnvironment, name: string): boolean {
+function isUnchanged(recorded: unknown, environment: EdgeEnvironment, name: string): boolean {
   const value = environment[name];
-  if (Object.is(value, used)) return true;
-  // Libraries for tracing wrap a binding anew whenever it is read, so its identity says nothing.
-  if (isBinding(value)) return isBinding(used) && value !== environment[name];
-  return !isBinding(used) && JSON.stringify(value) === JSON.stringify(used);
+  if (Object.is(value, recorded)) return true;
+  // Treat a binding as unchanged if each read returns a new object: tracing libraries wrap a binding again on every
+  // read, so comparing identities proves nothing.
+  if (isBinding(value)) return isBinding(recorded) && value !== environment[name];
+  return !isBinding(recorded) && JSON.stringify(value) === JSON.stringify(recorded);
 }

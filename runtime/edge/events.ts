@@ -1,5 +1,6 @@
 /**
- * The subscriptions of a service on the edge. It cannot wait for events, so `muon os` or the platform brings each one.
+ * The subscriptions of a service on the edge. Such a service cannot wait for events, so `muon os` or the platform
+ * delivers each event to it.
  *
  * @module
  */
@@ -25,37 +26,45 @@ import type { EdgeOptions } from "./options.ts";
 import type { Announced } from "./push_wire.ts";
 import { outgoingOf, type Visit } from "./visit.ts";
 
-/** The methods of a service that share a topic and a queue, or one method without a queue. */
+/**
+ * One subscription of a service on the edge: all methods that share a topic and a queue, or a single method without a
+ * queue.
+ */
 export interface EdgeSubscription extends Announced {
   /** Name of the service. */
   readonly service: string;
   /**
-   * Runs its handlers. It rejects if the event should come again by the retry policy.
+   * Runs the handlers of the subscription for one event. Rejects if the event should be delivered again according to
+   * the retry policy.
    *
-   * @param can What the broker that brings the event supports.
+   * @param can The abilities of the broker that delivers the event.
    */
-  deliver(delivery: Delivery, visit: Visit, can: Pick<BrokerAbilities, "postpone">): Promise<DeliveryResult>;
+  deliver(
+    delivery: Delivery,
+    invocation: Visit,
+    can: Pick<BrokerAbilities, "postpone">,
+  ): Promise<DeliveryResult>;
 }
 
-/** What handlers of events run with. */
+/** The dependencies that event handlers run with. */
 export interface EventParts extends Pick<MeshesOptions, "system" | "log" | "codecs" | "recorder"> {
   /** The options of the service. */
   readonly options: EdgeOptions;
 }
 
-/** Returns the subscriptions of some services. */
+/** Returns the subscriptions of the given services. */
 export function subscriptionsOf(
   services: readonly Handled[],
-  parts: EventParts,
+  dependencies: EventParts,
 ): readonly EdgeSubscription[] {
   const { options: { eventRetry, interceptors = [] }, system: { clock, entropy }, log, codecs, recorder } =
-    parts;
+    dependencies;
   return Array.from(membersOf(services), (methods): EdgeSubscription => {
-    const all = methods.map(({ subscription }) => subscription);
-    const shared = sharedOptions(all);
+    const methodSubscriptions = methods.map(({ subscription }) => subscription);
+    const shared = sharedOptions(methodSubscriptions);
     const { topic, queue = "" } = shared;
     const service = methods[0]!.definition.name;
-    if (parts.system.platform.routesByHost && all[0]!.everyNode) {
+    if (dependencies.system.platform.routesByHost && methodSubscriptions[0]!.everyNode) {
       log.warn("everyNode cannot work on this platform: each event reaches only one isolate", {
         service,
         topic,
@@ -64,34 +73,34 @@ export function subscriptionsOf(
       });
     }
     const stats = new SubscriptionStats({ service, topic, queue });
-    // A handler has timers, which belong to one request.
-    const handlerFor = (visit: Visit): HandleDelivery => {
+    // Create the handler anew for each invocation, because a handler has timers, and a timer belongs to one request.
+    const handlerFor = (invocation: Visit): HandleDelivery => {
       const host = {
         clock,
         entropy,
         log,
-        outgoing: outgoingOf(() => visit),
+        outgoing: outgoingOf(() => invocation),
         stopping: new AbortController().signal,
       };
-      const handlers = methods.map((method, at) => {
+      const handlers = methods.map((method, index) => {
         const subscription = { ...method.subscription };
-        if (at > 0) FURTHER_METHODS.add(subscription);
+        if (index > 0) FURTHER_METHODS.add(subscription);
         return eventHandler({ ...method, subscription, codecs, host, recorder, stats, interceptors });
       });
-      return allOf(handlers, captureContext(parts.system.platform));
+      return allOf(handlers, captureContext(dependencies.system.platform));
     };
     return {
       service,
-      member: all[0]!.member,
+      member: methodSubscriptions[0]!.member,
       topic,
       options: {
         ...deliveryOptionsOf(shared, eventRetry),
-        ...[parts.options, ...all].some(postponesEvents) && { postpones: true },
+        ...[dependencies.options, ...methodSubscriptions].some(postponesEvents) && { postpones: true },
       },
-      timeout: all.reduce((sum, { timeout = EVENT_TIMEOUT }) => sum + timeout, 0),
-      deliver: (delivery, visit, can) =>
-        visit.during(() => {
-          const handle = handlerFor(visit);
+      timeout: methodSubscriptions.reduce((sum, { timeout = EVENT_TIMEOUT }) => sum + timeout, 0),
+      deliver: (delivery, invocation, can) =>
+        invocation.during(() => {
+          const handle = handlerFor(invocation);
           return can.postpone ? handle(delivery) : withoutPostponing(handle, log)(delivery);
         }),
     };

@@ -1,5 +1,5 @@
 /**
- * The broker of one request. It connects when the request first publishes.
+ * The broker client of one request. It connects when the request first publishes an event.
  *
  * @module
  */
@@ -17,8 +17,11 @@ import type {
 import { messageOf, MuonError } from "../model/errors.ts";
 import type { Created } from "../mesh/create_plugin.ts";
 
-/** Before it connects, nobody knows what it can do. So it promises all, and each method checks. */
-const UNKNOWN: BrokerAbilities = {
+/**
+ * The abilities that are reported before the broker has connected. The real abilities are not known yet, so all are
+ * claimed, and each method checks after connecting.
+ */
+const ASSUMED_ABILITIES: BrokerAbilities = {
   durable: true,
   ack: true,
   replay: true,
@@ -28,15 +31,19 @@ const UNKNOWN: BrokerAbilities = {
   schedule: true,
 };
 
-/** A {@link Broker} that creates the real one at its first use. */
+/** A {@link Broker} that creates the real broker when it is first used. */
 export class LazyBroker implements Broker {
   readonly name: string;
   can: BrokerAbilities;
   readonly #create: () => Promise<Created<"broker">>;
   #created: Promise<Created<"broker">> | undefined;
 
-  /** @param can What an earlier request has learned. */
-  constructor(name: string, create: () => Promise<Created<"broker">>, can: BrokerAbilities = UNKNOWN) {
+  /** @param can The abilities of the real broker, if an earlier request has connected to it. */
+  constructor(
+    name: string,
+    create: () => Promise<Created<"broker">>,
+    can: BrokerAbilities = ASSUMED_ABILITIES,
+  ) {
     this.name = name;
     this.can = can;
     this.#create = create;
@@ -44,19 +51,21 @@ export class LazyBroker implements Broker {
 
   async publish(topic: string, message: Message, options?: PublishMessageOptions): Promise<Receipt> {
     const broker = await this.#open();
-    if (options?.at !== undefined && broker.can.schedule !== true) throw this.#lacks("schedule");
+    if (options?.at !== undefined && broker.can.schedule !== true) {
+      throw this.#missingAbilityError("schedule");
+    }
     return await broker.publish(topic, message, options);
   }
 
   async cancel(topic: string, id: string): Promise<boolean> {
     const broker = await this.#open();
-    if (broker.cancel === undefined) throw this.#lacks("schedule");
+    if (broker.cancel === undefined) throw this.#missingAbilityError("schedule");
     return await broker.cancel(topic, id);
   }
 
   async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     const broker = await this.#open();
-    if (broker.read === undefined || !broker.can.replay) throw this.#lacks("replay");
+    if (broker.read === undefined || !broker.can.replay) throw this.#missingAbilityError("replay");
     yield* broker.read(topic, options);
   }
 
@@ -87,11 +96,11 @@ export class LazyBroker implements Broker {
     }
   }
 
-  #lacks(ability: "schedule" | "replay"): MuonError {
-    const what = ability === "schedule" ? "keeps no events for later" : "does not keep events";
+  #missingAbilityError(ability: "schedule" | "replay"): MuonError {
+    const limitation = ability === "schedule" ? "keeps no events for later" : "does not keep events";
     return new MuonError(
       "unimplemented",
-      `The ${this.name} broker ${what}${brokersInsteadOf(this, ability)}`,
+      `The ${this.name} broker ${limitation}${brokersInsteadOf(this, ability)}`,
       {
         id: "muon.broker",
         notProcessed: true,

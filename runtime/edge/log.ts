@@ -1,6 +1,6 @@
 /**
- * The logger of a service on the edge. It also feeds the option `onError`: muon catches what a handler throws, so an error
- * tracker that wraps the Worker would never see it.
+ * The logger of a service on the edge. It also passes logged errors to the option `onError`: muon catches what a
+ * handler throws, so an error tracker that wraps the Worker would never see those errors.
  *
  * @module
  */
@@ -13,30 +13,40 @@ import { namedError } from "../system/log_fields.ts";
 import type { System } from "../system/platform.ts";
 import type { EdgeOptions } from "./options.ts";
 
-/** The calls of `onError` that have not ended. A logger serves all requests, so it cannot tell whose they are. */
-const REPORTS = new Set<Promise<void>>();
+/**
+ * The calls of `onError` that are still running. The set is global, because one logger serves all requests and cannot
+ * tell which request a call belongs to.
+ */
+const PENDING_REPORTS = new Set<Promise<void>>();
 
-/** Resolves when the errors of this turn are reported. An invocation must wait for that, or workerd ends its reports. */
+/**
+ * Resolves when `onError` has finished for the errors logged up to this tick of the event loop. An invocation must wait
+ * for this, or workerd cancels its error reports.
+ */
 export async function untilReported(clock: Clock): Promise<void> {
-  // A failed call is logged just after its handler has ended.
+  // Wait one tick first, because a failed call is logged just after its handler has ended.
   await sleep(clock, 0);
-  if (REPORTS.size === 0) return;
-  const reports = [...REPORTS];
+  if (PENDING_REPORTS.size === 0) return;
+  const reports = [...PENDING_REPORTS];
   await waitAtMost(clock, REPORT_TIMEOUT, Promise.all(reports));
-  for (const report of reports) REPORTS.delete(report);
+  for (const report of reports) PENDING_REPORTS.delete(report);
 }
 
-/** Creates the logger for some options. Where a platform collects the lines, they are JSON by default. */
-export function edgeLogger(system: System, { log: own, logLevel, logFormat, onError }: EdgeOptions): Logger {
+/** Creates the logger of a service on the edge. On a platform that collects log lines, the default format is JSON. */
+export function edgeLogger(
+  system: System,
+  { log: customLogger, logLevel, logFormat, onError }: EdgeOptions,
+): Logger {
   const record = (line: LogLine): void => {
-    // The failure of an event's handler is only a warning, because the event is tried again.
+    // Report warnings that carry an error, too: a failed event handler is logged only as a warning, because the event
+    // is retried.
     if (line.level !== "error" && !(line.level === "warn" && isError(namedError(line.fields)))) return;
     const reporting: Promise<void> = reportLine(line, { onError: onError!, log }).finally(() =>
-      REPORTS.delete(reporting)
+      PENDING_REPORTS.delete(reporting)
     );
-    REPORTS.add(reporting);
+    PENDING_REPORTS.add(reporting);
   };
   const format = logFormat ?? (system.platform.writeLog === undefined ? "text" : "json");
-  const log = loggerFor(system, { log: own, level: logLevel, format, record: onError && record });
+  const log = loggerFor(system, { log: customLogger, level: logLevel, format, record: onError && record });
   return log;
 }

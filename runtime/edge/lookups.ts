@@ -1,6 +1,6 @@
 /**
- * The records that an isolate has looked up. Nothing can watch a registry between requests, so each request gets a view
- * of this cache, which it refreshes for the next ones.
+ * Caches the service records that an isolate has looked up. Nothing can watch a registry between requests, so each
+ * request gets a view of this cache, and refreshes the cache for later requests.
  *
  * @module
  */
@@ -14,146 +14,166 @@ import { untilAborted } from "../util/async.ts";
 import type { OsLink } from "./os_link.ts";
 import type { WaitUntil } from "./visit.ts";
 
-/** How long records are used without a new read, in ms. */
+/** How long cached records are used without reading the registry again, in ms. */
 export const FRESH = 5_000;
-/** The same after a call to the service has failed, as its node may no longer be ready. */
-const FRESH_AFTER_FAILURE = 1_000;
-/** How long they are used while they are read again, in ms. Older ones are used only if the registry is away. */
+/**
+ * How long cached records are used without a new read after a call to the service has failed, in ms. This is shorter,
+ * because the node may no longer be ready.
+ */
+const REFRESH_INTERVAL_AFTER_FAILURE = 1_000;
+/**
+ * The age up to which cached records are still used while they are read again in the background, in ms. Older records
+ * are used only if the registry is unreachable.
+ */
 export const USABLE = 60_000;
-/** How long after its start a read holds up other requests whose records are too old, in ms. */
-const SHARED_WAIT = 1_000;
-/** Most services whose records are kept. */
-const MOST = 1_000;
+/**
+ * How long a request with outdated records waits for a read that another request has started, in ms from the start of
+ * that read.
+ */
+const SHARED_READ_TIMEOUT = 1_000;
+/** The maximum number of services whose records are cached. */
+const MAX_CACHED_SERVICES = 1_000;
 
 /** Options of {@link Lookups}. */
 export interface LookupsOptions {
-  /** The registry; `undefined`: there is none. */
+  /** The registry, or `undefined` if there is none. */
   readonly registry: Registry | undefined;
   /** Why the chosen registry could not be created. */
   readonly problem: string | undefined;
-  /** Returns the records of a service of this module, which is called without the network. Other names have none. */
+  /**
+   * Returns the records of a service that this module serves itself, and that is called without the network. Returns an
+   * empty list for any other name.
+   */
   readonly own: (name: string) => ServiceRecord[];
-  /** Finds the services of `muon os` that are not called at their registered addresses. */
+  /** Finds the services of `muon os` that are called at the registry's URL instead of their registered addresses. */
   readonly os: Pick<OsLink, "find">;
-  /** Clock. */
+  /** The clock. */
   readonly clock: Clock;
-  /** Log. */
+  /** The logger. */
   readonly log: Logger;
 }
 
-interface Known {
+interface CacheEntry {
   readonly records: ServiceRecord[];
-  /** When they were read. */
+  /** When the records were read, by the monotonic clock. */
   readonly at: number;
-  /** When a read was last begun. */
+  /** When the latest read of the registry was started. */
   asked: number;
-  /** Whether a call to the service has failed since then. */
+  /** Whether a call to the service has failed since the latest read was started. */
   hasFailed?: boolean;
-  /** The result of that read, or these records if it has failed. */
+  /** The result of the latest read, or the cached records if that read has failed. */
   reading?: Promise<ServiceRecord[]>;
 }
 
 /** Caches the records of services. */
 export class Lookups {
   readonly #options: LookupsOptions;
-  readonly #known = new Map<string, Known>();
+  readonly #cache = new Map<string, CacheEntry>();
 
   constructor(options: LookupsOptions) {
     this.#options = options;
   }
 
-  /** Returns the registry as one request uses it. Its watches poll the cache, and `getService` asks the server. */
+  /** Returns a registry for one request. Its watches poll the cache, while `getService` queries the real registry. */
   view(waitUntil: WaitUntil): Registry {
-    const { registry: real } = this.#options;
+    const { registry: realRegistry } = this.#options;
     return {
-      name: real?.name ?? "none",
-      namespace: real?.namespace,
-      address: real?.address,
-      readOnly: real?.readOnly,
-      weighted: real?.weighted,
-      register: async (record, options) => await this.#registry(record.name).register(record, options),
-      deregister: async (record) => await this.#registry(record.name).deregister(record),
+      name: realRegistry?.name ?? "none",
+      namespace: realRegistry?.namespace,
+      address: realRegistry?.address,
+      readOnly: realRegistry?.readOnly,
+      weighted: realRegistry?.weighted,
+      register: async (record, options) => await this.#requireRegistry(record.name).register(record, options),
+      deregister: async (record) => await this.#requireRegistry(record.name).deregister(record),
       getService: async (name, { signal } = {}) =>
-        this.#own(name) ?? await untilAborted(this.#read(name, waitUntil), signal),
-      listServices: async (options) => await real?.listServices(options) ?? [],
+        this.#localRecordsOf(name) ?? await untilAborted(this.#read(name, waitUntil), signal),
+      listServices: async (options) => await realRegistry?.listServices(options) ?? [],
       watch: (options = {}) =>
-        options.service === undefined ? this.#registry("*").watch(options) : this.#watch(options, waitUntil),
+        options.service === undefined
+          ? this.#requireRegistry("*").watch(options)
+          : this.#watch(options, waitUntil),
       [Symbol.asyncDispose]: () => Promise.resolve(),
     };
   }
 
-  /** Returns the records of a service, from the cache if it has recent ones. */
+  /** Returns the records of a service, from the cache if the cached records are recent enough. */
   async find(name: string, waitUntil: WaitUntil): Promise<ServiceRecord[]> {
-    const own = this.#own(name);
-    if (own !== undefined) return own;
+    const localRecords = this.#localRecordsOf(name);
+    if (localRecords !== undefined) return localRecords;
     const { clock, log } = this.#options;
-    const known = this.#known.get(name);
-    if (known === undefined || known.records.length === 0) return await this.#read(name, waitUntil);
+    const cached = this.#cache.get(name);
+    if (cached === undefined || cached.records.length === 0) return await this.#read(name, waitUntil);
     const now = clock.now();
-    const isUsable = now - known.at < USABLE;
-    const fresh = known.hasFailed ? FRESH_AFTER_FAILURE : FRESH;
-    if (now - known.asked < fresh) return isUsable ? known.records : await this.#joinRead(known);
-    known.asked = now;
-    known.hasFailed = false;
-    known.reading = this.#read(name, waitUntil).catch((error) => {
+    const isUsable = now - cached.at < USABLE;
+    const refreshInterval = cached.hasFailed ? REFRESH_INTERVAL_AFTER_FAILURE : FRESH;
+    if (now - cached.asked < refreshInterval) return isUsable ? cached.records : await this.#joinRead(cached);
+    cached.asked = now;
+    cached.hasFailed = false;
+    cached.reading = this.#read(name, waitUntil).catch((error) => {
       log.warn("registry is unreachable; known nodes are kept", { service: name, error });
-      return known.records;
+      return cached.records;
     });
-    return isUsable ? known.records : await known.reading;
+    return isUsable ? cached.records : await cached.reading;
   }
 
-  /** Notes that a call to a service has failed, so that its records are read again sooner. */
+  /** Records that a call to a service has failed, so that the service's records are read again sooner. */
   callFailed(name: string): void {
-    const known = this.#known.get(name);
-    if (known !== undefined) known.hasFailed = true;
+    const cached = this.#cache.get(name);
+    if (cached !== undefined) cached.hasFailed = true;
   }
 
-  /** Waits for the read that another request has begun. The wait is short, or a silent registry would stall every request. */
-  async #joinRead({ records, asked, reading }: Known): Promise<ServiceRecord[]> {
+  /**
+   * Waits briefly for the read that another request has started, and falls back to the cached records. With a long
+   * wait, an unresponsive registry would stall every request.
+   */
+  async #joinRead({ records, asked, reading }: CacheEntry): Promise<ServiceRecord[]> {
     const { clock } = this.#options;
-    const left = asked + SHARED_WAIT - clock.now();
-    if (left <= 0) return records;
-    const late = Promise.withResolvers<ServiceRecord[]>();
-    const timer = clock.after(left, () => late.resolve(records));
-    return await Promise.race([reading!, late.promise]).finally(() => timer.cancel());
+    const remaining = asked + SHARED_READ_TIMEOUT - clock.now();
+    if (remaining <= 0) return records;
+    const fallback = Promise.withResolvers<ServiceRecord[]>();
+    const timer = clock.after(remaining, () => fallback.resolve(records));
+    return await Promise.race([reading!, fallback.promise]).finally(() => timer.cancel());
   }
 
   async *#watch(
     { service, signal }: WatchOptions,
     waitUntil: WaitUntil,
   ): AsyncGenerator<RegistryEvent, void> {
-    for (let told; !signal?.aborted;) {
+    for (let lastYielded; !signal?.aborted;) {
       const services = await this.find(service!, waitUntil);
-      if (services !== told) yield { type: "sync", services: told = services };
+      if (services !== lastYielded) yield { type: "sync", services: lastYielded = services };
       await sleep(this.#options.clock, FRESH, { signal, background: true }).catch(() => {});
     }
   }
 
-  /** The request stays until the read has ended, as the registry may share it with other requests. */
+  /**
+   * Reads the records of a service and caches them. The request is kept alive until the read has ended, because the
+   * registry client may share the read with other requests.
+   */
   #read(name: string, waitUntil: WaitUntil): Promise<ServiceRecord[]> {
-    const registry = this.#registry(name);
-    const finding = this.#options.os.find(name).then((found) => found ?? registry.getService(name));
-    const reading = finding.then((records) => {
+    const registry = this.#requireRegistry(name);
+    const lookup = this.#options.os.find(name).then((found) => found ?? registry.getService(name));
+    const reading = lookup.then((records) => {
       const at = this.#options.clock.now();
-      if (this.#known.size >= MOST) this.#known.clear();
-      this.#known.set(name, { records, at, asked: at });
+      if (this.#cache.size >= MAX_CACHED_SERVICES) this.#cache.clear();
+      this.#cache.set(name, { records, at, asked: at });
       return records;
     });
     waitUntil(reading.catch(() => {}));
     return reading;
   }
 
-  #own(name: string): ServiceRecord[] | undefined {
-    const own = this.#options.own(name);
-    return own.length > 0 ? own : undefined;
+  #localRecordsOf(name: string): ServiceRecord[] | undefined {
+    const localRecords = this.#options.own(name);
+    return localRecords.length > 0 ? localRecords : undefined;
   }
 
-  #registry(service: string): Registry {
+  #requireRegistry(service: string): Registry {
     const { registry, problem } = this.#options;
     if (registry !== undefined) return registry;
-    const why = problem ??
+    const reason = problem ??
       'edge was given no registry. Give it MUON_REGISTRY or the option "registry", or the call the option "address"';
-    throw new MuonError("failed_precondition", why, {
+    throw new MuonError("failed_precondition", reason, {
       id: "muon.selector",
       where: { service },
       notProcessed: true,

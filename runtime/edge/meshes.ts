@@ -1,5 +1,6 @@
 /**
- * Creates the mesh of each request from what the isolate keeps: lookups, the greetings of nodes, and the data of resources.
+ * Creates a mesh for each request, from the state that the isolate retains between requests: cached lookups, the
+ * handshake responses of nodes, and the data of resources.
  *
  * @module
  */
@@ -35,13 +36,16 @@ import { type Place, placeOf } from "./place.ts";
 import type { Choice, EdgeSettings } from "./settings.ts";
 import type { Visit } from "./visit.ts";
 
-/** The address at which the services of a module call each other. No request for it leaves the isolate. */
-const OWN_ADDRESS = "self.invalid:80";
+/**
+ * The placeholder address at which the services of one module call each other. Requests to this address never leave the
+ * isolate.
+ */
+const SELF_ADDRESS = "self.invalid:80";
 
-/** How long the greeting of a node is used again, in ms. */
-const GREETED = 60_000;
-/** Most greetings that are kept. */
-const GREETINGS = 1_000;
+/** How long a node's cached handshake response is reused, in ms. */
+const HANDSHAKE_TTL = 60_000;
+/** The maximum number of cached handshake responses. */
+const MAX_CACHED_HANDSHAKES = 1_000;
 
 const plainCaller: Resource<Caller> = { name: "caller", open: ({ caller }) => caller };
 
@@ -51,40 +55,40 @@ export interface MeshesOptions extends Pick<LookupsOptions, "registry" | "proble
   readonly settings: EdgeSettings;
   /** Clock, random numbers and the platform. */
   readonly system: System;
-  /** Encode and decode values. */
+  /** The codecs that encode and decode values. */
   readonly codecs: Codecs;
   /** Records spans. */
   readonly recorder: Recorder | undefined;
   /** The services of this module. */
   readonly services: readonly ServiceDefinition[];
-  /** Returns the records of the services of this module. */
+  /** Returns the registry records of this module's services, for callers at the given address. */
   readonly recordsAt: (place: Place) => readonly ServiceRecord[];
-  /** The broker; `undefined`: the options have an object. */
+  /** The chosen broker plugin, or `undefined` if the options contain a broker object. */
   readonly broker: Choice<"broker"> | undefined;
-  /** Responds to a request for {@link OWN_ADDRESS}. */
-  readonly answer: (request: Request, visit: Visit) => Promise<Response>;
+  /** Responds to a request for {@link SELF_ADDRESS}. */
+  readonly answer: (request: Request, invocation: Visit) => Promise<Response>;
 }
 
-/** Creates meshes. */
+/** Creates the mesh of each request, and holds the caches that these meshes share. */
 export class Meshes {
-  /** Reaches `muon os`. */
+  /** The client for the services of `muon os`. */
   readonly os: OsLink;
   readonly #options: MeshesOptions;
   readonly #fetch: typeof fetch;
   readonly #lookups: Lookups;
-  readonly #greetings = new Map<string, { readonly headers: [string, string][]; readonly until: number }>();
+  readonly #handshakes = new Map<string, { readonly headers: [string, string][]; readonly until: number }>();
   readonly #memory = new Map<unknown, unknown>();
   readonly #probeResults: ProbeResults = new Map();
   readonly #declaredResults: DeclaredResults = new Map();
-  #can: BrokerAbilities | undefined;
+  #brokerAbilities: BrokerAbilities | undefined;
 
   constructor(options: MeshesOptions) {
     this.#options = options;
     let records: readonly ServiceRecord[] | undefined;
-    // Records describe every schema, and most isolates never need them.
-    const own = (name: string): ServiceRecord[] => {
+    // Build the records on first use, because they describe every schema, and most isolates never need them.
+    const localRecordsOf = (name: string): ServiceRecord[] => {
       if (!options.services.some((service) => service.name === name)) return [];
-      records ??= options.recordsAt({ address: OWN_ADDRESS, secure: false });
+      records ??= options.recordsAt({ address: SELF_ADDRESS, secure: false });
       return records.filter((record) => record.name === name);
     };
     const { registry, settings, system: { clock } } = options;
@@ -95,12 +99,13 @@ export class Meshes {
       token: settings.setting("auth_token")?.value,
       publishes: options.broker?.name === "muon" && registry !== undefined,
     });
-    this.#lookups = new Lookups({ ...options, own, os, clock });
-    // An outbox must know what the platform's broker can do before anything was published.
+    this.#lookups = new Lookups({ ...options, own: localRecordsOf, os, clock });
+    // Take the abilities of the platform's broker from its plugin, because an outbox must know them before anything has
+    // been published.
     const isChosen = ({ kind, name }: PluginDefinition): boolean =>
       kind === "broker" && name === options.broker?.name;
     if (!settings.options.plugins?.some(isChosen)) {
-      this.#can = settings.host?.plugins?.find(isChosen)?.can as BrokerAbilities | undefined;
+      this.#brokerAbilities = settings.host?.plugins?.find(isChosen)?.can as BrokerAbilities | undefined;
     }
     this.#fetch = options.settings.host?.fetch ?? fetchOf(options.system.platform, undefined);
   }
@@ -108,17 +113,17 @@ export class Meshes {
   /**
    * Creates a mesh. It opens nothing before its first use.
    *
-   * @param how `records`: whether its calls get spans.
+   * @param options `records`: whether spans are recorded for the calls of the mesh.
    */
-  open(visit: Visit, { records = true } = {}): MeshCore {
+  open(invocation: Visit, { records = true } = {}): MeshCore {
     const { settings, system, log, codecs, broker: chosen } = this.#options;
     const recorder = records ? this.#options.recorder : undefined;
     const { options } = settings;
     const { namespace, filters = [], selector: strategy = "random", callInterceptors = [] } = options;
     const limits = limitsOf(options.limits);
-    const registry = this.#lookups.view(visit.waitUntil);
+    const registry = this.#lookups.view(invocation.waitUntil);
     const selector = createSelector({ system, registry, log, strategy, filters });
-    const lazy = chosen && new LazyBroker(chosen.name, async () => {
+    const lazyBroker = chosen && new LazyBroker(chosen.name, async () => {
       const context = {
         system,
         log,
@@ -130,28 +135,30 @@ export class Meshes {
         [OWN_PARTS]: { os: this.os },
       };
       const created = await createPart(await chosen.load(), context);
-      this.#can = created.part.can;
+      this.#brokerAbilities = created.part.can;
       return created;
-    }, this.#can);
-    const broker: Broker = lazy ?? options.broker as Broker;
-    // A call that nobody awaits is finished, as in a process.
-    const finished: Interceptor = (next) => (call) => {
+    }, this.#brokerAbilities);
+    const broker: Broker = lazyBroker ?? options.broker as Broker;
+    // Keep the invocation alive until each call has ended, so that a call that nobody awaits still finishes, as it does
+    // in a process.
+    const keepAliveInterceptor: Interceptor = (next) => (call) => {
       const output = next(call);
       if (!isPromise(output)) return output;
-      visit.until(output);
+      invocation.until(output);
       output.then(undefined, () => this.#lookups.callFailed(call.service));
       return output;
     };
     const fetch = (url: unknown, init?: RequestInit): Promise<Response> =>
-      this.#send(url as string, init!, visit);
+      this.#send(url as string, init!, invocation);
     const { os } = this;
-    const learn = (): Promise<void> => this.learnBroker(visit);
+    const discoverBroker = (): Promise<void> => this.learnBroker(invocation);
     const resources: ResourceSettings = {
       setting: (name) => settings.setting(name),
       variables: (prefix) => settings.variables(prefix),
       async plugin(choice) {
-        // A store has an outbox.
-        if (choice.kind !== "auth") await learn();
+        // Find out the broker of `muon os` before a store is opened, because a store has an outbox, which must know the
+        // broker.
+        if (choice.kind !== "auth") await discoverBroker();
         return await settings.plugin(choice);
       },
     };
@@ -168,61 +175,69 @@ export class Meshes {
         declaredResults: this.#declaredResults,
         broker,
         brokerName() {
-          const known = os.publishes ? os.knownBroker : null;
-          // An outbox names the broker of each event, so that a process can publish what a request has left.
-          if (known === undefined) throw unknownBroker(learn);
-          return known === null || known instanceof MuonError
+          const osBroker = os.publishes ? os.knownBroker : null;
+          // Throw while the broker is unknown: an outbox stores the broker's name with each event, so that a process
+          // can publish the events that a request has left behind.
+          if (osBroker === undefined) throw unknownBrokerError(discoverBroker);
+          return osBroker === null || osBroker instanceof MuonError
             ? placeName(broker.name, chosen?.address ?? broker.address, namespace)
-            : known.place;
+            : osBroker.place;
         },
         os,
         transports: [createHttpTransport({ system, limits, fetch: fetch as typeof globalThis.fetch })],
         resources,
-        isolate: settings.host?.lasting ? undefined : { memory: this.#memory, waitUntil: visit.waitUntil },
-        owned: lazy === undefined ? [selector] : [lazy, selector],
+        isolate: settings.host?.lasting
+          ? undefined
+          : { memory: this.#memory, waitUntil: invocation.waitUntil },
+        owned: lazyBroker === undefined ? [selector] : [lazyBroker, selector],
       },
-      { ...options, callInterceptors: [finished, ...callInterceptors] } as MeshOptions,
+      { ...options, callInterceptors: [keepAliveInterceptor, ...callInterceptors] } as MeshOptions,
       serving,
     );
-    // Not later: an outbox may be the first to publish, while the resources close.
+    // Get the caller here, not on first use: an outbox may be the first to publish, at a time when the resources are
+    // already closing.
     const caller: Caller = mesh.use(plainCaller);
     return mesh;
   }
 
-  /** Asks `muon os` for its broker, which outboxes must know. It never rejects. */
-  async learnBroker(visit: Visit): Promise<void> {
+  /** Queries `muon os` for its broker, which outboxes must know. Never rejects. */
+  async learnBroker(invocation: Visit): Promise<void> {
     if (!this.os.publishes) return;
-    await visit.during(() => this.os.broker(visit.mesh.use(plainCaller), visit.mesh.registry))
+    await invocation.during(() => this.os.broker(invocation.mesh.use(plainCaller), invocation.mesh.registry))
       .catch((error) => this.#options.log.debug("the broker of muon os is not known", { error }));
   }
 
-  /** The transport greets each node before its first call. That would double the requests here. */
-  async #send(url: string, init: RequestInit, visit: Visit): Promise<Response> {
+  /**
+   * Sends a request of the HTTP transport, and caches the responses to handshakes. The transport sends an `OPTIONS`
+   * handshake before its first call to a node. Each request has a new transport, so without the cache the number of
+   * requests would double.
+   */
+  async #send(url: string, init: RequestInit, invocation: Visit): Promise<Response> {
     const { answer, system: { clock } } = this.#options;
     const { address } = placeOf(new URL(url));
-    if (address === OWN_ADDRESS) return await answer(new Request(url, init), visit);
-    const greets = init.method === "OPTIONS";
-    const known = greets ? this.#greetings.get(address) : undefined;
-    if (known !== undefined && clock.now() < known.until) {
-      return new Response(null, { status: 204, headers: known.headers });
+    if (address === SELF_ADDRESS) return await answer(new Request(url, init), invocation);
+    const isHandshake = init.method === "OPTIONS";
+    const cached = isHandshake ? this.#handshakes.get(address) : undefined;
+    if (cached !== undefined && clock.now() < cached.until) {
+      return new Response(null, { status: 204, headers: cached.headers });
     }
     const channel = address === OS_ADDRESS ? this.os.channel : undefined;
     const sent = channel?.send(url.slice(url.indexOf("/", "http://".length)), init) ?? this.#fetch(url, init);
     const response = await sent.catch((error) => {
-      this.#greetings.delete(address);
+      this.#handshakes.delete(address);
       throw error;
     });
-    if (response.status === 503) this.#greetings.delete(address);
-    else if (greets && response.ok) {
-      if (this.#greetings.size >= GREETINGS) this.#greetings.clear();
-      this.#greetings.set(address, { headers: [...response.headers], until: clock.now() + GREETED });
+    if (response.status === 503) this.#handshakes.delete(address);
+    else if (isHandshake && response.ok) {
+      if (this.#handshakes.size >= MAX_CACHED_HANDSHAKES) this.#handshakes.clear();
+      this.#handshakes.set(address, { headers: [...response.headers], until: clock.now() + HANDSHAKE_TTL });
     }
     return response;
   }
 }
 
-function unknownBroker(learn: () => Promise<void>): MuonError {
-  void learn();
+function unknownBrokerError(discoverBroker: () => Promise<void>): MuonError {
+  void discoverBroker();
   return new MuonError("unavailable", "The outbox does not know the broker of muon os yet", {
     id: "muon.outbox",
     notProcessed: true,

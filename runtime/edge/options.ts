@@ -1,5 +1,5 @@
 /**
- * The options of a service on the edge, and what an entry file and a platform add to them.
+ * The options of a service on the edge, and the options that an entry module and a platform add.
  *
  * @module
  */
@@ -42,8 +42,8 @@ export interface EdgeOptions extends
     | "reconnectStreams"
   > {
   /**
-   * What anybody may call. With `"routes"`, only the `http` routes of methods are open. All else needs a service binding,
-   * or the proof of a process that has the same `MUON_EDGE_SECRET`.
+   * What callers may use without authentication. With `"routes"`, only the `http` routes of methods are public.
+   * Everything else needs a service binding, or a caller that proves that it has the same `MUON_EDGE_SECRET`.
    *
    * @default {"routes" with `web`, and for a service with the edition; else "all"}
    */
@@ -55,8 +55,8 @@ export interface EdgeOptions extends
    */
   readonly web?: Web;
   /**
-   * Registries, brokers, stores and providers that variables and options can choose by name. A transport among them is
-   * served beside `http`.
+   * Registries, brokers, stores and providers that variables and options can choose by name. A transport in this list
+   * is served in addition to `http`.
    *
    * @default {[]}
    */
@@ -64,14 +64,15 @@ export interface EdgeOptions extends
   /** Codecs in addition to cbor, json and bytes. @default {[]} */
   readonly codecs?: readonly Codec[];
   /**
-   * Finds the services that handlers call. This service is registered in it if `advertise` is set. It is kept between
-   * requests, so it must not hold a connection open on workerd.
+   * The registry in which handlers find the services that they call. This service is registered there if `advertise` is
+   * set. The registry client is reused between requests, so on workerd it must not hold a connection open.
    *
    * @default {none: handlers can call the services of this module, and others with the option `address`}
    */
   readonly registry?: Registry | ConfiguredPlugin<"registry"> | string;
   /**
-   * Carries the events that handlers publish. A plugin is created for each request that publishes.
+   * The broker for the events that handlers publish. If it is a plugin, a new instance is created for each request that
+   * publishes.
    *
    * @default {"muon": the broker of `muon os`}
    */
@@ -86,7 +87,7 @@ export interface EdgeOptions extends
   readonly metadata?: Readonly<Record<string, string>>;
   /**
    * How long the registry keeps the record if it is not renewed, in ms. The first request after half of this time
-   * renews it, and so does `scheduled`.
+   * renews the record, and so does the `scheduled` handler.
    *
    * @default {86_400_000}
    */
@@ -100,10 +101,10 @@ export interface EdgeOptions extends
    */
   readonly cors?: readonly string[];
   /**
-   * For an error tracker. Gets each error that is logged, such as what a method, a subscription or a job has thrown.
-   * `fields` are `level`, `message` and the other fields of the log line, without secrets. A method's `MuonError` is reported
-   * only if its status is `internal`, `unknown`, `unimplemented` or `data_loss`. After its response, a request waits up to
-   * 10 seconds for an asynchronous report.
+   * A callback for an error tracker. It receives each error that is logged, such as an error that a method, a
+   * subscription or a job has thrown. `fields` are `level`, `message` and the other fields of the log line, without
+   * secrets. A method's `MuonError` is reported only if its status is `internal`, `unknown`, `unimplemented` or
+   * `data_loss`. After its response, a request waits up to 10 seconds for an asynchronous report.
    *
    * @default {errors are only logged}
    */
@@ -149,31 +150,34 @@ export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
   eventRetry: true,
 };
 
-/** What a platform brings for services that run on it alone. */
+/** What a platform, such as Cloudflare, provides to services that run entirely on it, without servers. */
 export interface EdgeHost {
-  /** Its drivers. */
+  /** The drivers of the platform, as plugins. */
   readonly plugins?: readonly PluginDefinition[];
-  /** The settings that hold if nobody sets them, such as `registry`, `broker`, `kv` and `db`. */
+  /** Default values for settings that the user does not set, such as `registry`, `broker`, `kv` and `db`. */
   readonly defaults?: Readonly<Record<string, string>>;
-  /** Sends the calls of handlers. @default {the global `fetch`} */
+  /** The `fetch` function that sends the calls that handlers make. @default {the global `fetch`} */
   readonly fetch?: typeof globalThis.fetch | undefined;
   /** Whether timers and connections outlive a request, so that resources stay open. @default {false} */
   readonly lasting?: boolean;
-  /** Whether it hands the events of subscriptions to the service. @default {false} */
+  /** Whether the platform itself delivers the events of subscriptions to the service. @default {false} */
   readonly delivers?: boolean;
-  /** Whether its store wakes the runs of workflows. @default {false} */
+  /** Whether the platform's store wakes workflow runs when they are due. @default {false} */
   readonly wakesWorkflows?: boolean;
-  /** Appended to the refusal of a workflow, a subscription or an event. @default {""} */
+  /**
+   * Advice that is appended to the error message if a workflow, a subscription or an event is not supported.
+   * @default {""}
+   */
   readonly advice?: string;
 }
 
-/** The key under which the entry of a platform adds its {@link EdgeHost} to the options. */
+/** The key under which a platform's entry module adds its {@link EdgeHost} to the options. */
 export const HOST: unique symbol = Symbol.for("muon.edge.host");
 
-/** Options as the entry of a platform passes them on. */
+/** The user's options, with the {@link EdgeHost} that a platform's entry module may have added. */
 export type HostedOptions = EdgeOptions & { readonly [HOST]?: EdgeHost };
 
-/** Returns what anybody may call of a service. */
+/** Returns which parts of a service can be called without authentication: only its `http` routes, or all of it. */
 export function publicOf(service: HasEdition, options: Pick<EdgeOptions, "public">): "routes" | "all" {
   return options.public ?? (applies("closedEdge", service) ? "routes" : "all");
 }

@@ -1,6 +1,7 @@
 /**
- * How the edge reaches the services of `muon os`. Their registered addresses are often private, so those that run where
- * the registry does are called at its URL, with its login.
+ * The client with which the edge reaches the services of `muon os`. Their registered addresses are often private, so
+ * services that run on the same server as the registry are called at the registry's URL, with the registry's
+ * credentials.
  *
  * @module
  */
@@ -14,45 +15,48 @@ import { type Channel, channelOf } from "../registry/muon/channel.ts";
 import type { Registry } from "../registry/registry.ts";
 import { abortAfter, type Clock } from "../system/clock.ts";
 
-/** Stands for the URL of the registry in records. */
+/** A placeholder address in service records, which stands for the URL of the registry. */
 export const OS_ADDRESS = "os.invalid:80";
-/** The service that publishes for the edge. */
+/** The service of `muon os` that publishes events on behalf of the edge. */
 export const EVENT_SERVICE = "muon.event";
 
-/** How long a request for the presence of a service, or for its broker, may take, in ms. */
-const TIMEOUT = 2_000;
-/** How long the description of the broker is used again, in ms: if there is one, and if not. */
-const KNOWN = { found: 60_000, missing: 5_000 };
+/** The timeout for checking whether a service of `muon os` is running, and for querying its broker, in ms. */
+const PROBE_TIMEOUT = 2_000;
+/**
+ * How long the result of querying the broker is cached, in ms: `found` if the broker is usable, and `missing` if it is
+ * not.
+ */
+const BROKER_CACHE_TTL = { found: 60_000, missing: 5_000 };
 
-/** The output of `Event.Abilities`. */
+/** The description of the broker of `muon os`, which is the output of `Event.Abilities`. */
 export interface OsBroker {
-  /** Name of its plugin. */
+  /** The name of the broker's plugin. */
   readonly name: string;
-  /** Its name and address, as outboxes write them. */
+  /** The name and address of the broker, in the format that outboxes store. */
   readonly place: string;
-  /** What it supports. */
+  /** The abilities of the broker. */
   readonly can: BrokerAbilities;
 }
 
 /** Options of {@link OsLink}. */
 export interface OsLinkOptions {
-  /** What the platform offers in place of the broker of `muon os`. @default {""} */
+  /** Advice for error messages: what the platform offers instead of the broker of `muon os`. @default {""} */
   readonly advice?: string | undefined;
-  /** The registry; `undefined`: there is none. */
+  /** The registry, or `undefined` if there is none. */
   readonly registry: Registry | undefined;
-  /** The token, if the registry has none. */
+  /** The token to use if the registry client has no token. */
   readonly token: string | undefined;
-  /** Whether the edge has no broker of its own. */
+  /** Whether the edge publishes through `muon os`, because it has no broker of its own. */
   readonly publishes: boolean;
-  /** Clock. */
+  /** The clock. */
   readonly clock: Clock;
 }
 
-/** What an isolate knows about `muon os`. */
+/** Finds and calls the services of `muon os`, and caches what the isolate has learned about them. */
 export class OsLink {
-  /** The way to the registry's server; `undefined`: the registry is not `muon`. */
+  /** The channel that sends requests to the registry's server, or `undefined` if the registry is not `muon`. */
   readonly channel: Channel | undefined;
-  /** The login. Only muon's own services get it, whose names nobody else can register. */
+  /** The credentials for `muon os`. They are sent only to muon's own services, whose names nobody else can register. */
   readonly credentials: Credentials;
   /** Whether the edge publishes through `muon os`. */
   readonly publishes: boolean;
@@ -60,24 +64,27 @@ export class OsLink {
   readonly #registry: Registry | undefined;
   readonly #advice: string;
   #isInNamespace = false;
-  #broker: { readonly found: OsBroker | MuonError; readonly until: number } | undefined;
+  #cachedBroker: { readonly found: OsBroker | MuonError; readonly until: number } | undefined;
 
-  constructor({ registry, token: given, publishes, clock, advice = "" }: OsLinkOptions) {
+  constructor({ registry, token: fallbackToken, publishes, clock, advice = "" }: OsLinkOptions) {
     const channel = this.channel = channelOf(registry);
     this.publishes = publishes;
     this.#clock = clock;
     this.#advice = advice;
     this.#registry = registry;
     this.credentials = async ({ service }): Promise<Record<string, string>> => {
-      const token = service.startsWith("muon.") ? await channel?.token() ?? given : undefined;
+      const token = service.startsWith("muon.") ? await channel?.token() ?? fallbackToken : undefined;
       return token === undefined ? {} : { authorization: `Bearer ${token}` };
     };
     this.credentials.refused = () => channel?.refused();
   }
 
-  /** What was last learned about the broker of `muon.event`: its description, or why the edge cannot use it. */
+  /**
+   * The cached result of querying the broker of `muon.event`: its description, or the error that says why the edge
+   * cannot use it.
+   */
   get knownBroker(): OsBroker | MuonError | undefined {
-    return this.#broker?.found;
+    return this.#cachedBroker?.found;
   }
 
   /** Whether the events of the edge go to the broker of `muon os`. */
@@ -85,14 +92,23 @@ export class OsLink {
     return this.knownBroker !== undefined && !(this.knownBroker instanceof MuonError);
   }
 
-  /** Returns the record of a service of the OS that runs at the URL of the registry; otherwise `undefined`. */
+  /**
+   * Returns the record of a service of `muon os` that runs at the URL of the registry, or `undefined` for any other
+   * service.
+   */
   async find(name: string): Promise<ServiceRecord[] | undefined> {
     if (this.channel === undefined || !/^muon\.[a-z]+$/.test(name)) return undefined;
     await this.#checkNamespace(name);
-    using late = abortAfter(this.#clock, TIMEOUT);
+    using timeout = abortAfter(this.#clock, PROBE_TIMEOUT);
     const headers = { "content-type": "application/json" };
     try {
-      const init = { method: "POST", headers, body: "{}", redirect: "manual", signal: late.signal } as const;
+      const init = {
+        method: "POST",
+        headers,
+        body: "{}",
+        redirect: "manual",
+        signal: timeout.signal,
+      } as const;
       const response = await this.channel.send(`/${name}.Debug/Health`, init);
       await response.arrayBuffer();
       if (response.status === 404 || response.status === 501) return undefined;
@@ -112,65 +128,75 @@ export class OsLink {
     return [{ name, version: "", metadata: {}, endpoints: [], nodes: [node] }];
   }
 
-  /** Of the services of `muon os`, only the registry receives the caller's namespace. It refuses any but its own. */
+  /**
+   * Checks once, by querying the registry, that `muon os` is in the caller's namespace. The registry is the only
+   * service of `muon os` that receives the caller's namespace, and it rejects any namespace but its own.
+   */
   async #checkNamespace(name: string): Promise<void> {
     if (this.#isInNamespace) return;
     await this.#registry!.getService(name).then(() => this.#isInNamespace = true, (error) => {
-      // An account may use a store without a rule for the registry.
+      // Accept `permission_denied`: an account may be allowed to use a store without having an access rule for the
+      // registry.
       if (Object(error).status !== "permission_denied") throw error;
       this.#isInNamespace = true;
     });
   }
 
-  /** Calls a service of the OS with the login. */
+  /** Calls a service of `muon os` with the registry's credentials. */
   async call<T>(
     caller: Caller,
     [service, endpoint]: readonly [string, string],
     input?: unknown,
     options?: CallOptions,
   ): Promise<T> {
-    const how = { ...options, credentials: this.credentials, contentType: "application/cbor" };
-    return await caller.call<T>(service, endpoint, input, how);
+    const callOptions = { ...options, credentials: this.credentials, contentType: "application/cbor" };
+    return await caller.call<T>(service, endpoint, input, callOptions);
   }
 
   /**
-   * Returns the broker of `muon.event`, or why the edge cannot use it: it does not run, is too old, or refuses the login.
+   * Returns the broker of `muon.event`, or an error that says why the edge cannot use it: the service is not running,
+   * is too old, or rejects the credentials.
    *
-   * @throws {MuonError} If that is not known, because it does not respond.
+   * @throws {MuonError} If `muon.event` does not respond, and no usable broker is cached.
    */
   async broker(caller: Caller, registry: Registry): Promise<OsBroker | MuonError> {
-    const known = this.#broker;
-    if (known !== undefined && this.#clock.now() < known.until) return known.found;
-    const ask = async (): Promise<OsBroker | MuonError> => {
+    const cached = this.#cachedBroker;
+    if (cached !== undefined && this.#clock.now() < cached.until) return cached.found;
+    const queryBroker = async (): Promise<OsBroker | MuonError> => {
       if ((await registry.getService(EVENT_SERVICE)).length === 0) {
-        return unusable(`is not registered: run muon os${this.#advice}`);
+        return unusableBrokerError(`is not registered: run muon os${this.#advice}`);
       }
       return await this.call<OsBroker>(caller, [EVENT_SERVICE, "Event.Abilities"], undefined, {
-        timeout: TIMEOUT,
+        timeout: PROBE_TIMEOUT,
       });
     };
-    const found = await ask().catch((thrown) => {
+    const found = await queryBroker().catch((thrown) => {
       const { status, detail } = MuonError.from(thrown);
       if (status === "not_found" || status === "unimplemented") {
-        return unusable("is too old: upgrade muon os");
+        return unusableBrokerError("is too old: upgrade muon os");
       }
       if (status === "permission_denied" || status === "unauthenticated") {
-        return unusable(`refuses the edge: ${detail}`);
+        return unusableBrokerError(`refuses the edge: ${detail}`);
       }
-      if (known === undefined || known.found instanceof MuonError) throw thrown;
-      return known.found;
+      if (cached === undefined || cached.found instanceof MuonError) throw thrown;
+      return cached.found;
     });
-    this.#broker = {
+    this.#cachedBroker = {
       found,
-      until: this.#clock.now() + (found instanceof MuonError ? KNOWN.missing : KNOWN.found),
+      until: this.#clock.now() +
+        (found instanceof MuonError ? BROKER_CACHE_TTL.missing : BROKER_CACHE_TTL.found),
     };
     return found;
   }
 }
 
-function unusable(why: string): MuonError {
-  return new MuonError("failed_precondition", `The edge publishes through ${EVENT_SERVICE}, which ${why}`, {
-    id: "muon.broker",
-    notProcessed: true,
-  });
+function unusableBrokerError(reason: string): MuonError {
+  return new MuonError(
+    "failed_precondition",
+    `The edge publishes through ${EVENT_SERVICE}, which ${reason}`,
+    {
+      id: "muon.broker",
+      notProcessed: true,
+    },
+  );
 }

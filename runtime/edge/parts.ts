@@ -1,5 +1,6 @@
 /**
- * The parts of the edge that a bundle may leave out. `edge` has all of them, and `leanEdge` those that a program lists.
+ * The optional parts of the edge, which a bundle may leave out. `edge` includes all of them, and `leanEdge` only those
+ * that the program lists.
  *
  * @module
  */
@@ -8,31 +9,34 @@ import { MuonError } from "../model/errors.ts";
 import type { LoadProtobuf } from "../server/endpoint_lookup.ts";
 import type { EdgeBuiltIn } from "./settings.ts";
 
-/** A part for `leanEdge`. */
+/** An optional feature that can be passed to `leanEdge`, such as `withRoutes`. */
 export interface EdgePart {
-  /** Name of its export. */
+  /** The name under which the part is exported, such as `withRoutes`. */
   readonly name: string;
 }
 
-/** The code of parts. A bundler keeps only that of the parts which a program imports. */
+/**
+ * Functions that import the code of the optional parts. A bundler includes only the code of the parts that the program
+ * imports.
+ */
 export interface Loaders {
-  /** The registry, calls, publishing, resources and plugins. */
+  /** Imports the code for the registry, calls, publishing, resources and plugins. */
   readonly link?: () => Promise<typeof import("./system_link.ts")>;
-  /** Records spans. */
+  /** Imports the span recorder. */
   readonly recorder?: () => Promise<typeof import("../tracing/recorder.ts")>;
-  /** muon's own registries and brokers. */
+  /** The loaders of muon's built-in registries and brokers. */
   readonly builtIn?: EdgeBuiltIn;
-  /** The `http` routes of methods. */
+  /** Imports the code that serves the `http` routes of methods. */
   readonly routes?: () => Promise<typeof import("../rest/service_routes.ts")>;
-  /** `@Subscribe`. */
+  /** Imports the code for `@Subscribe`. */
   readonly events?: () => Promise<typeof import("./push.ts")>;
-  /** `@Every`. */
+  /** Imports the code for `@Every`. */
   readonly jobs?: () => Promise<typeof import("./jobs.ts")>;
-  /** Protobuf for methods with schemas. */
+  /** Imports the protobuf support for methods with schemas. */
   readonly protobuf?: LoadProtobuf;
 }
 
-/** The code of `withCalls`, to which the entry adds that of its platform. */
+/** The loaders of the part `withCalls`. Each entry module adds the loaders of its platform to them. */
 export const calls: Loaders = {
   link: () => import("./system_link.ts"),
   recorder: () => import("../tracing/recorder.ts"),
@@ -56,13 +60,16 @@ const protobuf: EdgePart & Loaders = {
 export const withRoutes: EdgePart = routes;
 /** Runs `@Subscribe` and `@Every`. */
 export const withEvents: EdgePart = events;
-/** Serves methods with schemas in protobuf, and gRPC's health and reflection. A service of a `.proto` file needs none. */
+/**
+ * Serves methods with schemas in protobuf, and gRPC's health and reflection services. A service that is defined by a
+ * `.proto` file does not need this part.
+ */
 export const withProtobuf: EdgePart = protobuf;
 
 /**
- * Returns the code of some parts.
+ * Merges the loaders of the given parts.
  *
- * @throws {TypeError} If one is no part.
+ * @throws {TypeError} If an item of the list is not a part.
  */
 export function loadersOf(parts: readonly EdgePart[]): Loaders {
   if (Array.isArray(parts) && parts.every((part) => /^with[A-Z]/.test(part?.name))) {
@@ -71,9 +78,9 @@ export function loadersOf(parts: readonly EdgePart[]): Loaders {
   throw new TypeError("The parts of leanEdge must be a list such as [withCalls, withRoutes]");
 }
 
-/** Returns the error for what needs a part that is left out. */
-export function lacksPart(what: string, part: string): MuonError {
-  return new MuonError("unimplemented", `${what}: add ${part} to the parts of leanEdge`, {
+/** Returns the error for a feature that needs a part which was not passed to `leanEdge`. */
+export function lacksPart(feature: string, part: string): MuonError {
+  return new MuonError("unimplemented", `${feature}: add ${part} to the parts of leanEdge`, {
     id: "muon.edge",
     notProcessed: true,
   });

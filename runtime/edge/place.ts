@@ -4,24 +4,24 @@
  * @module
  */
 
-/** Where a service is reached. */
+/** The address at which a service is reached, and whether it uses TLS. */
 export interface Place {
-  /** `host:port`. */
+  /** The address, as `host:port`. */
   readonly address: string;
   /** Whether to use TLS. */
   readonly secure: boolean;
 }
 
-/** Returns the place of a URL, with the port of its scheme if it has none. */
+/** Returns the address of a URL. If the URL has no port, the default port of its scheme is used. */
 export function placeOf({ hostname, port, protocol }: URL): Place {
   const secure = protocol === "https:";
   return { address: `${hostname}:${port || (secure ? 443 : 80)}`, secure };
 }
 
 /**
- * Reads the option `advertise`.
+ * Parses the option `advertise`.
  *
- * @throws {TypeError} If it is not the URL of a host.
+ * @throws {TypeError} If the option is not an HTTP or HTTPS URL without a path.
  */
 export function advertisedPlace(advertise: string): Place {
   const url = URL.parse(advertise);

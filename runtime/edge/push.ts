@@ -1,5 +1,5 @@
 /**
- * Takes the events that `muon os` pushes. The response is the acknowledgement.
+ * Receives the events that `muon os` pushes to the edge. The HTTP response is the acknowledgement of the event.
  *
  * @module
  */
@@ -24,8 +24,8 @@ import type { Visit } from "./visit.ts";
 
 export { subscriptionsOf } from "./events.ts";
 
-/** Room for the headers of an event, in bytes. */
-const HEADERS = 1_048_576;
+/** The bytes that the limit of a request body allows for the headers of an event. */
+const HEADER_ALLOWANCE = 1_048_576;
 
 /** Options of {@link pushProtocol}. */
 export interface PushOptions {
@@ -33,28 +33,38 @@ export interface PushOptions {
   readonly subscriptions: readonly EdgeSubscription[];
   /** The options of the services. */
   readonly options: EdgeOptions;
-  /** Returns the visit of a request. */
+  /** Returns the invocation that a request belongs to. */
   readonly visitOf: (peer: Peer) => Visit;
-  /** Writes the records anew. */
+  /** Writes the services' records to the registry again. */
   readonly register: () => Promise<void>;
 }
 
-/** Returns the protocol. Only callers with a proof may reach it. */
-export function pushProtocol({ subscriptions, options, visitOf, register }: PushOptions): Protocol {
-  const reading = {
-    limit: 2 * limitsOf(options.limits).maxMessage + HEADERS,
+/**
+ * Returns the protocol that receives pushed events. It must be mounted so that only callers who prove that they know
+ * `MUON_EDGE_SECRET` can reach it.
+ */
+export function pushProtocol(
+  { subscriptions, options, visitOf: invocationOf, register }: PushOptions,
+): Protocol {
+  const bodyOptions = {
+    limit: 2 * limitsOf(options.limits).maxMessage + HEADER_ALLOWANCE,
     what: "delivery",
     id: "muon.edge",
   } as const;
-  const respond = async (asked: PushRequest, visit: Visit, signal: AbortSignal): Promise<PushResponse> => {
-    const { event } = asked;
+  const respond = async (
+    pushRequest: PushRequest,
+    invocation: Visit,
+    signal: AbortSignal,
+  ): Promise<PushResponse> => {
+    const { event } = pushRequest;
     const subscription = event &&
-      subscriptions.find((one) =>
-        one.service === event.service && subscriptionName(one) === event.subscription
+      subscriptions.find((candidate) =>
+        candidate.service === event.service && subscriptionName(candidate) === event.subscription
       );
-    if (subscription !== undefined) return await deliver(subscription, event!, { visit, signal });
-    // The record is of another deployment.
-    if (event !== undefined || asked.register) await register();
+    if (subscription !== undefined) return await deliver(subscription, event!, { visit: invocation, signal });
+    // Register again if asked to, or if the event is for an unknown subscription: then the record in the registry is
+    // from another deployment.
+    if (event !== undefined || pushRequest.register) await register();
     return { result: event === undefined ? "up" : "unknown" };
   };
   return {
@@ -62,8 +72,8 @@ export function pushProtocol({ subscriptions, options, visitOf, register }: Push
     matches: ({ method, path }) => method === PUSH.method && path === PUSH.path,
     async fetch(request, peer) {
       try {
-        const asked: PushRequest = JSON.parse(text(await readBody(request, reading)));
-        return Response.json(await respond(asked, visitOf(peer), request.signal));
+        const pushRequest: PushRequest = JSON.parse(text(await readBody(request, bodyOptions)));
+        return Response.json(await respond(pushRequest, invocationOf(peer), request.signal));
       } catch (error) {
         return Response.json({ message: messageOf(error) }, {
           status: error instanceof MuonError ? 413 : 400,
@@ -76,12 +86,12 @@ export function pushProtocol({ subscriptions, options, visitOf, register }: Push
 async function deliver(
   subscription: EdgeSubscription,
   { topic, attempt, canPostpone = false, message: { id, key, header, body } }: PushedEvent,
-  { visit, signal }: { readonly visit: Visit; readonly signal: AbortSignal },
+  { visit: invocation, signal }: { readonly visit: Visit; readonly signal: AbortSignal },
 ): Promise<PushResponse> {
   const message = { id, key, header, body: fromBase64(body) };
   try {
     const delivery = { topic, attempt, message, signal };
-    const verdict = verdictOf(await subscription.deliver(delivery, visit, { postpone: canPostpone }));
+    const verdict = verdictOf(await subscription.deliver(delivery, invocation, { postpone: canPostpone }));
     if (verdict === undefined) return { result: "handled" };
     return "retry" in verdict
       ? { result: "retry", delay: verdict.retry, counted: verdict.counted }
@@ -91,7 +101,7 @@ async function deliver(
   }
 }
 
-/** Returns why no event can be pushed to a service, with what to add; `undefined` if they can. */
+/** Returns why `muon os` cannot push events to a service and what to configure, or `undefined` if it can push them. */
 export function pushProblem(
   [first]: readonly EdgeSubscription[],
   has: {

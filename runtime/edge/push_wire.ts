@@ -1,6 +1,6 @@
 /**
- * What `muon os` and a service on the edge exchange so that events are pushed: the signed list of subscriptions in the
- * record, and the requests.
+ * The formats that `muon os` and a service on the edge use for pushing events: the signed list of subscriptions in the
+ * service's record, and the push requests and responses.
  *
  * @module
  */
@@ -8,53 +8,59 @@
 import type { SubscribeOptions } from "../broker/broker.ts";
 import type { EdgeKey } from "../system/edge_key.ts";
 
-/** Where the edge takes events. No call has this method, so no gateway can be made to send one. */
+/**
+ * The HTTP method and path at which the edge receives events. No call uses the method PUT, so a gateway cannot be
+ * tricked into sending such a request.
+ */
 export const PUSH = { method: "PUT", path: "/.muon/push" } as const;
 
-/** Keys in the metadata of a node. */
-const KEYS = { text: "muon.push", signature: "muon.push.signature" } as const;
+/** The keys under which a node's metadata holds the list of subscriptions and its signature. */
+const METADATA_KEYS = { text: "muon.push", signature: "muon.push.signature" } as const;
 
-/** A subscription, as `muon os` needs it. */
+/** A subscription, as a service on the edge announces it to `muon os`. */
 export interface Announced {
   /** The topic, or a pattern. */
   readonly topic: string;
-  /** Its first method. With the service, this names the subscription. */
+  /** The name of the subscription's first method. Together with the service name, it identifies the subscription. */
   readonly member: string;
-  /** What it asks of the broker. */
+  /** The options with which `muon os` subscribes at the broker. */
   readonly options: SubscribeOptions;
-  /** How long its handlers may take together, in ms. */
+  /** The sum of the timeouts of the subscription's handlers, in ms. */
   readonly timeout: number;
 }
 
-/** The subscriptions of one service at one place. */
+/** The subscriptions that one service at one address announces to `muon os`. */
 export interface Announcement {
   /** Name of the service. */
   readonly service: string;
-  /** Its namespace; empty: none. */
+  /** The namespace of the service, or an empty string if it has none. */
   readonly namespace: string;
-  /** Its `host:port`. */
+  /** The `host:port` of the service. */
   readonly address: string;
   /** Whether to use TLS. */
   readonly secure: boolean;
-  /** When it was signed, in ms since the epoch. The latest holds. */
+  /** When the announcement was signed, in ms since the epoch. The latest announcement wins. */
   readonly time: number;
-  /** When its record expires. A copy is worthless after that. */
+  /** When the service's record expires, in ms since the epoch. After that time, a copy of the announcement is not valid. */
   readonly until: number;
   /** The subscriptions. */
   readonly subscriptions: readonly Announced[];
 }
 
-/** An event on its way to the edge. */
+/** An event that `muon os` pushes to the edge. */
 export interface PushedEvent {
   /** Name of the service. */
   readonly service: string;
-  /** Names the subscription, as {@link subscriptionName}. */
+  /** The name of the subscription, as {@link subscriptionName} returns it. */
   readonly subscription: string;
-  /** Topic it was published to. */
+  /** The topic that the event was published to. */
   readonly topic: string;
   /** Number of this delivery, from 1. */
   readonly attempt: number;
-  /** Whether `muon os` and its broker follow `counted: false` in the response. @default {false} */
+  /**
+   * Whether `muon os` and its broker honour `counted: false` in the response, which postpones the event without
+   * counting an attempt. @default {false}
+   */
   readonly canPostpone?: boolean | undefined;
   /** The message, with its body in base64. */
   readonly message: {
@@ -65,48 +71,53 @@ export interface PushedEvent {
   };
 }
 
-/** The body of a request. Without an event, it asks whether the edge is up. */
+/** The body of a push request. A request without an event checks whether the edge is up. */
 export interface PushRequest {
   /** The event. @default {none} */
   readonly event?: PushedEvent;
-  /** Whether the edge should register anew. @default {false} */
+  /** Whether the edge should write its records to the registry again. @default {false} */
   readonly register?: boolean;
 }
 
-/** The body of a response. `unknown`: this deployment has no such subscription. */
+/** The body of the response to a push request. The result `unknown` means that this deployment has no such subscription. */
 export type PushResponse =
   | { readonly result: "up" | "handled" | "unknown" }
   | { readonly result: "retry"; readonly delay: number; readonly counted?: boolean | undefined }
   | { readonly result: "dead_letter" | "failed"; readonly reason: string };
 
-/** Names a subscription within its service. One with a queue keeps its name when its method is renamed. */
+/**
+ * Returns the name that identifies a subscription within its service. A subscription with a queue keeps its name when
+ * its method is renamed.
+ */
 export function subscriptionName({ topic, member, options: { queue } }: Announced): string {
   return JSON.stringify(queue === undefined ? [topic, null, member] : [topic, queue]);
 }
 
-/** Returns the metadata for an announcement. */
+/** Signs an announcement, and returns the node metadata that carries it. */
 export async function announce(announcement: Announcement, key: EdgeKey): Promise<Record<string, string>> {
   const text = JSON.stringify(announcement, function (this: Record<string, unknown>, name, value) {
     return this[name] instanceof Date ? this[name].getTime() : value;
   });
-  return { [KEYS.text]: text, [KEYS.signature]: await key.sign(`subscriptions ${text}`) };
+  return { [METADATA_KEYS.text]: text, [METADATA_KEYS.signature]: await key.sign(`subscriptions ${text}`) };
 }
 
 /** Returns the part of a node's metadata that announces subscriptions; `undefined` if it has none. */
 export function announcementIn(
   metadata: Readonly<Record<string, string>>,
 ): Record<string, string> | undefined {
-  const [text, signature = ""] = [metadata[KEYS.text], metadata[KEYS.signature]];
-  return text === undefined ? undefined : { [KEYS.text]: text, [KEYS.signature]: signature };
+  const [text, signature = ""] = [metadata[METADATA_KEYS.text], metadata[METADATA_KEYS.signature]];
+  return text === undefined
+    ? undefined
+    : { [METADATA_KEYS.text]: text, [METADATA_KEYS.signature]: signature };
 }
 
-/** Reads an announcement; `undefined` if it is not signed with the key. */
+/** Parses the announcement in a node's metadata. Returns `undefined` if the announcement is not signed with the key. */
 export async function verified(
   metadata: Readonly<Record<string, string>>,
   key: EdgeKey,
 ): Promise<Announcement | undefined> {
-  const [text = "", signature = ""] = [metadata[KEYS.text], metadata[KEYS.signature]];
+  const [text = "", signature = ""] = [metadata[METADATA_KEYS.text], metadata[METADATA_KEYS.signature]];
   if (!await key.verify(`subscriptions ${text}`, signature)) return undefined;
-  // JSON writes Infinity as null.
+  // Restore `Infinity`, which JSON writes as `null`.
   return JSON.parse(text, (_, value) => value ?? Infinity);
 }

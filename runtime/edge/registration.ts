@@ -1,5 +1,5 @@
 /**
- * The records of a service on the edge. Requests renew them, as no timer runs in between.
+ * Registers the services on the edge. Requests renew the records, because no timer runs between requests.
  *
  * @module
  */
@@ -22,23 +22,26 @@ export interface EdgeRegistrationOptions {
   readonly registry: Registry;
   /** Returns one record for each service. */
   readonly records: () => Promise<readonly ServiceRecord[]>;
-  /** Waits until `muon os` has joined the queues of the records. Returns why it has not, by service. */
-  readonly joined: (visit: Visit) => Promise<Readonly<Record<string, string>>>;
+  /**
+   * Waits until `muon os` has subscribed to the queues that the records announce. Returns the reason for each service
+   * for which it has not.
+   */
+  readonly joined: (invocation: Visit) => Promise<Readonly<Record<string, string>>>;
   /** The services that have subscriptions. */
   readonly subscribers: readonly string[];
   /** Time to live of the records, in ms. */
   readonly ttl: number;
-  /** Clock. */
+  /** The clock. */
   readonly clock: Clock;
-  /** Log. */
+  /** The logger. */
   readonly log: Logger;
 }
 
 /** Registers the services of an isolate. */
 export class EdgeRegistration {
   readonly #options: EdgeRegistrationOptions;
-  #due = -Infinity;
-  #deaf: Readonly<Record<string, string>> | undefined;
+  #dueAt = -Infinity;
+  #subscriptionProblems: Readonly<Record<string, string>> | undefined;
 
   constructor(options: EdgeRegistrationOptions) {
     this.#options = options;
@@ -46,43 +49,46 @@ export class EdgeRegistration {
 
   /** Whether the records should be written now. */
   get isDue(): boolean {
-    return this.#options.clock.now() >= this.#due;
+    return this.#options.clock.now() >= this.#dueAt;
   }
 
-  /** Whether a service has subscriptions that `muon os` must join. */
+  /** Whether any service has subscriptions, to whose queues `muon os` must subscribe on its behalf. */
   get subscribes(): boolean {
     return this.#options.subscribers.length > 0;
   }
 
-  /** Why services got no events at the last registration, by their names. */
+  /** The services that could not receive events at the last registration, each with the reason. */
   get deaf(): Readonly<Record<string, string>> {
-    return this.#deaf ?? {};
+    return this.#subscriptionProblems ?? {};
   }
 
-  /** Whether the subscriptions are in place. If that is not known, or they were not a while ago, it registers first. */
-  async listens(visit: Visit): Promise<boolean> {
+  /**
+   * Whether all subscriptions can receive events. Registers first if that is not known yet, or if a registration is
+   * due, as it is shortly after a failure.
+   */
+  async listens(invocation: Visit): Promise<boolean> {
     if (!this.subscribes) return true;
-    if (this.#deaf === undefined || this.isDue) await this.register(visit);
+    if (this.#subscriptionProblems === undefined || this.isDue) await this.register(invocation);
     return Object.keys(this.deaf).length === 0;
   }
 
   /** Writes the records. A failure is logged, and a later request tries again. */
-  async register(visit: Visit): Promise<void> {
+  async register(invocation: Visit): Promise<void> {
     const { registry, records, joined, subscribers, ttl, clock, log } = this.#options;
-    // Set before the registration is done, so that concurrent requests do not register as well.
-    this.#due = clock.now() + ttl / 2;
+    // Set the next due time before registering, so that concurrent requests do not register as well.
+    this.#dueAt = clock.now() + ttl / 2;
     try {
       await Promise.all((await records()).map((record) => registry.register(record, { ttl })));
     } catch (error) {
-      this.#due = clock.now() + RETRY;
-      this.#deaf = Object.fromEntries(
+      this.#dueAt = clock.now() + RETRY;
+      this.#subscriptionProblems = Object.fromEntries(
         subscribers.map((name) => [name, `it cannot register: ${messageOf(error)}`]),
       );
       return log.warn("cannot register; the next request will try again", { registry: registry.name, error });
     }
-    this.#deaf = this.subscribes ? await joined(visit) : {};
-    for (const [service, reason] of Object.entries(this.#deaf)) {
-      this.#due = clock.now() + RETRY;
+    this.#subscriptionProblems = this.subscribes ? await joined(invocation) : {};
+    for (const [service, reason] of Object.entries(this.#subscriptionProblems)) {
+      this.#dueAt = clock.now() + RETRY;
       log.warn("a service gets no events; the next request will try again", { service, reason });
     }
   }

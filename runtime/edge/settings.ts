@@ -1,7 +1,8 @@
 /**
  * Reads `MUON_*` and `MICRO_*` from the environment of the edge, and finds the plugins that they name.
  *
- * The order is that of a process: an object in code, `MUON_*`, `MICRO_*`, a name or value in code.
+ * The precedence is the same as in a process. From the highest: an object in code, `MUON_*`, `MICRO_*`, and a name or
+ * value in code.
  *
  * @module
  */
@@ -33,8 +34,8 @@ import {
 import { isBinding, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
 import { checkWeb } from "../rest/web.ts";
 
-/** The options that a variable sets, with the name and kind of its flag. */
-const VARIABLES: Partial<Record<keyof EdgeOptions, readonly [flag: string, kind: PlainKind]>> = {
+/** The options that environment variables can set, each with the name and kind of its flag. */
+const FLAGS_BY_OPTION: Partial<Record<keyof EdgeOptions, readonly [flag: string, kind: PlainKind]>> = {
   advertise: ["server_advertise", "text"],
   id: ["server_id", "text"],
   cors: ["server_cors", "origins"],
@@ -46,44 +47,44 @@ const VARIABLES: Partial<Record<keyof EdgeOptions, readonly [flag: string, kind:
 };
 
 /** The built-in stores that work without a process. */
-const STORES: readonly string[] = ["muon", "deno", "etcd", "consul", "memory"];
+const EDGE_STORES: readonly string[] = ["muon", "deno", "etcd", "consul", "memory"];
 
-/** The registries and brokers that need no entry in `plugins`. */
+/** The loaders of the built-in registries and brokers, which need no entry in the option `plugins`. */
 export type EdgeBuiltIn = Readonly<Record<"registry" | "broker", Readonly<Record<string, PluginLoader>>>>;
 
-/** A registry or broker that is not created yet. */
+/** A registry or broker that has been chosen, but not created yet. */
 export interface Choice<K extends PluginKind> {
-  /** Name of its plugin. */
+  /** The name of the plugin. */
   readonly name: string;
-  /** Where its server is. */
+  /** The address of the registry's or broker's server. */
   readonly address: string | undefined;
-  /** Finds the plugin. @throws {TypeError} If there is none. */
+  /** Loads the plugin. @throws {TypeError} If there is no plugin with that name. */
   load(): Promise<ConfiguredPlugin<K>>;
 }
 
 /** The settings of a service on the edge. */
 export class EdgeSettings implements ResourceSettings {
-  /** The options, with what variables set. */
+  /** The options from code, overridden by the values of environment variables. */
   readonly options: EdgeOptions;
-  /** The platform; `undefined`: the service runs beside servers. */
+  /** The platform that the service runs on entirely, or `undefined` if the service is part of a system with servers. */
   readonly host: EdgeHost | undefined;
   readonly #variables: EdgeEnvironment;
   readonly #plugins: readonly PluginDefinition[];
 
   /** @throws {TypeError | RangeError | UsageError} If an option or a variable is invalid. */
-  constructor(inCode: HostedOptions, environment: EdgeEnvironment) {
-    this.host = inCode?.[HOST];
-    const options: Record<string, unknown> & EdgeOptions = { ...withoutNull(inCode) };
-    checkOptions(withoutNull(inCode), { of: "edge", names: EDGE_OPTIONS });
+  constructor(codeOptions: HostedOptions, environment: EdgeEnvironment) {
+    this.host = codeOptions?.[HOST];
+    const options: Record<string, unknown> & EdgeOptions = { ...withoutNull(codeOptions) };
+    checkOptions(withoutNull(codeOptions), { of: "edge", names: EDGE_OPTIONS });
     this.options = options;
     this.#variables = options.environment === false ? {} : environment;
     this.#plugins = [...options.plugins ?? [], ...this.host?.plugins ?? []];
-    for (const [option, [flag, kind]] of Object.entries(VARIABLES)) {
-      // Go Micro's tools set MICRO_NAMESPACE for another purpose.
+    for (const [option, [flag, kind]] of Object.entries(FLAGS_BY_OPTION)) {
+      // Ignore `MICRO_NAMESPACE`, because Go Micro's tools set it for another purpose.
       const found = flag === "namespace"
         ? this.#variable("MUON_NAMESPACE")
-        : this.#variableOf(flag, kind === "pairs" ? asPairs : asList);
-      const value = found && parsed(kind, found);
+        : this.#variableForFlag(flag, kind === "pairs" ? asPairs : asList);
+      const value = found && parseSetting(kind, found);
       if (value) options[option] = value;
     }
     const { registerTtl = 1 } = options;
@@ -108,7 +109,7 @@ export class EdgeSettings implements ResourceSettings {
   }
 
   setting(name: string): Written | undefined {
-    return this.#variableOf(name) ?? settingInCode(this.options.settings ?? {}, name) ??
+    return this.#variableForFlag(name) ?? settingInCode(this.options.settings ?? {}, name) ??
       settingInCode(this.host?.defaults ?? {}, name);
   }
 
@@ -125,34 +126,39 @@ export class EdgeSettings implements ResourceSettings {
     return this.#load(kind, this.#split(kind, url), builtIn);
   }
 
-  /** Returns the registry or broker that is chosen; `undefined`: none is, or the options have an object. */
+  /** Returns the chosen registry or broker, or `undefined` if none is chosen or the options contain a ready-made object. */
   choice<K extends keyof EdgeBuiltIn>(
     kind: K,
     builtIn: EdgeBuiltIn,
     fallback?: string,
   ): Choice<K> | undefined {
-    const inCode: unknown = this.options[kind];
-    if (isConfigured(inCode)) {
+    const codeOption: unknown = this.options[kind];
+    if (isConfigured(codeOption)) {
       const load = (): Promise<ConfiguredPlugin<K>> =>
-        Promise.resolve(this.configure(inCode) as ConfiguredPlugin<K>);
-      return { name: inCode.plugin.name, address: inCode.settings.address as string | undefined, load };
+        Promise.resolve(this.configure(codeOption) as ConfiguredPlugin<K>);
+      return {
+        name: codeOption.plugin.name,
+        address: codeOption.settings.address as string | undefined,
+        load,
+      };
     }
-    if (typeof inCode === "object") return undefined;
-    const url = this.#variableOf(kind)?.value ?? inCode as string | undefined ??
+    if (typeof codeOption === "object") return undefined;
+    const url = this.#variableForFlag(kind)?.value ?? codeOption as string | undefined ??
       this.host?.defaults?.[kind] ?? fallback;
     if (url === undefined) return undefined;
-    const { name, address = this.#variableOf(`${kind}_address`)?.value } = this.#split(kind, url);
+    const { name, address = this.#variableForFlag(`${kind}_address`)?.value } = this.#split(kind, url);
     return { name, address, load: () => this.#load(kind, { name, address }, builtIn[kind]) };
   }
 
-  /** Adds the values of its flags to a plugin. */
+  /** Returns a plugin with the values of its flags added to its settings. */
   configure<K extends PluginKind>({ plugin, settings }: ConfiguredPlugin<K>): ConfiguredPlugin<K> {
     const values = Object.entries(plugin.flags ?? {}).map(([name, flag]) => {
-      const found = this.#variableOf(name) ?? (flag.env === undefined ? undefined : this.#variable(flag.env));
-      const written = found && parsed(flag.type === "string" ? "text" : flag.type, found);
+      const found = this.#variableForFlag(name) ??
+        (flag.env === undefined ? undefined : this.#variable(flag.env));
+      const variableValue = found && parseSetting(flag.type === "string" ? "text" : flag.type, found);
       return [
         name,
-        settings[name] ?? written ?? flag.default ?? (flag.type === "boolean" ? false : undefined),
+        settings[name] ?? variableValue ?? flag.default ?? (flag.type === "boolean" ? false : undefined),
       ];
     });
     return { plugin, settings: { ...settings, ...Object.fromEntries(values) } };
@@ -170,45 +176,47 @@ export class EdgeSettings implements ResourceSettings {
     { name, address }: Pick<Choice<K>, "name" | "address">,
     builtIn: Readonly<Record<string, PluginLoader>>,
   ): Promise<ConfiguredPlugin<K>> {
-    const own = this.#plugins.filter((plugin) => plugin.kind === kind);
-    const plugin = own.find((one) => one.name === name) ??
+    const pluginsOfKind = this.#plugins.filter((plugin) => plugin.kind === kind);
+    const plugin = pluginsOfKind.find((candidate) => candidate.name === name) ??
       (Object.hasOwn(builtIn, name) ? (await importApart(builtIn[name]!)).default : undefined);
     if (plugin !== undefined) {
       return this.configure({ plugin: plugin as unknown as PluginDefinition<K>, settings: { address } });
     }
-    const usable = Object.keys(builtIn).filter((one) =>
-      (kind !== "kv" && kind !== "db") || STORES.includes(one)
+    const usable = Object.keys(builtIn).filter((candidate) =>
+      (kind !== "kv" && kind !== "db") || EDGE_STORES.includes(candidate)
     );
-    const known = new Set([...own.map((one) => one.name), ...usable]);
+    const availableNames = new Set([...pluginsOfKind.map((candidate) => candidate.name), ...usable]);
     throw new TypeError(
       `The edge has no ${kind} "${name}": set MUON_${kind.toUpperCase()} to ${
-        [...known].join(" or ")
+        [...availableNames].join(" or ")
       }, or add a ` +
         'plugin to the option "plugins"',
     );
   }
 
-  #variableOf(flag: string, write?: (json: object) => string): Written | undefined {
+  #variableForFlag(flag: string, formatJson?: (json: object) => string): Written | undefined {
     const name = flag.toUpperCase().replaceAll("-", "_");
-    return this.#variable(`MUON_${name}`, write) ?? this.#variable(`MICRO_${name}`, write);
+    return this.#variable(`MUON_${name}`, formatJson) ?? this.#variable(`MICRO_${name}`, formatJson);
   }
 
   /**
-   * wrangler's `vars` may be any JSON. Of the bindings, only those to Secrets Store are variables.
+   * Reads a variable as text. A value in wrangler's `vars` may be any JSON, which is converted to text. Bindings are
+   * ignored, except bindings to Cloudflare's Secrets Store.
    *
-   * @throws {Error} If it is a secret that cannot be read. To go on without the secret might open what it protects.
+   * @throws {Error} If the variable is a secret that cannot be read. Continuing without the secret might expose what it
+   *   protects.
    */
-  #variable(from: string, write: (json: object) => string = asList): Written | undefined {
+  #variable(from: string, formatJson: (json: object) => string = asList): Written | undefined {
     const { [STORED_SECRETS]: secrets } = this.#variables as { readonly [STORED_SECRETS]?: StoredSecrets };
     const value = secrets?.get(from) ?? this.#variables[from] ?? "";
     if (isError(value)) throw value;
     if (isBinding(value)) return undefined;
-    const text = typeof value === "object" ? write(value) : String(value);
+    const text = typeof value === "object" ? formatJson(value) : String(value);
     return text === "" ? undefined : { value: text, from };
   }
 }
 
-/** Writes a list of plain values as flags have it. */
+/** Formats an array of plain values as a comma-separated list, as in a flag. Any other value is formatted as JSON. */
 function asList(json: object): string {
   const isList = Array.isArray(json) && json.every((item) => typeof item !== "object");
   return isList ? json.join(",") : JSON.stringify(json);
@@ -218,6 +226,6 @@ function asPairs(json: object): string {
   return asList(Array.isArray(json) ? json : Object.entries(json).map(([key, value]) => `${key}=${value}`));
 }
 
-function parsed(kind: PlainKind, { value, from }: Written): unknown {
+function parseSetting(kind: PlainKind, { value, from }: Written): unknown {
   return parsePlainValue(kind, given({ kind }, value, from).values, from);
 }

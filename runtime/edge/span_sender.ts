@@ -1,5 +1,6 @@
 /**
- * Sends the spans of the edge to `muon.trace`. Nobody could ask an isolate for them.
+ * Sends the spans that the edge records to `muon.trace`. They must be pushed, because nothing can query an isolate for
+ * its spans.
  *
  * @module
  */
@@ -11,31 +12,31 @@ import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { OsLink } from "./os_link.ts";
 
-/** Most spans in one call. */
+/** The maximum number of spans that are sent in one call. */
 export const MOST_SPANS = 500;
 
 const TRACE_SERVICE = "muon.trace";
-/** How long the call may take, in ms. */
-const TIMEOUT = 2_000;
-/** How long spans are dropped after a failure, in ms. */
-const PAUSE = 30_000;
+/** The timeout of the call that sends the spans, in ms. */
+const SEND_TIMEOUT = 2_000;
+/** How long spans are dropped instead of sent after a failure, in ms. */
+const PAUSE_AFTER_FAILURE = 30_000;
 
-/** A span as it is sent: without how its node was picked. */
+/** A span as it is sent to `muon.trace`: without the details of how its node was selected, its payload and its account. */
 export type SentSpan = Omit<Span, "attempts" | "decision" | "payload" | "account">;
 
 /** Options of {@link SpanSender}. */
 export interface SpanSenderOptions {
-  /** Has the spans. */
+  /** The recorder that holds the spans to send. */
   readonly recorder: Recorder;
-  /** Reaches `muon os`. */
+  /** The client for the services of `muon os`. */
   readonly os: OsLink;
-  /** Clock and the platform. */
+  /** The clock and the platform. */
   readonly system: System;
-  /** Log. */
+  /** The logger. */
   readonly log: Logger;
 }
 
-/** Sends what an isolate has recorded. */
+/** Sends the spans that an isolate has recorded. */
 export class SpanSender {
   readonly #options: SpanSenderOptions;
   #pausedUntil = -Infinity;
@@ -46,13 +47,13 @@ export class SpanSender {
   }
 
   /**
-   * Sends the new spans. It never rejects.
+   * Sends the spans that were recorded since the last call. Never rejects.
    *
-   * @param open Creates a mesh that records nothing.
+   * @param open Creates a mesh that records no spans for its own calls.
    */
   async send(open: () => MeshCore): Promise<void> {
     const { recorder, os, log, system: { clock, platform } } = this.#options;
-    // The span of a call ends just after its handler.
+    // Wait for the end of this tick, because the span of a call ends just after its handler.
     await new Promise<void>((resolve) => platform.endOfTurn(resolve));
     const spans = recorder.take().slice(-MOST_SPANS).map(({ attempts: _, decision: __, ...span }): SentSpan =>
       span
@@ -60,15 +61,19 @@ export class SpanSender {
     if (spans.length === 0 || clock.now() < this.#pausedUntil) return;
     try {
       await using mesh = open();
-      // Without the interceptors of the program.
+      // Use the plain caller, so that the program's interceptors do not run for this call.
       const caller = mesh.use({ name: "caller", open: ({ caller }) => caller });
-      await os.call(caller, [TRACE_SERVICE, "Trace.Record"], { spans }, { timeout: TIMEOUT, retries: 0 });
+      await os.call(caller, [TRACE_SERVICE, "Trace.Record"], { spans }, {
+        timeout: SEND_TIMEOUT,
+        retries: 0,
+      });
     } catch (error) {
-      this.#pausedUntil = clock.now() + PAUSE;
-      // A system need not run it.
-      const isNews = !this.#warned && Object(error).status === "permission_denied";
-      this.#warned ||= isNews;
-      log[isNews ? "warn" : "debug"](`spans are not sent to ${TRACE_SERVICE}`, { error });
+      this.#pausedUntil = clock.now() + PAUSE_AFTER_FAILURE;
+      // Warn only once, and only if permission is denied. Other failures are normal, because a system does not have to
+      // run `muon.trace`.
+      const shouldWarn = !this.#warned && Object(error).status === "permission_denied";
+      this.#warned ||= shouldWarn;
+      log[shouldWarn ? "warn" : "debug"](`spans are not sent to ${TRACE_SERVICE}`, { error });
     }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Reads those of muon's variables that are bindings to Cloudflare's Secrets Store. Such a binding has an asynchronous
- * `get`, and its value changes without a deployment.
+ * Reads the muon variables that are bindings to Cloudflare's Secrets Store. Such a binding has an asynchronous `get`,
+ * and its value can change without a deployment.
  *
  * @module
  */
@@ -9,17 +9,20 @@ import { messageOf } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 import type { EdgeEnvironment } from "./options.ts";
 
-/** The texts of secrets by the names of their bindings, or the errors of the secrets that cannot be read. */
+/** The secrets by binding name. Each value is the text of the secret, or the error if the secret cannot be read. */
 export type StoredSecrets = ReadonlyMap<string, string | Error>;
 
 /** The key under which an environment has its {@link StoredSecrets}. */
 export const STORED_SECRETS: unique symbol = Symbol.for("muon.edge.storedSecrets");
 
 /** How long a secret is used before it is read again, in ms. */
-const FRESH = 2_000;
-/** A service binding seems to have every method, so only its name tells it from a secret. */
-const SERVICE_BINDING = "MUON_SERVICE_";
-const NONE: StoredSecrets = new Map();
+const SECRET_TTL = 2_000;
+/**
+ * The prefix of the names of service bindings. A service binding appears to have every method, including `get`, so only
+ * its name distinguishes it from a secret.
+ */
+const SERVICE_BINDING_PREFIX = "MUON_SERVICE_";
+const NO_SECRETS: StoredSecrets = new Map();
 
 interface SecretBinding {
   get(): Promise<unknown>;
@@ -30,20 +33,23 @@ export function isOwnName(name: string): boolean {
   return name.startsWith("MUON_") || name.startsWith("MICRO_");
 }
 
-/** Whether a value of an environment is anything other than JSON, which is what wrangler's `vars` may be. */
+/**
+ * Whether a value in an environment is a binding. Anything that is not JSON counts as a binding, because wrangler's
+ * `vars` can only be JSON.
+ */
 export function isBinding(value: unknown, depth = 0): boolean {
   if (typeof value !== "object" || value === null) {
     return typeof value === "function" || typeof value === "bigint";
   }
   const isPlain = Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
-  // The limit ends the search in an object that contains itself.
+  // The depth limit stops the recursion for an object that contains itself.
   return !isPlain || depth > 32 || Object.values(value).some((member) => isBinding(member, depth + 1));
 }
 
-/** Keeps the secrets of an isolate for a short time. */
+/** Reads the secrets of an environment, and caches them for a short time. */
 export class SecretReader {
   readonly #clock: Clock;
-  readonly #known = new WeakMap<
+  readonly #cache = new WeakMap<
     object,
     { readonly value: string | Error | undefined; readonly until: number }
   >();
@@ -52,13 +58,16 @@ export class SecretReader {
     this.#clock = clock;
   }
 
-  /** Returns the secrets of an environment. It never rejects: a secret that cannot be read fails only what needs it. */
+  /**
+   * Returns the secrets of an environment. Never rejects: a secret that cannot be read is returned as an error, which
+   * fails only the code that needs this secret.
+   */
   read(environment: EdgeEnvironment): StoredSecrets | Promise<StoredSecrets> {
     const names = Object.keys(environment).filter((name) =>
-      isOwnName(name) && !name.startsWith(SERVICE_BINDING) &&
+      isOwnName(name) && !name.startsWith(SERVICE_BINDING_PREFIX) &&
       typeof Object(environment[name]).get === "function"
     );
-    return names.length === 0 ? NONE : this.#readAll(names, environment);
+    return names.length === 0 ? NO_SECRETS : this.#readAll(names, environment);
   }
 
   async #readAll(names: readonly string[], environment: EdgeEnvironment): Promise<StoredSecrets> {
@@ -66,23 +75,24 @@ export class SecretReader {
     await Promise.all(names.map(async (name) => {
       const binding = environment[name] as SecretBinding;
       const now = this.#clock.now();
-      let known = this.#known.get(binding);
-      if (known === undefined || now >= known.until) {
-        known = { value: await valueOf(name, binding), until: now + FRESH };
-        this.#known.set(binding, known);
+      let cached = this.#cache.get(binding);
+      if (cached === undefined || now >= cached.until) {
+        cached = { value: await readSecret(name, binding), until: now + SECRET_TTL };
+        this.#cache.set(binding, cached);
       }
-      if (known.value !== undefined) secrets.set(name, known.value);
+      if (cached.value !== undefined) secrets.set(name, cached.value);
     }));
     return secrets;
   }
 }
 
-async function valueOf(name: string, binding: SecretBinding): Promise<string | Error | undefined> {
+async function readSecret(name: string, binding: SecretBinding): Promise<string | Error | undefined> {
   try {
     const value = await binding.get();
     return typeof value === "string" ? value : undefined;
   } catch (cause) {
-    // Other bindings have a `get` that needs an argument, such as the namespace of a Durable Object.
+    // A `TypeError` means that the binding is not a secret. Other bindings, such as the namespace of a Durable Object,
+    // have a `get` that needs an argument.
     if (cause instanceof TypeError) return undefined;
     return new Error(`The secret ${name} cannot be read: ${messageOf(cause)}`, { cause });
   }

@@ -1,5 +1,6 @@
 /**
- * The default broker on the edge: that of `muon os`, or the `http` broker if the services in the registry use it.
+ * The default broker on the edge. It publishes through the broker of `muon os`, or through the `http` broker if the
+ * registered services use that one.
  *
  * @module
  */
@@ -24,17 +25,23 @@ import { OWN_PARTS } from "../mesh/own_parts.ts";
 import { FRESH } from "./lookups.ts";
 import { EVENT_SERVICE, type OsBroker, type OsLink } from "./os_link.ts";
 
-/** The output of `Event.Publish`. A refusal is no error there, because it would lose its class. */
+/**
+ * The output of `Event.Publish`. A refused message is returned as a value, because a thrown error would lose its class
+ * on the way to the caller.
+ */
 export type Published = Receipt | { readonly refused: string };
 
-/** Most services that are asked for their broker. */
-const SAMPLE = 16;
+/** The maximum number of registered services that are sampled to find out which brokers are in use. */
+const MAX_SAMPLED_SERVICES = 16;
 
-/** For each isolate: whether the registry had subscribers of the `http` broker, and until when that result is used. */
-const HTTP_USERS = new WeakMap<OsLink, { exist: boolean; until: number }>();
+/** For each isolate: whether the registry had subscribers of the `http` broker, and until when that result is cached. */
+const HTTP_SUBSCRIBER_CACHE = new WeakMap<OsLink, { exist: boolean; until: number }>();
 
-/** The broker uses no resource, because an outbox publishes its last events while the resources close. */
-type Context = Pick<PluginContext, "system" | "log" | "limits"> & {
+/**
+ * The dependencies of the broker. It gets the caller directly and uses no resource, because an outbox publishes its
+ * last events while the resources are closing.
+ */
+type BrokerContext = Pick<PluginContext, "system" | "log" | "limits"> & {
   readonly registry: Registry;
   readonly caller: Caller;
   readonly [OWN_PARTS]: { readonly os: OsLink };
@@ -43,40 +50,44 @@ type Context = Pick<PluginContext, "system" | "log" | "limits"> & {
 class SystemBroker implements Broker {
   readonly name: string;
   readonly can: BrokerAbilities;
-  readonly #context: Context;
-  readonly #os: OsBroker | MuonError;
-  #http: HttpPublisher | undefined;
+  readonly #context: BrokerContext;
+  readonly #osBroker: OsBroker | MuonError;
+  #httpPublisher: HttpPublisher | undefined;
 
-  constructor(context: Context, os: OsBroker | MuonError) {
+  constructor(context: BrokerContext, os: OsBroker | MuonError) {
     this.#context = context;
-    this.#os = os;
+    this.#osBroker = os;
     this.name = os instanceof MuonError ? "http" : os.name;
     this.can = os instanceof MuonError ? INBOX_ABILITIES : { ...os.can, replay: false };
   }
 
   async publish(topic: string, message: Message, options: PublishMessageOptions = {}): Promise<Receipt> {
-    const os = this.#os;
+    const os = this.#osBroker;
     if (os instanceof MuonError) {
-      // In a system without a broker, muon's own events, such as that of a logout, would stay in the outbox for ever.
-      if (topic.startsWith("muon.") && await this.#isAlone()) return { id: message.id, accepted: 0 };
-      const receipt = await this.#overHttp(topic, message, options);
+      // Drop muon's own events, such as the event of a logout, if the system has no broker. Otherwise they would stay
+      // in the outbox forever.
+      if (topic.startsWith("muon.") && await this.#isSystemWithoutBroker()) {
+        return { id: message.id, accepted: 0 };
+      }
+      const receipt = await this.#publishOverHttp(topic, message, options);
       if (receipt.accepted > 0 || await this.#allUseHttp()) return receipt;
       throw os;
     }
-    // Processes that find `muon os` by the registry `muon` have the `http` broker by default, whichever it has itself.
-    const mayDiffer = os.name !== "http" && options.at === undefined;
-    const [{ id, accepted }, differs] = await Promise.all([
-      this.#throughOs(topic, message, options),
-      mayDiffer && this.#hasHttpSubscribers(),
+    // Also publish over `http` if that broker has subscribers: processes that use the registry `muon` have the `http`
+    // broker by default, whichever broker `muon os` itself uses.
+    const mayNeedHttp = os.name !== "http" && options.at === undefined;
+    const [{ id, accepted }, needsHttp] = await Promise.all([
+      this.#publishThroughOs(topic, message, options),
+      mayNeedHttp && this.#hasHttpSubscribers(),
     ]);
     return {
       id,
-      accepted: accepted + (differs ? (await this.#overHttp(topic, message, options)).accepted : 0),
+      accepted: accepted + (needsHttp ? (await this.#publishOverHttp(topic, message, options)).accepted : 0),
     };
   }
 
   async cancel(topic: string, id: string): Promise<boolean> {
-    if (this.#os instanceof MuonError) throw this.#os;
+    if (this.#osBroker instanceof MuonError) throw this.#osBroker;
     return (await this.#call<{ readonly canceled: boolean }>("Event.Cancel", { topic, id })).canceled;
   }
 
@@ -85,10 +96,14 @@ class SystemBroker implements Broker {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#http?.[Symbol.asyncDispose]();
+    await this.#httpPublisher?.[Symbol.asyncDispose]();
   }
 
-  async #throughOs(topic: string, message: Message, { at, signal }: PublishMessageOptions): Promise<Receipt> {
+  async #publishThroughOs(
+    topic: string,
+    message: Message,
+    { at, signal }: PublishMessageOptions,
+  ): Promise<Receipt> {
     const { id, key, header, body } = message;
     const input = {
       topic,
@@ -116,9 +131,9 @@ class SystemBroker implements Broker {
     return os.call<T>(caller, [EVENT_SERVICE, endpoint], input, signal && { signal });
   }
 
-  #overHttp(topic: string, message: Message, options: PublishMessageOptions): Promise<Receipt> {
+  #publishOverHttp(topic: string, message: Message, options: PublishMessageOptions): Promise<Receipt> {
     const { system, registry, log, limits: { maxMessage } } = this.#context;
-    return (this.#http ??= new HttpPublisher({ system, registry, log, maxMessage })).publish(
+    return (this.#httpPublisher ??= new HttpPublisher({ system, registry, log, maxMessage })).publish(
       topic,
       message,
       options,
@@ -127,34 +142,37 @@ class SystemBroker implements Broker {
 
   async #hasHttpSubscribers(): Promise<boolean> {
     const { registry, log, system: { clock }, [OWN_PARTS]: { os } } = this.#context;
-    const users = HTTP_USERS.get(os) ?? { exist: false, until: -Infinity };
-    HTTP_USERS.set(os, users);
-    if (clock.now() < users.until) return users.exist;
+    const cached = HTTP_SUBSCRIBER_CACHE.get(os) ?? { exist: false, until: -Infinity };
+    HTTP_SUBSCRIBER_CACHE.set(os, cached);
+    if (clock.now() < cached.until) return cached.exist;
     try {
-      users.exist = (await registry.getService(BROKER_SERVICE)).length > 0;
+      cached.exist = (await registry.getService(BROKER_SERVICE)).length > 0;
     } catch (error) {
       log.debug("cannot look for subscribers of the http broker", { error });
     }
-    users.until = clock.now() + FRESH;
-    return users.exist;
+    cached.until = clock.now() + FRESH;
+    return cached.exist;
   }
 
-  async #isAlone(): Promise<boolean> {
+  async #isSystemWithoutBroker(): Promise<boolean> {
     return !await this.#hasHttpSubscribers() && (await this.#brokersInUse()).length === 0;
   }
 
-  /** Whether an event without a subscriber is lost for a process, too. Otherwise a queue might wait for it. */
+  /**
+   * Whether all sampled services use the `http` broker. If so, an event without a subscriber may be dropped, as it
+   * would be in a process. With another broker, a queue might be waiting for the event.
+   */
   async #allUseHttp(): Promise<boolean> {
     const brokers = await this.#brokersInUse();
     return brokers.length > 0 && brokers.every((broker) => broker === "http");
   }
 
-  /** Returns the brokers of the nodes of some registered services. */
+  /** Returns the names of the brokers that the nodes of a sample of the registered services use. */
   async #brokersInUse(): Promise<readonly string[]> {
     const { registry } = this.#context;
     const isOs = (name: string): boolean => name.startsWith("muon.");
     const names = [...new Set((await registry.listServices()).map(({ name }) => name))]
-      .sort((a, b) => Number(isOs(a)) - Number(isOs(b))).slice(0, SAMPLE);
+      .sort((a, b) => Number(isOs(a)) - Number(isOs(b))).slice(0, MAX_SAMPLED_SERVICES);
     const records = (await Promise.all(names.map((name) => registry.getService(name)))).flat();
     return records.flatMap(({ name, nodes }) =>
       name === BROKER_SERVICE ? [] : nodes.flatMap(({ metadata }): string | string[] => metadata.broker ?? [])
@@ -162,14 +180,14 @@ class SystemBroker implements Broker {
   }
 }
 
-/** The plugin `muon` of the edge. */
+/** The broker plugin named `muon`, which is the default on the edge. */
 export default definePlugin({
   kind: "broker",
   name: "muon",
   namespaces: true,
-  async create(given): Promise<Broker> {
-    // The edge gives a broker the caller of its request.
-    const context = given as unknown as Context;
+  async create(pluginContext): Promise<Broker> {
+    // The cast is safe, because the edge adds the caller of the request to the context of a broker plugin.
+    const context = pluginContext as unknown as BrokerContext;
     const { caller, registry, [OWN_PARTS]: { os } } = context;
     if (registry.name === "none") {
       const text = "An event would reach nobody: set MUON_REGISTRY to the address of muon os, or MUON_BROKER";

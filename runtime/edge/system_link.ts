@@ -1,5 +1,6 @@
 /**
- * What joins a service on the edge to the rest of its system: the registry, its own records, and the meshes of requests.
+ * Connects a service on the edge to the rest of its system. It creates the registry client, the service's own records,
+ * and the mesh of each request.
  *
  * @module
  */
@@ -30,125 +31,134 @@ import type { Visit } from "./visit.ts";
 /** Options of {@link SystemLink}. */
 export interface SystemLinkOptions
   extends Omit<MeshesOptions, "registry" | "problem" | "broker" | "recordsAt"> {
-  /** muon's own registries and brokers. */
+  /** The loaders of muon's built-in registries and brokers. */
   readonly builtIn: EdgeBuiltIn;
-  /** Signs its subscriptions. */
+  /** The key that signs the list of subscriptions in the services' records. */
   readonly key: EdgeKey | undefined;
   /** The subscriptions whose events `muon os` pushes. */
   readonly subscriptions: readonly EdgeSubscription[];
   /** Id of the node. */
   readonly node: string;
-  /** Where others reach it; `undefined`: it is not registered. */
+  /** The address at which other services reach this node, or `undefined` if the node is not registered. */
   readonly place: Place | undefined;
-  /** Names of the protocols that it serves. */
+  /** The names of the protocols that this node serves. */
   readonly protocols: readonly string[];
 }
 
-/** The parts of an isolate that reach other services. */
+/** Connects the services of an isolate to other services, through the registry and the meshes. */
 export class SystemLink {
-  /** The registry; `undefined`: there is none. */
+  /** The registry, or `undefined` if there is none. */
   readonly registry: Registry | undefined;
   /** Why the chosen registry could not be created. */
   readonly problem: string | undefined;
-  /** Keeps the records in the registry; `undefined`: they are not registered. */
+  /** Writes and renews the services' records in the registry. It is `undefined` if the services are not registered. */
   readonly registration: EdgeRegistration | undefined;
   readonly #options: SystemLinkOptions;
-  readonly #meshes: Meshes;
-  readonly #spans: SpanSender | undefined;
+  readonly #meshFactory: Meshes;
+  readonly #spanSender: SpanSender | undefined;
 
-  /** Returns the protocols of the transports among the plugins, which are served beside `http`. */
+  /** Returns the protocols of the transport plugins, which are served in addition to `http`. */
   static async protocols(
-    how: Pick<SystemLinkOptions, "settings" | "system" | "log">,
+    options: Pick<SystemLinkOptions, "settings" | "system" | "log">,
     { advertised, accept }: { readonly advertised: Advertised; readonly accept: CallHandler },
   ): Promise<readonly Protocol[]> {
-    const { plugins = [], codecs = [] } = how.settings.options;
+    const { plugins = [], codecs = [] } = options.settings.options;
     return await Promise.all(
       plugins.filter(({ kind }) => kind === "transport").map(async (plugin): Promise<Protocol> => {
-        const configured = how.settings.configure({ plugin, settings: {} } as ConfiguredPlugin<"transport">);
+        const configured = options.settings.configure(
+          { plugin, settings: {} } as ConfiguredPlugin<"transport">,
+        );
         const create = async (): Promise<Protocol> => {
-          const { part } = await createPart(configured, { ...contextOf(how), codecs, advertised });
+          const { part } = await createPart(configured, { ...contextOf(options), codecs, advertised });
           if (part.protocol !== undefined) return part.protocol(accept);
           throw new TypeError(
             `The edge cannot serve the transport "${plugin.name}", which listens by itself`,
           );
         };
-        const first = await create();
-        if (first.socket === undefined) return first;
-        // Connections of one transport share timers, and on workerd a timer can write only to the socket of its request.
+        const protocol = await create();
+        if (protocol.socket === undefined) return protocol;
+        // Create a new transport for each WebSocket: the connections of one transport share timers, and on workerd a
+        // timer can write only to the socket of its own request.
         return {
-          ...first,
+          ...protocol,
           socket: (socket, peer) =>
-            void create().then((own) => own.socket!(socket, peer), () => socket.terminate()),
+            void create().then(
+              (socketProtocol) => socketProtocol.socket!(socket, peer),
+              () => socket.terminate(),
+            ),
         };
       }),
     );
   }
 
   /**
-   * Creates the registry, and the link.
+   * Creates the registry client and the {@link SystemLink}.
    *
-   * @throws {StartError} If an object in the options is of another namespace.
+   * @throws {StartError} If a registry or broker object in the options belongs to another namespace.
    */
-  static async open(how: SystemLinkOptions): Promise<SystemLink> {
-    await how.recorder?.useTelemetry(how.log, { startsInRequest: true });
-    const chosen = how.settings.choice("registry", how.builtIn);
+  static async open(options: SystemLinkOptions): Promise<SystemLink> {
+    await options.recorder?.useTelemetry(options.log, { startsInRequest: true });
+    const chosen = options.settings.choice("registry", options.builtIn);
     if (chosen === undefined) {
-      const registry = how.settings.options.registry as Registry | undefined;
-      if (registry !== undefined) checkNamespaceOf(registry, how.settings.options.namespace);
-      return new SystemLink(how, registry);
+      const registry = options.settings.options.registry as Registry | undefined;
+      if (registry !== undefined) checkNamespaceOf(registry, options.settings.options.namespace);
+      return new SystemLink(options, registry);
     }
-    return await chosen.load().then((plugin) => createPart(plugin, contextOf(how))).then(
-      ({ part }) => new SystemLink(how, part),
-      (error) => new SystemLink(how, undefined, messageOf(error)),
+    return await chosen.load().then((plugin) => createPart(plugin, contextOf(options))).then(
+      ({ part }) => new SystemLink(options, part),
+      (error) => new SystemLink(options, undefined, messageOf(error)),
     );
   }
 
-  private constructor(how: SystemLinkOptions, registry: Registry | undefined, problem?: string) {
-    const { settings, builtIn, place, system: { clock }, log } = this.#options = how;
+  private constructor(options: SystemLinkOptions, registry: Registry | undefined, problem?: string) {
+    const { settings, builtIn, place: address, system: { clock }, log } = this.#options = options;
     const { namespace, registerTtl: ttl = REGISTER_TTL } = settings.options;
     this.registry = registry;
     this.problem = problem;
     const broker = settings.choice("broker", builtIn, "muon");
     if (broker === undefined) checkNamespaceOf(settings.options.broker as Broker, namespace);
-    this.#meshes = new Meshes({
-      ...how,
+    this.#meshFactory = new Meshes({
+      ...options,
       registry,
       problem,
       broker,
-      recordsAt: (place) => this.recordsAt(place),
+      recordsAt: (address) => this.recordsAt(address),
     });
     if (registry === undefined) return;
-    const { recorder } = how;
-    // A platform that brings the registry has no `muon os`.
-    const isAlone = settings.host !== undefined && this.#meshes.os.channel === undefined;
-    if (recorder !== undefined && !isAlone) {
-      this.#spans = new SpanSender({ ...how, recorder, os: this.#meshes.os });
+    const { recorder } = options;
+    // Send no spans if the platform provides the registry, because then there is no `muon os` to receive them.
+    const hasNoMuonOs = settings.host !== undefined && this.#meshFactory.os.channel === undefined;
+    if (recorder !== undefined && !hasNoMuonOs) {
+      this.#spanSender = new SpanSender({ ...options, recorder, os: this.#meshFactory.os });
     }
-    if (place === undefined) return;
-    const records = (): Promise<readonly ServiceRecord[]> => this.#signedRecords(place, ttl);
+    if (address === undefined) return;
+    const records = (): Promise<readonly ServiceRecord[]> => this.#signedRecords(address, ttl);
     this.registration = new EdgeRegistration({
       registry,
       records,
-      joined: (visit) => this.#joined(visit),
-      subscribers: how.key === undefined ? [] : [...new Set(how.subscriptions.map(({ service }) => service))],
+      joined: (invocation) => this.#waitUntilSubscribed(invocation),
+      subscribers: options.key === undefined
+        ? []
+        : [...new Set(options.subscriptions.map(({ service }) => service))],
       ttl,
       clock,
       log,
     });
   }
 
-  async #joined(visit: Visit): Promise<Record<string, string>> {
-    await using mesh = this.#meshes.open(visit, { records: false });
-    // Without the interceptors of the program.
+  async #waitUntilSubscribed(invocation: Visit): Promise<Record<string, string>> {
+    await using mesh = this.#meshFactory.open(invocation, { records: false });
+    // Use the plain caller, so that the program's interceptors do not run for this call.
     const caller = mesh.use({ name: "caller", open: ({ caller }) => caller });
     const byService = Map.groupBy(this.#options.subscriptions, ({ service }) => service);
-    const problems = await Promise.all(Array.from(byService, async ([service, all]) => {
-      const input = { service, subscriptions: all.map(subscriptionName) };
-      const { problem } = await this.#meshes.os.call<{ problem?: string }>(caller, [
+    const problems = await Promise.all(Array.from(byService, async ([service, serviceSubscriptions]) => {
+      const input = { service, subscriptions: serviceSubscriptions.map(subscriptionName) };
+      const { problem } = await this.#meshFactory.os.call<{ problem?: string }>(caller, [
         EVENT_SERVICE,
         "Event.Joined",
       ], input)
-        // A service that only subscribes may have no rule for it.
+        // Do not count `permission_denied` as a problem: a service that only subscribes may have no access rule for
+        // `Event.Joined`.
         .catch((error) =>
           Object(error).status === "permission_denied"
             ? { problem: undefined }
@@ -157,33 +167,33 @@ export class SystemLink {
       return [service, problem] as const;
     }));
     return Object.fromEntries(
-      problems.filter((one): one is readonly [string, string] => one[1] !== undefined),
+      problems.filter((entry): entry is readonly [string, string] => entry[1] !== undefined),
     );
   }
 
   /** Creates the mesh of a request. */
-  mesh(visit: Visit): MeshCore {
-    return this.#meshes.open(visit);
+  mesh(invocation: Visit): MeshCore {
+    return this.#meshFactory.open(invocation);
   }
 
-  /** Learns what outboxes must know before they open. It never rejects. */
-  prepare(visit: Visit): Promise<void> {
-    return this.#meshes.learnBroker(visit);
+  /** Finds out which broker `muon os` uses, which outboxes must know before they open. Never rejects. */
+  prepare(invocation: Visit): Promise<void> {
+    return this.#meshFactory.learnBroker(invocation);
   }
 
   /** Ends a request: closes its mesh if it has one, and sends its spans. */
-  close(mesh: MeshCore | undefined, visit: Visit): Promise<void> | undefined {
-    return mesh === undefined && this.#spans === undefined ? undefined : this.#close(mesh, visit);
+  close(mesh: MeshCore | undefined, invocation: Visit): Promise<void> | undefined {
+    return mesh === undefined && this.#spanSender === undefined ? undefined : this.#close(mesh, invocation);
   }
 
-  async #close(mesh: MeshCore | undefined, visit: Visit): Promise<void> {
+  async #close(mesh: MeshCore | undefined, invocation: Visit): Promise<void> {
     await mesh?.[Symbol.asyncDispose]().catch((error) =>
       this.#options.log.warn("failed while closing", { error })
     );
-    await this.#spans?.send(() => this.#meshes.open(visit, { records: false }));
+    await this.#spanSender?.send(() => this.#meshFactory.open(invocation, { records: false }));
   }
 
-  /** Returns the records of the services, as callers that reach them at a place need them. */
+  /** Returns the registry records of the services, for callers that reach them at the given address. */
   recordsAt({ address, secure }: Place): readonly ServiceRecord[] {
     const { settings: { options }, services, node: id, protocols } = this.#options;
     const metadata = {
@@ -204,20 +214,27 @@ export class SystemLink {
     );
   }
 
-  /** An empty list is signed, too: it ends the subscriptions of an earlier deployment. */
-  async #signedRecords(place: Place, ttl: number): Promise<readonly ServiceRecord[]> {
-    const { key, subscriptions: all, settings: { options: { namespace = "" } }, system: { clock } } =
-      this.#options;
-    const records = this.recordsAt(place);
+  /**
+   * Returns the records with a signed list of each service's subscriptions. An empty list is signed, too, because it
+   * cancels the subscriptions of an earlier deployment.
+   */
+  async #signedRecords(address: Place, ttl: number): Promise<readonly ServiceRecord[]> {
+    const {
+      key,
+      subscriptions: allSubscriptions,
+      settings: { options: { namespace = "" } },
+      system: { clock },
+    } = this.#options;
+    const records = this.recordsAt(address);
     if (key === undefined) return records;
     const time = clock.wall();
     return await Promise.all(records.map(async (record) => {
-      const subscriptions = all.filter(({ service }) => service === record.name)
+      const subscriptions = allSubscriptions.filter(({ service }) => service === record.name)
         .map(({ topic, member, options, timeout }) => ({ topic, member, options, timeout }));
       const signed = await announce({
         service: record.name,
         namespace,
-        ...place,
+        ...address,
         time,
         until: time + ttl,
         subscriptions,

@@ -1,6 +1,7 @@
 /**
- * What the handlers of one request share. workerd ends timers and connections with the request that created them, so
- * clients and resources are opened for a request, and closed after its last handler.
+ * The state that the handlers of one invocation, such as a request, share. workerd ends timers and connections with the
+ * request that created them, so clients and resources are opened for each invocation, and closed after its last
+ * handler.
  *
  * @module
  */
@@ -19,12 +20,12 @@ export type WaitUntil = (promise: Promise<unknown>) => void;
 export interface VisitOptions {
   /** Variables and bindings. */
   readonly environment: EdgeEnvironment;
-  /** The platform's function for this request. */
+  /** The platform's `waitUntil` function for this invocation. */
   readonly waitUntil: WaitUntil;
   /** Creates the mesh. */
-  readonly open: (visit: Visit) => MeshCore;
-  /** Called when no handler runs any more, with the mesh if one was created. It must not reject. */
-  readonly close: (mesh: MeshCore | undefined, visit: Visit) => Promise<void> | undefined;
+  readonly open: (invocation: Visit) => MeshCore;
+  /** Called when the last handler has ended, with the mesh if a mesh was created. It must not reject. */
+  readonly close: (mesh: MeshCore | undefined, invocation: Visit) => Promise<void> | undefined;
 }
 
 /** One invocation by the platform: a request, a WebSocket, a batch of events or a timer. */
@@ -33,7 +34,7 @@ export class Visit {
   readonly waitUntil: WaitUntil;
   readonly #options: VisitOptions;
   #mesh: MeshCore | undefined;
-  #holds = 0;
+  #holdCount = 0;
   #idle: PromiseWithResolvers<void> | undefined;
 
   constructor(options: VisitOptions) {
@@ -46,25 +47,28 @@ export class Visit {
   get mesh(): MeshCore {
     if (this.#mesh !== undefined) return this.#mesh;
     this.#mesh = this.#options.open(this);
-    // A handler may use its context after it has ended.
-    if (this.#holds === 0) void Promise.resolve().then(this.#hold());
+    // Schedule the closing of the mesh if no handler is running: code may still use a handler's context after the
+    // handler has ended.
+    if (this.#holdCount === 0) void Promise.resolve().then(this.#hold());
     return this.#mesh;
   }
 
-  /** Keeps the mesh open until some work has ended: its promise, or the stream that it returns. */
+  /** Runs `work`, and keeps the mesh open until the promise or stream that it returns has ended. */
   during<T>(work: () => T): T {
     const release = this.#hold();
-    const settled = (output: unknown): unknown =>
+    const releaseAfterOutput = (output: unknown): unknown =>
       isStream(output) ? untilEnded(output, release) : (release(), output);
-    const failed = (error: unknown): never => {
+    const releaseAndThrow = (error: unknown): never => {
       release();
       throw error;
     };
     try {
       const output = work();
-      return (isPromise(output) ? output.then(settled, failed) : settled(output)) as T;
+      return (isPromise(output)
+        ? output.then(releaseAfterOutput, releaseAndThrow)
+        : releaseAfterOutput(output)) as T;
     } catch (error) {
-      return failed(error);
+      return releaseAndThrow(error);
     }
   }
 
@@ -75,10 +79,11 @@ export class Visit {
   }
 
   #hold(): () => void {
-    // Otherwise workerd ends a handler whose caller has gone, without its `finally`.
-    if (this.#holds++ === 0) this.waitUntil((this.#idle = Promise.withResolvers()).promise);
+    // Call `waitUntil` at the first hold. Otherwise workerd stops a handler whose caller has disconnected, without
+    // running its `finally` blocks.
+    if (this.#holdCount++ === 0) this.waitUntil((this.#idle = Promise.withResolvers()).promise);
     return () => {
-      if (--this.#holds > 0) return;
+      if (--this.#holdCount > 0) return;
       const [mesh, idle] = [this.#mesh, this.#idle];
       this.#mesh = this.#idle = undefined;
       idle!.resolve(this.#options.close(mesh, this));
@@ -86,43 +91,45 @@ export class Visit {
   }
 }
 
-/** Finds the visit that a handler belongs to. */
+/** Returns the invocation that a handler's context belongs to. */
 export type VisitOf = (context: Context) => Visit;
 
-/** Returns what gives each handler the mesh of its visit. */
-export function outgoingOf(visitOf: VisitOf): Outgoing {
-  // The parent of a handler's calls is its context.
-  const of = visitOf as (context: object) => Visit;
+/**
+ * Returns the `Outgoing` through which each handler calls, publishes and uses resources, on the mesh of its own
+ * invocation.
+ */
+export function outgoingOf(invocationOf: VisitOf): Outgoing {
+  // The cast is safe, because the `parent` of a handler's calls is the handler's context.
+  const invocationOfParent = invocationOf as (context: object) => Visit;
   return {
-    clientFrom: (parent, client) => of(parent).mesh.clientFrom(parent, client),
-    callFrom: (parent, call) => of(parent).mesh.callFrom(parent, call),
+    clientFrom: (parent, client) => invocationOfParent(parent).mesh.clientFrom(parent, client),
+    callFrom: (parent, call) => invocationOfParent(parent).mesh.callFrom(parent, call),
     publish(topic, event, options) {
-      const visit = of(options.parent);
-      return visit.during(() => visit.mesh.publish(topic, event, options));
+      const invocation = invocationOfParent(options.parent);
+      return invocation.during(() => invocation.mesh.publish(topic, event, options));
     },
-    cancelEvent: (topic, id, context) => of(context).mesh.cancelEvent(topic, id),
-    read: (topic, options, context) => of(context).mesh.read(topic, options),
-    use: (resource, context) => of(context).mesh.use(resource, context),
-    environment: (context) => of(context).environment,
-    detachment: (options, context) => of(context).mesh.detachment(options),
+    cancelEvent: (topic, id, context) => invocationOfParent(context).mesh.cancelEvent(topic, id),
+    read: (topic, options, context) => invocationOfParent(context).mesh.read(topic, options),
+    use: (resource, context) => invocationOfParent(context).mesh.use(resource, context),
+    environment: (context) => invocationOfParent(context).environment,
+    detachment: (options, context) => invocationOfParent(context).mesh.detachment(options),
     waitUntil(work, context) {
-      const visit = of(context);
-      visit.until(work);
-      visit.waitUntil(work);
+      const invocation = invocationOfParent(context);
+      invocation.until(work);
+      invocation.waitUntil(work);
     },
   };
 }
 
-/** Returns the interceptor that keeps the mesh open for each handler. It must be the outermost. */
-export function holding(visitOf: VisitOf): Interceptor {
-  return (next: Handler): Handler => (invocation) =>
-    visitOf(invocation.context!).during(() => next(invocation));
+/** Returns the interceptor that keeps the mesh open while a handler runs. It must be the outermost interceptor. */
+export function holding(invocationOf: VisitOf): Interceptor {
+  return (next: Handler): Handler => (call) => invocationOf(call.context!).during(() => next(call));
 }
 
-async function* untilEnded(items: AsyncIterable<unknown>, done: () => void): AsyncGenerator<unknown, void> {
+async function* untilEnded(items: AsyncIterable<unknown>, onEnd: () => void): AsyncGenerator<unknown, void> {
   try {
     yield* items;
   } finally {
-    done();
+    onEnd();
   }
 }

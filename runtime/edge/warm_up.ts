@@ -1,9 +1,9 @@
 /**
- * Lets a service that is then thrown away answer one request, while the Worker's module loads. V8 compiles a function
- * when it first runs, which would be most of the CPU time of an isolate's first request. Cloudflare allows a request on
- * the free plan 10 ms, and the global scope a second.
+ * Warms up an isolate: while the Worker's module loads, a throwaway service handles one request. V8 compiles a function
+ * when it first runs, which would otherwise be most of the CPU time of the isolate's first request. On the free plan,
+ * Cloudflare allows 10 ms of CPU time for a request, but one second for the global scope.
  *
- * No code of the user runs here, and nothing is sent, logged or kept.
+ * None of the user's code runs here, and nothing is sent, logged or stored.
  *
  * @module
  */
@@ -19,47 +19,49 @@ import { EdgeCore, type EdgeCoreOptions } from "./core.ts";
 import { WatchedEnvironment } from "./environment.ts";
 import type { EdgeEnvironment, HostedOptions } from "./options.ts";
 
-/** What the entry of a platform adds to the warm-up. */
+/** What a platform's entry module adds to the warm-up. */
 export interface HostWarmUp {
-  /** Its drivers, and the resources to open. */
+  /** Options with the platform's drivers, and the resources to open. */
   readonly options: HostedOptions;
-  /** Stand-ins for its bindings. */
+  /** Fake bindings that replace the platform's real bindings. */
   readonly environment: EdgeEnvironment;
-  /** Uses the resources. */
+  /** A handler that uses the resources, so that their code is compiled. */
   readonly handle: (ctx: Context) => Promise<unknown>;
 }
 
-/** The key under which the entry of a platform adds a {@link HostWarmUp} to its function for the options. */
+/** The key under which a platform's entry module attaches a {@link HostWarmUp} to the function that returns the options. */
 export const WARM_UP: unique symbol = Symbol.for("muon.edge.warmUp");
 
 /** Options of {@link warmUp}. */
 export interface WarmUpOptions extends Pick<EdgeCoreOptions, "loaders" | "headOf"> {
   /** Creates the system for an environment. */
   readonly system: (environment: EdgeEnvironment) => System;
-  /** @default {no resource is used} */
+  /** What the platform adds to the warm-up. @default {no resource is used} */
   readonly host?: HostWarmUp | undefined;
   /** The real services. Only the code that they need is compiled. */
   readonly definitions: readonly ServiceDefinition[];
 }
 
 /**
- * Compiles the code of a start and of a request. Returns the status of the response.
+ * Starts a throwaway service and sends it one request, so that this code is compiled. Returns the status of the
+ * response.
  *
- * @throws At its last step if there are no routes, because workerd creates no response with a body in global scope.
+ * @throws At the last step if the services have no routes, because workerd cannot create a response with a body in
+ *   global scope.
  */
 export async function warmUp({ definitions, host, system, loaders, headOf }: WarmUpOptions): Promise<number> {
-  // A recorder would give the request to the user's OpenTelemetry.
-  const { recorder, ...others } = loaders;
+  // Import the recorder but do not use it, because it would report the warm-up request to the user's OpenTelemetry.
+  const { recorder, ...otherLoaders } = loaders;
   await recorder?.();
   const waitUntil = (): void => {};
   const hasRoutes = declareRoutes(definitions);
   const environment = host?.environment ?? {};
   const core = await EdgeCore.start({
-    services: [standIn(hasRoutes, host)],
+    services: [createWarmUpService(hasRoutes, host)],
     options: { ...host?.options, log: SILENT, public: "all" },
     environment: new WatchedEnvironment(environment, new Map()),
     system: () => forGlobalScope(system(environment)),
-    loaders: others,
+    loaders: otherLoaders,
     headOf,
     acceptsSockets: false,
   }, waitUntil);
@@ -71,7 +73,7 @@ export async function warmUp({ definitions, host, system, loaders, headOf }: War
   return (await core.answer({ request, head: headOf(request), peer: { address: "edge" }, waitUntil })).status;
 }
 
-function standIn(hasRoutes: boolean, host: HostWarmUp | undefined): Handled {
+function createWarmUpService(hasRoutes: boolean, host: HostWarmUp | undefined): Handled {
   const describe = (): Record<string, unknown> => ({
     type: "object",
     properties: { id: { type: "string" } },
@@ -111,7 +113,7 @@ function standIn(hasRoutes: boolean, host: HostWarmUp | undefined): Handled {
   };
 }
 
-/** In global scope, workerd has no timers and no random values. */
+/** Returns a system with fake timers and random values, because workerd provides neither in global scope. */
 function forGlobalScope(system: System): System {
   return {
     ...system,

@@ -9,7 +9,10 @@ import { MESH_ONLY } from "../model/workflow.ts";
 import { StartError } from "../system/start_error.ts";
 import { type EdgeHost, type EdgeOptions, publicOf } from "./options.ts";
 
-/** @throws {StartError} If nothing would wake the runs of a workflow, or strangers could steer them. */
+/**
+ * @throws {StartError} If nothing would wake the runs of a workflow, or if unauthenticated callers could control the
+ *   runs.
+ */
 export function checkWorkflows(
   { name, edition, jobs = [], endpoints }: ServiceDefinition,
   options: Pick<EdgeOptions, "public">,
@@ -22,10 +25,10 @@ export function checkWorkflows(
         (host?.advice ?? ""),
     );
   }
-  const inner = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
-  if (inner !== undefined && publicOf({ edition }, options) !== "routes") {
+  const meshOnlyEndpoint = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
+  if (meshOnlyEndpoint !== undefined && publicOf({ edition }, options) !== "routes") {
     throw new StartError(
-      `Anybody could call ${inner.name}. Set the option public: "routes", or list each operation in expose of the workflow`,
+      `Anybody could call ${meshOnlyEndpoint.name}. Set the option public: "routes", or list each operation in expose of the workflow`,
     );
   }
 }
