@@ -1,5 +1,6 @@
 /**
- * What muon's own brokers support. Error messages can recommend a broker without loading it.
+ * The abilities of muon's built-in brokers. They are listed here so that an error message can recommend a broker
+ * without loading it.
  *
  * @module
  */
@@ -38,7 +39,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     ordered: false,
     delay: true,
     postpone: true,
-    // See `mayAcceptPattern`.
+    // JetStream accepts only some patterns: see `mayAcceptPattern`.
     wildcard: false,
     schedule: true,
     uncounted: true,
@@ -108,19 +109,21 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
 };
 
 /**
- * Whether a subscription to a pattern is left to the broker. JetStream accepts a pattern only if one stream has all its
- * subjects, and muon gives each of its own topics a stream. So it must not declare `wildcard`, on which programs rely.
+ * Whether a subscription to a pattern is passed on to the broker, which then accepts or rejects the pattern. JetStream
+ * is a special case: it accepts a pattern only if one stream holds all matching subjects, and muon creates a separate
+ * stream for each topic. So JetStream must not declare `wildcard`, because programs rely on that ability.
  */
 export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): boolean {
   return can.wildcard || name === "jetstream";
 }
 
 /**
- * Returns the end of an error message that names the brokers with an ability.
+ * Returns a suffix for an error message. The suffix lists the brokers that have an ability.
  *
  * @param ability The ability that is needed.
- * @param others Names of plugins that have it.
- * @param part The broker or the registry in use. If its process is meant for several hosts, brokers for one host are left out.
+ * @param others Names of plugins that also have the ability.
+ * @param part The broker or the registry in use. If its process is configured for several hosts, single-host brokers
+ *   are left out.
  *
  * @example
  * ```ts
@@ -133,15 +136,18 @@ export function brokersThat(
   part?: object,
 ): string {
   const isOnOneHost = part === undefined || unsharedFilesOf(part) === undefined;
-  const own = Object.keys(BROKER_ABILITIES)
+  const builtInNames = Object.keys(BROKER_ABILITIES)
     .filter((name) =>
       BROKER_ABILITIES[name]![ability] && (isOnOneHost || (name !== "sqlite" && name !== "memory"))
     );
-  const able = [...own, ...others].map((name) => `${name} (--broker ${name})`);
-  return able.length === 0 ? "" : `; these brokers can: ${able.join(", ")}`;
+  const suggestions = [...builtInNames, ...others].map((name) => `${name} (--broker ${name})`);
+  return suggestions.length === 0 ? "" : `; these brokers can: ${suggestions.join(", ")}`;
 }
 
-/** As {@link brokersThat}, for a broker that may be Cloudflare's. A Worker has neither flags nor files. */
+/**
+ * Like {@link brokersThat}, but returns an empty string if the current broker is Cloudflare's, because a Worker has
+ * neither flags nor files.
+ */
 export function brokersInsteadOf(broker: Pick<Broker, "name">, ability: keyof BrokerAbilities): string {
   return broker.name === "cloudflare" ? "" : brokersThat(ability, [], broker);
 }

@@ -7,7 +7,8 @@
 import type { Clock } from "../system/clock.ts";
 
 /**
- * Counts changes, and wakes those who wait for one. Announcements can get lost, so each wait ends by itself, too.
+ * Counts changes, and wakes the callers that wait for a change. A notification can get lost, so each wait also has a
+ * timeout.
  *
  * @example
  * ```ts
@@ -16,48 +17,51 @@ import type { Clock } from "../system/clock.ts";
  * ```
  */
 export class Changes {
-  /** Number of changes so far. Read it before you look for something. */
+  /**
+   * Number of changes so far. Read this count before you poll, and pass it to {@link after}, so that no change is
+   * missed.
+   */
   count = 0;
   readonly #clock: Clock;
-  readonly #longest: number;
-  readonly #waiting = new Set<() => void>();
-  #closed = false;
+  readonly #maxWait: number;
+  readonly #waiters = new Set<() => void>();
+  #isClosed = false;
 
-  /** @param longest Maximum duration of a wait, in ms. */
-  constructor(clock: Clock, longest: number) {
+  /** @param maxWait Maximum duration of a wait, in ms. */
+  constructor(clock: Clock, maxWait: number) {
     this.#clock = clock;
-    this.#longest = longest;
+    this.#maxWait = maxWait;
   }
 
-  /** Resolves when there was a change since `seen`, after `within` ms, or when the signal is aborted. */
+  /** Resolves as soon as the change count differs from `seenCount`, after `within` ms, or when the signal is aborted. */
   after(
-    seen: number,
+    seenCount: number,
     { within = Infinity, signal }: { readonly within?: number; readonly signal?: AbortSignal | undefined } =
       {},
   ): Promise<void> {
-    if (seen !== this.count || signal?.aborted || this.#closed) return Promise.resolve();
+    if (seenCount !== this.count || signal?.aborted || this.#isClosed) return Promise.resolve();
     return new Promise((resolve) => {
-      const done = () => {
+      const endWait = () => {
         timer.cancel();
-        this.#waiting.delete(done);
-        signal?.removeEventListener("abort", done);
+        this.#waiters.delete(endWait);
+        signal?.removeEventListener("abort", endWait);
         resolve();
       };
-      const timer = this.#clock.after(Math.max(0, Math.min(within, this.#longest)), done);
-      this.#waiting.add(done);
-      signal?.addEventListener("abort", done, { once: true });
+      const timer = this.#clock.after(Math.max(0, Math.min(within, this.#maxWait)), endWait);
+      this.#waiters.add(endWait);
+      signal?.addEventListener("abort", endWait, { once: true });
     });
   }
 
   /** Reports a change. */
   wake(): void {
     this.count++;
-    for (const done of [...this.#waiting]) done();
+    for (const endWait of [...this.#waiters]) endWait();
   }
 
-  /** Ends all waits, also future ones. */
+  /** Ends all waits. Later waits end immediately. */
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
     this.wake();
   }
 }

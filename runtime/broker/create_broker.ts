@@ -1,5 +1,5 @@
 /**
- * The life cycle that all brokers with a driver share.
+ * Builds a broker from a driver. This module has the life cycle that all such brokers share.
  *
  * @module
  */
@@ -37,13 +37,13 @@ import { Sequence } from "./sequence.ts";
 import { StoredLetters } from "./stored_letters.ts";
 
 /** The latest time that a `Date` can have, in ms since the epoch. */
-const LATEST = 8.64e15;
+const MAX_DATE_TIME = 8.64e15;
 /** How long closing waits for messages that are being published, in ms. */
-const FLUSH = 2_000;
+const FLUSH_TIMEOUT = 2_000;
 
-/** What {@link createBroker} needs besides the driver. A plugin's context fits. */
+/** What {@link createBroker} needs besides the driver. A plugin can pass its own context. */
 export interface BrokerContext {
-  /** Clock, random numbers, and the end of the turn. */
+  /** The clock, random numbers, and a way to wait for the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random"> & { readonly platform?: Pick<Platform, "endOfTurn"> };
   /** Logs dead letters and failures. @default {SILENT} */
   readonly log?: Logger | undefined;
@@ -56,10 +56,11 @@ export interface BrokerContext {
 }
 
 /**
- * Creates a broker from a driver. It checks topics, sizes and options, runs handlers, renews their reservations, retries,
- * publishes messages for later, reports problems, and shuts down in order. Disposing it disposes the driver.
+ * Creates a broker from a driver. The broker checks topics, sizes and options, runs handlers, renews reservations,
+ * retries, publishes delayed messages, reports problems, and shuts down in order. Disposing the broker disposes the
+ * driver.
  *
- * @throws {TypeError} If the driver declares an ability and lacks the member for it.
+ * @throws {TypeError} If the driver declares an ability but lacks the property that implements the ability.
  *
  * @example
  * ```ts
@@ -78,8 +79,8 @@ export function createBroker(driver: BrokerDriver, context: BrokerContext): Brok
   return new DriverBroker(driver, context);
 }
 
-/** A subscription that is being added. */
-interface Joining {
+/** The arguments of a subscription that is being added. */
+interface SubscribeRequest {
   readonly topic: string;
   readonly handle: Parameters<Broker["subscribe"]>[1];
   readonly subscribe: SubscribeOptions;
@@ -90,7 +91,7 @@ class DriverBroker implements Broker {
   readonly name: string;
   readonly can: BrokerAbilities;
   readonly namespace: string | undefined;
-  // Users of a broker look whether these exist.
+  // These optional methods are only declared, not initialized, because callers test whether they exist.
   declare readonly deadLetters?: DeadLetters;
   declare readonly read?: NonNullable<Broker["read"]>;
   declare readonly cancel?: NonNullable<Broker["cancel"]>;
@@ -108,9 +109,9 @@ class DriverBroker implements Broker {
   readonly #subscriptions = new Set<Subscription>();
   readonly #sequences = new WeakMap<object, Sequence>();
   readonly #closed = new AbortController();
-  #listeners = 0;
-  #publishing = 0;
-  #published: (() => void) | undefined;
+  #listenerCount = 0;
+  #publishingCount = 0;
+  #onAllPublished: (() => void) | undefined;
   #flushed: Promise<void> | undefined;
 
   constructor(driver: BrokerDriver, context: BrokerContext) {
@@ -126,22 +127,24 @@ class DriverBroker implements Broker {
     if ("listen" in driver) this.deadLetters = new MemoryDeadLetters({ clock, log });
     else if (driver.letters !== undefined) this.deadLetters = new StoredLetters(driver.letters);
     if (driver.read !== undefined) this.read = (topic, options) => this.#read(topic, options);
-    if (driver.queues !== undefined) this.queues = () => this.#use("queues", () => driver.queues!());
+    if (driver.queues !== undefined) this.queues = () => this.#runIfOpen("queues", () => driver.queues!());
     if (driver.deleteQueue !== undefined) {
       this.deleteQueue = (topic, queue) => this.#deleteQueue(topic, queue);
     }
-    if (driver.storedId !== undefined) this.storedId = () => this.#use("storedId", () => driver.storedId!());
+    if (driver.storedId !== undefined) {
+      this.storedId = () => this.#runIfOpen("storedId", () => driver.storedId!());
+    }
     if (schedule === undefined) return;
     this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closed.signal });
-    this.scheduled = () => this.#use("scheduled", () => schedule.list());
+    this.scheduled = () => this.#runIfOpen("scheduled", () => schedule.list());
     if (schedule.findScheduled !== undefined) {
-      this.findScheduled = (query) => this.#use("findScheduled", () => schedule.findScheduled!(query));
+      this.findScheduled = (query) => this.#runIfOpen("findScheduled", () => schedule.findScheduled!(query));
     }
     if (schedule.deliverNow !== undefined) {
-      this.deliverNow = (topic, id) => this.#use("deliverNow", () => schedule.deliverNow!(topic, id));
+      this.deliverNow = (topic, id) => this.#runIfOpen("deliverNow", () => schedule.deliverNow!(topic, id));
     }
     this.cancel = async (topic, id) => {
-      this.#check("cancel", topic);
+      this.#checkTopicAndOpen("cancel", topic);
       return await schedule.cancel(topic, id);
     };
   }
@@ -154,7 +157,7 @@ class DriverBroker implements Broker {
     const { signal, at } = options;
     const { maxMessage = Infinity } = this.#context.limits ?? {};
     signal?.throwIfAborted();
-    this.#check("publish", topic);
+    this.#checkTopicAndOpen("publish", topic);
     if (this.can.maxHeader !== undefined) message = fitHeaders(message, this.can.maxHeader);
     if (message.body.length > maxMessage) {
       throw new RefusedMessage(
@@ -164,11 +167,11 @@ class DriverBroker implements Broker {
     const accepted = at === undefined
       ? this.#publishNow(topic, message, options)
       : this.#publishAt(topic, message, { ...options, at });
-    this.#publishing++;
+    this.#publishingCount++;
     try {
       return { id: message.id, accepted: await accepted };
     } finally {
-      if (--this.#publishing === 0) this.#published?.();
+      if (--this.#publishingCount === 0) this.#onAllPublished?.();
     }
   }
 
@@ -197,10 +200,10 @@ class DriverBroker implements Broker {
       }`;
       throw new MuonError("unimplemented", detail, { id: "muon.broker", notProcessed: true });
     }
-    if (typeof at !== "number" || !(Math.abs(at) <= LATEST)) {
+    if (typeof at !== "number" || !(Math.abs(at) <= MAX_DATE_TIME)) {
       throw new RangeError(`at must be a time in ms since the epoch: current value is ${at}`);
     }
-    if (delay !== undefined && !(Math.abs(delay) <= LATEST)) {
+    if (delay !== undefined && !(Math.abs(delay) <= MAX_DATE_TIME)) {
       throw new RangeError(`delay must be a number of ms: current value is ${delay}`);
     }
     if (at <= this.#context.system.clock.wall()) {
@@ -213,7 +216,7 @@ class DriverBroker implements Broker {
   }
 
   async *#read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
-    this.#check("read", topic);
+    this.#checkTopicAndOpen("read", topic);
     if (options.follow && !onlyLooks(options)) this.#scheduler?.start();
     const closed = this.#closed.signal;
     const signal = options.signal === undefined ? closed : AbortSignal.any([options.signal, closed]);
@@ -224,13 +227,15 @@ class DriverBroker implements Broker {
   }
 
   async #deleteQueue(topic: string, queue: string): Promise<boolean> {
-    this.#check("deleteQueue", topic);
-    const found = (await this.#driver.queues!()).find((one) => one.topic === topic && one.queue === queue);
-    if (found === undefined) return false;
-    if (found.members > 0) {
+    this.#checkTopicAndOpen("deleteQueue", topic);
+    const queueState = (await this.#driver.queues!()).find((state) =>
+      state.topic === topic && state.queue === queue
+    );
+    if (queueState === undefined) return false;
+    if (queueState.members > 0) {
       throw new MuonError(
         "failed_precondition",
-        `the queue "${queue}" of "${topic}" is in use: stop its members first (${found.members})`,
+        `the queue "${queue}" of "${topic}" is in use: stop its members first (${queueState.members})`,
         { id: "muon.broker" },
       );
     }
@@ -240,11 +245,11 @@ class DriverBroker implements Broker {
 
   async subscribe(
     topic: string,
-    handle: Joining["handle"],
+    handle: SubscribeRequest["handle"],
     options: SubscribeOptions = {},
   ): Promise<Subscription> {
     checkSubscribe(this, { ...options, topic });
-    this.#check("subscribe", topic);
+    this.#checkTopicAndOpen("subscribe", topic);
     const { queue, from = "new", concurrency = CONCURRENCY } = options;
     const join: OwnJoinOptions = {
       queue,
@@ -252,19 +257,22 @@ class DriverBroker implements Broker {
       concurrency,
       ...options.from === "new" && { asksForNew: true },
     };
-    const joining = { topic, handle, subscribe: options, join };
+    const request = { topic, handle, subscribe: options, join };
     const driver = this.#driver;
     const subscription =
-      await ("listen" in driver ? this.#listen(driver, joining) : this.#join(driver, joining));
+      await ("listen" in driver ? this.#listen(driver, request) : this.#join(driver, request));
     this.#subscriptions.add(subscription);
     void subscription.closed.then(() => this.#subscriptions.delete(subscription));
     if (this.#closed.signal.aborted) await subscription[Symbol.asyncDispose]();
-    this.#mustBeOpen("subscribe");
+    this.#assertOpen("subscribe");
     this.#scheduler?.start();
     return subscription;
   }
 
-  async #join(driver: QueueDriver, { topic, handle, subscribe, join }: Joining): Promise<Subscription> {
+  async #join(
+    driver: QueueDriver,
+    { topic, handle, subscribe, join }: SubscribeRequest,
+  ): Promise<Subscription> {
     const { system, retry } = this.#context;
     const log = this.#log;
     const member = await driver.join(topic, join);
@@ -302,11 +310,14 @@ class DriverBroker implements Broker {
     });
   }
 
-  async #listen(driver: ListenDriver, { topic, handle, subscribe, join }: Joining): Promise<Subscription> {
-    // For a pattern, the topic is different for each message.
+  async #listen(
+    driver: ListenDriver,
+    { topic, handle, subscribe, join }: SubscribeRequest,
+  ): Promise<Subscription> {
+    // Remember the topic of each message: in a subscription to a pattern, the messages have different topics.
     const topics = new WeakMap<Message, string>();
     const inbox = new Inbox({
-      id: `${++this.#listeners}`,
+      id: `${++this.#listenerCount}`,
       topic,
       handle: (delivery) => handle({ ...delivery, topic: topics.get(delivery.message)! }),
       subscribe,
@@ -344,30 +355,34 @@ class DriverBroker implements Broker {
     await this.#driver[Symbol.asyncDispose]();
   }
 
-  /** Waits for the messages that are being published: closing the driver would fail them. */
+  /** Waits for the messages that are being published, because closing the driver would make those publications fail. */
   async #flush(): Promise<void> {
-    if (this.#publishing === 0) return;
+    if (this.#publishingCount === 0) return;
     const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = this.#context.system.clock.after(FLUSH, this.#published = resolve);
+    const timer = this.#context.system.clock.after(FLUSH_TIMEOUT, this.#onAllPublished = resolve);
     await promise;
     timer.cancel();
   }
 
-  async #use<T>(doing: string, work: () => Promise<T>): Promise<T> {
-    this.#mustBeOpen(doing);
+  async #runIfOpen<T>(operation: string, work: () => Promise<T>): Promise<T> {
+    this.#assertOpen(operation);
     return await work();
   }
 
-  #check(doing: string, topic: string): void {
+  #checkTopicAndOpen(operation: string, topic: string): void {
     checkTopicName(topic);
     this.#driver.checkTopic?.(topic);
-    this.#mustBeOpen(doing);
+    this.#assertOpen(operation);
   }
 
-  #mustBeOpen(doing: string): void {
+  #assertOpen(operation: string): void {
     if (!this.#closed.signal.aborted) return;
-    throw new MuonError("failed_precondition", `The ${this.name} broker is closed: ${doing} cannot be done`, {
-      id: "muon.broker",
-    });
+    throw new MuonError(
+      "failed_precondition",
+      `The ${this.name} broker is closed: ${operation} cannot be done`,
+      {
+        id: "muon.broker",
+      },
+    );
   }
 }

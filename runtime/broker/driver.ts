@@ -1,5 +1,6 @@
 /**
- * The interface of a broker's driver: only what is special to one server. `createBroker` does the rest.
+ * The interface of a broker's driver. A driver implements only what is specific to one server, and `createBroker` does
+ * the rest.
  *
  * @module
  */
@@ -9,27 +10,27 @@ import type { Member } from "./member.ts";
 import type { ScheduleStore } from "./scheduler.ts";
 import type { LetterStore } from "./stored_letters.ts";
 
-/** What a subscription asks of the server. */
+/** The settings of a subscription that a driver needs. */
 export interface JoinOptions {
-  /** Its queue. `undefined`: it receives every message, until it leaves. */
+  /** The queue of the subscription. If `undefined`, the subscription receives every message until it ends. */
   readonly queue: string | undefined;
-  /** Where it begins, if its queue is new. Always `"new"` without `can.replay`. */
+  /** Where delivery begins if the queue is new. Always `"new"` if the driver lacks `can.replay`. */
   readonly from: ReadFrom;
-  /** Most messages that it holds at a time. */
+  /** Maximum number of messages that the subscription holds at a time. */
   readonly concurrency: number;
 }
 
-/** What muon's own drivers learn beyond {@link JoinOptions}. */
+/** {@link JoinOptions}, plus options that only muon's built-in drivers read. */
 export interface OwnJoinOptions extends JoinOptions {
-  /** Whether the subscriber has asked for `from: "new"`. @default {`"new"` is only the default} */
+  /** Whether the subscriber has passed `from: "new"` explicitly. @default {`"new"` is only the default} */
   readonly asksForNew?: boolean;
 }
 
 /** A subscription on a server without acknowledgements. */
 export interface Listener {
-  /** Why it cannot receive messages now. @default {it can} */
+  /** Why the subscription cannot receive messages at the moment. @default {it can} */
   readonly problem?: Error | undefined;
-  /** Ends the subscription. Resolves when what the server has sent before is delivered. */
+  /** Ends the subscription. Resolves when the messages that the server has already sent are delivered. */
   leave(): Promise<void>;
 }
 
@@ -45,17 +46,20 @@ export interface TopicMessage {
 export interface DriverBase extends AsyncDisposable {
   /** Name of the broker, as in `--broker`. */
   readonly name: string;
-  /** What it supports. `replay` needs `read`, and `schedule` needs `schedule`. */
+  /**
+   * The abilities of the broker. `can.replay` requires the `read` method, and `can.schedule` requires the `schedule`
+   * property.
+   */
   readonly can: BrokerAbilities;
-  /** Where its server or file is, the same in all processes that use it. */
+  /** The address of the server or file. It must be the same in all processes that use that server or file. */
   readonly address?: string | undefined;
-  /** The namespace that it keeps its topics in. @default {none} */
+  /** The namespace that contains the broker's topics. @default {none} */
   readonly namespace?: string | undefined;
   /** Throws a `TypeError` if the server cannot have a topic of this name. */
   checkTopic?(topic: string): void;
   /**
-   * Sends a message, and resolves when the server has it. Returns how many queues and subscriptions receive it, or 1 if
-   * the server does not say.
+   * Sends a message, and resolves when the server has accepted it. Returns how many queues and subscriptions receive
+   * the message, or 1 if the server does not report that number.
    *
    * @throws {RefusedMessage} If the server will never accept this message.
    */
@@ -65,11 +69,12 @@ export interface DriverBase extends AsyncDisposable {
     options: { readonly signal?: AbortSignal | undefined },
   ): Promise<number>;
   /**
-   * Sends messages together, and returns for each what `publish` would. It must keep every order that the broker promises
-   * its subscribers and readers, such as that of a topic, or of a key within a topic. So after a failure, the server has no
-   * message that follows a missing message in such an order.
+   * Sends several messages together, and returns for each message what `publish` would return. The method must preserve
+   * every order that the broker promises its subscribers and readers, such as the order within a topic, or within a key
+   * of a topic. So if one message fails, the server must not store any message that follows it in such an order.
    *
-   * Messages that have no number in the result are sent again with `publish`. So are all messages if it throws.
+   * Messages that have no number in the result are sent again with `publish`. If this method throws, all messages are
+   * sent again.
    *
    * @default {an outbox publishes one message at a time}
    */
@@ -79,32 +84,38 @@ export interface DriverBase extends AsyncDisposable {
   ): Promise<readonly (number | undefined)[]>;
   /** Reads the stored messages of a topic. The signal is also aborted when the broker closes. */
   read?(topic: string, options: ReadOptions & { readonly signal: AbortSignal }): AsyncIterable<StoredMessage>;
-  /** Keeps messages for later. */
+  /** Stores delayed messages until they are due. */
   readonly schedule?: ScheduleStore;
-  /** As `storedId` of a broker. @default {only the address identifies the broker} */
+  /**
+   * Returns the id that is stored in the server or file. See `storedId` of a broker.
+   * @default {only the address identifies the broker}
+   */
   storedId?(): Promise<string | undefined>;
   /** Returns the queues of all topics. */
   queues?(): Promise<readonly QueueState[]>;
-  /** Deletes a queue that `queues` has just listed without members. */
+  /** Deletes a queue. It is called only after `queues` has just listed the queue without consumers. */
   deleteQueue?(topic: string, queue: string): Promise<void>;
 }
 
 /** A driver for a server with acknowledgements. Retries wait on the server. */
 export interface QueueDriver extends DriverBase {
-  /** Adds a subscription, and its queue if that is new. It receives what is published after this resolves. */
+  /**
+   * Adds a subscription, and creates its queue if necessary. The subscription receives the messages that are published
+   * after this method resolves.
+   */
   join(topic: string, options: JoinOptions): Promise<Member>;
-  /** The dead letters. @default {none that a process can read} */
+  /** The store of the dead letters. @default {none that a process can read} */
   readonly letters?: LetterStore;
 }
 
 /** A driver for a server without acknowledgements. Retries and dead letters are in the memory of the subscriber. */
 export interface ListenDriver extends DriverBase {
-  /** Adds a subscription. It calls `deliver` with what is published after this resolves. */
+  /** Adds a subscription. The driver calls `deliver` for each message that is published after this method resolves. */
   listen(
     topic: string,
     options: JoinOptions & { readonly deliver: (topic: string, message: Message) => void },
   ): Promise<Listener>;
 }
 
-/** The part of a broker that knows its server. */
+/** The server-specific part of a broker. */
 export type BrokerDriver = QueueDriver | ListenDriver;

@@ -1,6 +1,6 @@
 /**
- * Go Micro's JSON for messages. Its `http` and `nats` brokers use it, and so do muon's.
- * Source: go-micro `codec/json`, `broker/http.go`, `broker/nats/nats.go`.
+ * Go Micro's JSON envelope for messages. The `http` and `nats` brokers of both Go Micro and muon use it. Source:
+ * go-micro `codec/json`, `broker/http.go`, `broker/nats/nats.go`.
  *
  * @module
  */
@@ -10,14 +10,25 @@ import { fromBase64, text, toBase64, utf8, withoutBom } from "../util/bytes.ts";
 import type { Message } from "./broker.ts";
 import { type History, NEW } from "./inbox.ts";
 
-/** Header with the number of the next delivery, for a message passed to another member. Go Micro ignores it. */
-const ATTEMPT = "Muon-Attempt";
-/** Header with the ids of the subscriptions that have received it, separated by spaces. Go Micro ignores it. */
-const TRIED = "Muon-Tried";
-/** Header with the key, on servers whose messages have none. Go Micro ignores it. */
+/**
+ * Header with the attempt number of the next delivery. It is set when a message is passed to another consumer of the
+ * queue. Go Micro ignores this header.
+ */
+const ATTEMPT_HEADER = "Muon-Attempt";
+/**
+ * Header with the ids of the subscriptions that have already received the message, separated by spaces. Go Micro
+ * ignores this header.
+ */
+const TRIED_HEADER = "Muon-Tried";
+/** Header with the message key, for servers that have no message keys of their own. Go Micro ignores this header. */
 export const KEY = "Muon-Key";
 /** Headers that the broker sets itself. Values from publishers are dropped. */
-const OWN: ReadonlySet<string> = new Set(["micro-topic", "micro-id", "muon-attempt", "muon-tried"]);
+const RESERVED_HEADERS: ReadonlySet<string> = new Set([
+  "micro-topic",
+  "micro-id",
+  "muon-attempt",
+  "muon-tried",
+]);
 
 /** Encodes the body of a delivery. */
 export function encodeMessage(
@@ -27,21 +38,24 @@ export function encodeMessage(
 ): Uint8Array {
   const header: Record<string, string> = {};
   for (const [name, value] of Object.entries(message.header)) {
-    if (!OWN.has(name.toLowerCase())) header[name] = value;
+    if (!RESERVED_HEADERS.has(name.toLowerCase())) header[name] = value;
   }
   if (message.key !== undefined) header[KEY] = message.key;
   header["Micro-Topic"] = topic;
   header["Micro-Id"] = message.id;
-  if (attempt > 1) header[ATTEMPT] = `${attempt}`;
-  if (tried.length > 0) header[TRIED] = tried.join(" ");
+  if (attempt > 1) header[ATTEMPT_HEADER] = `${attempt}`;
+  if (tried.length > 0) header[TRIED_HEADER] = tried.join(" ");
   return utf8(JSON.stringify({ Header: header, Body: toBase64(message.body) }));
 }
 
 /** A decoded delivery. */
 export interface Delivered {
-  /** The message. Its id comes from `Micro-Id` (`Micro-ID` in Go Micro), and is empty if that is missing. */
+  /**
+   * The message. Its id comes from the `Micro-Id` header (`Micro-ID` in Go Micro), and is empty if the header is
+   * missing.
+   */
   readonly message: Message;
-  /** Its delivery history. */
+  /** The delivery history of the message. */
   readonly history: History;
 }
 
@@ -55,51 +69,51 @@ export function decodeMessage(body: Uint8Array): Delivered {
   try {
     parsed = JSON.parse(text(withoutBom(body)));
   } catch {
-    // The parser's message quotes the text, which may hold secrets.
-    throw unreadable("it is not valid JSON");
+    // Do not pass on the parser's error: it quotes the text, which may contain secrets.
+    throw unreadableError("it is not valid JSON");
   }
-  if (typeof parsed !== "object" || parsed === null) throw unreadable("it is not a JSON object");
+  if (typeof parsed !== "object" || parsed === null) throw unreadableError("it is not a JSON object");
   const { Header, Body } = parsed as { Header?: unknown; Body?: unknown };
-  const came = headersOf(Header);
+  const receivedHeaders = headersOf(Header);
   const header: Record<string, string> = {};
   let id = "";
   let { attempt, tried } = NEW;
-  for (const name of Object.keys(came)) {
-    const value = came[name];
+  for (const name of Object.keys(receivedHeaders)) {
+    const value = receivedHeaders[name];
     if (typeof value !== "string") {
-      throw unreadable(`"Header" has ${JSON.stringify(name)}, which is not a string`);
+      throw unreadableError(`"Header" has ${JSON.stringify(name)}, which is not a string`);
     }
     const key = name.toLowerCase();
     if (key === "muon-attempt") attempt = /^[1-9]\d{0,5}$/.test(value) ? Number(value) : 1;
-    else if (key === "muon-tried") tried = value.split(" ").filter((one) => one !== "");
+    else if (key === "muon-tried") tried = value.split(" ").filter((subscriptionId) => subscriptionId !== "");
     else if (name !== "__proto__" && name !== KEY) header[name] = value;
     if (key === "micro-id") id = value;
   }
-  const keyed = came[KEY] === undefined ? {} : { key: came[KEY] as string };
-  return { message: { id, header, body: bodyOf(Body), ...keyed }, history: { attempt, tried } };
+  const keyField = receivedHeaders[KEY] === undefined ? {} : { key: receivedHeaders[KEY] as string };
+  return { message: { id, header, body: bodyOf(Body), ...keyField }, history: { attempt, tried } };
 }
 
 function headersOf(value: unknown): Readonly<Record<string, unknown>> {
   if (value === undefined || value === null) return {};
-  if (typeof value !== "object" || Array.isArray(value)) throw unreadable('"Header" is not an object');
+  if (typeof value !== "object" || Array.isArray(value)) throw unreadableError('"Header" is not an object');
   return value as Record<string, unknown>;
 }
 
-/** Go encodes missing bytes as `null`. */
+/** Decodes the base64 `Body` field. `null` means an empty body, because Go encodes missing bytes as `null`. */
 function bodyOf(value: unknown): Uint8Array {
   if (value === undefined || value === null) return new Uint8Array(0);
-  if (typeof value !== "string") throw unreadable('"Body" is not a string');
+  if (typeof value !== "string") throw unreadableError('"Body" is not a string');
   try {
     return fromBase64(value);
   } catch {
-    throw unreadable('"Body" is not base64');
+    throw unreadableError('"Body" is not base64');
   }
 }
 
-function unreadable(why: string): MuonError {
+function unreadableError(reason: string): MuonError {
   return new MuonError(
     "invalid_argument",
-    `cannot read the delivery: ${why}; it must be JSON as {"Header":{"Micro-Topic":"…"},"Body":"<base64>"}`,
+    `cannot read the delivery: ${reason}; it must be JSON as {"Header":{"Micro-Topic":"…"},"Body":"<base64>"}`,
     { id: "muon.broker" },
   );
 }

@@ -6,12 +6,12 @@
 
 import type { Platform } from "../system/platform.ts";
 
-/** Maximum number of publications without a turn of the event loop. */
-const BURST = 64;
+/** Maximum number of publications before the loop yields to the event loop. */
+const MAX_BURST = 64;
 
 /**
- * Counts publications that complete without I/O. Otherwise `for (;;) await broker.publish(…)` would run only in
- * microtasks, and would block all timers, signals and other calls of the process.
+ * Counts publications that complete without I/O, and regularly yields to the event loop. Otherwise `for (;;) await
+ * broker.publish(…)` would run only in microtasks, and would block all timers, signals and other calls of the process.
  *
  * @example
  * ```ts
@@ -23,14 +23,17 @@ export class FairLoop {
   readonly #platform: Pick<Platform, "endOfTurn"> | undefined;
   #count = 0;
 
-  /** @param platform The platform. `undefined`: the loop never pauses. */
+  /** @param platform The platform. If `undefined`, the loop never yields. */
   constructor(platform: Pick<Platform, "endOfTurn"> | undefined) {
     this.#platform = platform;
   }
 
-  /** Resolves at once, but every 64th time after a turn of the event loop. */
+  /**
+   * Counts one publication. Every 64th call returns a promise that resolves after a tick of the event loop. Other calls
+   * return `undefined`.
+   */
   next(): Promise<void> | undefined {
-    if (this.#platform === undefined || ++this.#count < BURST) return undefined;
+    if (this.#platform === undefined || ++this.#count < MAX_BURST) return undefined;
     this.#count = 0;
     return new Promise((resolve) => this.#platform!.endOfTurn(resolve));
   }

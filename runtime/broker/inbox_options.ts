@@ -1,5 +1,5 @@
 /**
- * What a broker passes to an inbox.
+ * The options and callbacks that a broker passes to an inbox.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import type { DeliveryPolicy } from "./delivery_policy.ts";
 export interface History {
   /** Number of the next delivery, from 1. */
   readonly attempt: number;
-  /** Ids of the subscriptions that have received it. None of them receives it again. */
+  /** Ids of the subscriptions that have already received the message. The message is not sent to them again. */
   readonly tried: readonly string[];
 }
 
@@ -22,8 +22,8 @@ export interface History {
 export const NEW: History = { attempt: 1, tried: [] };
 
 /**
- * The result of offering a message to the other members of a queue. `taken`: one accepted it. `busy`: one may accept it
- * later, as it has no room now or did not respond. `none`: there is no other member.
+ * The result of offering a message to the other consumers of a queue. `taken`: a consumer accepted the message. `busy`:
+ * a consumer is full or did not respond, and may accept the message later. `none`: the queue has no other consumer.
  */
 export type Handed = "taken" | "busy" | "none";
 
@@ -46,17 +46,17 @@ export interface InboxOptions {
   /** Logs when busy handlers delay the subscription, and when events remain at its end. */
   readonly log: Logger;
   /**
-   * Offers a message to the other members of the queue. An error counts as `busy`.
+   * Offers a message to the other consumers of the queue. An error counts as `busy`.
    *
    * @default {the queue has no other members}
    */
-  readonly pass?: ((message: Message, how: Passing) => Promise<Handed> | Handed) | undefined;
+  readonly pass?: ((message: Message, options: Passing) => Promise<Handed> | Handed) | undefined;
 }
 
-/** How a message is passed to another member. */
+/** Options for passing a message to another consumer of its queue. */
 export interface Passing {
-  /** Its delivery history, including this subscription. */
+  /** The delivery history of the message, including this subscription. */
   readonly history: History;
-  /** Aborted when time is up. */
+  /** Aborted when the time for passing the message has run out. */
   readonly signal: AbortSignal;
 }

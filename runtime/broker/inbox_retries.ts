@@ -1,8 +1,9 @@
 /**
  * Retries of handlers that failed because they published to their own inbox while it was full.
  *
- * After the usual back-off, such a retry would meet the same backlog, or the events of the other retries, and use up its
- * attempts. So they run one at a time, each when the backlog is gone.
+ * After the usual back-off, such a retry would find the inbox still full, either with the same backlog or with the
+ * events of the other retries, and would use up its attempts. So these retries run one at a time, and each waits until
+ * the backlog is gone.
  *
  * @module
  */
@@ -10,15 +11,18 @@
 import { MuonError } from "../model/errors.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 
-/** How long the next retry waits at most, in ms. Other publishers may keep the inbox busy, and a handler may hang. */
-const PATIENCE = 5_000;
+/**
+ * Maximum wait before the next retry is delivered anyway, in ms. The limit is needed because other publishers may keep
+ * the inbox busy, and a handler may hang.
+ */
+const MAX_RETRY_WAIT = 5_000;
 
-/** Whether an error says that a subscriber had no room for an event. */
+/** Whether an error says that a subscriber's inbox was too full to accept an event. */
 export function isFullInbox(error: unknown): boolean {
   return error instanceof MuonError && error.status === "resource_exhausted" && error.id === "muon.broker";
 }
 
-/** The retries that are due and wait for room. */
+/** The retries that are due, but wait until the inbox has no backlog. */
 export class CrowdedRetries<T> {
   /** The retries, oldest first. */
   readonly entries: T[] = [];
@@ -32,15 +36,18 @@ export class CrowdedRetries<T> {
     this.#deliver = deliver;
   }
 
-  /** Call it when a delivery has ended. */
+  /** Call this method when the delivery of an entry has ended. */
   ended(entry: T): void {
     if (entry === this.#running) this.#running = undefined;
   }
 
-  /** Delivers the next retry if it is its turn. */
+  /**
+   * Delivers the next retry if the inbox has no backlog and no other retry is running. Otherwise starts a timer that
+   * delivers the retry after the maximum wait.
+   */
   next({ hasBacklog }: { readonly hasBacklog: boolean }): void {
-    if (!hasBacklog && this.#running === undefined) return this.#release();
-    this.#timer ??= this.#clock.after(PATIENCE, () => this.#release(), { background: false });
+    if (!hasBacklog && this.#running === undefined) return this.#deliverNext();
+    this.#timer ??= this.#clock.after(MAX_RETRY_WAIT, () => this.#deliverNext(), { background: false });
   }
 
   /** Removes and returns all retries. */
@@ -50,7 +57,7 @@ export class CrowdedRetries<T> {
     return this.entries.splice(0);
   }
 
-  #release(): void {
+  #deliverNext(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#running = this.entries.shift();

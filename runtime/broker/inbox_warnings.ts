@@ -8,33 +8,36 @@ import type { Clock, Timer } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 
 /** How often to check for events that wait for a busy handler, in ms. */
-const CHECK = 5_000;
+const CHECK_INTERVAL = 5_000;
 
-/** Time between two warnings about lost events, in ms. */
-const WARNINGS = 10_000;
+/** Minimum time between two warnings about lost events, in ms. */
+const LOST_WARNING_INTERVAL = 10_000;
 
-/** How long events wait for a busy handler before that is logged, and before it is logged again, in ms. */
-const BUSY = 60_000;
+/**
+ * How long events must wait for a busy handler before a warning is logged, in ms. This is also the minimum time between
+ * two such warnings.
+ */
+const BUSY_WARNING_INTERVAL = 60_000;
 
 /** Options of {@link InboxWarnings}. */
 export interface InboxWarningsOptions {
   /** Topic of the subscription. */
   readonly topic: string;
-  /** Its queue. */
+  /** Queue of the subscription. */
   readonly queue: string | undefined;
-  /** Clock. */
+  /** Times the checks and the warnings. */
   readonly clock: Clock;
-  /** Log. */
+  /** Receives the warnings. */
   readonly log: Logger;
-  /** Counts the deliveries that wait, that run, and that have ended. */
+  /** Returns the numbers of waiting, running and ended deliveries. */
   readonly counts: () => Readonly<Record<"waiting" | "running" | "ended", number>>;
 }
 
-/** The warnings of one inbox. */
+/** Logs the warnings of one inbox: about lost events, and about events that wait too long. */
 export class InboxWarnings {
   readonly #options: InboxWarningsOptions;
-  #check: Timer | undefined;
-  /** Events that were published while there was no room, and how many of them are not logged yet. */
+  #checkTimer: Timer | undefined;
+  /** Counts the events that were lost because the inbox was full: in total, and since the last warning. */
   #missed = { total: 0, since: 0, nextWarning: -Infinity };
 
   constructor(options: InboxWarningsOptions) {
@@ -48,14 +51,14 @@ export class InboxWarnings {
     if (this.#options.clock.now() >= this.#missed.nextWarning) this.#logMissed();
   }
 
-  /** Call it while events wait. */
+  /** Call this method while events are waiting. It starts the periodic check for busy handlers. */
   waiting(): void {
-    this.#check ??= this.#watch();
+    this.#checkTimer ??= this.#watch();
   }
 
   /** Logs the lost events that are not logged yet. */
   close(): void {
-    this.#check?.cancel();
+    this.#checkTimer?.cancel();
     this.#logMissed();
   }
 
@@ -63,31 +66,31 @@ export class InboxWarnings {
     const { topic, queue, log, clock } = this.#options;
     const { since: events, total } = this.#missed;
     if (events === 0) return;
-    this.#missed = { total, since: 0, nextWarning: clock.now() + WARNINGS };
+    this.#missed = { total, since: 0, nextWarning: clock.now() + LOST_WARNING_INTERVAL };
     log.warn("events lost: their subscriber is too slow and has no room", { topic, queue, events, total });
   }
 
   /** Logs a warning if events wait and no handler finishes, or if events have waited for long. */
-  #watch(since = this.#options.clock.now(), logged = -Infinity): Timer {
+  #watch(waitingSince = this.#options.clock.now(), lastLoggedAt = -Infinity): Timer {
     const { topic, queue, log, clock, counts } = this.#options;
-    const before = counts().ended;
-    return clock.after(CHECK, () => {
-      this.#check = undefined;
+    const endedBefore = counts().ended;
+    return clock.after(CHECK_INTERVAL, () => {
+      this.#checkTimer = undefined;
       const { waiting, running, ended } = counts();
       if (waiting === 0) return;
       const now = clock.now();
-      const due = ended === before || now - since >= BUSY;
-      if (due && now - logged >= BUSY) {
-        logged = now;
+      const shouldWarn = ended === endedBefore || now - waitingSince >= BUSY_WARNING_INTERVAL;
+      if (shouldWarn && now - lastLoggedAt >= BUSY_WARNING_INTERVAL) {
+        lastLoggedAt = now;
         log.warn("events wait, since all handlers of their subscription are busy", {
           topic,
           queue,
           waiting,
           running,
-          ms: Math.round(now - since),
+          ms: Math.round(now - waitingSince),
         });
       }
-      this.#check = this.#watch(since, logged);
+      this.#checkTimer = this.#watch(waitingSince, lastLoggedAt);
     });
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The messages that the `memory` broker keeps for later.
+ * The delayed messages of the `memory` broker.
  *
  * @module
  */
@@ -8,58 +8,62 @@ import { type Clock, MAX_DELAY, type Timer } from "../system/clock.ts";
 import type { Message, ScheduledState } from "./broker.ts";
 import type { ScheduledMessage } from "./scheduled.ts";
 
-/** Pause while no subscriber has room for a message that is due, in ms. */
-const FULL = 100;
+/** Delay before a due message is published again after all subscribers were full, in ms. */
+const FULL_RETRY_DELAY = 100;
 
-interface Kept extends ScheduledMessage {
+interface DelayedEntry extends ScheduledMessage {
   timer?: Timer;
 }
 
-/** Publishes messages at their times. Its timers do not keep the process alive. */
+/** Publishes delayed messages when they are due. Its timers do not keep the process alive. */
 export class MemorySchedule {
   readonly #publish: (topic: string, message: Message) => void;
-  /** By topic and id. */
-  readonly #topics = new Map<string, Map<string, Kept>>();
-  #brokers = 0;
+  /** The delayed messages, by topic and then by message id. */
+  readonly #topics = new Map<string, Map<string, DelayedEntry>>();
+  #brokerCount = 0;
 
-  /** @param publish Throws if no subscriber has room. */
+  /** @param publish Publishes a message. Throws if all subscribers are full. */
   constructor(publish: (topic: string, message: Message) => void) {
     this.#publish = publish;
   }
 
-  /** Counts an open broker. The first catches up on the messages that have become due without one. */
+  /**
+   * Registers an open broker. The first broker restarts the timers, and publishes the messages that became due while no
+   * broker was open.
+   */
   attach(clock: Clock): void {
-    if (this.#brokers++ > 0) return;
+    if (this.#brokerCount++ > 0) return;
     for (const { topic, message, at } of [...this.messages()].sort((a, b) => a.at - b.at)) {
       this.add(topic, message, { at, clock });
     }
   }
 
-  /** Counts a closed broker. After the last, no timer is left. */
+  /** Unregisters a broker that has closed. When the last broker closes, all timers are canceled. */
   detach(): void {
-    if (--this.#brokers > 0) return;
+    if (--this.#brokerCount > 0) return;
     for (const messages of this.#topics.values()) for (const { timer } of messages.values()) timer?.cancel();
   }
 
-  /** Keeps a message until `at`, instead of one with the same id. */
+  /** Stores a message until `at`. It replaces a message with the same topic and id. */
   add(topic: string, message: Message, { at, clock }: { readonly at: number; readonly clock: Clock }): void {
     this.cancel(topic, message.id);
-    const kept: Kept = { topic, message, at };
-    this.#topics.set(topic, (this.#topics.get(topic) ?? new Map()).set(message.id, kept));
-    const wait = (ms: number): void => void (kept.timer = clock.after(Math.min(MAX_DELAY, ms), due));
-    const due = (): void => {
+    const entry: DelayedEntry = { topic, message, at };
+    this.#topics.set(topic, (this.#topics.get(topic) ?? new Map()).set(message.id, entry));
+    const wait = (ms: number): void =>
+      void (entry.timer = clock.after(Math.min(MAX_DELAY, ms), publishIfDue));
+    const publishIfDue = (): void => {
       if (clock.wall() < at) return wait(Math.ceil(at - clock.wall()));
       try {
         this.#publish(topic, message);
         this.cancel(topic, message.id);
       } catch {
-        wait(FULL);
+        wait(FULL_RETRY_DELAY);
       }
     };
-    due();
+    publishIfDue();
   }
 
-  /** Deletes a message. Returns whether there was one. */
+  /** Deletes a message. Returns whether the message existed. */
   cancel(topic: string, id: string): boolean {
     const messages = this.#topics.get(topic);
     messages?.get(id)?.timer?.cancel();
@@ -68,11 +72,11 @@ export class MemorySchedule {
     return existed;
   }
 
-  /** Makes a message due now. Returns whether there was one. */
+  /** Makes a message due now. Returns whether the message existed. */
   deliverNow(topic: string, id: string, clock: Clock): boolean {
-    const kept = this.#topics.get(topic)?.get(id);
-    if (kept !== undefined) this.add(topic, kept.message, { at: clock.wall(), clock });
-    return kept !== undefined;
+    const entry = this.#topics.get(topic)?.get(id);
+    if (entry !== undefined) this.add(topic, entry.message, { at: clock.wall(), clock });
+    return entry !== undefined;
   }
 
   /** Returns the messages of all topics. */
@@ -82,7 +86,7 @@ export class MemorySchedule {
     }
   }
 
-  /** The topics that have messages. */
+  /** For each topic with delayed messages, their number and the earliest due time. */
   get states(): readonly ScheduledState[] {
     return Array.from(this.#topics, ([topic, messages]) => ({
       topic,

@@ -1,6 +1,6 @@
 /**
- * Messages for servers that have headers of their own: the body as it is, and the metadata as headers. So programs that
- * are not muon read and write them with the server's usual client.
+ * The message format for servers that support headers: the body is sent unchanged, and the metadata is sent as headers.
+ * Programs that do not use muon can therefore read and write these messages with the server's usual client.
  *
  * @module
  */
@@ -12,37 +12,40 @@ import { decodeMessage, encodeMessage, KEY } from "./envelope.ts";
 import { OCCURRENCE_HEADER } from "./event_identity.ts";
 import { TIME_HEADER, withoutCopiedHeaders } from "./headers.ts";
 
-/** How messages are written. `micro`: as Go Micro's `{"Header":…,"Body":…}`. Both are always read. */
+/**
+ * The format in which messages are written. `native` uses the server's headers. `micro` uses Go Micro's
+ * `{"Header":…,"Body":…}` envelope. Both formats can always be read.
+ */
 export type MessageFormat = "native" | "micro";
 
-/** The values of `?format=` in an address. */
+/** Matches the valid values of `?format=` in an address. */
 export const MESSAGE_FORMAT = /^(native|micro)$/;
 
 /**
- * Which bodies of the form `{"Header":…,"Body":…}` are read as Go Micro's envelope. `marked`: only those with a
- * `Micro-*` header inside. Go Micro's bare `broker.Publish` sets no such header, so `any` is the default. `external`: none,
- * and the headers are read as those of an external topic.
+ * Decides which bodies that look like `{"Header":…,"Body":…}` are unwrapped as Go Micro's envelope. `any`: all of them.
+ * `marked`: only envelopes that contain a `Micro-*` header. `external`: none, and the headers are read as those of an
+ * external topic. The default is `any`, because a direct call of Go Micro's `broker.Publish` sets no `Micro-*` header.
  */
 export type EnvelopeRule = "any" | "marked" | "external";
 
-/** The values of `?envelope=` in an address. */
+/** Matches the valid values of `?envelope=` in an address. */
 export const ENVELOPE_RULE = /^(any|marked)$/;
 
-/** Returns the rule in the checked options of an address. */
+/** Returns the envelope rule from the validated options of an address. */
 export function envelopeRuleOf(options: ReadonlyMap<string, string>): EnvelopeRule {
   return options.get("envelope") === "marked" ? "marked" : "any";
 }
 
-/** Headers that mark an envelope as one of muon or Go Micro. */
-const MARK = /^(x-)?micro-/i;
+/** Matches the header names that show that muon or Go Micro has written an envelope. */
+const MICRO_HEADER_NAME = /^(x-)?micro-/i;
 /** Header with the event as CBOR in base64. */
-const EXACT = "Muon-Event";
+const CBOR_EVENT_HEADER = "Muon-Event";
 /** Headers that are written from the message itself. Values from publishers are dropped. */
-const OWN = /^(micro-(topic|id)|muon-(key|attempt|tried))$/i;
+const RESERVED_HEADER_NAME = /^(micro-(topic|id)|muon-(key|attempt|tried))$/i;
 /** The beginning of Go Micro's envelope. */
-const ENVELOPE = utf8('{"Header":');
+const ENVELOPE_PREFIX = utf8('{"Header":');
 
-/** A message as the server has it. */
+/** A message in the server's own representation. */
 export interface NativeMessage {
   /** The server's headers, as text. */
   readonly header: Readonly<Record<string, string>>;
@@ -55,16 +58,19 @@ export interface Received extends NativeMessage {
   /** The server's own key of the message. @default {none} */
   readonly key?: string | undefined;
   /**
-   * The id, if the publisher has set no `Micro-Id`. It must be the same at each delivery, as an offset is.
+   * The id to use if the publisher has set no `Micro-Id`. It must be the same at each delivery, like an offset.
    *
    * @default {a hash of the topic, the key and the body}
    */
   readonly id?: string | undefined;
-  /** Tells messages without `Micro-Id` apart, if the server may give them the same `id`. @default {none} */
+  /** Distinguishes messages without `Micro-Id`, in case the server gives several of them the same `id`. @default {none} */
   readonly occurrence?: string | undefined;
   /** Whether the message has no value, which says that its key was deleted. @default {false} */
   readonly tombstone?: boolean | undefined;
-  /** The server's time of the message, in ms since the epoch. Only an external topic passes it on. @default {none} */
+  /**
+   * The server's timestamp of the message, in ms since the epoch. It is passed on only for an external topic.
+   * @default {none}
+   */
   readonly time?: number | undefined;
   /** Which bodies are read as Go Micro's envelope. @default {"any"} */
   readonly envelope?: EnvelopeRule | undefined;
@@ -74,14 +80,16 @@ export interface Received extends NativeMessage {
 export interface WriteOptions {
   /** How the message is written. @default {"native"} */
   readonly format?: MessageFormat | undefined;
-  /** Whether the server's messages have a key, so that it needs no header. @default {false} */
+  /** Whether the server supports message keys, so that the key needs no header. @default {false} */
   readonly hasKeys?: boolean;
 }
 
 /** Returns the headers and the body to send. */
 export function writeNative(topic: string, message: Message, options: WriteOptions = {}): NativeMessage {
   const header: Record<string, string> = {};
-  for (const name of Object.keys(message.header)) if (!OWN.test(name)) header[name] = message.header[name]!;
+  for (const name of Object.keys(message.header)) {
+    if (!RESERVED_HEADER_NAME.test(name)) header[name] = message.header[name]!;
+  }
   if (message.key !== undefined && !options.hasKeys) header[KEY] = message.key;
   if (options.format === "micro") {
     return { header: {}, body: encodeMessage(topic, { ...message, header, key: undefined }) };
@@ -91,24 +99,27 @@ export function writeNative(topic: string, message: Message, options: WriteOptio
   return { header, body: message.body };
 }
 
-/** Reads a message of any publisher, in either format. One without a content type is JSON. It never throws. */
+/**
+ * Reads a message from any publisher, in either format. A message without a content type is treated as JSON. This
+ * function never throws.
+ */
 export function readNative(topic: string, received: Received): Message {
-  const { header: came, body, key: wrappedKey } = received.envelope === "external"
-    ? asExternal(topic, received)
+  const { header: receivedHeaders, body, key: wrappedKey } = received.envelope === "external"
+    ? readExternal(topic, received)
     : unwrap(received);
   const header: Record<string, string> = {};
   let key = received.key ?? wrappedKey;
   let id = "";
-  let typed = false;
-  for (const name of Object.keys(came)) {
-    const value = came[name]!;
-    const lower = name.toLowerCase();
-    if (lower === "muon-key") key ??= value;
+  let hasContentType = false;
+  for (const name of Object.keys(receivedHeaders)) {
+    const value = receivedHeaders[name]!;
+    const lowerCaseName = name.toLowerCase();
+    if (lowerCaseName === "muon-key") key ??= value;
     else if (name !== "__proto__") header[name] = value;
-    if (lower === "micro-id") id = value;
-    else if (lower === "content-type") typed = true;
+    if (lowerCaseName === "micro-id") id = value;
+    else if (lowerCaseName === "content-type") hasContentType = true;
   }
-  if (!typed) header["Content-Type"] = "application/json";
+  if (!hasContentType) header["Content-Type"] = "application/json";
   header["Micro-Topic"] ??= topic;
   if (received.tombstone) header[TOMBSTONE_HEADER] = "true";
   if (id === "" && received.occurrence !== undefined) header[OCCURRENCE_HEADER] = received.occurrence;
@@ -116,45 +127,51 @@ export function readNative(topic: string, received: Received): Message {
   return key === undefined ? { id, header, body } : { id, header, body, key };
 }
 
-function asExternal(topic: string, received: Received): Received {
+function readExternal(topic: string, received: Received): Received {
   const header = withoutCopiedHeaders(topic, received.header);
   if (received.time !== undefined) header[TIME_HEADER] = String(received.time);
   return { header, body: received.body };
 }
 
-/** An event may look like an envelope. It is none if it has native headers of muon or Go Micro, or other fields. */
+/**
+ * Unwraps Go Micro's envelope, if the body is one. An ordinary event may look like an envelope, so a body is left
+ * unchanged if the message has a native `Micro-Topic` header, or if the body has fields besides `Header` and `Body`.
+ */
 function unwrap(received: Received): Received {
   const { header, body } = received;
-  if (!hasAt(body, 0, ENVELOPE, ENVELOPE.length) || header["Micro-Topic"] !== undefined) return received;
+  if (!hasAt(body, 0, ENVELOPE_PREFIX, ENVELOPE_PREFIX.length) || header["Micro-Topic"] !== undefined) {
+    return received;
+  }
   try {
     if (Object.keys(JSON.parse(text(body))).join() !== "Header,Body") return received;
     const { message } = decodeMessage(body);
     if (received.envelope !== "marked") return message;
-    return Object.keys(message.header).some((name) => MARK.test(name)) ? message : received;
+    return Object.keys(message.header).some((name) => MICRO_HEADER_NAME.test(name)) ? message : received;
   } catch {
     return received;
   }
 }
 
 /**
- * Returns a message whose headers have at most `max` bytes each. If `Muon-Event` is larger, its CBOR becomes the body.
+ * Returns a message whose headers have at most `maxBytes` bytes each. If the `Muon-Event` header is larger, its CBOR
+ * content becomes the body.
  *
  * @throws {RefusedMessage} If another header is larger.
  */
-export function fitHeaders(message: Message, max: number): Message {
+export function fitHeaders(message: Message, maxBytes: number): Message {
   let fitted = message;
   for (const name of Object.keys(message.header)) {
     const value = message.header[name]!;
-    // A unit of UTF-16 takes at most three bytes.
-    const size = value.length * 3 <= max ? 0 : utf8(value).length;
-    if (size <= max) continue;
-    if (name !== EXACT) {
+    // Skip encoding a short value: one UTF-16 code unit takes at most three bytes in UTF-8.
+    const size = value.length * 3 <= maxBytes ? 0 : utf8(value).length;
+    if (size <= maxBytes) continue;
+    if (name !== CBOR_EVENT_HEADER) {
       throw new RefusedMessage(
-        `the header "${name}" of event "${message.id}" has ${size} bytes, and the broker takes at most ${max}: ` +
+        `the header "${name}" of event "${message.id}" has ${size} bytes, and the broker takes at most ${maxBytes}: ` +
           "send the value in the event",
       );
     }
-    const { [EXACT]: _exact, ...header } = message.header;
+    const { [CBOR_EVENT_HEADER]: _cborEvent, ...header } = message.header;
     fitted = {
       ...message,
       header: { ...header, "Content-Type": "application/cbor" },

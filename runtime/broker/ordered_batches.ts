@@ -1,13 +1,13 @@
 /**
- * Sends one batch at a time. What arrives meanwhile shares the next one.
+ * Sends one batch at a time. Items that arrive while a batch is being sent go into the next batch.
  *
  * @module
  */
 
 import type { Platform } from "../system/platform.ts";
 
-/** Size from which a batch takes no further item, in bytes. */
-const FULL = 2 ** 20;
+/** A batch is full when its items reach this size, in bytes. */
+const MAX_BATCH_BYTES = 2 ** 20;
 
 /** Options of {@link OrderedBatches}. */
 export interface OrderedBatchesOptions<T, R> {
@@ -17,11 +17,11 @@ export interface OrderedBatchesOptions<T, R> {
   readonly most: number;
   /** Size of an item in bytes. @default {0} */
   readonly sizeOf?: (item: T) => number;
-  /** Runs a function at the end of the turn. */
+  /** Runs a function at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
 }
 
-interface Waiting<T, R> extends PromiseWithResolvers<R> {
+interface WaitingItem<T, R> extends PromiseWithResolvers<R> {
   readonly item: T;
   readonly signal: AbortSignal | undefined;
 }
@@ -29,53 +29,57 @@ interface Waiting<T, R> extends PromiseWithResolvers<R> {
 /** Collects items, and sends them in order. */
 export class OrderedBatches<T, R> {
   readonly #options: OrderedBatchesOptions<T, R>;
-  readonly #waiting = new Set<Waiting<T, R>>();
-  #sending = false;
-  #last: Promise<R> | undefined;
+  readonly #waiting = new Set<WaitingItem<T, R>>();
+  #isSending = false;
+  #lastResult: Promise<R> | undefined;
 
   constructor(options: OrderedBatchesOptions<T, R>) {
     this.#options = options;
   }
 
-  /** Adds an item. It is left out if its signal is aborted before its turn. */
+  /** Adds an item. The item is not sent if its signal is aborted before its batch is formed. */
   add(item: T, signal?: AbortSignal): Promise<R> {
     const { promise, resolve, reject } = Promise.withResolvers<R>();
     this.#waiting.add({ promise, resolve, reject, item, signal });
-    if (!this.#sending) this.#options.platform.endOfTurn(() => void this.#sendAll());
-    this.#sending = true;
-    return this.#last = promise;
+    if (!this.#isSending) this.#options.platform.endOfTurn(() => void this.#sendAll());
+    this.#isSending = true;
+    return this.#lastResult = promise;
   }
 
-  /** The result of the last item; `undefined` if all are sent. */
+  /** The promise for the result of the item that was added last; `undefined` if all items have been sent. */
   get sent(): Promise<R> | undefined {
-    return this.#last;
+    return this.#lastResult;
   }
 
   async #sendAll(): Promise<void> {
     while (this.#waiting.size > 0) {
-      const batch = this.#next();
+      const batch = this.#takeNextBatch();
       if (batch.length === 0) break;
       try {
         const resultOf = await this.#options.send(batch.map(({ item }) => item));
         for (const { item, resolve } of batch) resolve(resultOf(item));
       } catch (error) {
-        // The server is away or refuses. Those behind would wait as long for the same error.
+        // Reject the waiting items too. The server is unreachable or refuses, so they would wait just as long for the
+        // same error.
         for (const { reject } of [...batch, ...this.#waiting]) reject(error);
         this.#waiting.clear();
       }
     }
-    this.#sending = false;
-    this.#last = undefined;
+    this.#isSending = false;
+    this.#lastResult = undefined;
   }
 
-  #next(): Waiting<T, R>[] {
-    const batch: Waiting<T, R>[] = [];
-    const { most } = this.#options;
+  #takeNextBatch(): WaitingItem<T, R>[] {
+    const batch: WaitingItem<T, R>[] = [];
+    const { most: maxItems } = this.#options;
     let size = 0;
     for (const waiting of this.#waiting) {
       this.#waiting.delete(waiting);
       if (waiting.signal?.aborted) waiting.reject(waiting.signal.reason);
-      else if (batch.push(waiting) === most || (size += this.#options.sizeOf?.(waiting.item) ?? 0) >= FULL) {
+      else if (
+        batch.push(waiting) === maxItems ||
+        (size += this.#options.sizeOf?.(waiting.item) ?? 0) >= MAX_BATCH_BYTES
+      ) {
         break;
       }
     }

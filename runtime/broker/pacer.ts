@@ -1,5 +1,5 @@
 /**
- * Spreads the start of handlers over turns of the event loop.
+ * Spreads the starts of handlers over several ticks of the event loop.
  *
  * @module
  */
@@ -7,59 +7,70 @@
 import type { Clock } from "../system/clock.ts";
 import type { Platform } from "../system/platform.ts";
 
-/** How many times more handlers may start in a turn than in the one before. */
-const GROWTH = 4;
+/** Maximum factor by which the number of started handlers grows from one tick of the event loop to the next. */
+const MAX_GROWTH_FACTOR = 4;
 
 /** Options of {@link Pacer}. */
 export interface PacerOptions {
-  /** Measures the turns. */
+  /** Measures how long each tick of the event loop takes. */
   readonly clock: Clock;
-  /** Ends a turn. `undefined`: everything starts at once. */
+  /** Detects the end of a tick of the event loop. If `undefined`, all handlers start at once. */
   readonly platform: Pick<Platform, "endOfTurn"> | undefined;
-  /** How long a turn may take, in ms. */
+  /** How long a tick of the event loop may take, in ms. */
   readonly budget: number;
 }
 
 /**
- * Starts as many handlers in a turn as fit into a time budget, judged by the last turn. Otherwise 64 handlers that compute
- * for 150 ms each would run without a break, and no reservation could be renewed for 10 s.
+ * Starts only as many handlers in one tick of the event loop as fit into a time budget, estimated from the previous
+ * tick. Otherwise 64 handlers that compute for 150 ms each would run without a break, and no reservation could be
+ * renewed for 10 s.
  */
 export class Pacer {
   readonly #options: PacerOptions;
   readonly #waiting: (() => void)[] = [];
-  #limit = 1;
-  #started = 0;
-  #turnBegan = -Infinity;
+  #maxStartsPerTick = 1;
+  #startedInTick = 0;
+  #tickBeganAt = -Infinity;
 
   constructor(options: PacerOptions) {
     this.#options = options;
   }
 
-  /** Calls `start` in this turn or a later one, in order. */
+  /**
+   * Calls `start` in the current tick of the event loop or in a later tick. Calls keep the order in which they were
+   * added.
+   */
   add(start: () => void): void {
     if (this.#options.platform === undefined) return start();
     this.#waiting.push(start);
-    this.#pump();
+    this.#startWaiting();
   }
 
-  #pump(): void {
-    while (this.#waiting.length > 0 && this.#started < this.#limit) {
-      if (this.#started++ === 0) this.#beginTurn();
+  #startWaiting(): void {
+    while (this.#waiting.length > 0 && this.#startedInTick < this.#maxStartsPerTick) {
+      if (this.#startedInTick++ === 0) this.#beginTick();
       this.#waiting.shift()!();
     }
   }
 
-  #beginTurn(): void {
+  #beginTick(): void {
     const { clock, platform, budget } = this.#options;
     const now = clock.now();
-    // What was measured before a pause says little about the next burst.
-    if (now - this.#turnBegan > 2 * budget) this.#limit = 1;
-    this.#turnBegan = now;
+    // After an idle period, reset the limit to one handler, because the old measurement says little about the next
+    // burst.
+    if (now - this.#tickBeganAt > 2 * budget) this.#maxStartsPerTick = 1;
+    this.#tickBeganAt = now;
     platform!.endOfTurn(() => {
-      const fit = Math.floor(this.#started * budget / (clock.now() - now));
-      this.#limit = Math.max(1, Math.min(fit, Math.max(this.#limit, this.#started * GROWTH)));
-      this.#started = 0;
-      this.#pump();
+      const startsWithinBudget = Math.floor(this.#startedInTick * budget / (clock.now() - now));
+      this.#maxStartsPerTick = Math.max(
+        1,
+        Math.min(
+          startsWithinBudget,
+          Math.max(this.#maxStartsPerTick, this.#startedInTick * MAX_GROWTH_FACTOR),
+        ),
+      );
+      this.#startedInTick = 0;
+      this.#startWaiting();
     });
   }
 }

@@ -1,13 +1,19 @@
 /**
- * Bounds in bytes how many stored events are read at a time.
+ * Limits the total size of the stored events that are read at a time.
  *
  * @module
  */
 
-/** A page ends with the event with which the bodies reach this size, in bytes. */
+/**
+ * Size limit of a page of events, in bytes. The event whose body makes the page reach this size is the last event of
+ * the page.
+ */
 export const PAGE_BYTES: number = 4 * 2 ** 20;
 
-/** Returns how many of the first events it takes to reach some bytes, or the number of all events if they have less. */
+/**
+ * Returns how many events, counted from the first, are needed for their sizes to add up to `bytes`. Returns the number
+ * of all events if their total size is smaller.
+ */
 export function countUpTo(sizes: readonly number[], bytes: number = Infinity): number {
   let total = 0;
   const last = sizes.findIndex((size) => (total += size) >= bytes);

@@ -1,5 +1,5 @@
 /**
- * A member of a queue that can leave the queue for a while.
+ * A consumer that can leave its queue temporarily.
  *
  * @module
  */
@@ -9,27 +9,28 @@ import { untilAborted } from "../util/async.ts";
 import type { Subscription } from "./broker.ts";
 
 /**
- * Pauses by ending its subscription, and resumes with a new one. This works with every broker. A member that only stopped
- * taking messages would keep its partitions, and the messages that its server pushes. It begins paused.
+ * A subscription that pauses by unsubscribing, and resumes by subscribing again. This works with every broker. A
+ * consumer that merely stopped taking messages would keep its partitions, and the messages that the server pushes to
+ * it. A new instance is paused.
  */
 export class PausableSubscription implements Subscription {
   readonly #subscribe: () => Promise<Subscription>;
   readonly #closed = Promise.withResolvers<Error | undefined>();
   readonly closed: Promise<Error | undefined> = this.#closed.promise;
-  /** Aborted when the handlers of former subscriptions must end. */
-  readonly #cut = new AbortController();
-  /** Former subscriptions whose handlers still run. */
+  /** Aborted when the handlers of earlier subscriptions must be canceled. */
+  readonly #cancelHandlersController = new AbortController();
+  /** The drains of earlier subscriptions whose handlers are still running. */
   readonly #draining = new Set<Promise<void>>();
   #current: Subscription | undefined;
   #failure: Error | undefined;
-  #ending = false;
+  #isClosing = false;
 
   /** @param subscribe Joins the queue. */
   constructor(subscribe: () => Promise<Subscription>) {
     this.#subscribe = subscribe;
   }
 
-  /** Whether it is outside of its queue. */
+  /** Whether the consumer is currently unsubscribed from its queue. */
   get paused(): boolean {
     return this.#current === undefined;
   }
@@ -48,9 +49,9 @@ export class PausableSubscription implements Subscription {
     this.#current = undefined;
     this.#failure = undefined;
     if (current === undefined) return;
-    const draining: Promise<void> = current.drain(this.#cut.signal)
+    const draining: Promise<void> = current.drain(this.#cancelHandlersController.signal)
       .finally(() => current[Symbol.asyncDispose]())
-      // The broker delivers again what a member has not acknowledged.
+      // Ignore errors: the broker redelivers the messages that a consumer has not acknowledged.
       .catch(() => {})
       .finally(() => this.#draining.delete(draining));
     this.#draining.add(draining);
@@ -59,39 +60,39 @@ export class PausableSubscription implements Subscription {
   /**
    * Joins the queue. Wait for the result before the next pause or resume.
    *
-   * @throws The error of the broker, which is also the `problem` until the next pause or resume.
+   * @throws The broker's error. The same error is reported as `problem` until the next pause or resume.
    */
   async resume(): Promise<void> {
-    if (!this.paused || this.#ending) return;
-    let joined: Subscription;
+    if (!this.paused || this.#isClosing) return;
+    let subscription: Subscription;
     try {
-      joined = await this.#subscribe();
+      subscription = await this.#subscribe();
     } catch (error) {
       this.#failure = MuonError.from(error);
       throw error;
     }
-    if (this.#ending) return await joined[Symbol.asyncDispose]();
-    this.#current = joined;
+    if (this.#isClosing) return await subscription[Symbol.asyncDispose]();
+    this.#current = subscription;
     this.#failure = undefined;
-    void Promise.resolve(joined.closed).catch((error: Error) => error).then((reason) => {
-      if (this.#current === joined && reason !== undefined) this.#closed.resolve(reason);
+    void Promise.resolve(subscription.closed).catch((error: Error) => error).then((reason) => {
+      if (this.#current === subscription && reason !== undefined) this.#closed.resolve(reason);
     });
   }
 
   async drain(signal?: AbortSignal): Promise<void> {
-    this.#ending = true;
+    this.#isClosing = true;
     await this.#current?.drain(signal);
     await untilAborted(Promise.all(this.#draining), signal).catch(() => {});
     await this.#close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#ending = true;
+    this.#isClosing = true;
     await Promise.all([this.#current?.[Symbol.asyncDispose](), this.#close()]);
   }
 
   async #close(): Promise<void> {
-    this.#cut.abort();
+    this.#cancelHandlersController.abort();
     await Promise.all(this.#draining);
     this.#closed.resolve(undefined);
   }

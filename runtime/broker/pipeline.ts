@@ -1,8 +1,9 @@
 /**
- * Gives batches to a driver whose client can have many messages under way.
+ * Implements batch publishing for a driver whose client can have many messages in flight.
  *
- * It does not suit `jetstream`, whose server can lose one message of a pipeline at a change of leader and store the next.
- * Nor does it suit `nats`, where a backlog at full speed overflows the inboxes of subscribers.
+ * Pipelining does not suit `jetstream`, whose server can lose one message of a pipeline during a leader change and
+ * still store the next message. Nor does it suit `nats`, where a backlog sent at full speed overflows the inboxes of
+ * subscribers.
  *
  * @module
  */
@@ -12,8 +13,8 @@ import type { Message } from "./broker.ts";
 import type { DriverBase } from "./driver.ts";
 
 /**
- * Sends one message behind those that were sent before, and returns the number of its receivers. If a message has to wait
- * for an earlier message or for a connection, it must be left out when the signal is aborted meanwhile.
+ * Sends one message after all previously sent messages, and returns the number of its receivers. If the message has to
+ * wait for an earlier message or for a connection, and the signal is aborted meanwhile, the message must not be sent.
  */
 export type Send = (signal: AbortSignal | undefined) => Promise<number>;
 
@@ -21,7 +22,7 @@ export type Send = (signal: AbortSignal | undefined) => Promise<number>;
  * Returns a driver's `publish` and `publishAll`. A batch is sent without waiting for responses, and its first failure aborts
  * the messages that still wait.
  *
- * @param prepare Encodes a message. If it throws, no message of the batch is sent.
+ * @param prepare Encodes a message. If this function throws, no message of the batch is sent.
  */
 export function pipeline(
   prepare: (topic: string, message: Message) => Send,
@@ -33,14 +34,15 @@ export function pipeline(
     async publishAll(messages, { signal }) {
       const sends = messages.map(({ topic, message }) => prepare(topic, message));
       const failed = new AbortController();
-      const stop = signal === undefined ? failed.signal : AbortSignal.any([signal, failed.signal]);
-      const stored = new Array<number | undefined>(sends.length).fill(undefined);
+      const batchSignal = signal === undefined ? failed.signal : AbortSignal.any([signal, failed.signal]);
+      const receiverCounts = new Array<number | undefined>(sends.length).fill(undefined);
       const settled = sends.map((send, at) =>
-        send(stop).then((receivers) => stored[at] = receivers, (error) => failed.abort(error))
+        send(batchSignal).then((receivers) => receiverCounts[at] = receivers, (error) => failed.abort(error))
       );
-      // If one message hangs, the publisher must still learn which messages before it are stored.
+      // Return the partial results when the signal is aborted. If one message hangs, the publisher must still learn
+      // which earlier messages are stored.
       await untilAborted(Promise.all(settled), signal).catch(() => {});
-      return [...stored];
+      return [...receiverCounts];
     },
   };
 }

@@ -1,6 +1,6 @@
 /**
- * The events of a subscription whose retry or dead letter the server does not store, for example because the account
- * lacks a right. They stay reserved, and leave their places in `concurrency` to other events.
+ * Tracks the events of a subscription whose retry or dead letter the server refuses to store, for example because the
+ * account lacks a permission. These events stay reserved, but free their concurrency slots for other events.
  *
  * @module
  */
@@ -8,13 +8,19 @@
 import { MuonError } from "../model/errors.ts";
 import { RefusedMessage } from "./broker.ts";
 
-/** How many such events a subscription holds beside its `concurrency`, and how many bytes their bodies may have. */
+/**
+ * How many refused events a subscription may hold in addition to its `concurrency`, and the maximum total size of their
+ * bodies.
+ */
 export const MAX_REFUSED = { events: 1_000, bytes: 32 * 1_024 * 1_024 } as const;
 
 /** What the server was asked to store. */
 export type Outcome = "retry" | "dead letter";
 
-/** No operator can make the server take this dead letter, so its event goes back to the queue instead of being held. */
+/**
+ * The error for a dead letter that the server will never accept, whatever an operator does. The event goes back to its
+ * queue instead of being held.
+ */
 export class ImpossibleLetter extends RefusedMessage {}
 
 interface Refusal {
@@ -22,18 +28,24 @@ interface Refusal {
   readonly error: unknown;
 }
 
-/** Whether a request has failed because the server is away, which passes without an operator. */
+/**
+ * Whether a request has failed because the server is unreachable. Unlike a refusal, an outage ends without an
+ * operator's help.
+ */
 export function isOutage(error: unknown): boolean {
   const { status } = MuonError.from(error);
   return status !== "failed_precondition" && status !== "resource_exhausted" &&
     status !== "permission_denied";
 }
 
-/** Counts the refused events `E` of one subscription, and explains the refusals. */
+/**
+ * Tracks the refused events of one subscription, and provides warnings that explain the refusals. `E` is the type of an
+ * event.
+ */
 export class Refusals<E> {
   readonly #now: () => number;
   readonly #refusals = new Map<E, Refusal>();
-  /** The sizes of the events that have left their places. */
+  /** The body sizes of the refused events that have freed their concurrency slots. */
   readonly #sizes = new Map<E, number>();
   #bytes = 0;
   #parked: Refusal & { readonly until: number } | undefined;
@@ -43,17 +55,17 @@ export class Refusals<E> {
     this.#now = now;
   }
 
-  /** Number of refused events that take no place in `concurrency`. */
+  /** Number of refused events that occupy no concurrency slot. */
   get aside(): number {
     return this.#sizes.size;
   }
 
-  /** Whether the server refuses no event. */
+  /** Whether no event is currently refused. */
   get isEmpty(): boolean {
     return this.#refusals.size === 0;
   }
 
-  /** One sentence for each outcome that the server refuses. */
+  /** One warning for each kind of request (retry or dead letter) that the server refuses. */
   get warnings(): readonly string[] {
     const parked = this.#parked !== undefined && this.#parked.until > this.#now() ? [this.#parked] : [];
     const byOutcome = Map.groupBy([...this.#refusals.values(), ...parked], ({ outcome }) => outcome);
@@ -65,12 +77,12 @@ export class Refusals<E> {
     return isFull ? [...warnings, "so many events are refused that other events have to wait"] : warnings;
   }
 
-  /** Whether an event can be held aside within {@link MAX_REFUSED}. */
+  /** Whether an event can be held without a concurrency slot, within the limits of {@link MAX_REFUSED}. */
   hasRoomFor(event: E): boolean {
     return this.#sizes.has(event) || (this.aside < MAX_REFUSED.events && this.#bytes < MAX_REFUSED.bytes);
   }
 
-  /** Notes a refusal. The event leaves its place if there is room. */
+  /** Records a refusal. The event frees its concurrency slot if {@link MAX_REFUSED} allows that. */
   add(event: E, { bytes, ...refusal }: Refusal & { readonly bytes: number }): void {
     this.#refusals.set(event, refusal);
     if (this.#sizes.has(event) || !this.hasRoomFor(event)) return;
@@ -78,14 +90,15 @@ export class Refusals<E> {
     this.#bytes += bytes;
   }
 
-  /** Notes that an event whose dead letter was refused has gone back to its queue for `delay` ms. */
+  /** Records that an event whose dead letter was refused has gone back to its queue for `delay` ms. */
   parked(error: unknown, delay: number): void {
     this.#parked = { outcome: "dead letter", error, until: this.#now() + delay };
   }
 
   /**
-   * Notes that the dead letter of an event was stored. Any letter shows that a missing right was granted. Only a letter
-   * that was refused before shows that a limit of size was raised.
+   * Records that an event's dead letter was stored, and clears the warning about a parked event if the cause is gone.
+   * Any stored dead letter proves that a missing permission was granted. But only a dead letter that was refused before
+   * proves that a size limit was raised.
    */
   buried(event: E): void {
     if (this.#refusals.has(event) || !(this.#parked?.error instanceof RefusedMessage)) {

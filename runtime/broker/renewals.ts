@@ -13,11 +13,11 @@ import type { Reserved } from "./member.ts";
 export interface RenewalsOptions {
   /** Extends reservations. */
   readonly renew: (held: readonly Reserved[]) => Promise<void> | void;
-  /** Returns the messages that the subscription has. */
+  /** Returns the messages that the subscription currently holds. */
   readonly held: () => readonly Reserved[];
   /** How long a reservation lasts, in ms. */
   readonly lease: number;
-  /** Clock. */
+  /** Times the renewals. */
   readonly clock: Clock;
   /** Logs reservations that may be lost. */
   readonly log: Logger;
@@ -25,32 +25,38 @@ export interface RenewalsOptions {
   readonly about: { readonly topic: string; readonly queue: string | undefined };
 }
 
-/** Renews three times in a lease, and notices when that was too late. */
+/** Renews reservations three times per lease period, and detects when a renewal came too late. */
 export class Renewals {
-  /** How often reservations may have ended. A message that was held meanwhile may be with another member. */
+  /**
+   * How many times reservations may have expired. A message that was held at such a time may have gone to another
+   * consumer.
+   */
   lapses = 0;
   /** Why the last renewal failed. */
   problem: Error | undefined;
   readonly #options: RenewalsOptions;
   #timer: Timer;
-  #renewed: number;
+  #renewedAt: number;
   #heldSince = -Infinity;
 
   constructor(options: RenewalsOptions) {
     this.#options = options;
-    this.#renewed = options.clock.now();
-    this.#timer = this.#later();
+    this.#renewedAt = options.clock.now();
+    this.#timer = this.#scheduleRenewal();
   }
 
-  /** Call this when the subscription gets a message and had none. */
+  /** Call this method when the subscription goes from holding no message to holding one. */
   hold(): void {
     this.#heldSince = this.#options.clock.now();
   }
 
-  /** Renews now if the timer is late. Call this between handlers, which may keep timers from running. */
+  /**
+   * Renews now if the timer is late. Call this method between handlers, because busy handlers may keep timers from
+   * firing.
+   */
   catchUp(): void {
     const { clock, lease } = this.#options;
-    if (clock.now() - this.#renewed > lease / 2) void this.#renew();
+    if (clock.now() - this.#renewedAt > lease / 2) void this.#renew();
   }
 
   /** Stops renewing. */
@@ -58,25 +64,25 @@ export class Renewals {
     this.#timer.cancel();
   }
 
-  #later(): Timer {
+  #scheduleRenewal(): Timer {
     return this.#options.clock.after(this.#options.lease / 3, () => {
-      this.#timer = this.#later();
+      this.#timer = this.#scheduleRenewal();
       void this.#renew();
     });
   }
 
   async #renew(): Promise<void> {
-    const { renew, clock, lease, log, about } = this.#options;
+    const { renew, clock, lease, log, about: logFields } = this.#options;
     const held = this.#options.held();
     const now = clock.now();
-    const ms = Math.round(now - Math.max(this.#renewed, this.#heldSince));
-    this.#renewed = now;
+    const ms = Math.round(now - Math.max(this.#renewedAt, this.#heldSince));
+    this.#renewedAt = now;
     if (held.length > 0 && ms > lease) {
       this.lapses++;
       log.warn(
         "the process stood still for longer than events stay reserved, so another member may handle them, too: " +
           "compute in a worker, or raise --broker_lease",
-        { ...about, events: held.length, ms, lease },
+        { ...logFields, events: held.length, ms, lease },
       );
     }
     try {
@@ -85,7 +91,7 @@ export class Renewals {
     } catch (error) {
       this.lapses++;
       if (this.problem === undefined) {
-        log.warn("events not renewed: another member may handle them, too", { ...about, error });
+        log.warn("events not renewed: another member may handle them, too", { ...logFields, error });
       }
       this.problem = MuonError.from(error);
     }

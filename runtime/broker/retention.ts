@@ -1,5 +1,5 @@
 /**
- * How long brokers that store events keep them.
+ * Retention: how long a broker that stores events keeps them.
  *
  * @module
  */
@@ -8,22 +8,22 @@ import { MuonError } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 
-/** The default of brokers that store events on a disk, in ms: 7 days. */
+/** The default retention of brokers that store events on a disk, in ms: 7 days. */
 export const DISK_RETENTION: number = 7 * 86_400_000;
 
-/** The stored retention of a topic for which none was set: the broker's default applies. */
+/** The value that is stored for a topic whose retention was never set. It means that the broker's default applies. */
 export const DEFAULT_RETENTION = 0;
 
-/** The flag of these brokers. Each has its own default. */
+/** The definition of the `--broker_retention` flag. Each broker has its own default. */
 export const RETENTION_FLAG = {
   type: "period",
   help: "How long the events of this service's topics can be read again, as 7d",
 } as const;
 
 /**
- * Checks a retention.
+ * Validates a retention, in ms, and returns it.
  *
- * @throws {RangeError} If it is not a number of ms above 0.
+ * @throws {RangeError} If the retention is not a number above 0.
  */
 export function checkRetention(retention: number): number {
   if (retention > 0) return retention;
@@ -31,8 +31,9 @@ export function checkRetention(retention: number): number {
 }
 
 /**
- * Returns a function that tells whether a broker which starts now has run for an hour, and so may delete unused named queues.
- * After a long pause of the whole system, every queue looks unused until its subscriber has started.
+ * Returns a function that checks whether an hour has passed since this call. A broker may delete unused named queues
+ * only after it has run for that hour: after a long downtime of the whole system, every queue looks unused until its
+ * subscriber has started.
  */
 export function queueGrace(clock: Clock): () => boolean {
   const end = clock.now() + 3_600_000;
@@ -43,16 +44,16 @@ export function queueGrace(clock: Clock): () => boolean {
 export type Role = "publisher" | "subscriber";
 
 /**
- * Returns the retention to store with a topic that a process begins to use. A publisher's setting replaces the stored one,
- * a subscriber's can only lengthen it, and a process without a setting changes nothing.
+ * Returns the retention to store for a topic that a process begins to use. A publisher's setting replaces the stored
+ * retention, a subscriber's setting can only lengthen it, and a process without a setting changes nothing.
  *
- * @param stored What is stored, in ms, or {@link DEFAULT_RETENTION}.
- * @param options `own`: the setting of the process. `usual`: the broker's default. `log`: warns if events are kept for
- * less time than before.
+ * @param stored The currently stored retention, in ms, or {@link DEFAULT_RETENTION}.
+ * @param options `own`: the retention that this process has configured. `usual`: the broker's default. `log`: gets a
+ *   warning if the retention is shortened.
  */
 export function nextRetention(
   stored: number | undefined,
-  { topic, role, own, usual, log }: {
+  { topic, role, own: configuredRetention, usual: brokerDefault, log }: {
     readonly topic: string;
     readonly role: Role;
     readonly own: number | undefined;
@@ -60,35 +61,39 @@ export function nextRetention(
     readonly log: Logger;
   },
 ): number {
-  if (own === undefined || (role === "subscriber" && own < (stored || usual))) {
+  if (
+    configuredRetention === undefined ||
+    (role === "subscriber" && configuredRetention < (stored || brokerDefault))
+  ) {
     return stored ?? DEFAULT_RETENTION;
   }
-  if (stored && own < stored) {
+  if (stored && configuredRetention < stored) {
     log.warn("--broker_retention shortens the retention of a topic: older events are deleted", {
       topic,
-      from: inWords(stored),
-      to: inWords(own),
+      from: formatDuration(stored),
+      to: formatDuration(configuredRetention),
     });
   }
-  return own;
+  return configuredRetention;
 }
 
 /**
- * Creates the error for those who read events that were deleted.
+ * Creates the error for a reader that requests events that were deleted.
  *
  * @param topic The topic.
- * @param where What they asked for: `after position 7`, `since 2026-01-31T00:00:00Z`.
- * @param options `retention` in ms. `oldest`: position of the oldest event that is left; `undefined`: there is none.
+ * @param requestedStart The requested start, in words: `after position 7`, `since 2026-01-31T00:00:00Z`.
+ * @param options `retention`: in ms. `oldest`: position of the oldest remaining event, or `undefined` if no event
+ *   remains.
  */
 export function deletedError(
   topic: string,
-  where: string,
+  requestedStart: string,
   { retention, oldest }: { readonly retention: number; readonly oldest: string | undefined },
 ): MuonError {
   return new MuonError(
     "out_of_range",
-    `Events of "${topic}" ${where} were deleted: they are kept for ${
-      inWords(retention)
+    `Events of "${topic}" ${requestedStart} were deleted: they are kept for ${
+      formatDuration(retention)
     } (--broker_retention). ` +
       (oldest === undefined ? "There are none now" : `The oldest is at position ${oldest}`) +
       `; begin with { from: "first" }`,
@@ -96,7 +101,7 @@ export function deletedError(
   );
 }
 
-function inWords(ms: number): string {
+function formatDuration(ms: number): string {
   if (ms >= 2 * 86_400_000) return `${Math.round(ms / 86_400_000)} days`;
   return ms >= 2 * 3_600_000 ? `${Math.round(ms / 3_600_000)} hours` : `${Math.round(ms / 1_000)} s`;
 }

@@ -6,14 +6,18 @@
  */
 
 /**
- * How far into the past a broker moves the due time of an event that has only waited for its key, in ms. That time is then
- * negative, so one index finds such new events apart from retries. Released processes see an event that is due.
+ * The amount that a broker subtracts from the due time of an event that was only waiting for an earlier event with the
+ * same key, in ms. The due time becomes negative, so a single index can distinguish these new events from retries.
+ * Processes of earlier muon releases simply see an event that is due.
  */
 export const UNBLOCKED_OFFSET = 36_000_000_000_000;
 
-/** Gives retries and new events half of the capacity each, while both wait. Either may use what the other leaves. */
+/**
+ * Gives half of the capacity to retries and half to new events, while both kinds are waiting. Either kind may use the
+ * capacity that the other leaves unused.
+ */
 export class RetryShare {
-  /** Whether a new event gets the odd slot, because retries have had the last odd slot. */
+  /** Whether a new event gets the extra slot when the number of slots is odd. True if a retry got the last extra slot. */
   prefersNew = false;
 
   /** Returns how many of `count` slots go to retries before new events get the rest. */
@@ -36,41 +40,41 @@ interface QueuedRetry<T> {
 
 /** A first-in, first-out queue, except that a retry never follows another retry while a new item waits. */
 export class DeliveryQueue<T> {
-  readonly #new: T[] = [];
+  readonly #newItems: T[] = [];
   readonly #retries: QueuedRetry<T>[] = [];
   readonly #share = new RetryShare();
-  #removedNew = 0;
+  #removedNewCount = 0;
 
   /** Number of items. */
   get length(): number {
-    return this.#new.length + this.#retries.length;
+    return this.#newItems.length + this.#retries.length;
   }
 
-  /** Number of items that are no retries. */
+  /** Number of new items, which excludes retries. */
   get newCount(): number {
-    return this.#new.length;
+    return this.#newItems.length;
   }
 
   /** Adds an item that has not been delivered yet. */
   push(item: T): void {
-    this.#new.push(item);
+    this.#newItems.push(item);
   }
 
-  /** Adds an item for a further delivery. */
+  /** Adds an item that is to be delivered again. */
   pushRetry(item: T): void {
-    this.#retries.push({ item, after: this.#removedNew + this.#new.length });
+    this.#retries.push({ item, after: this.#removedNewCount + this.#newItems.length });
   }
 
   /** Removes and returns the next item. */
   shift(): T | undefined {
     if (this.length === 0) return undefined;
     const [retry] = this.#retries;
-    const isRetryNext = this.#new.length === 0 ||
-      retry !== undefined && retry.after <= this.#removedNew && !this.#share.prefersNew;
+    const isRetryNext = this.#newItems.length === 0 ||
+      retry !== undefined && retry.after <= this.#removedNewCount && !this.#share.prefersNew;
     this.#share.record(isRetryNext ? 1 : 0, 1);
     if (isRetryNext) return this.#retries.shift()!.item;
-    this.#removedNew++;
-    return this.#new.shift();
+    this.#removedNewCount++;
+    return this.#newItems.shift();
   }
 
   /** Removes all items, and returns them in the order of {@link shift}. */
@@ -80,6 +84,6 @@ export class DeliveryQueue<T> {
 
   /** Returns all items, in no particular order. */
   toArray(): T[] {
-    return [...this.#new, ...this.#retries.map(({ item }) => item)];
+    return [...this.#newItems, ...this.#retries.map(({ item }) => item)];
   }
 }

@@ -8,26 +8,32 @@ import type { Logger } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import type { Broker, DeadLetters, QueueState, ScheduledState } from "./broker.ts";
 
-/** The key of the {@link Routes} in the broker of a process that has external topics. */
+/** The property key under which a process's broker has its {@link Routes}, if the process has external topics. */
 export const ROUTES: unique symbol = Symbol.for("muon.broker.routes");
 
-/** The key of an {@link External} in the options of a broker's plugin. */
+/** The property key under which the options of a broker plugin have the {@link External} marker. */
 export const EXTERNAL: unique symbol = Symbol("muon.broker.external");
 
-/** The key of an option of `read`, for a person who only looks: the read creates nothing, and fails for no body. */
+/**
+ * The key of a `read` option for a person who only inspects a topic. With this option, the read creates nothing on the
+ * server, and does not fail on an unreadable body.
+ */
 export const LOOKS: unique symbol = Symbol("muon.broker.looks");
 
 /** A queue, as the driver of external topics lists it. */
 export interface ExternalQueueState extends QueueState {
-  /** Whether the server's name for it is the one that a process's own broker gives, and not this driver's. @default {false} */
+  /**
+   * Whether the queue's name on the server follows the naming of a process's own broker, instead of the naming of this
+   * driver. @default {false}
+   */
   readonly hasDefaultName?: boolean;
 }
 
-/** The events that topics have left on the process's own broker when they became external. */
+/** The events that remained on the process's own broker when their topics became external. */
 export interface LeftEvents {
   /** The queues in which events wait. */
   readonly queues: readonly QueueState[];
-  /** The events for later. */
+  /** The delayed events. */
   readonly scheduled: readonly ScheduledState[];
 }
 
@@ -37,24 +43,30 @@ export interface Routes {
   readonly own: Broker;
   /** The brokers of the external topics. */
   readonly external: readonly Broker[];
-  /** Returns the broker of an external topic, or of a pattern that has only such topics. */
+  /** Returns the broker of an external topic, or of a pattern that matches only external topics. */
   find(topic: string): Broker | undefined;
-  /** Returns the topics and patterns that are listed for an external broker. No pattern covers `muon.>`. */
+  /**
+   * Returns the topics and patterns that are configured for an external broker. A pattern never includes the topics
+   * under `muon.>`.
+   */
   topicsOf(broker: Broker): readonly string[];
-  /** Loads the packages that the brokers of some topics need. It connects to none of them. */
+  /** Loads the client packages that the brokers of the given topics need, without connecting to any broker. */
   loadClientsOf(topics: readonly string[]): Promise<void>;
-  /** Returns the dead letters of some of these brokers as one list. */
+  /** Returns the dead letters of the given brokers as one list. */
   lettersOf(brokers: readonly Broker[]): DeadLetters;
-  /** Asks the process's own broker what it still has of external topics. */
+  /** Queries the process's own broker for events that it still has in external topics. */
   findLeftEvents(): Promise<LeftEvents>;
-  /** Logs a warning for each queue and topic with such events. It never throws. */
+  /** Logs a warning for each queue and topic that {@link findLeftEvents} reports. This method never throws. */
   warnOfLeftEvents(process: { readonly log: Logger; readonly files: Platform["files"] }): Promise<void>;
 }
 
-/** Tells a driver that all its topics are external. The drivers of one process get the same object. */
+/** A marker that tells a driver that all its topics are external. All drivers of one process get the same object. */
 export type External = Readonly<Record<never, never>>;
 
-/** Returns the part of a plugin's options that says whether its topics are external. The plugin passes that part on. */
+/**
+ * Returns only the {@link External} marker of a plugin's options, as an object that the plugin spreads into the options
+ * of its driver.
+ */
 export function asExternal(options: object): object {
   return { [EXTERNAL]: externalIn(options) };
 }
@@ -64,7 +76,7 @@ export function externalIn(options: object): External | undefined {
   return (options as { readonly [EXTERNAL]?: External })[EXTERNAL];
 }
 
-/** Whether the options of `read` have {@link LOOKS}. */
+/** Whether the options of `read` contain {@link LOOKS}, which marks a read that only inspects the topic. */
 export function onlyLooks(options: object): boolean {
   return LOOKS in options;
 }
@@ -74,7 +86,7 @@ export function externalBrokerOf(broker: Broker | undefined, topic: string): Bro
   return routesOf(broker)?.find(topic);
 }
 
-/** Returns the broker that carries a topic. Ask that broker for its abilities. */
+/** Returns the broker that carries a topic. Check abilities on the returned broker, because they differ between brokers. */
 export function brokerOf(broker: Broker, topic: string): Broker {
   const routes = routesOf(broker);
   return routes === undefined ? broker : routes.find(topic) ?? routes.own;
@@ -86,16 +98,19 @@ export function brokersIn(broker: Broker): readonly Broker[] {
   return routes === undefined ? [broker] : [routes.own, ...routes.external];
 }
 
-/** Returns the {@link brokersIn} a broker, without the external brokers of other topics than this one. Those may be down. */
+/**
+ * Like {@link brokersIn}, but leaves out the external brokers that do not carry `topic`, because they may be down.
+ * Without a topic, returns all brokers.
+ */
 export function brokersFor(broker: Broker, topic: string | undefined): readonly Broker[] {
-  return brokersIn(broker).filter((one, at) =>
-    at === 0 || topic === undefined || one === brokerOf(broker, topic)
+  return brokersIn(broker).filter((candidate, at) =>
+    at === 0 || topic === undefined || candidate === brokerOf(broker, topic)
   );
 }
 
-/** Returns the dead letters of some of the {@link brokersIn} a broker. */
-export function lettersOf(broker: Broker, some: readonly Broker[]): DeadLetters | undefined {
-  return routesOf(broker)?.lettersOf(some) ?? some[0]?.deadLetters;
+/** Returns the dead letters of `selectedBrokers`, which are some of the brokers that {@link brokersIn} returns. */
+export function lettersOf(broker: Broker, selectedBrokers: readonly Broker[]): DeadLetters | undefined {
+  return routesOf(broker)?.lettersOf(selectedBrokers) ?? selectedBrokers[0]?.deadLetters;
 }
 
 /** Returns the routes of a process's broker; `undefined` if the process has no external topic. */

@@ -1,5 +1,5 @@
 /**
- * How tools look into the places that keep messages for later: brokers and outboxes.
+ * Queries over delayed messages, with which tools inspect brokers and outboxes.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { countUpTo } from "./pages.ts";
 export type { ScheduledQuery } from "../model/event.ts";
 export type { ScheduledMessage, ScheduledMessages } from "./broker.ts";
 
-/** Whether a query asks for a message. */
+/** Whether a message matches the topic and the id of a query. */
 export function matches(
   { topic, message }: Omit<ScheduledMessage, "at">,
   query: Omit<ScheduledQuery, "limit">,
@@ -19,19 +19,22 @@ export function matches(
   return topic === (query.topic ?? topic) && message.id === (query.id ?? message.id);
 }
 
-/** Answers a query from messages in any order. It holds only the result in memory. */
+/**
+ * Returns the matching messages that are due first, within the limits of the query. The input may be in any order. Only
+ * the result is held in memory.
+ */
 export async function soonestOf(
-  all: AsyncIterable<ScheduledMessage> | Iterable<ScheduledMessage>,
+  messages: AsyncIterable<ScheduledMessage> | Iterable<ScheduledMessage>,
   query: ScheduledQuery,
 ): Promise<ScheduledMessage[]> {
-  const found: ScheduledMessage[] = [];
-  for await (const one of all) {
-    if (!matches(one, query)) continue;
-    const place = found.findLastIndex(({ at }) => at <= one.at) + 1;
-    if (place >= query.limit) continue;
-    found.splice(place, 0, one);
-    const sizes = found.map(({ message }) => message.body.length);
-    found.length = Math.min(query.limit, countUpTo(sizes, query.bytes));
+  const soonest: ScheduledMessage[] = [];
+  for await (const candidate of messages) {
+    if (!matches(candidate, query)) continue;
+    const insertAt = soonest.findLastIndex(({ at }) => at <= candidate.at) + 1;
+    if (insertAt >= query.limit) continue;
+    soonest.splice(insertAt, 0, candidate);
+    const sizes = soonest.map(({ message }) => message.body.length);
+    soonest.length = Math.min(query.limit, countUpTo(sizes, query.bytes));
   }
-  return found;
+  return soonest;
 }

@@ -11,17 +11,20 @@ import { Changes } from "./changes.ts";
 import type { ScheduledMessages } from "./scheduled.ts";
 
 /** Pause after a failure, in ms. */
-const PAUSE = 2_000;
-/** Time between two warnings about a topic, in ms. */
-const WARNINGS = 60_000;
+const RETRY_DELAY = 2_000;
+/** Minimum time between two warnings about the same topic, in ms. */
+const WARNING_INTERVAL = 60_000;
 /** Longest pause between two calls of {@link ScheduleStore.release}, in ms. */
-const LONGEST = 60_000;
+const MAX_POLL_INTERVAL = 60_000;
 
-/** Where a driver keeps messages for later: apart from their topics, so that retention and subscribers do not see them. */
+/**
+ * A driver's store for delayed messages. They are stored separately from their topics, so that retention does not
+ * delete them and subscribers do not see them.
+ */
 export interface ScheduleStore extends Partial<ScheduledMessages> {
   /**
-   * Stores a message until `at`, in ms since the epoch. It replaces one of the topic with the same id. If there is a
-   * `delay` in ms, a store that judges by its server's clock uses that instead.
+   * Stores a message until `at`, in ms since the epoch. It replaces a message with the same topic and id. If `delay`
+   * (in ms) is given, a store that relies on its server's clock uses `delay` instead of `at`.
    */
   add(
     topic: string,
@@ -32,27 +35,28 @@ export interface ScheduleStore extends Partial<ScheduledMessages> {
       readonly signal: AbortSignal | undefined;
     },
   ): Promise<void>;
-  /** Deletes a message. Returns `true` only if it will not be published. */
+  /** Deletes a message. Returns `true` only if the message will not be published. */
   cancel(topic: string, id: string): Promise<boolean>;
   /**
-   * Publishes messages that are due, of all topics. Several processes call it at the same time. Returns the time until
-   * the next call, in ms.
+   * Publishes the due messages of all topics. Several processes may call this method at the same time. Returns the time
+   * until the next call, in ms.
    *
-   * @param refused Call it for a topic that does not accept its messages, and try those later: the others must go on.
+   * @param refused Call this function if a topic does not accept its messages, and try those messages again later.
+   *   Continue with the other topics meanwhile.
    */
   release(signal: AbortSignal, refused: (topic: string, error: unknown) => void): Promise<number>;
   /** Returns the topics that have messages. */
   list(): Promise<readonly ScheduledState[]>;
 }
 
-/** Calls {@link ScheduleStore.release} again and again, from the first `start` on. */
+/** Calls {@link ScheduleStore.release} in a loop, which begins with the first call of `start`. */
 export class Scheduler {
   readonly #store: ScheduleStore;
   readonly #options: { readonly clock: Clock; readonly log: Logger; readonly signal: AbortSignal };
   readonly #changes: Changes;
-  /** When each topic was last logged. */
-  readonly #warned = new Map<string, number>();
-  #running: Promise<void> | undefined;
+  /** When the last warning about each topic was logged. */
+  readonly #lastWarnedAt = new Map<string, number>();
+  #loop: Promise<void> | undefined;
 
   constructor(
     store: ScheduleStore,
@@ -60,15 +64,15 @@ export class Scheduler {
   ) {
     this.#store = store;
     this.#options = options;
-    this.#changes = new Changes(options.clock, LONGEST);
+    this.#changes = new Changes(options.clock, MAX_POLL_INTERVAL);
   }
 
-  /** Starts, unless it runs. */
+  /** Starts the loop, unless it is already running. */
   start(): void {
-    this.#running ??= this.#run();
+    this.#loop ??= this.#run();
   }
 
-  /** Looks again now, as this process has added a message. */
+  /** Checks for due messages again now. Call this method when this process has added a message. */
   wake(): void {
     this.#changes.wake();
     this.start();
@@ -76,28 +80,28 @@ export class Scheduler {
 
   #warn(topic: string, error: unknown): void {
     const { clock, log } = this.#options;
-    if (clock.now() - (this.#warned.get(topic) ?? -Infinity) < WARNINGS) return;
-    this.#warned.set(topic, clock.now());
+    if (clock.now() - (this.#lastWarnedAt.get(topic) ?? -Infinity) < WARNING_INTERVAL) return;
+    this.#lastWarnedAt.set(topic, clock.now());
     log.warn("events that are due cannot enter their topic, and are tried again", { topic, error });
   }
 
   async #run(): Promise<void> {
     const { clock, log, signal } = this.#options;
-    for (let failing = false; !signal.aborted;) {
-      const seen = this.#changes.count;
+    for (let isFailing = false; !signal.aborted;) {
+      const seenChangeCount = this.#changes.count;
       try {
-        const within = await this.#store.release(signal, (topic, error) => this.#warn(topic, error));
-        failing = false;
-        await this.#changes.after(seen, { within, signal });
+        const nextPollDelay = await this.#store.release(signal, (topic, error) => this.#warn(topic, error));
+        isFailing = false;
+        await this.#changes.after(seenChangeCount, { within: nextPollDelay, signal });
       } catch (error) {
         if (signal.aborted) return;
-        if (!failing) {
+        if (!isFailing) {
           log.warn("cannot check the broker for delayed events, so they may arrive late; trying again", {
             error,
           });
         }
-        failing = true;
-        await sleep(clock, PAUSE, { signal, background: true }).catch(() => {});
+        isFailing = true;
+        await sleep(clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
       }
     }
   }

@@ -7,15 +7,16 @@
 import type { Message } from "./broker.ts";
 
 /**
- * Reads stored headers. If another program has written something else, the message has only a content type that says so:
- * its subscriber refuses it, and the messages around it are delivered.
+ * Parses stored headers. If another program has stored something other than a JSON object, the result has only a
+ * content type that marks the headers as unreadable. The subscriber then refuses this message, and other messages are
+ * still delivered.
  */
 export function storedHeader(json: string): Message["header"] {
   try {
     const header: unknown = JSON.parse(json);
     if (typeof header === "object" && header !== null) return header as Message["header"];
   } catch {
-    // As for any other value.
+    // Treat invalid JSON like any other value that is not an object.
   }
   return { "Content-Type": "application/x-unreadable-header" };
 }

@@ -1,5 +1,5 @@
 /**
- * Dead letters that a broker's file or server keeps.
+ * Dead letters that are stored in a broker's file or server.
  *
  * @module
  */
@@ -10,15 +10,18 @@ import { LETTER_KEYS } from "./event_identity.ts";
 
 /** A dead letter, and its id in the store. */
 export interface StoredLetter {
-  /** Identifies it for {@link LetterStore.remove} and {@link LetterStore.redrive}. */
+  /** Identifies the dead letter for {@link LetterStore.remove} and {@link LetterStore.redrive}. */
   readonly id: string;
   /** The dead letter. */
   readonly letter: DeadLetter;
 }
 
-/** The event of a dead letter was sent to its queue, and the letter may still be there. Another redrive would repeat it. */
+/**
+ * Thrown when a redrive has sent the event back to its queue, but the dead letter could not be removed. Another redrive
+ * would deliver the event again.
+ */
 export class LetterNotRemoved extends MuonError {
-  /** @param cause Why the letter could not be removed. */
+  /** @param cause Why the dead letter could not be removed. */
   constructor(eventId: string, cause: unknown) {
     const { status, detail } = MuonError.from(cause);
     super(
@@ -32,26 +35,29 @@ export class LetterNotRemoved extends MuonError {
   }
 }
 
-/** Where a driver keeps the dead letters of all processes. */
+/** A driver's store for the dead letters of all processes. */
 export interface LetterStore {
-  /** Number of letters, as far as this process knows. */
+  /** Number of dead letters, as far as this process knows. */
   readonly size: number;
-  /** Asks the server, so that `size` includes what other processes have done. It takes no letter. @default {no server is asked} */
+  /**
+   * Queries the server, so that `size` reflects changes by other processes. It does not consume any dead letter.
+   * @default {no server is asked}
+   */
   refreshSize?(): Promise<void>;
-  /** Returns the letters, oldest first. */
+  /** Returns the dead letters, oldest first. */
   list(): AsyncIterable<StoredLetter>;
-  /** @deprecated Returns the letters without `await`, for programs that iterate so. */
+  /** @deprecated Returns the dead letters synchronously, for programs that iterate without `await`. */
   listNow?(): Iterable<StoredLetter>;
-  /** Deletes a letter. Returns whether it existed. */
+  /** Deletes a dead letter. Returns whether it existed. */
   remove(id: string): Promise<boolean>;
   /**
-   * Moves a letter back to the queue that gave it up, with no attempts. `missing`: there is no such letter. `closed`:
-   * its queue is gone, and the letter is kept.
+   * Moves a dead letter back to the queue that it came from, with its attempts reset. `missing`: the dead letter does
+   * not exist. `closed`: the queue no longer exists, and the dead letter is kept.
    */
   redrive(id: string, letter: DeadLetter): Promise<"delivered" | "missing" | "closed">;
 }
 
-/** {@link DeadLetters} over a driver's store. */
+/** Implements {@link DeadLetters} on top of a driver's store. */
 export class StoredLetters implements DeadLetters {
   total = 0;
   readonly refreshSize?: () => Promise<void>;
@@ -63,7 +69,7 @@ export class StoredLetters implements DeadLetters {
     if (store.refreshSize !== undefined) this.refreshSize = () => store.refreshSize!();
     if (store.listNow === undefined) return;
     const iterate = (): Iterator<DeadLetter> =>
-      Iterator.from(store.listNow!()).map((stored) => this.#note(stored));
+      Iterator.from(store.listNow!()).map((stored) => this.#rememberId(stored));
     Object.assign(this, { [Symbol.iterator]: iterate });
   }
 
@@ -81,20 +87,23 @@ export class StoredLetters implements DeadLetters {
     const result = id === undefined ? "missing" : await this.#store.redrive(id, letter);
     if (result === "delivered") return;
     const { topic, queue, message } = letter;
-    const gone = queue === undefined
+    const missingQueueReason = queue === undefined
       ? `the subscription to "${topic}" that gave it up is closed`
       : `the queue "${queue}" of "${topic}" that gave it up was deleted`;
     const [status, detail] = result === "missing"
       ? ["not_found", `the dead letter "${message.id}" is not kept (any more)`] as const
-      : ["failed_precondition", `event "${message.id}" cannot be delivered again: ${gone}`] as const;
+      : [
+        "failed_precondition",
+        `event "${message.id}" cannot be delivered again: ${missingQueueReason}`,
+      ] as const;
     throw new MuonError(status, detail, { id: "muon.broker" });
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<DeadLetter, void> {
-    for await (const stored of this.#store.list()) yield this.#note(stored);
+    for await (const stored of this.#store.list()) yield this.#rememberId(stored);
   }
 
-  #note({ id, letter }: StoredLetter): DeadLetter {
+  #rememberId({ id, letter }: StoredLetter): DeadLetter {
     this.#ids.set(letter, id);
     LETTER_KEYS.set(letter, id);
     return letter;

@@ -1,49 +1,50 @@
 /**
- * Separates messages that were being handled when a process crashed, as one of them may be the cause.
+ * Isolates the messages that were being handled when a process crashed, because one of them may have caused the crash.
  *
  * @module
  */
 
 /** A message whose last delivery ended without a result. */
 export interface Suspect {
-  /** Number of its next delivery. */
+  /** Attempt number of the message's next delivery. */
   readonly attempt: number;
-  /** Whether it becomes a dead letter if this delivery is interrupted, too. */
+  /** Whether this is the last attempt, so that the message becomes a dead letter if this delivery is interrupted too. */
   readonly last: boolean;
-  /** Handles it. Never rejects. */
+  /** Handles the message. Never rejects. */
   run(): Promise<void>;
 }
 
 /**
- * Runs the suspects of all subscriptions of a process. It begins with one at a time, and allows one more for each that the
- * process survives. A last attempt always runs alone, so a crash is never blamed on another suspect. Those with fewer
- * attempts go first: the culprit soon has the most.
+ * Runs the suspect messages of all subscriptions of a process. The concurrency begins at one, and grows by one for each
+ * suspect that the process survives. A last attempt always runs alone, so that a message never becomes a dead letter
+ * because another suspect has crashed the process. Suspects with fewer attempts go first, because the message that
+ * causes the crashes soon has the most attempts.
  */
 export class Suspects {
   readonly #waiting: Suspect[] = [];
-  #running = 0;
-  #width = 1;
-  #alone = false;
+  #runningCount = 0;
+  #concurrency = 1;
+  #isLastAttemptRunning = false;
 
-  /** Runs a suspect when it is its turn. */
+  /** Queues a suspect, which runs as soon as the concurrency allows. */
   add(suspect: Suspect): void {
     const at = this.#waiting.findLastIndex(({ attempt }) => attempt <= suspect.attempt);
     this.#waiting.splice(at + 1, 0, suspect);
-    // Those that came with it are added first.
-    void Promise.resolve().then(() => this.#pump());
+    // Start in a microtask, so that all suspects of the same batch are added and sorted first.
+    void Promise.resolve().then(() => this.#startWaiting());
   }
 
-  #pump(): void {
+  #startWaiting(): void {
     for (let next; (next = this.#waiting[0]) !== undefined;) {
-      if (this.#alone || this.#running >= (next.last ? 1 : this.#width)) return;
+      if (this.#isLastAttemptRunning || this.#runningCount >= (next.last ? 1 : this.#concurrency)) return;
       this.#waiting.shift();
-      this.#running++;
-      this.#alone = next.last;
+      this.#runningCount++;
+      this.#isLastAttemptRunning = next.last;
       void next.run().then(() => {
-        this.#running--;
-        this.#alone = false;
-        this.#width = this.#running + this.#waiting.length === 0 ? 1 : this.#width + 1;
-        this.#pump();
+        this.#runningCount--;
+        this.#isLastAttemptRunning = false;
+        this.#concurrency = this.#runningCount + this.#waiting.length === 0 ? 1 : this.#concurrency + 1;
+        this.#startWaiting();
       });
     }
   }

@@ -1,5 +1,5 @@
 /**
- * Sends a message to all who subscribed to its topic: to one member of each queue, and to every subscription without a
+ * Sends a message to the subscribers of its topic: to one consumer of each queue, and to every subscription without a
  * queue.
  *
  * @module
@@ -12,24 +12,27 @@ import type { History, Inbox } from "../inbox.ts";
 import type { Outcome, Posted, PostWindow, Sender } from "./sender.ts";
 import type { Subscriber } from "./wire.ts";
 
-/** The members of a queue, or one subscription without a queue. One of them receives each message. */
+/**
+ * The consumers of one queue, or a single subscription without a queue. Each message goes to one subscriber of the
+ * group.
+ */
 export type Group = readonly Subscriber[];
 
-/** A message for a group, and how it is sent. */
+/** A message to send to a group of subscribers, with the settings for sending it. */
 export interface GroupMessage {
   /** The message. */
   readonly message: Message;
-  /** Which subscribers already failed to handle it. */
+  /** Which subscribers have already failed to handle the message. */
   readonly history: History;
-  /** Its encoding, and what cancels the requests. */
+  /** The encoder of the message, and the signals that cancel its requests. */
   readonly posted: Posted;
-  /** For the first request. Each further request starts later and has its own window. */
+  /** The timeout window of the first request. Each further request starts later, and gets its own window. */
   readonly window: PostWindow;
   /** Called for each subscriber that a request is sent to. */
   readonly asking?: (subscriber: Subscriber) => void;
 }
 
-/** Groups subscriptions. One member of each group receives a message. */
+/** Groups subscriptions by queue. A subscription without a queue forms a group of its own. */
 export function groupsOf(subscribers: readonly Subscriber[]): Group[] {
   const groups = Map.groupBy(subscribers, ({ id, queue }) => queue === undefined ? `b ${id}` : `q ${queue}`);
   return [...groups.values()];
@@ -55,69 +58,74 @@ export class FanOut {
   }
 
   /**
-   * Sends a message to each group. A group that does not respond delays the publisher only once, and briefly. Its
-   * outcome is then `undefined`, and its request continues in the background.
+   * Sends a message to each group. A group that does not respond delays the publisher only once, and briefly. The
+   * outcome for that group is then `undefined`, and the request continues in the background.
    */
-  async toAll(groups: readonly Group[], what: GroupMessage): Promise<readonly (Outcome | undefined)[]> {
-    const { window } = what;
+  async toAll(
+    groups: readonly Group[],
+    groupMessage: GroupMessage,
+  ): Promise<readonly (Outcome | undefined)[]> {
+    const { window } = groupMessage;
     const outcomes: (Outcome | undefined)[] = groups.map((): undefined => undefined);
-    const asked: (Subscriber | undefined)[] = [];
-    const enough = Promise.withResolvers<void>();
-    let late = false;
+    const pendingSubscribers: (Subscriber | undefined)[] = [];
+    const stopWaiting = Promise.withResolvers<void>();
+    let hasTimedOut = false;
     window.slow = () => {
-      const patience = this.#sender.patienceFor(asked.filter((subscriber) => subscriber !== undefined));
-      if (patience === 0) {
-        late = true;
-        enough.resolve();
+      const remainingWait = this.#sender.patienceFor(
+        pendingSubscribers.filter((subscriber) => subscriber !== undefined),
+      );
+      if (remainingWait === 0) {
+        hasTimedOut = true;
+        stopWaiting.resolve();
       }
-      return patience;
+      return remainingWait;
     };
-    const waited: Promise<void>[] = [];
-    const all = groups.map((group, i) => {
-      const silent = group.every(({ id }) => this.#sender.isSilent(id));
-      if (silent && !this.#sender.mayProbe(group[0]!.id)) return undefined;
-      const asking = (subscriber: Subscriber) => asked[i] = subscriber;
-      const delivery = this.toOne(group, { ...what, asking }).then((outcome) => {
+    const awaitedDeliveries: Promise<void>[] = [];
+    const deliveries = groups.map((group, i) => {
+      const isGroupSilent = group.every(({ id }) => this.#sender.isSilent(id));
+      if (isGroupSilent && !this.#sender.mayProbe(group[0]!.id)) return undefined;
+      const asking = (subscriber: Subscriber) => pendingSubscribers[i] = subscriber;
+      const delivery = this.toOne(group, { ...groupMessage, asking }).then((outcome) => {
         outcomes[i] = outcome;
-        asked[i] = undefined;
+        pendingSubscribers[i] = undefined;
       });
-      if (silent) delivery.catch(() => {});
-      else waited.push(delivery);
+      if (isGroupSilent) delivery.catch(() => {});
+      else awaitedDeliveries.push(delivery);
       return delivery;
     });
-    const over = Promise.all(waited);
-    const end = () => window[Symbol.dispose]();
+    const allFinished = Promise.all(awaitedDeliveries);
+    const closeWindow = () => window[Symbol.dispose]();
     try {
-      await Promise.race([over, enough.promise]);
+      await Promise.race([allFinished, stopWaiting.promise]);
       return [...outcomes];
     } finally {
-      const left = asked.filter((subscriber) => subscriber !== undefined);
-      if (left.length === 0) end();
+      const stillPending = pendingSubscribers.filter((subscriber) => subscriber !== undefined);
+      if (stillPending.length === 0) closeWindow();
       else {
-        if (late) { for (const subscriber of left) this.#sender.silent(subscriber); }
-        void Promise.allSettled(all).then(end);
+        if (hasTimedOut) { for (const subscriber of stillPending) this.#sender.silent(subscriber); }
+        void Promise.allSettled(deliveries).then(closeWindow);
       }
     }
   }
 
   /**
-   * Sends a message to one member of a group, in random order. Members that were unreachable or silent last time come
-   * last.
+   * Sends a message to one subscriber of a group, trying the subscribers in random order. Subscribers that were
+   * unreachable or did not respond last time are tried last.
    */
-  async toOne(group: Group, what: GroupMessage): Promise<Outcome> {
+  async toOne(group: Group, groupMessage: GroupMessage): Promise<Outcome> {
     let outcome: Outcome = { type: "gone", reason: "it has no member" };
-    let posts = 0;
-    for (const subscriber of this.#order(group)) {
-      const own = this.#inboxes.get(subscriber.id);
-      if (own === undefined) what.asking?.(subscriber);
-      const next: Outcome = own === undefined
-        ? await (posts++ === 0
-          ? this.#sender.post(subscriber, what.window)
-          : this.#postLater(subscriber, what.posted))
-        : own.offer(what.message, what.history)
+    let postCount = 0;
+    for (const subscriber of this.#orderForDelivery(group)) {
+      const localInbox = this.#inboxes.get(subscriber.id);
+      if (localInbox === undefined) groupMessage.asking?.(subscriber);
+      const next: Outcome = localInbox === undefined
+        ? await (postCount++ === 0
+          ? this.#sender.post(subscriber, groupMessage.window)
+          : this.#postInNewWindow(subscriber, groupMessage.posted))
+        : localInbox.offer(groupMessage.message, groupMessage.history)
         ? { type: "accepted" }
-        : own.open
-        ? { type: "full", reason: own.full().detail }
+        : localInbox.open
+        ? { type: "full", reason: localInbox.full().detail }
         : { type: "gone", reason: "it was closed" };
       if (next.type === "accepted") return next;
       if (next.type !== "gone" || outcome.type === "gone") outcome = next;
@@ -125,23 +133,23 @@ export class FanOut {
     return outcome;
   }
 
-  async #postLater(subscriber: Subscriber, posted: Posted): Promise<Outcome> {
+  async #postInNewWindow(subscriber: Subscriber, posted: Posted): Promise<Outcome> {
     using window = this.#sender.window(posted);
     return await this.#sender.post(subscriber, window);
   }
 
-  #order(group: Group): Group {
+  #orderForDelivery(group: Group): Group {
     if (group.length < 2) return group;
     const from = below(this.#random, group.length);
-    const turned = [...group.slice(from), ...group.slice(0, from)];
-    const reachable = turned.filter(({ id }) => !this.#sender.isAway(id));
+    const rotated = [...group.slice(from), ...group.slice(0, from)];
+    const reachable = rotated.filter(({ id }) => !this.#sender.isAway(id));
     return reachable.length === group.length
-      ? turned
-      : [...reachable, ...turned.filter(({ id }) => this.#sender.isAway(id))];
+      ? rotated
+      : [...reachable, ...rotated.filter(({ id }) => this.#sender.isAway(id))];
   }
 }
 
-/** Counts the groups that have the message. `refusal` says why others refused it. */
+/** Counts the groups that have accepted the message. `refusal` is an error that says why the other groups refused it. */
 export function sumUp(
   topic: string,
   outcomes: readonly (Outcome | undefined)[],
@@ -149,16 +157,16 @@ export function sumUp(
   const accepted = outcomes.filter((outcome) => outcome?.type === "accepted").length;
   const refused = outcomes.filter((outcome) => outcome?.type === "full" || outcome?.type === "failed");
   if (refused.length === 0) return { accepted, refusal: undefined };
-  const full = refused.every(({ type }) => type === "full");
+  const areAllFull = refused.every(({ type }) => type === "full");
   const reasons = new Set(refused.map(({ reason }) => reason));
   const detail =
     `${refused.length} of ${outcomes.length} subscribers (each queue counts as one) to "${topic}" did not take the ` +
     `message, ${accepted} have it: ${[...reasons].slice(0, 3).join("; ")}`;
   const refusal = refused.every((outcome) => outcome.type === "failed" && outcome.tooLarge)
     ? new RefusedMessage(detail)
-    : new MuonError(full ? "resource_exhausted" : "unavailable", detail, {
+    : new MuonError(areAllFull ? "resource_exhausted" : "unavailable", detail, {
       id: "muon.broker",
-      notProcessed: accepted === 0 && full,
+      notProcessed: accepted === 0 && areAllFull,
     });
   return { accepted, refusal };
 }

@@ -1,5 +1,5 @@
 /**
- * The half of the `http` broker that sends. A service on the edge has no subscriptions, so it bundles only this half.
+ * The sending half of the `http` broker. A service on the edge has no subscriptions, so it bundles only this half.
  *
  * @module
  */
@@ -39,12 +39,15 @@ export interface HttpPublisherOptions {
   readonly timeout?: number;
   /** How long `publish` waits for a subscriber that does not respond, in ms. @default {500} */
   readonly patience?: number;
-  /** Whether the user chose this broker. If not, its first use logs that it does not store events. @default {true} */
+  /**
+   * Whether the user chose this broker explicitly. If not, the broker logs on first use that it does not store events.
+   * @default {true}
+   */
   readonly chosen?: boolean;
 }
 
-/** Time between two warnings about subscribers that do not accept events, in ms. */
-const WARNINGS = 10_000;
+/** Minimum time between two warnings about subscribers that do not accept events, in ms. */
+const WARNING_INTERVAL = 10_000;
 
 /** Finds the subscribers of a topic, and sends them messages. */
 export class HttpPublisher implements Omit<Broker, "subscribe"> {
@@ -52,7 +55,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   readonly can = INBOX_ABILITIES;
   /** The inboxes of this process, by subscription. They get messages without a request. */
   readonly inboxes = new Map<string, Inbox>();
-  /** The subscriptions of this process that take new messages, by id. */
+  /** The subscriptions of this process that accept new messages, by id. */
   readonly subscribers = new Map<string, Subscriber>();
   readonly #options: HttpPublisherOptions;
   readonly #log: Logger;
@@ -60,11 +63,11 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   readonly #directory: Directory;
   readonly #sender: Sender;
   readonly #fanOut: FanOut;
-  readonly #loop: FairLoop;
-  #told: boolean;
-  #nextWarning = 0;
+  readonly #fairLoop: FairLoop;
+  #isDurabilityNoticeDone: boolean;
+  #nextWarningAt = 0;
   readonly #abort = new AbortController();
-  readonly #groups = new WeakMap<readonly Subscriber[], readonly Group[]>();
+  readonly #groupCache = new WeakMap<readonly Subscriber[], readonly Group[]>();
 
   constructor(options: HttpPublisherOptions) {
     const { system, registry } = options;
@@ -75,10 +78,11 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
       );
     }
     this.#options = options;
-    this.#told = options.chosen ?? true;
-    // As a default, it is refused only if it is used.
-    if (this.#told) this.#mustFindSubscribers();
-    this.#loop = new FairLoop(system.platform);
+    this.#isDurabilityNoticeDone = options.chosen ?? true;
+    // Check the registry now only if the user chose this broker. If the broker is only the default, the check waits
+    // until the first use.
+    if (this.#isDurabilityNoticeDone) this.#assertRegistryIsWritable();
+    this.#fairLoop = new FairLoop(system.platform);
     this.#log = options.log ?? SILENT;
     this.#maxMessage = options.maxMessage ?? LIMITS.maxMessage;
     this.#directory = new Directory({ registry, system, log: this.#log, timeout });
@@ -112,7 +116,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
         `the message for "${topic}" has ${message.body.length} bytes: at most ${this.#maxMessage} are sent`,
       );
     }
-    const pause = this.#loop.next();
+    const pause = this.#fairLoop.next();
     if (pause !== undefined) await pause;
     let groups = this.#groupsOf(topic, await this.#directory.find(topic, signal));
     if (groups.length === 0) groups = this.#groupsOf(topic, await this.#directory.look(topic, signal));
@@ -124,20 +128,24 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     const outcomes = await this.#fanOut.toAll(groups, { message, history: NEW, posted, window });
     const { accepted, refusal } = sumUp(topic, outcomes);
     if (refusal !== undefined) {
-      // Throw only if nobody has the event. Otherwise a retry would send it twice to those who have it.
+      // Throw only if no subscriber has accepted the event. Otherwise the caller's retry would send a duplicate to the
+      // subscribers that accepted.
       if (accepted === 0) throw refusal;
-      this.#warn(topic, refusal);
+      this.#warnOfRefusal(topic, refusal);
     }
     return { id: message.id, accepted };
   }
 
-  /** Offers a message that a member of a queue has not handled to the members that have not received it. */
+  /**
+   * Offers a message that one consumer of a queue has not handled to the other consumers that have not received the
+   * message yet.
+   */
   async pass(
     { topic, queue }: Subscriber,
     { message, history, signal }: Passing & { readonly message: Message },
   ): Promise<Handed> {
-    const found = await this.#directory.find(topic, signal);
-    const others = this.#subscribersOf(topic, found).filter((subscriber) =>
+    const registered = await this.#directory.find(topic, signal);
+    const others = this.#subscribersOf(topic, registered).filter((subscriber) =>
       subscriber.queue === queue && !history.tried.includes(subscriber.id)
     );
     let encoded: Uint8Array | undefined;
@@ -153,23 +161,26 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     return "taken";
   }
 
-  /** Throws if the broker is closed. Its first use also logs that events are not kept. */
-  mustBeOpen(doing: string): void {
-    this.#mustFindSubscribers();
-    if (!this.#told) {
-      this.#told = true;
-      const instead = brokersThat("durable", [], this.#options.registry);
-      this.#log.info(`events are not kept for subscribers that are not running${instead}`, {
+  /**
+   * Throws if the broker is closed. If the broker is only the default, the first call also logs that events are not
+   * stored.
+   */
+  mustBeOpen(operation: string): void {
+    this.#assertRegistryIsWritable();
+    if (!this.#isDurabilityNoticeDone) {
+      this.#isDurabilityNoticeDone = true;
+      const suggestion = brokersThat("durable", [], this.#options.registry);
+      this.#log.info(`events are not kept for subscribers that are not running${suggestion}`, {
         broker: this.name,
       });
     }
     if (!this.#abort.signal.aborted) return;
-    throw new MuonError("failed_precondition", `The http broker is closed: ${doing} cannot be done`, {
+    throw new MuonError("failed_precondition", `The http broker is closed: ${operation} cannot be done`, {
       id: "muon.broker",
     });
   }
 
-  /** Ends the publications under way, and refuses new ones. */
+  /** Cancels the publications in progress, and refuses further publications. */
   abort(): void {
     this.#abort.abort(new MuonError("canceled", "the http broker was closed", { id: "muon.broker" }));
   }
@@ -179,38 +190,44 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     return this.#directory[Symbol.asyncDispose]();
   }
 
-  /** Returns the subscriptions to a topic. Those of this process are known before the registry reports them. */
-  #subscribersOf(topic: string, found: readonly Subscriber[]): readonly Subscriber[] {
-    if (this.inboxes.size === 0) return found;
-    const own = [...this.subscribers.values()].filter((subscriber) => subscriber.topic === topic);
+  /**
+   * Returns the subscriptions to a topic. This process's own subscriptions are included even before the registry
+   * reports them.
+   */
+  #subscribersOf(topic: string, registered: readonly Subscriber[]): readonly Subscriber[] {
+    if (this.inboxes.size === 0) return registered;
+    const localSubscribers = [...this.subscribers.values()].filter((subscriber) =>
+      subscriber.topic === topic
+    );
     // The registry still lists subscriptions of this process that are draining. Skip them.
-    return [...own, ...found.filter(({ id }) => !this.inboxes.has(id))];
+    return [...localSubscribers, ...registered.filter(({ id }) => !this.inboxes.has(id))];
   }
 
   /**
    * Returns the subscriptions in groups. Groups are cached, as the directory returns the same list until it changes.
    */
-  #groupsOf(topic: string, found: readonly Subscriber[]): readonly Group[] {
-    const subscribers = this.#subscribersOf(topic, found);
+  #groupsOf(topic: string, registered: readonly Subscriber[]): readonly Group[] {
+    const subscribers = this.#subscribersOf(topic, registered);
     if (
-      subscribers.length !== found.length || subscribers.some((subscriber, at) => subscriber !== found[at])
+      subscribers.length !== registered.length ||
+      subscribers.some((subscriber, at) => subscriber !== registered[at])
     ) {
       return groupsOf(subscribers);
     }
-    let groups = this.#groups.get(found);
-    if (groups === undefined) this.#groups.set(found, groups = groupsOf(subscribers));
+    let groups = this.#groupCache.get(registered);
+    if (groups === undefined) this.#groupCache.set(registered, groups = groupsOf(subscribers));
     return groups;
   }
 
-  /** Logs from time to time that some subscribers do not accept events that others accept. */
-  #warn(topic: string, { detail }: MuonError): void {
+  /** Logs that some subscribers refuse events that other subscribers accept. The warning is rate-limited. */
+  #warnOfRefusal(topic: string, { detail }: MuonError): void {
     const now = this.#options.system.clock.now();
-    if (now < this.#nextWarning) return;
-    this.#nextWarning = now + WARNINGS;
+    if (now < this.#nextWarningAt) return;
+    this.#nextWarningAt = now + WARNING_INTERVAL;
     this.#log.warn("some subscribers did not accept an event", { topic, reason: detail });
   }
 
-  #mustFindSubscribers(): void {
+  #assertRegistryIsWritable(): void {
     const { name, readOnly } = this.#options.registry;
     if (!readOnly) return;
     const detail =

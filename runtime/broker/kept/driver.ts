@@ -1,6 +1,6 @@
 /**
- * The part of the `memory` broker that serves `durable`, `from` and `read` in a test. As a driver, it has the retries and
- * the shutdown of the brokers that store events.
+ * The part of the `memory` broker that supports `durable`, `from` and `read` in tests. It is written as a driver, so
+ * that retries and shutdown work as in the brokers that store events.
  *
  * @module
  */
@@ -17,47 +17,50 @@ import { type Entry, KeptQueue } from "./queue.ts";
 
 /** Options of {@link EventKeeping.createDriver}. */
 export interface KeptOptions {
-  /** What the brokers of a bus share. */
+  /** The stored events, which all brokers of one in-memory bus share. */
   readonly events: KeptEvents;
   /** Sends a message to all subscribers of the bus, and returns their number. */
   readonly publish: (topic: string, message: Message) => number;
   /** The dead letters of this broker. */
   readonly deadLetters: MemoryDeadLetters;
-  /** Tells when retries are due. */
+  /** Determines when retries are due. */
   readonly clock: Clock;
 }
 
-/** What the `memory` broker needs to keep events. */
+/** What the `memory` broker needs to store events. */
 export interface EventKeeping {
-  /** Creates what the brokers of a bus share. */
+  /** Creates the event store that all brokers of one in-memory bus share. */
   createEvents(clock: Clock): KeptEvents;
-  /** Creates a driver for those events. */
+  /** Creates a driver on top of a shared event store. */
   createDriver(options: KeptOptions): QueueDriver;
 }
 
-/** `inMemory()` adds this to its system under the same name, so that programs which are no tests do not load it. */
+/**
+ * The event storage of the `memory` broker. `inMemory()` adds this object to its system as `eventKeeping`, so that only
+ * tests load this code.
+ */
 export const eventKeeping: EventKeeping = {
   createEvents: (clock) => new KeptEvents(clock),
-  createDriver: keptDriver,
+  createDriver: createStoringDriver,
 };
 
-function keptDriver(options: KeptOptions): QueueDriver {
+function createStoringDriver(options: KeptOptions): QueueDriver {
   const { events, publish } = options;
   return {
     name: "memory",
     can: { ...BROKER_ABILITIES.memory!, durable: true, replay: true, ordered: true, schedule: false },
     publish: (topic, message) => Promise.resolve(publish(topic, message)),
-    join: (topic, how) => Promise.resolve(join(topic, how, options)),
+    join: (topic, joinOptions) => Promise.resolve(join(topic, joinOptions, options)),
 
     async *read(name, { from = "first", follow = false, signal }) {
       const topic = events.topic(name);
       for (let position = topic.start(from); !signal.aborted;) {
-        const seen = topic.changes.count;
-        const found = topic.after(position);
-        if (found.length === 0 && !follow) return;
-        position += found.length;
-        yield* found;
-        if (follow) await topic.changes.after(seen, { signal });
+        const seenChangeCount = topic.changes.count;
+        const messages = topic.after(position);
+        if (messages.length === 0 && !follow) return;
+        position += messages.length;
+        yield* messages;
+        if (follow) await topic.changes.after(seenChangeCount, { signal });
       }
     },
 
@@ -71,11 +74,11 @@ function keptDriver(options: KeptOptions): QueueDriver {
   };
 }
 
-function join(name: string, how: JoinOptions, { events, deadLetters, clock }: KeptOptions): Member {
+function join(name: string, joinOptions: JoinOptions, { events, deadLetters, clock }: KeptOptions): Member {
   const topic = events.topic(name);
-  const queue = topic.queue(how.queue) ?? new KeptQueue(how.queue, clock);
+  const queue = topic.queue(joinOptions.queue) ?? new KeptQueue(joinOptions.queue, clock);
   if (!topic.queues.has(queue)) {
-    for (const stored of topic.after(topic.start(how.from))) queue.add(stored);
+    for (const stored of topic.after(topic.start(joinOptions.from))) queue.add(stored);
     topic.queues.add(queue);
   }
   queue.members++;
@@ -107,15 +110,16 @@ function join(name: string, how: JoinOptions, { events, deadLetters, clock }: Ke
       release: ({ begun }) => begun ? queue.offer(entry, 0) : postpone(0),
       giveUp(reason, attempts = entry.attempts) {
         queue.remove(entry);
-        const letter = { topic: name, queue: queue.name, message, attempts, reason };
-        deadLetters.add(letter, { again: () => redrive(entry), isLogged: true });
+        const deadLetter = { topic: name, queue: queue.name, message, attempts, reason };
+        deadLetters.add(deadLetter, { again: () => redrive(entry), isLogged: true });
       },
     };
   }
 
   return {
     async take(count, signal) {
-      // Members take turns: one message at a time, and the member that had the last message looks last.
+      // Distribute messages evenly: with several consumers, each takes one message at a time, and the consumer that
+      // took the last message lets the others poll first.
       if (queue.lastTaker === this && queue.members > 1) await (clock.nextTurn?.() ?? sleep(clock, 0));
       const taken = queue.take(queue.members > 1 ? 1 : count);
       if (taken.length > 0) queue.lastTaker = this;

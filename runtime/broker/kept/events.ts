@@ -1,5 +1,5 @@
 /**
- * The events that the `memory` broker keeps in a test.
+ * The events that the `memory` broker stores in a test.
  *
  * @module
  */
@@ -11,10 +11,10 @@ import { Changes } from "../changes.ts";
 import { checkSequence } from "../position.ts";
 import { type KeptQueue, LONGEST_WAIT } from "./queue.ts";
 
-/** Most bytes of a topic's history. Its queues keep their messages in any case. */
-const MAX_BYTES = 16 * 2 ** 20;
-/** What a message counts for besides its body, in bytes. */
-const OVERHEAD = 1_024;
+/** Maximum size of a topic's history, in bytes. The limit does not apply to the messages in the topic's queues. */
+const MAX_HISTORY_BYTES = 16 * 2 ** 20;
+/** Bytes that are added to the body size of each message when the size of the history is calculated. */
+const MESSAGE_OVERHEAD_BYTES = 1_024;
 
 /** The latest messages of a topic, and its queues. Positions count the messages of the topic, from 1. */
 export class KeptTopic {
@@ -25,8 +25,8 @@ export class KeptTopic {
   readonly #name: string;
   readonly #clock: Clock;
   readonly #history: StoredMessage[] = [];
-  /** The latest message that has left the history. */
-  #dropped = { position: 0, time: -Infinity };
+  /** Position and time of the latest message that was dropped from the history. */
+  #lastDropped = { position: 0, time: -Infinity };
   #bytes = 0;
 
   constructor(name: string, clock: Clock) {
@@ -35,7 +35,7 @@ export class KeptTopic {
     this.changes = new Changes(clock, LONGEST_WAIT);
   }
 
-  /** Returns the queue of a name, if it exists. */
+  /** Returns the queue with this name, if it exists. */
   queue(name: string | undefined): KeptQueue | undefined {
     return name === undefined ? undefined : this.queues.values().find((queue) => queue.name === name);
   }
@@ -44,11 +44,11 @@ export class KeptTopic {
   append(message: Message): void {
     const stored = { position: String(this.start("new") + 1), time: this.#clock.wall(), message };
     this.#history.push(stored);
-    this.#bytes += message.body.length + OVERHEAD;
-    while (this.#bytes > MAX_BYTES) {
+    this.#bytes += message.body.length + MESSAGE_OVERHEAD_BYTES;
+    while (this.#bytes > MAX_HISTORY_BYTES) {
       const oldest = this.#history.shift()!;
-      this.#bytes -= oldest.message.body.length + OVERHEAD;
-      this.#dropped = { position: Number(oldest.position), time: oldest.time };
+      this.#bytes -= oldest.message.body.length + MESSAGE_OVERHEAD_BYTES;
+      this.#lastDropped = { position: Number(oldest.position), time: oldest.time };
     }
     for (const queue of this.queues) queue.add(stored);
     this.changes.wake();
@@ -61,12 +61,12 @@ export class KeptTopic {
    */
   start(from: ReadFrom): number {
     checkSequence(from, "memory");
-    if (from === "first") return this.#dropped.position;
-    if (from === "new") return this.#dropped.position + this.#history.length;
+    if (from === "first") return this.#lastDropped.position;
+    if (from === "new") return this.#lastDropped.position + this.#history.length;
     if ("after" in from) return Number(from.after);
     const since = Number(from.time);
-    if (since <= this.#dropped.time) throw this.#gone();
-    return this.#dropped.position + this.#history.findLastIndex(({ time }) => time < since) + 1;
+    if (since <= this.#lastDropped.time) throw this.#eventsDroppedError();
+    return this.#lastDropped.position + this.#history.findLastIndex(({ time }) => time < since) + 1;
   }
 
   /**
@@ -75,18 +75,18 @@ export class KeptTopic {
    * @throws {MuonError} `out_of_range`, if some of them were dropped.
    */
   after(position: number): StoredMessage[] {
-    if (position < this.#dropped.position) throw this.#gone();
-    return this.#history.slice(position - this.#dropped.position);
+    if (position < this.#lastDropped.position) throw this.#eventsDroppedError();
+    return this.#history.slice(position - this.#lastDropped.position);
   }
 
-  #gone(): MuonError {
+  #eventsDroppedError(): MuonError {
     const detail =
       `These events of "${this.#name}" are gone: the memory broker keeps the last 16 MiB of a topic`;
     return new MuonError("out_of_range", detail, { id: "muon.broker" });
   }
 }
 
-/** The topics of a bus. */
+/** The stored topics of one in-memory bus. */
 export class KeptEvents {
   readonly #clock: Clock;
   readonly #topics = new Map<string, KeptTopic>();
@@ -95,7 +95,7 @@ export class KeptEvents {
     this.#clock = clock;
   }
 
-  /** The queues that have names. */
+  /** The states of all named queues. */
   get queues(): readonly QueueState[] {
     return [...this.#topics].flatMap(([topic, { queues }]) =>
       [...queues].flatMap(({ name, members, backlog }) =>

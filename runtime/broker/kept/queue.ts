@@ -1,5 +1,5 @@
 /**
- * A queue in memory that keeps its messages while it has no member.
+ * An in-memory queue that retains its messages while it has no consumer.
  *
  * @module
  */
@@ -10,41 +10,47 @@ import type { QueueState, StoredMessage } from "../broker.ts";
 import { Changes } from "../changes.ts";
 import { RetryShare } from "../retry_share.ts";
 
-/** The longest delay that a timer takes, in ms. In memory, no notice of a change gets lost, so nobody polls. */
+/**
+ * The longest delay that a timer accepts, in ms. It serves as the maximum wait, because in memory no change
+ * notification gets lost, so polling is unnecessary.
+ */
 export const LONGEST_WAIT: number = 2 ** 31 - 1;
 
 /** A message that its queue has not handled yet. */
 export interface Entry extends StoredMessage {
-  /** Number of its deliveries that count. */
+  /** Number of deliveries of the message that count as attempts. */
   attempts: number;
 }
 
-/** An entry that no member has and no key holds back. */
+/** An entry that is available for delivery: no consumer holds it, and no earlier message with the same key blocks it. */
 interface Offer extends HeapTimer {
   readonly entry: Entry;
-  /** Whether a member has had the entry before. */
+  /** Whether the entry has been delivered to a consumer before. */
   readonly isRetry: boolean;
 }
 
-/** Hands out each message to one member at a time, and messages with the same key one after the other. */
+/** Delivers each message to one consumer at a time. Messages with the same key are delivered one after the other. */
 export class KeptQueue {
-  /** `undefined`: it belongs to one subscription, and ends with that subscription. */
+  /** The name of the queue. If `undefined`, the queue belongs to one subscription and ends with that subscription. */
   readonly name: string | undefined;
   /** Reports that a message may have become due. */
   readonly changes: Changes;
-  /** Number of its subscriptions. */
+  /** Number of consumers of the queue. */
   members = 0;
-  /** The member that has taken the last message. */
+  /** The consumer that took the last message. */
   lastTaker: object | undefined;
   readonly #clock: Clock;
   readonly #entries = new Set<Entry>();
-  /** The offers that no take has found due yet, by the steady time from which they are due. */
+  /** The offers that `take` has not yet found to be due, ordered by their due time on the monotonic clock. */
   readonly #delayed = new TimerHeap<Offer>();
-  /** The other offers. They all have the time 0, so they are taken in the order in which they were made. */
+  /**
+   * The offers that are due, with new messages and retries in separate heaps. Their time is set to 0, so they are taken
+   * in the order in which they were offered.
+   */
   readonly #dueNew = new TimerHeap<Offer>();
   readonly #dueRetries = new TimerHeap<Offer>();
-  readonly #share = new RetryShare();
-  #offers = 0;
+  readonly #retryShare = new RetryShare();
+  #offerCount = 0;
   readonly #byKey = new Map<string, Entry[]>();
 
   constructor(name: string | undefined, clock: Clock) {
@@ -53,7 +59,7 @@ export class KeptQueue {
     this.#clock = clock;
   }
 
-  /** The messages that are not handled yet. */
+  /** The number of unhandled messages, and the time of the oldest. */
   get backlog(): Pick<QueueState, "waiting" | "oldest"> {
     const [oldest] = this.#entries;
     return { waiting: this.#entries.size, oldest: oldest?.time };
@@ -93,17 +99,17 @@ export class KeptQueue {
     while (taken.length < count) {
       const [fresh, retry] = [this.#dueNew.first, this.#dueRetries.first];
       const isRetryNext = fresh === undefined ||
-        retry !== undefined && retry.order < fresh.order && !this.#share.prefersNew;
+        retry !== undefined && retry.order < fresh.order && !this.#retryShare.prefersNew;
       const offer = isRetryNext ? retry : fresh;
       if (offer === undefined) break;
       (isRetryNext ? this.#dueRetries : this.#dueNew).remove(offer);
-      this.#share.record(isRetryNext ? 1 : 0, 1);
+      this.#retryShare.record(isRetryNext ? 1 : 0, 1);
       taken.push(offer.entry);
     }
     return taken;
   }
 
-  /** Lets members take a reserved entry again after `delay` ms. */
+  /** Makes a reserved entry available to consumers again after `delay` ms. */
   offer(entry: Entry, delay: number): void {
     this.#offer(entry, { delay, isRetry: true });
   }
@@ -120,7 +126,13 @@ export class KeptQueue {
   }
 
   #offer(entry: Entry, { delay, isRetry }: { readonly delay: number; readonly isRetry: boolean }): void {
-    this.#delayed.add({ entry, isRetry, at: this.#clock.now() + delay, order: this.#offers++, index: -1 });
+    this.#delayed.add({
+      entry,
+      isRetry,
+      at: this.#clock.now() + delay,
+      order: this.#offerCount++,
+      index: -1,
+    });
     this.changes.wake();
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Counts what waits for the queues of the events file.
+ * Counts the events that wait in each queue of the events file.
  *
  * @module
  */
@@ -8,16 +8,23 @@ import type { QueueState } from "../broker.ts";
 import type { EventsFile } from "./file.ts";
 import { PAGE } from "./schema.ts";
 
-/** Returns the queues with a name. `now`: ms since the epoch. */
+/** Returns the states of all named queues. `now` is the current time, in ms since the epoch. */
 export async function queuesOf(file: EventsFile, now: number): Promise<QueueState[]> {
   const { sql } = await file.current();
 
-  /** Counts rows after a position, and finds the first. It reads in pages, so that the process goes on meanwhile. */
-  async function count(rows: string, of: string | number, after: number): Promise<[number, number]> {
+  /**
+   * Counts the rows after a position, and returns the count and the first position. The rows are read in pages, so that
+   * the event loop is not blocked.
+   */
+  async function countRows(
+    tableAndColumn: string,
+    value: string | number,
+    after: number,
+  ): Promise<[number, number]> {
     const page = sql(`SELECT count(*) AS n, min(position) AS first, max(position) AS last
-      FROM (SELECT position FROM ${rows}=? AND position>? ORDER BY position LIMIT ${PAGE})`);
+      FROM (SELECT position FROM ${tableAndColumn}=? AND position>? ORDER BY position LIMIT ${PAGE})`);
     for (let total = 0, oldest = Infinity;; await file.turn()) {
-      const { n, first, last } = file.try(() => page.get(of, after)!);
+      const { n, first, last } = file.try(() => page.get(value, after)!);
       total += Number(n);
       oldest = Math.min(oldest, Number(first ?? Infinity));
       if (Number(n) < PAGE) return [total, oldest];
@@ -33,9 +40,9 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
   for (const { id, topic, name, members } of queues) {
     const next = file.try(() => sql("SELECT next FROM queue WHERE id=?").get(id!)?.next);
     if (next === undefined) continue;
-    const [begun, firstBegun] = await count("work WHERE queue", Number(id), 0);
-    const [others, firstOther] = await count("event WHERE topic", String(topic), Number(next));
-    const first = Math.min(firstBegun, firstOther);
+    const [startedCount, firstStarted] = await countRows("work WHERE queue", Number(id), 0);
+    const [unreadCount, firstUnread] = await countRows("event WHERE topic", String(topic), Number(next));
+    const first = Math.min(firstStarted, firstUnread);
     const time = first === Infinity
       ? undefined
       : file.try(() => sql("SELECT time FROM event WHERE position=?").get(first)?.time);
@@ -43,7 +50,7 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
       topic: String(topic),
       queue: String(name),
       members: Number(members),
-      waiting: begun + others,
+      waiting: startedCount + unreadCount,
       oldest: time === undefined ? undefined : Number(time),
     });
     await file.turn();

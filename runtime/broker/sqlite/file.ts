@@ -1,5 +1,6 @@
 /**
- * The events file of one process. It is opened when needed, and watched while a subscriber waits for events.
+ * One process's access to the events file. The file is opened when needed, and watched while a subscriber waits for
+ * events.
  *
  * @module
  */
@@ -19,22 +20,28 @@ import { EventStore } from "./store.ts";
 import { fileError, replacedError, Writer } from "./writer.ts";
 import { folderToCreate } from "../../system/file_path.ts";
 
-/** How often a subscriber reads the file if no change is reported, in ms. */
-const LOOK = 1_000;
+/** How often a subscriber polls the file if no change is reported, in ms. */
+const POLL_INTERVAL = 1_000;
 /** Maximum wait for another process that sets up the file, in ms. */
-const OPENING = 5_000;
-/** Time between two retention runs, in ms. The first one starts within a tenth of it. */
-const SWEEP = 600_000;
-/** Pause between two steps of a run, in which other processes can write, in ms. */
-const SWEEP_PAUSE = 10;
+const OPEN_TIMEOUT = 5_000;
+/**
+ * Maximum time between two retention sweeps, which delete expired data, in ms. The first sweep starts within a tenth of
+ * this time.
+ */
+const SWEEP_INTERVAL = 600_000;
+/** Pause between two steps of a retention sweep, in ms. It lets other processes write. */
+const SWEEP_STEP_PAUSE = 10;
 
 /** Options of {@link EventsFile}. */
 export interface EventsFileOptions {
   /** Clock, random numbers and the platform. */
   readonly system: Pick<System, "clock" | "random" | "platform">;
-  /** Path of the file. A function is called when the file is opened. */
+  /** Path of the file, or a function that returns the path. The function is called only when the path is first needed. */
   readonly path: string | (() => string);
-  /** How long the events of this process's topics are kept, in ms. `undefined`: as is stored with each topic. */
+  /**
+   * How long the events of this process's topics are retained, in ms. If `undefined`, the retention that is stored with
+   * each topic applies.
+   */
   readonly retention: number | undefined;
   /** Logs deletions that users may want to know about. */
   readonly log: Logger;
@@ -42,7 +49,7 @@ export interface EventsFileOptions {
   readonly onUse?: () => void;
 }
 
-/** The open file. */
+/** The objects that work on an open events file. */
 export interface OpenFile {
   /** Commits changes. */
   readonly writer: Writer;
@@ -50,17 +57,20 @@ export interface OpenFile {
   readonly store: EventStore;
   /** Reads and deletes events. */
   readonly history: History;
-  /** Restores what other programs have removed. */
+  /** Restores tables and position counters that other programs have removed. */
   readonly repairs: Repairs;
-  /** Its statements. */
+  /** Returns the prepared statements of the file. */
   readonly sql: Sql;
-  /** Counts the files that this process has opened. Positions and ids are those of one file. */
+  /**
+   * The sequence number of this file among the files that this process has opened. Positions and ids are valid only
+   * within one file.
+   */
   readonly number: number;
 }
 
-/** The file, and the subscribers that wait for its changes. */
+/** Opens, watches and cleans up the events file, and wakes the subscribers that wait for changes in it. */
 export class EventsFile implements AsyncDisposable {
-  /** Changes by this process and others. */
+  /** Reports changes of the file, made by this process or by other processes. */
   readonly changes: Changes;
   readonly #options: EventsFileOptions;
   readonly #mayDeleteQueues: () => boolean;
@@ -68,12 +78,12 @@ export class EventsFile implements AsyncDisposable {
   #opened: OpenFile | undefined;
   #database: SqlDatabase | undefined;
   #path: string | undefined;
-  #watch: Disposable | undefined;
-  #sweep: Timer | undefined;
-  #closed = false;
-  #files = 0;
+  #watcher: Disposable | undefined;
+  #sweepTimer: Timer | undefined;
+  #isClosed = false;
+  #openedFileCount = 0;
   /** The topics whose retention was stored in the open file. */
-  readonly #retained = { publisher: new Set<string>(), subscriber: new Set<string>() };
+  readonly #topicsWithRetention = { publisher: new Set<string>(), subscriber: new Set<string>() };
 
   constructor(options: EventsFileOptions) {
     const { platform } = options.system;
@@ -86,7 +96,7 @@ export class EventsFile implements AsyncDisposable {
     }
     this.#options = options;
     this.#mayDeleteQueues = queueGrace(options.system.clock);
-    this.changes = new Changes(options.system.clock, LOOK);
+    this.changes = new Changes(options.system.clock, POLL_INTERVAL);
   }
 
   /** Path of the file. */
@@ -101,11 +111,11 @@ export class EventsFile implements AsyncDisposable {
   }
 
   /**
-   * Whether `open` is still the file at the path. If the file was deleted or replaced, logs that and forgets it: the
-   * next {@link open} opens the new one.
+   * Whether `open` still refers to the file at the path. If the file was deleted or replaced, this method logs an error
+   * and drops the old file, so that the next call of {@link open} opens the new file.
    */
   isCurrent(open: OpenFile): boolean {
-    if (this.#opened === open && this.#database!.replaced()) this.#forget(open);
+    if (this.#opened === open && this.#database!.replaced()) this.#dropReplacedFile(open);
     return this.#opened === open;
   }
 
@@ -121,13 +131,13 @@ export class EventsFile implements AsyncDisposable {
     });
   }
 
-  /** Returns the file that is at the path now. */
+  /** Returns the open file. If the file was deleted or replaced, opens the file that is now at the path. */
   async current(): Promise<OpenFile> {
     const open = await this.open();
     return this.isCurrent(open) ? open : await this.open();
   }
 
-  /** Runs `work` in a transaction, and resolves when that is on the disk. */
+  /** Runs `work` in a transaction, and resolves when the transaction has been flushed to disk. */
   writeDurably<T>(
     work: (open: OpenFile) => T,
     options: { readonly signal?: AbortSignal | undefined; readonly topic?: string } = {},
@@ -137,37 +147,43 @@ export class EventsFile implements AsyncDisposable {
     if (open === undefined) return this.open().then(() => this.writeDurably(work, options));
     if (topic !== undefined) this.retain(open, topic, "publisher");
     return open.writer.write(() => work(open), { durable: true, signal, notify: true }).catch((error) => {
-      // If the file was deleted or replaced, it goes to the new one.
-      if (signal?.aborted || this.#closed || this.isCurrent(open)) throw error;
+      // If the file was deleted or replaced, repeat the write in the new file.
+      if (signal?.aborted || this.#isClosed || this.isCurrent(open)) throw error;
       return this.writeDurably(work, options);
     });
   }
 
-  /** Stores the retention of a topic with the next transaction, once. */
+  /** Stores the retention of a topic in the next transaction. This is done only once per topic and role. */
   retain({ writer, history }: OpenFile, topic: string, role: Role): void {
-    const { retention: own, log } = this.#options;
-    const retained = this.#retained[role];
+    const { retention: configuredRetention, log } = this.#options;
+    const retained = this.#topicsWithRetention[role];
     if (retained.has(topic)) return;
     retained.add(topic);
     this.#options.onUse?.();
     writer.write(() => {
       const stored = history.retention(topic);
-      const next = nextRetention(stored, { topic, role, own, usual: DISK_RETENTION, log });
+      const next = nextRetention(stored, {
+        topic,
+        role,
+        own: configuredRetention,
+        usual: DISK_RETENTION,
+        log,
+      });
       if (next !== stored) history.retain(topic, next);
     }).catch(() => retained.delete(topic));
   }
 
-  /** Resolves after a turn of the event loop. */
+  /** Resolves after a tick of the event loop. */
   turn(): Promise<void> {
     return new Promise((resolve) => this.#options.system.platform.endOfTurn(resolve));
   }
 
-  /** The error for those who use a file that is no longer current. */
+  /** Creates the error for a caller whose file was deleted or replaced. */
   replaced(): MuonError {
     return replacedError(this.#path ?? "events.db");
   }
 
-  /** Reads from the file, which it repairs first. Turns errors of SQLite into errors that users understand. */
+  /** Repairs the file if necessary, and then runs `read`. SQLite errors are converted to errors that users understand. */
   try<T>(read: () => T): T {
     try {
       this.#opened?.repairs.runUnlessLocked();
@@ -179,10 +195,10 @@ export class EventsFile implements AsyncDisposable {
 
   /** Starts to watch for changes by other processes. */
   listen(): void {
-    this.#watch ??= this.#database?.watch(() => this.changes.wake());
+    this.#watcher ??= this.#database?.watch(() => this.changes.wake());
   }
 
-  #forget({ writer }: OpenFile): void {
+  #dropReplacedFile({ writer }: OpenFile): void {
     const { log } = this.#options;
     log.error(
       "the events file was deleted or replaced while it was in use: events that were only in there are not delivered. " +
@@ -190,30 +206,30 @@ export class EventsFile implements AsyncDisposable {
       { path: this.#path },
     );
     const database = this.#database!;
-    this.#sweep?.cancel();
-    this.#watch?.[Symbol.dispose]();
+    this.#sweepTimer?.cancel();
+    this.#watcher?.[Symbol.dispose]();
     this.#opened =
       this.#opening =
       this.#database =
-      this.#watch =
+      this.#watcher =
         undefined;
     void writer.idle().then(() => database.close());
     this.changes.wake();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    this.#sweep?.cancel();
+    this.#isClosed = true;
+    this.#sweepTimer?.cancel();
     this.changes.close();
     const opened = await this.#opening?.catch((): undefined => undefined);
     await opened?.writer.idle();
-    this.#watch?.[Symbol.dispose]();
+    this.#watcher?.[Symbol.dispose]();
     this.#database?.close();
-    // Dead letters can still be read, which opens the file again.
+    // Reset the state, because dead letters can still be read after disposal, which opens the file again.
     this.#opened =
       this.#opening =
       this.#database =
-      this.#watch =
+      this.#watcher =
         undefined;
   }
 
@@ -226,13 +242,13 @@ export class EventsFile implements AsyncDisposable {
     const sql = statementsOf(database);
     const repairs = new Repairs({ database, sql, path, log });
     try {
-      for (const until = clock.now() + OPENING;;) {
+      for (const deadline = clock.now() + OPEN_TIMEOUT;;) {
         try {
           prepareTables(database, path);
           repairs.run();
           break;
         } catch (error) {
-          if (sqlFailure(error) !== "locked" || clock.now() >= until) throw error;
+          if (sqlFailure(error) !== "locked" || clock.now() >= deadline) throw error;
           await sleep(clock, 1 + 10 * random.next());
         }
       }
@@ -255,44 +271,51 @@ export class EventsFile implements AsyncDisposable {
         },
       });
       this.#database = database;
-      this.#sweepIn(SWEEP / 10 * random.next());
-      for (const topics of Object.values(this.#retained)) topics.clear();
-      return this.#opened = { store, writer, history: new History(sql), repairs, sql, number: ++this.#files };
+      this.#scheduleSweep(SWEEP_INTERVAL / 10 * random.next());
+      for (const topics of Object.values(this.#topicsWithRetention)) topics.clear();
+      return this.#opened = {
+        store,
+        writer,
+        history: new History(sql),
+        repairs,
+        sql,
+        number: ++this.#openedFileCount,
+      };
     } catch (error) {
       database.close();
       throw error;
     }
   }
 
-  #sweepIn(ms: number, run?: Sweep): void {
+  #scheduleSweep(ms: number, sweep?: Sweep): void {
     const { clock } = this.#options.system;
-    if (!this.#closed) this.#sweep = clock.after(ms, () => void this.#sweepStep(run));
+    if (!this.#isClosed) this.#sweepTimer = clock.after(ms, () => void this.#sweepStep(sweep));
   }
 
-  async #sweepStep(run: Sweep | undefined): Promise<void> {
+  async #sweepStep(sweep: Sweep | undefined): Promise<void> {
     const { system: { clock, random }, log } = this.#options;
     const opened = this.#opened!;
     if (!this.isCurrent(opened)) return;
-    const { deleting, shrinking } = run ??= {
+    const { deleting, shrinking } = sweep ??= {
       deleting: opened.history.sweep(clock.wall(), log, this.#mayDeleteQueues()),
       shrinking: shrink(this.#database!),
     };
-    let more = false;
+    let hasMoreSteps = false;
     try {
-      more = !(await opened.writer.write(() =>
+      hasMoreSteps = !(await opened.writer.write(() =>
         deleting.next().done
-      ) && (this.#closed || shrinking.next().done));
+      ) && (this.#isClosed || shrinking.next().done));
     } catch (error) {
-      // The file shrinks in the next run if another process is writing now.
+      // Ignore a lock error: another process is writing, and the next sweep shrinks the file.
       if (sqlFailure(error) !== "locked") log.warn("old events not deleted", { path: this.#path, error });
     }
     if (this.#opened !== opened) return;
-    if (more) this.#sweepIn(SWEEP_PAUSE, run);
-    else this.#sweepIn(SWEEP * (1 + random.next()) / 2);
+    if (hasMoreSteps) this.#scheduleSweep(SWEEP_STEP_PAUSE, sweep);
+    else this.#scheduleSweep(SWEEP_INTERVAL * (1 + random.next()) / 2);
   }
 }
 
-/** The steps of a retention run. */
+/** The remaining steps of a retention sweep. */
 interface Sweep {
   readonly deleting: Iterator<void, void>;
   readonly shrinking: Iterator<void, void>;

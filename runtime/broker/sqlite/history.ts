@@ -11,16 +11,19 @@ import { countUpTo } from "../pages.ts";
 import { DEFAULT_RETENTION, deletedError, DISK_RETENTION } from "../retention.ts";
 import { messageOf, type Sql, STEP } from "./schema.ts";
 
-/** How long the queue of a subscription without a name is kept after its process was last seen, in ms. */
-const NAMELESS_TTL = 7 * 86_400_000;
+/**
+ * How long an unnamed queue is kept after its process was last seen, in ms. An unnamed queue belongs to a subscription
+ * without a queue name.
+ */
+const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
 /** How long a queue without subscribers, or a dead letter, is kept, in ms. */
 const ABANDONED_TTL = 30 * 86_400_000;
 
-/** How far a reader has come. */
+/** How far a reader has read in a topic. */
 export interface Progress {
-  /** The last position that it has passed. */
+  /** The last position that the reader has passed. */
   readonly position: number;
-  /** No event that it has passed is later than this time, in ms since the epoch. */
+  /** An upper bound for the times of the events that the reader has passed, in ms since the epoch. */
   readonly time: number;
 }
 
@@ -39,7 +42,9 @@ export class History {
 
   /** Returns the next events of a topic after a position. */
   read(topic: string, after: number): StoredMessage[] {
-    if (this.#deleted(topic).position > after) throw this.#gone(topic, `after position ${after}`);
+    if (this.#lastDeleted(topic).position > after) {
+      throw this.#eventsDeletedError(topic, `after position ${after}`);
+    }
     const sizes = this.#sql(
       "SELECT length(body) AS bytes FROM event WHERE topic=? AND position>? ORDER BY position LIMIT 256",
     ).all(topic, after);
@@ -56,25 +61,28 @@ export class History {
    */
   start(topic: string, from: ReadFrom): number {
     if (from === "new") return this.head;
-    const deleted = this.#deleted(topic);
+    const deleted = this.#lastDeleted(topic);
     if (from === "first") return deleted.position;
     if ("after" in from) {
       const after = Number(from.after);
-      if (after < deleted.position) throw this.#gone(topic, `after position ${after}`);
+      if (after < deleted.position) throw this.#eventsDeletedError(topic, `after position ${after}`);
       return after;
     }
     const time = Number(from.time);
-    if (time <= deleted.time) throw this.#gone(topic, `since ${new Date(time).toISOString()}`);
+    if (time <= deleted.time) throw this.#eventsDeletedError(topic, `since ${new Date(time).toISOString()}`);
     return this.#positionAt(topic, time);
   }
 
-  /** Returns the position after which a topic's remaining events are from a time on, in ms since the epoch. */
+  /**
+   * Returns the position after which all remaining events of a topic have a time of at least `time`, in ms since the
+   * epoch.
+   */
   #positionAt(topic: string, time: number): number {
     // Binary search: positions and times grow together.
-    let [low, high] = [this.#deleted(topic).position, this.head];
+    let [low, high] = [this.#lastDeleted(topic).position, this.head];
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      const next = this.#next(topic, middle);
+      const next = this.#nextEvent(topic, middle);
       if (next === undefined || Number(next.time) >= time) high = middle;
       else low = Number(next.position);
     }
@@ -90,8 +98,9 @@ export class History {
   }
 
   /**
-   * Returns the position after which a reader goes on. That is the position it has reached, unless the tables were emptied
-   * since, so that new events get positions that it has passed.
+   * Returns the position after which a reader continues. Normally this is the position that the reader has reached. But
+   * if the tables were emptied since then, new events reuse positions that the reader has passed, so the position is
+   * found by time.
    */
   resume(topic: string, { position, time }: Progress): number {
     const isReused = this.timeUpTo(topic, position) > time;
@@ -109,41 +118,59 @@ export class History {
     this.#sql("INSERT OR REPLACE INTO topic(name, retention) VALUES(?, ?)").run(topic, retention);
   }
 
-  /** Deletes expired queues, subscriptions, dead letters and events. Run each step in a transaction of its own. */
-  *sweep(now: number, log: Logger, deletesNamed: boolean): Generator<void, void> {
+  /**
+   * Deletes expired queues, subscriptions, dead letters and events. Run each step of the generator in its own
+   * transaction.
+   */
+  *sweep(now: number, log: Logger, mayDeleteNamedQueues: boolean): Generator<void, void> {
     const sql = this.#sql;
-    const abandoned = sql(
+    const deleteAbandonedQueues = sql(
       "DELETE FROM queue WHERE seen<=? AND (name IS NULL OR seen<=?) RETURNING topic, name",
     );
-    const namedUntil = deletesNamed ? now - ABANDONED_TTL : null;
-    for (const { topic, name: queue } of abandoned.all(now - NAMELESS_TTL, namedUntil)) {
+    const namedQueueCutoff = mayDeleteNamedQueues ? now - ABANDONED_TTL : null;
+    for (
+      const { topic, name: queue } of deleteAbandonedQueues.all(now - UNNAMED_QUEUE_TTL, namedQueueCutoff)
+    ) {
       if (queue === null) continue;
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
         topic,
         queue,
       });
     }
-    sql("DELETE FROM member WHERE until<=? OR queue NOT IN (SELECT id FROM queue)").run(now - NAMELESS_TTL);
+    sql("DELETE FROM member WHERE until<=? OR queue NOT IN (SELECT id FROM queue)").run(
+      now - UNNAMED_QUEUE_TTL,
+    );
     const nextQueue = sql("SELECT min(queue) AS id FROM work WHERE queue>?");
-    const work = sql(`DELETE FROM work WHERE queue=? AND NOT EXISTS(SELECT 1 FROM queue WHERE id=?) AND
-      position IN (SELECT position FROM work WHERE queue=? LIMIT ?)`);
+    const deleteOrphanedWork = sql(
+      `DELETE FROM work WHERE queue=? AND NOT EXISTS(SELECT 1 FROM queue WHERE id=?) AND
+      position IN (SELECT position FROM work WHERE queue=? LIMIT ?)`,
+    );
     for (let id = nextQueue.get(0)!.id!; id !== null; id = nextQueue.get(id)!.id!) {
-      while (work.run(id, id, id, STEP.rows).changes > 0) yield;
+      while (deleteOrphanedWork.run(id, id, id, STEP.rows).changes > 0) yield;
     }
-    const dead = sql("DELETE FROM dead WHERE time<=? AND id IN (SELECT id FROM dead ORDER BY id LIMIT ?)");
-    while (dead.run(now - ABANDONED_TTL, STEP.rows).changes > 0) yield;
+    const deleteOldDeadLetters = sql(
+      "DELETE FROM dead WHERE time<=? AND id IN (SELECT id FROM dead ORDER BY id LIMIT ?)",
+    );
+    while (deleteOldDeadLetters.run(now - ABANDONED_TTL, STEP.rows).changes > 0) yield;
     for (const { name } of sql("SELECT name FROM topic").all()) yield* this.#expire(String(name), now);
   }
 
-  /** Deletes the old events of a topic, except those that a queue still has to handle, and those of dead letters. */
+  /**
+   * Deletes the expired events of a topic, except events that a queue still has to handle, and events that a dead
+   * letter refers to.
+   */
   *#expire(topic: string, now: number): Generator<void, void> {
     const sql = this.#sql;
     for (let after = 0;; yield) {
-      const before = now - this.#retentionOf(topic);
-      const begun = sql("SELECT min(next) AS next FROM queue WHERE topic=?").get(topic)!.next ?? this.head;
+      const cutoffTime = now - this.#retentionOf(topic);
+      const slowestQueuePosition =
+        sql("SELECT min(next) AS next FROM queue WHERE topic=?").get(topic)!.next ?? this.head;
       for (let rows = 0, bytes = 0; rows < STEP.rows && bytes < STEP.bytes; rows++) {
-        const next = this.#next(topic, after);
-        if (next === undefined || Number(next.time) > before || Number(next.position) > Number(begun)) return;
+        const next = this.#nextEvent(topic, after);
+        if (
+          next === undefined || Number(next.time) > cutoffTime ||
+          Number(next.position) > Number(slowestQueuePosition)
+        ) return;
         after = Number(next.position);
         bytes += Number(next.bytes);
         const { changes } = sql(`DELETE FROM event WHERE position=? AND
@@ -163,19 +190,19 @@ export class History {
     return stored === DEFAULT_RETENTION ? DISK_RETENTION : stored;
   }
 
-  #next(topic: string, after: number): ReturnType<ReturnType<Sql>["get"]> {
+  #nextEvent(topic: string, after: number): ReturnType<ReturnType<Sql>["get"]> {
     return this.#sql(
       "SELECT position, time, length(body) AS bytes FROM event WHERE topic=? AND position>? ORDER BY position LIMIT 1",
     ).get(topic, after);
   }
 
-  #deleted(topic: string): { readonly position: number; readonly time: number } {
+  #lastDeleted(topic: string): { readonly position: number; readonly time: number } {
     const row = this.#sql("SELECT * FROM deleted WHERE topic=?").get(topic);
     return { position: Number(row?.position ?? 0), time: Number(row?.time ?? -Infinity) };
   }
 
-  #gone(topic: string, where: string): MuonError {
-    const oldest = this.#next(topic, 0)?.position?.toString();
-    return deletedError(topic, where, { retention: this.#retentionOf(topic), oldest });
+  #eventsDeletedError(topic: string, requestedStart: string): MuonError {
+    const oldest = this.#nextEvent(topic, 0)?.position?.toString();
+    return deletedError(topic, requestedStart, { retention: this.#retentionOf(topic), oldest });
   }
 }

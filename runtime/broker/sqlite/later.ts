@@ -1,5 +1,5 @@
 /**
- * Events for later in the events file.
+ * The delayed events in the events file.
  *
  * @module
  */
@@ -11,10 +11,13 @@ import type { ScheduleStore } from "../scheduler.ts";
 import type { EventsFile } from "./file.ts";
 import { messageOf, PAGE, STEP } from "./schema.ts";
 
-/** How often to look for events that other processes have added, in ms. */
-const LOOK = 1_000;
+/** How often to poll for delayed events that other processes have added, in ms. */
+const POLL_INTERVAL = 1_000;
 
-/** Keeps events in the table `later`, and moves them to `event` when they are due. */
+/**
+ * Returns a store that keeps delayed events in the table `later`, and moves them to the table `event` when they are
+ * due.
+ */
 export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
   return {
     add: (topic, { id, key, header, body }, { at, signal }) =>
@@ -51,19 +54,19 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
 
     async release() {
       const { sql, writer } = await file.current();
-      const next = file.try(() => Number(sql("SELECT min(at) AS at FROM later").get()!.at ?? Infinity));
-      if (next > clock.wall()) return Math.min(LOOK, next - clock.wall());
+      const nextDueAt = file.try(() => Number(sql("SELECT min(at) AS at FROM later").get()!.at ?? Infinity));
+      if (nextDueAt > clock.wall()) return Math.min(POLL_INTERVAL, nextDueAt - clock.wall());
       await writer.write(() => {
         const now = clock.wall();
         const due = sql(
           "SELECT number, length(body) AS bytes FROM later WHERE at<=? ORDER BY at, number LIMIT ?",
         );
-        let moved = 0;
+        let movedBytes = 0;
         for (const { number, bytes } of due.all(now, STEP.rows)) {
           sql(`INSERT INTO event(topic, id, key, header, body, time)
             SELECT topic, id, key, header, body, ? FROM later WHERE number=?`).run(now, number!);
           sql("DELETE FROM later WHERE number=?").run(number!);
-          if ((moved += Number(bytes)) > STEP.bytes) return;
+          if ((movedBytes += Number(bytes)) > STEP.bytes) return;
         }
       }, { notify: true });
       return 0;

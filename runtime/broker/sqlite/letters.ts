@@ -8,21 +8,27 @@ import type { Clock } from "../../system/clock.ts";
 import type { LetterStore, StoredLetter } from "../stored_letters.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 
-/** Most letters, and most bytes of them, that can be read without `await` once the file is closed. */
-const KEPT = { letters: 1_000, bytes: 67_108_864 };
+/**
+ * Limits on the number and total size of the dead letters that are cached in memory when the file closes. Only cached
+ * dead letters can then be read without `await`.
+ */
+const CACHE_LIMITS = { letters: 1_000, bytes: 67_108_864 };
 
-/** Dead letters that are stored in the file. An id has the number of the open file, and that of the letter in it. */
+/**
+ * The dead letters that are stored in the file. A dead letter's id consists of the number of the open file and the dead
+ * letter's row id.
+ */
 export class SqliteLetters implements LetterStore {
   readonly #file: EventsFile;
   readonly #clock: Clock;
-  #kept: { readonly letters: StoredLetter[]; complete: boolean } | undefined;
+  #cache: { readonly letters: StoredLetter[]; complete: boolean } | undefined;
 
   constructor(file: EventsFile, clock: Clock) {
     this.#file = file;
     this.#clock = clock;
   }
 
-  /** Number of letters. 0 before the file is opened. */
+  /** Number of dead letters. It is 0 until the file is opened. */
   get size(): number {
     const { opened } = this.#file;
     return opened === undefined ? 0 : this.#file.try(() => opened.store.lettersCount);
@@ -30,15 +36,15 @@ export class SqliteLetters implements LetterStore {
 
   async remove(id: string): Promise<boolean> {
     const { number, writer, store } = await this.#file.open();
-    const [file, letter] = id.split(":").map(Number);
-    return file === number && await writer.write(() => store.removeLetter(letter!));
+    const [fileNumber, rowId] = id.split(":").map(Number);
+    return fileNumber === number && await writer.write(() => store.removeLetter(rowId!));
   }
 
   async redrive(id: string): Promise<"delivered" | "missing" | "closed"> {
     const { number, writer, store } = await this.#file.open();
-    const [file, letter] = id.split(":").map(Number);
-    if (file !== number) return "missing";
-    return await writer.write(() => store.redrive(letter!, this.#clock.wall()), {
+    const [fileNumber, rowId] = id.split(":").map(Number);
+    if (fileNumber !== number) return "missing";
+    return await writer.write(() => store.redrive(rowId!, this.#clock.wall()), {
       durable: true,
       notify: true,
     });
@@ -57,27 +63,30 @@ export class SqliteLetters implements LetterStore {
       for (const page of this.#pages(opened)) yield* page;
       return;
     }
-    yield* this.#kept?.letters ?? [];
-    if (this.#kept?.complete === false) {
+    yield* this.#cache?.letters ?? [];
+    if (this.#cache?.complete === false) {
       throw new TypeError('The events file is closed and has more dead letters: read them with "for await"');
     }
   }
 
-  /** Called before the file is closed, so that `afterStop` may read the letters without `await`. */
+  /**
+   * Caches the dead letters in memory. Call this method before the file is closed, so that `afterStop` can read the
+   * dead letters without `await`.
+   */
   keep(): void {
     if (this.#file.opened === undefined) return;
     const letters: StoredLetter[] = [];
-    this.#kept = { letters, complete: false };
+    this.#cache = { letters, complete: false };
     let bytes = 0;
     try {
       for (const stored of this.listNow()) {
         bytes += stored.letter.message.body.length;
-        if (letters.length === KEPT.letters || bytes > KEPT.bytes) return;
+        if (letters.length === CACHE_LIMITS.letters || bytes > CACHE_LIMITS.bytes) return;
         letters.push(stored);
       }
-      this.#kept.complete = true;
+      this.#cache.complete = true;
     } catch {
-      // The iterator says that letters are missing.
+      // Ignore the error: the cache stays marked as incomplete, so `listNow` reports that dead letters are missing.
     }
   }
 

@@ -15,10 +15,10 @@ import type { History, Progress } from "./history.ts";
 import { Reservation, Reservations } from "./reservation.ts";
 import { MEMBER_TTL, type Place } from "./store.ts";
 
-/** Maximum number of events that a subscription takes at once while other members of its queue wait. */
-const SHARE = 8;
-/** How long the member that took the last event lets others go first, in ms. */
-const YIELD = 2;
+/** Maximum number of events that a consumer takes at once while other consumers of its queue are waiting. */
+const MAX_FAIR_BATCH = 8;
+/** How long the consumer that took the last event waits so that other consumers can go first, in ms. */
+const YIELD_DELAY = 2;
 
 /** Options of {@link joinFile}. */
 export interface SqliteMemberOptions extends JoinOptions {
@@ -26,45 +26,50 @@ export interface SqliteMemberOptions extends JoinOptions {
   readonly topic: string;
   /** How long an event stays reserved, in ms. */
   readonly lease: number;
-  /** Logs a queue that the file has lost. */
+  /** Logs an error if the queue has disappeared from the file. */
   readonly log: Logger;
   /** Clock and random numbers. */
   readonly system: Pick<System, "clock" | "random">;
 }
 
-/** Adds a subscription to the file. It moves to a new file if this one is deleted or replaced. */
+/** Adds a subscription to the events file. If the file is deleted or replaced, the subscription moves to the new file. */
 export async function joinFile(file: EventsFile, options: SqliteMemberOptions): Promise<Member<Reservation>> {
   const { topic, queue, lease, log, system: { clock, random } } = options;
-  const share = new RetryShare();
+  const retryShare = new RetryShare();
   let open: OpenFile;
-  let place: Place;
+  let consumer: Place;
   let reservations: Reservations;
-  /** How far the queue is known to have come. */
+  /** The last known read progress of the queue. */
   let progress: Progress;
   let joining: Promise<void> | undefined;
-  let renewed = clock.now();
+  let renewedAt = clock.now();
   /** While draining, events after this position are not taken. */
-  let last = Infinity;
+  let lastPositionToTake = Infinity;
 
-  async function join(startIn: (history: History) => number): Promise<void> {
-    const next = await file.open();
+  async function join(findStart: (history: History) => number): Promise<void> {
+    const openedFile = await file.open();
     file.listen();
-    file.retain(next, topic, "subscriber");
+    file.retain(openedFile, topic, "subscriber");
     const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
-    // Outside of the transaction, as it may throw. An existing queue does not need it.
-    // A position of tables that were lost may be ahead of all events.
+    // Compute the start position outside the transaction, because the computation may throw. An existing queue needs no
+    // start position. Limit the position to the newest event, because a position from tables that were lost may be
+    // ahead of all events.
     const start = file.try(() =>
-      next.store.hasQueue(topic, queue) ? 0 : Math.min(startIn(next.history), next.history.head)
+      openedFile.store.hasQueue(topic, queue)
+        ? 0
+        : Math.min(findStart(openedFile.history), openedFile.history.head)
     );
-    place = await next.writer.write(() => next.store.join({ id, topic, queue, start, lease }, clock.wall()));
-    open = next;
+    consumer = await openedFile.writer.write(() =>
+      openedFile.store.join({ id, topic, queue, start, lease }, clock.wall())
+    );
+    open = openedFile;
     progress = { position: start, time: clock.wall() };
-    reservations = new Reservations({ file, open, place, clock });
+    reservations = new Reservations({ file, open, place: consumer, clock });
   }
 
   function rejoin(): Promise<void> {
     return joining ??= join((history) => {
-      // Everything in a new file was published since.
+      // In a new file, start from the first event, because all its events were published after the subscription began.
       if (history !== open.history) return history.start(topic, "first");
       log.error("the events file has lost a queue, which is created again: events may be missing", {
         topic,
@@ -80,49 +85,59 @@ export async function joinFile(file: EventsFile, options: SqliteMemberOptions): 
 
     async take(count, signal) {
       if (!file.isCurrent(open)) await rejoin();
-      const seen = file.changes.count;
+      const seenChangeCount = file.changes.count;
       const { store, writer } = open;
-      const found = file.try(() => store.look(place, clock.wall()));
-      if (found.next === undefined) {
+      const status = file.try(() => store.look(consumer, clock.wall()));
+      if (status.next === undefined) {
         await rejoin();
         return [];
       }
-      progress = { position: found.next, time: clock.wall() };
-      if (found.ready) {
-        if (found.yield) await sleep(clock, YIELD, { signal, background: true }).catch(() => {});
-        const most = found.yield ? Math.min(count, SHARE) : count;
-        for (let more = true; more && !signal.aborted;) {
+      progress = { position: status.next, time: clock.wall() };
+      if (status.ready) {
+        if (status.yield) await sleep(clock, YIELD_DELAY, { signal, background: true }).catch(() => {});
+        const maxCount = status.yield ? Math.min(count, MAX_FAIR_BATCH) : count;
+        for (let hasMore = true; hasMore && !signal.aborted;) {
           const taken = await writer.write(() =>
-            store.take(place, { count: most, now: clock.wall(), lease, last, share })
+            store.take(consumer, {
+              count: maxCount,
+              now: clock.wall(),
+              lease,
+              last: lastPositionToTake,
+              share: retryShare,
+            })
           );
           if (taken.claims.length > 0) {
             return taken.claims.map((claim) => new Reservation(claim, reservations));
           }
-          more = taken.more;
+          hasMore = taken.more;
         }
       }
-      if (last === Infinity) await file.changes.after(seen, { within: found.due - clock.wall(), signal });
+      if (lastPositionToTake === Infinity) {
+        await file.changes.after(seenChangeCount, { within: status.due - clock.wall(), signal });
+      }
       return [];
     },
 
     async renew(held) {
       const now = clock.now();
-      if (held.length === 0 && now - renewed < MEMBER_TTL / 3) return;
+      if (held.length === 0 && now - renewedAt < MEMBER_TTL / 3) return;
       if (!file.isCurrent(open)) await rejoin();
-      const positions = held.filter((one) => one.of.open === open).map(({ claim }) => claim.position);
-      const work = (): boolean => open.store.renew(place, { now: clock.wall(), lease, positions });
-      // Its queue is deleted if the process has slept for days.
+      const positions = held.filter((reservation) => reservation.of.open === open).map(({ claim }) =>
+        claim.position
+      );
+      const work = (): boolean => open.store.renew(consumer, { now: clock.wall(), lease, positions });
+      // Rejoin if the queue no longer exists. A queue is deleted if its process has been suspended for days.
       if (!await open.writer.write(work, { urgent: true })) await rejoin();
-      renewed = now;
+      renewedAt = now;
     },
 
     async retire() {
-      last = await open.writer.write(() => open.store.retire(place));
+      lastPositionToTake = await open.writer.write(() => open.store.retire(consumer));
       file.changes.wake();
     },
 
     async leave() {
-      if (file.opened === open) return await open.writer.write(() => open.store.leave(place));
+      if (file.opened === open) return await open.writer.write(() => open.store.leave(consumer));
     },
   };
 }

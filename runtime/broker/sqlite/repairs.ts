@@ -8,8 +8,11 @@ import { missingTables, type SqlDatabase, sqlFailure, writeAtomically } from "..
 import type { Logger } from "../../system/log.ts";
 import { type Sql, TABLES } from "./schema.ts";
 
-/** `drawn`: the last position that was given. `kept`: the last one that is stored, or that retention has deleted. */
-const POSITIONS = `
+/**
+ * Query for three positions. `drawn`: the last position that the sequence has assigned. `kept`: the last position that
+ * is stored, or that retention has deleted. `passed`: the last position that a queue or a dead letter refers to.
+ */
+const POSITIONS_QUERY = `
 SELECT coalesce((SELECT seq FROM sqlite_sequence WHERE name='event'), 0) AS drawn,
   max(coalesce((SELECT max(position) FROM event), 0), coalesce((SELECT max(position) FROM deleted), 0)) AS kept,
   max(coalesce((SELECT max(next) FROM queue), 0), coalesce((SELECT max(position) FROM dead), 0)) AS passed`;
@@ -18,9 +21,9 @@ SELECT coalesce((SELECT seq FROM sqlite_sequence WHERE name='event'), 0) AS draw
 export interface RepairsOptions {
   /** The open file. */
   readonly database: SqlDatabase;
-  /** Its statements. */
+  /** Returns the prepared statements of the file. */
   readonly sql: Sql;
-  /** Its path, for the log. */
+  /** Path of the file, for the log. */
   readonly path: string;
   /** Logs what was lost. */
   readonly log: Logger;
@@ -29,17 +32,23 @@ export interface RepairsOptions {
 /** Creates tables that are missing, and keeps new positions ahead of those that queues have passed. */
 export class Repairs {
   readonly #options: RepairsOptions;
-  /** SQLite's counters of changes when nothing had to be repaired. A repair may be rolled back, so it sets neither. */
+  /**
+   * SQLite's change counters at the last check that found nothing to repair. A repair updates neither counter, because
+   * the repair may be rolled back.
+   */
   #dataVersion: unknown;
   #schemaVersion: unknown;
   /** The position up to which a loss of events was logged. */
-  #logged = 0;
+  #lossLoggedUpTo = 0;
 
   constructor(options: RepairsOptions) {
     this.#options = options;
   }
 
-  /** Repairs the file, inside or outside of a transaction. It looks only if another connection has written. */
+  /**
+   * Repairs the file, inside or outside of a transaction. The file is checked only if another connection has written to
+   * it.
+   */
   run(): void {
     const version = this.#options.sql("PRAGMA data_version").get()!.data_version;
     if (version === this.#dataVersion) return;
@@ -48,7 +57,7 @@ export class Repairs {
     if (!created && !advanced) this.#dataVersion = version;
   }
 
-  /** As {@link Repairs.run}, but leaves the repair to the next call if another process is writing. */
+  /** Like {@link Repairs.run}, but if another process is writing, leaves the repair to the next call. */
   runUnlessLocked(): void {
     try {
       this.run();
@@ -76,13 +85,14 @@ export class Repairs {
 
   #advanceSequence(): boolean {
     const { database, sql, path, log } = this.#options;
-    const { drawn, kept, passed } = sql(POSITIONS).get() as Record<"drawn" | "kept" | "passed", number>;
-    const highest = Math.max(drawn, kept, passed);
-    if (highest > kept && highest !== this.#logged) {
-      this.#logged = highest;
+    const { drawn: lastAssigned, kept: lastStored, passed: lastReferenced } = sql(POSITIONS_QUERY)
+      .get() as Record<"drawn" | "kept" | "passed", number>;
+    const highest = Math.max(lastAssigned, lastStored, lastReferenced);
+    if (highest > lastStored && highest !== this.#lossLoggedUpTo) {
+      this.#lossLoggedUpTo = highest;
       log.error("events were removed from the events file: those that were not handled are lost", { path });
     }
-    if (highest === drawn) return false;
+    if (highest === lastAssigned) return false;
     writeAtomically(database, () => {
       sql("DELETE FROM sqlite_sequence WHERE name='event' AND seq<?").run(highest);
       sql(`INSERT INTO sqlite_sequence SELECT 'event', CAST(? AS INTEGER)

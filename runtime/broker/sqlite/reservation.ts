@@ -10,55 +10,66 @@ import type { Reserved } from "../member.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 import type { Claim, EventStore, Place } from "./store.ts";
 
-/** Writes the results of a subscription in one file. */
+/** Writes the results of one subscription's deliveries to one events file. */
 export class Reservations {
   readonly file: EventsFile;
   readonly open: OpenFile;
   readonly place: Place;
   readonly clock: Clock;
   /** The events that the next transaction acknowledges. */
-  #handled: { readonly positions: number[]; readonly written: Promise<void> } | undefined;
+  #pendingAcks: { readonly positions: number[]; readonly written: Promise<void> } | undefined;
 
-  constructor({ file, open, place, clock }: Pick<Reservations, "file" | "open" | "place" | "clock">) {
+  constructor(
+    { file, open, place: consumer, clock }: Pick<Reservations, "file" | "open" | "place" | "clock">,
+  ) {
     this.file = file;
     this.open = open;
-    this.place = place;
+    this.place = consumer;
     this.clock = clock;
   }
 
-  /** Runs `work` in the next transaction, unless the file is gone. `notify`: wakes the other members. */
-  async write(work: (store: EventStore, place: Place, now: number) => void, notify = false): Promise<void> {
-    const { file, open, place, clock } = this;
+  /**
+   * Runs `work` in the next transaction, unless the file was closed or replaced. With `notify`, the other consumers are
+   * woken afterwards.
+   */
+  async write(
+    work: (store: EventStore, consumer: Place, now: number) => void,
+    notify = false,
+  ): Promise<void> {
+    const { file, open, place: consumer, clock } = this;
     if (file.opened === open) {
-      await open.writer.write(() => work(open.store, place, clock.wall()), { notify });
+      await open.writer.write(() => work(open.store, consumer, clock.wall()), { notify });
     }
   }
 
-  /** As {@link write}. Looks again afterwards, as the next event with the same key may be due. */
-  async settle(work: (store: EventStore, place: Place, now: number) => void): Promise<void> {
+  /**
+   * Like {@link write}, but then wakes this process's subscribers, because the next event with the same key may have
+   * become due.
+   */
+  async settle(work: (store: EventStore, consumer: Place, now: number) => void): Promise<void> {
     await this.write(work);
     this.file.changes.wake();
   }
 
-  /** Acknowledges an event without a key. Those of one transaction share a statement. */
+  /** Acknowledges an event without a key. All acknowledgements in one transaction share a single SQL statement. */
   acknowledge(position: number): Promise<void> {
-    if (this.#handled === undefined) {
+    if (this.#pendingAcks === undefined) {
       const positions: number[] = [];
-      const close = (): void => {
-        if (this.#handled?.positions === positions) this.#handled = undefined;
+      const closeBatch = (): void => {
+        if (this.#pendingAcks?.positions === positions) this.#pendingAcks = undefined;
       };
-      const written = this.write((store, place) => {
-        close();
-        store.allDone(place, positions);
+      const written = this.write((store, consumer) => {
+        closeBatch();
+        store.allDone(consumer, positions);
       });
-      this.#handled = { positions, written: written.finally(close) };
+      this.#pendingAcks = { positions, written: written.finally(closeBatch) };
     }
-    this.#handled.positions.push(position);
-    return this.#handled.written;
+    this.#pendingAcks.positions.push(position);
+    return this.#pendingAcks.written;
   }
 }
 
-/** An event, and where it is reserved. */
+/** An event that is reserved for a subscription, with the methods that report its result. */
 export class Reservation implements Reserved {
   readonly topic: string;
   readonly message: Message;
@@ -67,56 +78,57 @@ export class Reservation implements Reserved {
   readonly begin: (() => Promise<void>) | undefined;
   readonly claim: Claim;
   readonly of: Reservations;
-  #counted: boolean;
+  #isCounted: boolean;
 
-  constructor(claim: Claim, of: Reservations) {
-    this.topic = of.place.topic;
+  constructor(claim: Claim, reservations: Reservations) {
+    this.topic = reservations.place.topic;
     this.message = claim.message;
     this.attempt = claim.attempt;
-    this.position = `${of.open.number}:${claim.position}`;
-    this.begin = claim.interrupted ? () => this.#count() : undefined;
+    this.position = `${reservations.open.number}:${claim.position}`;
+    this.begin = claim.interrupted ? () => this.#countAttempt() : undefined;
     this.claim = claim;
-    this.of = of;
-    this.#counted = !claim.interrupted;
+    this.of = reservations;
+    this.#isCounted = !claim.interrupted;
   }
 
   done(): Promise<void> {
     const { position } = this.claim;
     if (this.message.key === undefined) return this.of.acknowledge(position);
-    return this.of.settle((store, place, now) => store.done(place, position, now));
+    return this.of.settle((store, consumer, now) => store.done(consumer, position, now));
   }
 
   retry(delay: number): Promise<void> {
     return this.of.write(
-      (store, place, now) => store.again(place, this.claim.position, { due: now + delay }),
+      (store, consumer, now) => store.again(consumer, this.claim.position, { due: now + delay }),
       true,
     );
   }
 
   postpone(delay: number): Promise<void> {
     return this.of.write(
-      (store, place, now) => store.again(place, this.claim.position, { due: now + delay, uncounted: true }),
+      (store, consumer, now) =>
+        store.again(consumer, this.claim.position, { due: now + delay, uncounted: true }),
       true,
     );
   }
 
   giveUp(reason: string, attempt: number = this.claim.attempt): Promise<void> {
-    return this.of.settle((store, place, now) =>
-      store.bury(place, { ...this.claim, attempt }, { reason, now })
+    return this.of.settle((store, consumer, now) =>
+      store.bury(consumer, { ...this.claim, attempt }, { reason, now })
     );
   }
 
   release({ begun }: { readonly begun: boolean }): Promise<void> {
-    const how = {
+    const redelivery = {
       due: this.of.clock.wall(),
-      uncounted: this.#counted && !begun,
-      interrupted: !this.#counted,
+      uncounted: this.#isCounted && !begun,
+      interrupted: !this.#isCounted,
     };
-    return this.of.write((store, place) => store.again(place, this.claim.position, how), true);
+    return this.of.write((store, consumer) => store.again(consumer, this.claim.position, redelivery), true);
   }
 
-  async #count(): Promise<void> {
-    await this.of.write((store, place) => store.count(place, this.claim));
-    this.#counted = true;
+  async #countAttempt(): Promise<void> {
+    await this.of.write((store, consumer) => store.count(consumer, this.claim));
+    this.#isCounted = true;
   }
 }

@@ -8,16 +8,19 @@ import { createTables, type SqlDatabase, type SqlStatement, type SqlValue } from
 import type { Message } from "../broker.ts";
 import { storedHeader } from "../stored_header.ts";
 
-/** Most rows, and bytes of bodies, that one step of a long task works on before the event loop has a turn. */
+/**
+ * Maximum number of rows, and maximum total size of bodies, that one step of a long task processes before it yields to
+ * the event loop.
+ */
 export const STEP = { rows: 1_024, bytes: 16_777_216 } as const;
-/** Most entries of an index that are counted in one step. */
+/** Maximum number of index entries that are counted in one step. */
 export const PAGE = 50_000;
 
-/** Returns a statement, which is prepared once. */
+/** Returns the prepared statement for an SQL text. Each statement is prepared only once. */
 export type Sql = (text: string) => SqlStatement;
 
 /** Version of the tables, stored in the file's `user_version`. */
-const VERSION = 1;
+const SCHEMA_VERSION = 1;
 
 /*
  * event: published events, in commit order.
@@ -29,7 +32,7 @@ const VERSION = 1;
  * dead: dead letters.
  * deleted: the last event of each topic that retention has deleted.
  */
-const ORIGINAL = `
+const ORIGINAL_TABLES = `
 CREATE TABLE IF NOT EXISTS event(position INTEGER PRIMARY KEY AUTOINCREMENT, topic TEXT NOT NULL, id TEXT NOT NULL, key TEXT,
   header TEXT NOT NULL, body BLOB NOT NULL, time INTEGER NOT NULL);
 CREATE INDEX IF NOT EXISTS event_topic ON event(topic, position);
@@ -52,36 +55,36 @@ CREATE TABLE IF NOT EXISTS deleted(topic TEXT PRIMARY KEY, position INTEGER NOT 
  * topic: how long the events of a topic are kept. Those of a topic without an entry are not deleted.
  * later: events that are not due yet.
  */
-const ADDED = `
+const ADDED_TABLES = `
 CREATE TABLE IF NOT EXISTS topic(name TEXT PRIMARY KEY, retention INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS later(number INTEGER PRIMARY KEY, topic TEXT NOT NULL, id TEXT NOT NULL, key TEXT,
   at INTEGER NOT NULL, header TEXT NOT NULL, body BLOB NOT NULL, UNIQUE(topic, id));
 CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
 
-/** Creates the tables that a file lacks. */
-export const TABLES: string = ORIGINAL + ADDED;
-/** Also marks the format of the file. */
-export const FILE_TABLES: string = `${TABLES}\nPRAGMA user_version=${VERSION};`;
+/** SQL that creates the tables that a file lacks. */
+export const TABLES: string = ORIGINAL_TABLES + ADDED_TABLES;
+/** SQL that creates the missing tables, and also stores the format version in the file. */
+export const FILE_TABLES: string = `${TABLES}\nPRAGMA user_version=${SCHEMA_VERSION};`;
 
 /**
  * Creates the tables if the file is new.
  *
- * @throws {MuonError} `failed_precondition`, if a later version of muon has created them.
+ * @throws {MuonError} `failed_precondition`, if a later version of muon has created the tables.
  */
 export function prepareTables(database: SqlDatabase, path: string): void {
-  // It can be set only before the first page is written.
+  // `auto_vacuum` can be set only before the first page is written.
   if (database.prepare("PRAGMA page_count").get()!.page_count === 0) {
     database.exec("PRAGMA auto_vacuum=INCREMENTAL");
   }
   createTables(database, {
     create: FILE_TABLES,
-    version: VERSION,
+    version: SCHEMA_VERSION,
     what: `the events in "${path}"`,
   });
-  database.exec(ADDED);
+  database.exec(ADDED_TABLES);
 }
 
-/** Returns the statements of a database. */
+/** Returns a function that prepares statements for a database, and caches them. */
 export function statementsOf(database: SqlDatabase): Sql {
   const prepared = new Map<string, SqlStatement>();
   return (text) => {
@@ -91,7 +94,7 @@ export function statementsOf(database: SqlDatabase): Sql {
   };
 }
 
-/** Reads a row of `event`. */
+/** Converts a row of the table `event` to a message. */
 export function messageOf({ id, key, header, body }: Readonly<Record<string, SqlValue>>): Message {
   return {
     id: String(id),

@@ -30,17 +30,18 @@ export interface SqliteBrokerOptions {
   readonly system: Pick<System, "clock" | "random" | "platform">;
   /** Path of the file. The file and its directory are created when they are first needed. */
   readonly path: string | (() => string);
-  /** Puts the file into a folder of this name, where `path` would have it. @default {none} */
+  /** Puts the file into a subfolder with this name, inside the folder of `path`. @default {none} */
   readonly namespace?: string | undefined;
   /** Logs each dead letter, and errors of the file. @default {SILENT} */
   readonly log?: Logger;
   /**
-   * How long the events of its topics can be read, in ms. Events that a queue has not handled are kept.
+   * How long the events of the broker's topics can be read, in ms. Events that a queue has not handled yet are kept
+   * longer.
    *
    * @default {as stored with the topic, or 7 days}
    */
   readonly retention?: number | undefined;
-  /** How long the events of a process that stands still stay reserved for it, in ms. @default {5000} */
+  /** How long events stay reserved for a process that is stalled, in ms. @default {5000} */
   readonly lease?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
@@ -57,9 +58,9 @@ export interface SqliteBroker extends Broker {
 /**
  * Creates a broker that stores events in an SQLite file, for the processes of one host.
  *
- * `publish` resolves when the event is on disk. A queue receives every event since its first subscription, also those
- * that are published while none of its members runs. Events with the same key are handled one after the other. The file
- * is opened with the first publication or subscription.
+ * `publish` resolves when the event is on disk. A queue receives every event since its first subscription, including
+ * events that are published while none of its consumers runs. Events with the same key are handled one after the other.
+ * The file is opened at the first publication or subscription.
  *
  * @throws {MuonError} `unimplemented`, if the runtime has no SQLite.
  *
@@ -74,13 +75,14 @@ export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
   return sqliteBrokerOf(options, () => false);
 }
 
-/** @param hasDefaultFile Whether nobody has chosen the place of the file. */
+/** @param hasDefaultFile Returns whether the file is at its default location, because the user has not chosen one. */
 function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => boolean): SqliteBroker {
-  const { system, path: given, namespace, log = SILENT, retention, retry, maxMessage } = options;
+  const { system, path: configuredPath, namespace, log = SILENT, retention, retry, maxMessage } = options;
   const { clock } = system;
   const lease = checkLease(options.lease);
   if (retention !== undefined) checkRetention(retention);
-  const path = (): string => fileIn(namespace, typeof given === "string" ? given : given());
+  const path = (): string =>
+    fileIn(namespace, typeof configuredPath === "string" ? configuredPath : configuredPath());
   const onUse = (): void => {
     if (hasDefaultFile()) unsharedFilesOf(broker)?.use("broker");
   };
@@ -117,18 +119,18 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
       if (follow) file.listen();
       let progress = { position: file.try(() => open.history.start(topic, from)), time: Infinity };
       while (!signal.aborted) {
-        const seen = file.changes.count;
+        const seenChangeCount = file.changes.count;
         if (!file.isCurrent(open)) throw file.replaced();
         const after = file.try(() => open.history.resume(topic, progress));
-        const found = file.try(() => open.history.read(topic, after));
-        if (found.length === 0 && !follow) return;
-        const position = Number(found.at(-1)?.position ?? after);
+        const messages = file.try(() => open.history.read(topic, after));
+        if (messages.length === 0 && !follow) return;
+        const position = Number(messages.at(-1)?.position ?? after);
         progress = {
           position,
-          time: found.at(-1)?.time ?? file.try(() => open.history.timeUpTo(topic, position)),
+          time: messages.at(-1)?.time ?? file.try(() => open.history.timeUpTo(topic, position)),
         };
-        yield* found;
-        await (found.length > 0 ? file.turn() : file.changes.after(seen, { signal }));
+        yield* messages;
+        await (messages.length > 0 ? file.turn() : file.changes.after(seenChangeCount, { signal }));
       }
     },
 
@@ -155,26 +157,26 @@ export default definePlugin({
       namespace,
       system,
       log,
-      // Looked up with the first event: on Deno, reading the home directory needs a permission.
-      path: address ?? (() => eventsFile(system, registry)),
+      // Compute the default path only when it is first needed: on Deno, reading the home directory needs a permission.
+      path: address ?? (() => defaultEventsFilePath(system, registry)),
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,
       lease: options.broker_lease,
     }, () => address === undefined && !hasChosenDirectory(registry, system.platform)),
 });
 
-/** Returns the path of the events file. If the user chose a registry directory, the file is in there. */
-function eventsFile({ platform }: System, registry: Registry): string {
+/** Returns the path of the events file. If the user chose a registry directory, the file is inside that directory. */
+function defaultEventsFilePath({ platform }: System, registry: Registry): string {
   return hasChosenDirectory(registry, platform)
     ? `${registry.address}/events/events.db`
     : `${platform.stateDirectory}/muon/events.db`;
 }
 
 function hasChosenDirectory({ name, address }: Registry, platform: Platform): boolean {
-  return name === "file" && address !== undefined && !isDefault(address, platform);
+  return name === "file" && address !== undefined && !isDefaultRegistryDirectory(address, platform);
 }
 
-function isDefault(directory: string, platform: Platform): boolean {
+function isDefaultRegistryDirectory(directory: string, platform: Platform): boolean {
   try {
     return directory === registryDirectory(platform);
   } catch {

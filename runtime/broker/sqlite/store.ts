@@ -11,30 +11,33 @@ import { countUpTo } from "../pages.ts";
 import { type RetryShare, UNBLOCKED_OFFSET } from "../retry_share.ts";
 import { messageOf, PAGE, type Sql, STEP } from "./schema.ts";
 
-/** How long a subscription is counted, unless renewed, in ms: this long, or a lease if that is longer. */
+/** How long a subscription counts as active without a renewal, in ms. If the lease is longer, the lease applies instead. */
 export const MEMBER_TTL = 15_000;
-/** The owner of an event that was interrupted, and that nobody has now. */
-const NOBODY = -1;
+/** The `owner` value of an event whose delivery was interrupted, and that no consumer holds at the moment. */
+const NO_OWNER = -1;
 
 type Row = Readonly<Record<string, SqlValue>>;
 
-/** A subscription's entry in the file. */
+/** Identifies a subscription (a consumer of a queue) in the events file. */
 export interface Place {
   /** Id of the subscription. */
   readonly id: number;
-  /** Id of its queue. */
+  /** Id of the subscription's queue. */
   readonly queue: number;
-  /** Its topic. */
+  /** Topic of the subscription. */
   readonly topic: string;
 }
 
-/** An event that a member has reserved. */
+/** An event that a consumer has reserved. */
 export interface Claim {
   /** Position of the event. */
   readonly position: number;
   /** Number of this delivery, from 1. */
   readonly attempt: number;
-  /** Whether the last delivery ended without a result. This one is not counted yet then. */
+  /**
+   * Whether the previous delivery ended without a result. If so, the current delivery has not been counted as an
+   * attempt yet.
+   */
   readonly interrupted: boolean;
   /** The event. */
   readonly message: Message;
@@ -42,9 +45,9 @@ export interface Claim {
 
 /** Options of {@link EventStore.take}. */
 export interface TakeOptions {
-  /** Most events to reserve. */
+  /** Maximum number of events to reserve. */
   readonly count: number;
-  /** The time, in ms since the epoch. */
+  /** The current time, in ms since the epoch. */
   readonly now: number;
   /** How long the events stay reserved, in ms. */
   readonly lease: number;
@@ -58,13 +61,16 @@ export interface TakeOptions {
 export interface Taken {
   /** The reserved events. */
   readonly claims: Claim[];
-  /** Whether the search has stopped at the limit of one step, with events whose key was busy. */
+  /**
+   * Whether there may be more events to scan. The scan can stop at the limit of one step without a result, if it has
+   * found only events that wait for their keys.
+   */
   readonly more: boolean;
 }
 
 /** A dead letter and its id in the file. */
 export interface NumberedLetter {
-  /** Its id. */
+  /** Row id of the dead letter. */
   readonly id: number;
   /** The dead letter. */
   readonly letter: DeadLetter;
@@ -72,42 +78,42 @@ export interface NumberedLetter {
 
 /** Runs the SQL statements of the broker. */
 export class EventStore {
-  readonly #sql: ReturnType<typeof prepare>;
-  /** How many queues and subscriptions receive events of the last topic. */
-  #audience: { readonly topic: string; readonly count: number } | undefined;
+  readonly #statements: ReturnType<typeof prepareStatements>;
+  /** Cached number of queues and subscriptions that receive the events of the topic that was last published to. */
+  #receiverCount: { readonly topic: string; readonly count: number } | undefined;
 
   constructor(sql: Sql) {
-    this.#sql = prepare(sql);
+    this.#statements = prepareStatements(sql);
   }
 
   /** Call this when a transaction begins. */
   begin(): void {
-    this.#audience = undefined;
+    this.#receiverCount = undefined;
   }
 
   /** Adds an event. Returns the number of queues and subscriptions that receive it. */
   append(topic: string, { id, key, header, body }: Message, now: number): number {
-    this.#sql.append.run(topic, id, key ?? null, JSON.stringify(header), body, now);
-    // Events of one transaction share the count.
-    if (this.#audience?.topic !== topic) {
-      this.#audience = { topic, count: Number(this.#sql.audience.get(topic, now)!.n) };
+    this.#statements.append.run(topic, id, key ?? null, JSON.stringify(header), body, now);
+    // Count the receivers only once for consecutive events of the same topic in one transaction.
+    if (this.#receiverCount?.topic !== topic) {
+      this.#receiverCount = { topic, count: Number(this.#statements.audience.get(topic, now)!.n) };
     }
-    return this.#audience.count;
+    return this.#receiverCount.count;
   }
 
   /** Whether a topic has a queue of this name. */
   hasQueue(topic: string, queue: string | undefined): boolean {
-    return queue !== undefined && this.#sql.queue.get(topic, queue) !== undefined;
+    return queue !== undefined && this.#statements.queue.get(topic, queue) !== undefined;
   }
 
-  /** Deletes a queue. The next retention run deletes its entries in `work`, which may be many. */
+  /** Deletes a queue. Its rows in the table `work` may be many, so they are left to the next retention sweep. */
   deleteQueue(topic: string, queue: string): void {
-    this.#audience = undefined;
-    const row = this.#sql.queue.get(topic, queue);
-    if (row !== undefined) this.#sql.dropQueue.run(row.id!);
+    this.#receiverCount = undefined;
+    const row = this.#statements.queue.get(topic, queue);
+    if (row !== undefined) this.#statements.dropQueue.run(row.id!);
   }
 
-  /** Adds a subscription, and its queue if that is new. A new queue begins after the position `start`. */
+  /** Adds a subscription, and creates its queue if necessary. A new queue begins after the position `start`. */
   join(
     { id, topic, queue, start, lease }: {
       readonly id: number;
@@ -118,17 +124,17 @@ export class EventStore {
     },
     now: number,
   ): Place {
-    const sql = this.#sql;
-    this.#audience = undefined;
-    const known = queue === undefined ? undefined : sql.queue.get(topic, queue);
-    const row = known ?? sql.addQueue.get(now, topic, queue ?? null, start, now)!;
+    const sql = this.#statements;
+    this.#receiverCount = undefined;
+    const existingQueue = queue === undefined ? undefined : sql.queue.get(topic, queue);
+    const row = existingQueue ?? sql.addQueue.get(now, topic, queue ?? null, start, now)!;
     sql.addMember.run(id, row.id!, now + Math.max(lease, MEMBER_TTL));
     return { id, queue: Number(row.id), topic };
   }
 
   /**
-   * Renews a subscription and its reserved events. Returns `false` if its queue was deleted, for example after days of
-   * sleep.
+   * Renews a subscription and its reserved events. Returns `false` if the queue was deleted, for example because the
+   * process was suspended for days.
    */
   renew(
     { id, queue }: Place,
@@ -138,7 +144,7 @@ export class EventStore {
       readonly positions: readonly number[];
     },
   ): boolean {
-    const sql = this.#sql;
+    const sql = this.#statements;
     if (sql.byId.get(queue) === undefined) return false;
     sql.addMember.run(id, queue, now + Math.max(lease, MEMBER_TTL));
     sql.seen.run(now, queue);
@@ -146,39 +152,46 @@ export class EventStore {
     return true;
   }
 
-  /** Stops counting a subscription. Returns the position of the last event that it still receives. */
+  /**
+   * Stops counting a subscription as a receiver of new events. Returns the position of the last event that the
+   * subscription still receives.
+   */
   retire({ id }: Place): number {
-    this.#audience = undefined;
-    this.#sql.removeMember.run(id);
-    return Number(this.#sql.head.get()?.seq ?? 0);
+    this.#receiverCount = undefined;
+    this.#statements.removeMember.run(id);
+    return Number(this.#statements.head.get()?.seq ?? 0);
   }
 
   /**
-   * Removes a subscription. If its queue has no name, deletes the queue and returns how many events it had not handled, or
-   * a lower bound if they are very many.
+   * Removes a subscription. If its queue has no name, also deletes the queue and returns the number of unhandled
+   * events. For a very large backlog, the number is a lower bound.
    */
   leave({ id, queue, topic }: Place): number {
-    const sql = this.#sql;
-    this.#audience = undefined;
+    const sql = this.#statements;
+    this.#receiverCount = undefined;
     sql.removeMember.run(id);
     const row = sql.byId.get(queue);
     if (row === undefined || row.name !== null) return 0;
-    const left = Number(sql.countWork.get(queue)!.n) + Number(sql.countAfter.get(topic, row.next!)!.n);
+    const unhandledCount = Number(sql.countWork.get(queue)!.n) +
+      Number(sql.countAfter.get(topic, row.next!)!.n);
     sql.dropQueue.run(queue);
     sql.dropWork.run(queue, queue);
-    return left;
+    return unhandledCount;
   }
 
-  /** Whether a queue has events to deliver, and if not, when it may have some. */
+  /** Checks whether a queue has events to deliver now (`ready`), and when its next event becomes due (`due`). */
   look({ queue, topic, id }: Place, now: number): {
     readonly ready: boolean;
     readonly due: number;
-    /** The last event that the queue has started on; `undefined`: the queue is gone. */
+    /** Position of the last event that the queue has started on; `undefined` if the queue no longer exists. */
     readonly next: number | undefined;
-    /** Whether others should go first, because this subscription took the last event and is not the only one. */
+    /**
+     * Whether this consumer should let others go first, because it took the last event and the queue has other
+     * consumers.
+     */
     readonly yield: boolean;
   } {
-    const row = this.#sql.look.get(queue, topic, queue, now, queue);
+    const row = this.#statements.look.get(queue, topic, queue, now, queue);
     const due = Number(row?.due ?? Infinity);
     const ready = due <= now || row?.more === 1;
     return {
@@ -190,52 +203,54 @@ export class EventStore {
   }
 
   /** Reserves retries up to their share, then new events, and then further retries. */
-  take(place: Place, options: TakeOptions): Taken {
+  take(consumer: Place, options: TakeOptions): Taken {
     const { count, now, share } = options;
-    const found = this.#sql.byId.get(place.queue);
-    if (found === undefined) return { claims: [], more: false };
+    const queueRow = this.#statements.byId.get(consumer.queue);
+    if (queueRow === undefined) return { claims: [], more: false };
     const takeDue = (from: number, to: number, count: number): Claim[] =>
-      count > 0 ? this.#takeDue(place, { ...options, count, from, to }) : [];
-    const mostRetries = share.of(count);
-    const retries = takeDue(0, now, mostRetries);
+      count > 0 ? this.#takeDue(consumer, { ...options, count, from, to }) : [];
+    const maxRetries = share.of(count);
+    const retries = takeDue(0, now, maxRetries);
     const unblocked = takeDue(-UNBLOCKED_OFFSET, -1, count - retries.length);
-    const room = count - retries.length - unblocked.length;
-    const { claims: unread, next, more } = this.#takeUnread(place, Number(found.next), {
+    const freeSlots = count - retries.length - unblocked.length;
+    const { claims: unread, next, more } = this.#takeUnread(consumer, Number(queueRow.next), {
       ...options,
-      count: room,
+      count: freeSlots,
     });
-    const furtherRetries = retries.length === mostRetries ? takeDue(0, now, room - unread.length) : [];
+    const furtherRetries = retries.length === maxRetries ? takeDue(0, now, freeSlots - unread.length) : [];
     const claims = [...retries, ...unblocked, ...unread, ...furtherRetries];
     share.record(retries.length + furtherRetries.length, claims.length);
-    if (claims.length > 0 || next !== found.next) this.#sql.advance.run(next, place.id, place.queue);
+    if (claims.length > 0 || next !== queueRow.next) {
+      this.#statements.advance.run(next, consumer.id, consumer.queue);
+    }
     return { claims, more };
   }
 
   /** Reserves events that the queue has started on, and whose due time is within a range. */
   #takeDue(
-    place: Place,
+    consumer: Place,
     { count, now, lease, from, to }: TakeOptions & { readonly from: number; readonly to: number },
   ): Claim[] {
-    const { id, queue } = place;
-    const sql = this.#sql;
+    const { id, queue } = consumer;
+    const sql = this.#statements;
     const claims: Claim[] = [];
     for (const { position, attempt, owner } of sql.due.all(queue, from, to, count)) {
       const interrupted = owner !== 0;
       sql.claim.run(now + lease, id, interrupted ? 0 : 1, queue, position!);
       const event = sql.event.get(position!);
-      if (event === undefined) this.done(place, Number(position), now);
+      if (event === undefined) this.done(consumer, Number(position), now);
       else claims.push(claimOf(event, Number(attempt) + 1, interrupted));
     }
     return claims;
   }
 
-  /** Reserves events after the position `start`. Also returns the last position that it has read. */
+  /** Reserves events after the position `start`. Also returns the last position that was read. */
   #takeUnread(
     { id, queue, topic }: Place,
     start: number,
     { count, now, lease, last }: TakeOptions,
   ): Taken & { readonly next: number } {
-    const sql = this.#sql;
+    const sql = this.#statements;
     const claims: Claim[] = [];
     let next = start;
     let more = true;
@@ -251,8 +266,8 @@ export class EventStore {
         next = Number(row.position);
         bytes += (row.body as Uint8Array).length;
         const { key } = row;
-        const waits = key !== null && sql.earlier.get(queue, key!, next) !== undefined;
-        if (waits) sql.addWork.run(queue, next, key!, null, 0, 0);
+        const isBlockedByKey = key !== null && sql.earlier.get(queue, key!, next) !== undefined;
+        if (isBlockedByKey) sql.addWork.run(queue, next, key!, null, 0, 0);
         else {
           if (key !== null) sql.addWork.run(queue, next, key!, now + lease, 1, id);
           claims.push(claimOf(row, 1, false));
@@ -267,50 +282,65 @@ export class EventStore {
     return { claims, next, more };
   }
 
-  /** Counts the delivery of an event that was interrupted. */
+  /** Counts the current delivery as an attempt, for an event whose previous delivery was interrupted. */
   count({ id, queue }: Place, { position, attempt }: Claim): void {
-    this.#sql.count.run(attempt, queue, position, id);
+    this.#statements.count.run(attempt, queue, position, id);
   }
 
-  /** Marks an event as handled, also if another subscriber has taken it over in the meantime. */
+  /** Marks an event as handled, even if another subscriber has taken the event over in the meantime. */
   done({ queue }: Place, position: number, now: number): void {
-    const key = this.#sql.done.get(queue, position)?.key ?? null;
-    if (key !== null) this.#sql.unblock.run(now - UNBLOCKED_OFFSET, queue, queue, key);
+    const key = this.#statements.done.get(queue, position)?.key ?? null;
+    if (key !== null) this.#statements.unblock.run(now - UNBLOCKED_OFFSET, queue, queue, key);
   }
 
-  /** As {@link done}, for several events without keys. */
+  /** Like {@link done}, but for several events without keys. */
   allDone({ queue }: Place, positions: readonly number[]): void {
-    this.#sql.allDone.run(queue, JSON.stringify(positions));
+    this.#statements.allDone.run(queue, JSON.stringify(positions));
   }
 
   /**
-   * Schedules another delivery of an event. `uncounted`: the last delivery does not count as an attempt. `interrupted`: it
-   * is still without a result.
+   * Schedules another delivery of an event. With `uncounted`, the last delivery does not count as an attempt. With
+   * `interrupted`, the event stays marked as interrupted.
    */
   again(
     { id, queue }: Place,
     position: number,
-    how: { readonly due: number; readonly uncounted?: boolean; readonly interrupted?: boolean },
+    options: { readonly due: number; readonly uncounted?: boolean; readonly interrupted?: boolean },
   ): void {
-    this.#sql.again.run(how.due, how.interrupted ? NOBODY : 0, how.uncounted ? 1 : 0, queue, position, id);
+    this.#statements.again.run(
+      options.due,
+      options.interrupted ? NO_OWNER : 0,
+      options.uncounted ? 1 : 0,
+      queue,
+      position,
+      id,
+    );
   }
 
   /** Turns an event into a dead letter, unless another subscriber has taken it over. */
   bury(
-    place: Place,
+    consumer: Place,
     { position, attempt }: Claim,
     { reason, now }: { readonly reason: string; readonly now: number },
   ): void {
-    const { id, queue, topic } = place;
-    if (this.#sql.owned.get(queue, position, id) === undefined) return;
-    this.done(place, position, now);
-    this.#sql.bury.run(queue, topic, this.#sql.byId.get(queue)?.name ?? null, position, attempt, reason, now);
+    const { id, queue, topic } = consumer;
+    if (this.#statements.owned.get(queue, position, id) === undefined) return;
+    this.done(consumer, position, now);
+    this.#statements.bury.run(
+      queue,
+      topic,
+      this.#statements.byId.get(queue)?.name ?? null,
+      position,
+      attempt,
+      reason,
+      now,
+    );
   }
 
-  /** Returns the dead letters after an id. */
+  /** Returns a page of the dead letters whose ids are above `after`. */
   letters(after: number): NumberedLetter[] {
-    const sizes = this.#sql.letterSizes.all(after).map(({ size }) => Number(size));
-    return this.#sql.letters.all(after, countUpTo(sizes, STEP.bytes)).map((row) => ({
+    const sizes = this.#statements.letterSizes.all(after).map(({ size }) => Number(size));
+    return this.#statements.letters.all(after, countUpTo(sizes, STEP.bytes)).map((row) => ({
       id: Number(row.dead),
       letter: {
         topic: String(row.topic),
@@ -325,25 +355,25 @@ export class EventStore {
 
   /** Number of dead letters. */
   get lettersCount(): number {
-    return Number(this.#sql.countDead.get()!.n);
+    return Number(this.#statements.countDead.get()!.n);
   }
 
   /** Deletes a dead letter. Returns whether it existed. */
   removeLetter(id: number): boolean {
-    return Number(this.#sql.removeDead.run(id).changes) > 0;
+    return Number(this.#statements.removeDead.run(id).changes) > 0;
   }
 
   /** Delivers a dead letter again to its queue. */
   redrive(id: number, now: number): "delivered" | "missing" | "closed" {
-    const sql = this.#sql;
+    const sql = this.#statements;
     const row = sql.dead.get(id);
     if (row === undefined) return "missing";
     const { position, topic, name, key } = row;
-    // A queue that was deleted may have been created again.
+    // Find a named queue by its name instead of its id, because the queue may have been deleted and created again.
     const queue = (name === null ? sql.byId.get(row.queue!) : sql.queue.get(topic!, name!))?.id;
     if (queue === undefined) return "closed";
-    const waits = key !== null && sql.anyWith.get(queue, key!) !== undefined;
-    sql.addWork.run(queue, position!, key!, waits ? null : now, 0, 0);
+    const isBlockedByKey = key !== null && sql.anyWith.get(queue, key!) !== undefined;
+    sql.addWork.run(queue, position!, key!, isBlockedByKey ? null : now, 0, 0);
     sql.removeDead.run(id);
     return "delivered";
   }
@@ -353,7 +383,7 @@ function claimOf(row: Row, attempt: number, interrupted: boolean): Claim {
   return { position: Number(row.position), attempt, interrupted, message: messageOf(row) };
 }
 
-function prepare(sql: Sql) {
+function prepareStatements(sql: Sql) {
   return {
     append: sql("INSERT INTO event(topic, id, key, header, body, time) VALUES(?, ?, ?, ?, ?, ?)"),
     audience: sql(`SELECT count(*) AS n FROM queue q WHERE topic=? AND
@@ -369,7 +399,8 @@ function prepare(sql: Sql) {
 
     queue: sql("SELECT * FROM queue WHERE topic=? AND name=?"),
     byId: sql("SELECT * FROM queue WHERE id=?"),
-    // Ids follow the clock, so that no queue gets the id of one that was lost together with the sequence.
+    // Queue ids are derived from the clock, so that a new queue never gets the id of a queue that was lost together
+    // with `sqlite_sequence`.
     addQueue: sql(`INSERT INTO queue(id, topic, name, next, seen) VALUES(max(CAST(? * 1000 AS INTEGER),
       coalesce((SELECT seq FROM sqlite_sequence WHERE name='queue'), 0), coalesce((SELECT max(id) FROM queue), 0)) + 1,
       ?, ?, ?, ?) RETURNING *`),
@@ -383,7 +414,7 @@ function prepare(sql: Sql) {
     addMember: sql("INSERT OR REPLACE INTO member(id, queue, until) VALUES(?, ?, ?)"),
     removeMember: sql("DELETE FROM member WHERE id=?"),
 
-    // One statement, as each one outside of a transaction takes and frees a lock on the file.
+    // Use a single statement, because outside of a transaction each statement takes and releases a lock on the file.
     look: sql(`SELECT last, next, (SELECT min(due) FROM work WHERE queue=? AND due IS NOT NULL) AS due,
       EXISTS(SELECT 1 FROM event WHERE topic=? AND position>next) AS more,
       (SELECT count(*) FROM member WHERE queue=? AND until>?) AS members FROM queue WHERE id=?`),

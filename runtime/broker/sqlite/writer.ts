@@ -1,5 +1,6 @@
 /**
- * Writes to an SQLite file: that of the events, or another one of muon. All writes of one turn of the event loop share a transaction.
+ * Writes to the events file or to another of muon's SQLite files. All writes in one tick of the event loop share a
+ * transaction.
  *
  * @module
  */
@@ -10,24 +11,24 @@ import type { System } from "../../system/platform.ts";
 import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../system/system_error.ts";
 
 /** Maximum number of writes in one transaction, so that a burst does not block the event loop. */
-const BATCH = 1_024;
+const MAX_WRITES_PER_TRANSACTION = 1_024;
 /** Maximum wait for another process that is writing, in ms. */
-const LOCKED = 5_000;
+const LOCK_TIMEOUT = 5_000;
 
 interface Write {
   readonly work: () => unknown;
   readonly signal: WriteOptions["signal"];
   readonly durable: boolean;
   readonly notify: boolean;
-  /** When to stop waiting for other processes. */
+  /** When to stop waiting for another process's lock on the file. */
   readonly until: number;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** What a file is, for error messages. */
+/** Describes a kind of file, for error messages. */
 export interface FileKind {
-  /** `events file`. */
+  /** What the file is called in error messages, such as `events file`. */
   readonly name: string;
   /** The flag that chooses another file. */
   readonly flag: string;
@@ -35,17 +36,23 @@ export interface FileKind {
   readonly id: string;
 }
 
-const EVENTS: FileKind = { name: "events file", flag: "--broker_address", id: "muon.broker" };
+const EVENTS_FILE_KIND: FileKind = { name: "events file", flag: "--broker_address", id: "muon.broker" };
 
 /** Options of {@link Writer.write}. */
 export interface WriteOptions {
-  /** Resolve only when the data survives a power failure. @default {false: when it survives the end of this process} */
+  /**
+   * Resolve only when the data would survive a power failure.
+   * @default {false: when it survives the end of this process}
+   */
   readonly durable?: boolean;
-  /** Ends the wait, if nothing was written yet. */
+  /** Cancels the write, if the write has not started yet. */
   readonly signal?: Pick<AbortSignal, "aborted" | "reason"> | undefined;
   /** Wake subscribers that wait for events, in all processes. @default {false} */
   readonly notify?: boolean;
-  /** Commit now, as the turn of the event loop may not end soon. @default {false} */
+  /**
+   * Commit immediately instead of at the end of the current tick of the event loop, which may be far off.
+   * @default {false}
+   */
   readonly urgent?: boolean;
 }
 
@@ -71,10 +78,13 @@ export class Writer {
   readonly #begin;
   readonly #commit;
   #waiting: Write[] = [];
-  #scheduled = false;
-  /** When the last transaction began. Time that a write waits behind others of this process is no wait for a lock. */
-  #began = -Infinity;
-  /** The current wait for the disk, and the next one. */
+  #isFlushScheduled = false;
+  /**
+   * When the last transaction began. The lock timeout restarts at this time, because waiting behind other writes of
+   * this process is not waiting for a lock.
+   */
+  #lastTransactionAt = -Infinity;
+  /** The disk sync that is in progress, and the sync that is queued after it. */
   #syncing: Promise<void> | undefined;
   #nextSync: Promise<void> | undefined;
 
@@ -87,11 +97,11 @@ export class Writer {
   /**
    * Runs `work` in the next transaction.
    *
-   * @throws {MuonError} If the file cannot be written. The message says why. Nothing was written then.
+   * @throws {MuonError} If the file cannot be written. The message says why. In that case, nothing was written.
    */
   write<T>(work: () => T, options: WriteOptions = {}): Promise<T> {
     const { signal, durable = false, notify = false, urgent = false } = options;
-    const until = this.#options.system.clock.now() + LOCKED;
+    const until = this.#options.system.clock.now() + LOCK_TIMEOUT;
     return new Promise<T>((resolve, reject) => {
       this.#waiting.push({
         work,
@@ -116,14 +126,14 @@ export class Writer {
   }
 
   #schedule(): void {
-    if (this.#scheduled) return;
-    this.#scheduled = true;
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
     this.#options.system.platform.endOfTurn(() => this.#flush());
   }
 
   #flush(): void {
     const { database, path, kind, system: { clock, random } } = this.#options;
-    this.#scheduled = false;
+    this.#isFlushScheduled = false;
     if (this.#waiting.some(({ signal }) => signal?.aborted)) {
       for (const { signal, reject } of this.#waiting) if (signal?.aborted) reject(signal.reason);
       this.#waiting = this.#waiting.filter(({ signal }) => !signal?.aborted);
@@ -134,17 +144,18 @@ export class Writer {
     } catch (error) {
       if (sqlFailure(error) !== "locked") return this.#fail(this.#waiting.splice(0), error);
       const now = clock.now();
-      const isLate = ({ until }: Write): boolean => Math.max(until, this.#began + LOCKED) <= now;
-      const late = this.#waiting.filter(isLate);
-      this.#waiting = this.#waiting.filter((write) => !isLate(write));
-      this.#fail(late, error);
-      // Another process is writing, which does not take long.
-      this.#scheduled = true;
+      const hasTimedOut = ({ until }: Write): boolean =>
+        Math.max(until, this.#lastTransactionAt + LOCK_TIMEOUT) <= now;
+      const timedOutWrites = this.#waiting.filter(hasTimedOut);
+      this.#waiting = this.#waiting.filter((write) => !hasTimedOut(write));
+      this.#fail(timedOutWrites, error);
+      // Try again after a few ms: another process is writing, which does not take long.
+      this.#isFlushScheduled = true;
       clock.after(1 + 4 * random.next(), () => this.#flush(), { background: false });
       return;
     }
-    this.#began = clock.now();
-    const batch = this.#waiting.splice(0, BATCH);
+    this.#lastTransactionAt = clock.now();
+    const batch = this.#waiting.splice(0, MAX_WRITES_PER_TRANSACTION);
     const results: unknown[] = [];
     try {
       this.#options.began();
@@ -176,7 +187,7 @@ export class Writer {
     );
   }
 
-  /** Waits for the disk. Commits during a wait share the next one. */
+  /** Flushes the file to disk. All commits that happen during a flush share the next flush. */
   #sync(): Promise<void> {
     if (this.#syncing === undefined) {
       const syncing: Promise<void> = this.#options.database.sync().finally(() => {
@@ -198,10 +209,10 @@ export class Writer {
   }
 }
 
-const ADVICE: Readonly<Record<SqlFailure, readonly [MuonError["status"], string]>> = {
+const ADVICE_BY_FAILURE: Readonly<Record<SqlFailure, readonly [MuonError["status"], string]>> = {
   locked: [
     "unavailable",
-    `another program has locked it for ${LOCKED / 1_000} s: end that one, then try again`,
+    `another program has locked it for ${LOCK_TIMEOUT / 1_000} s: end that one, then try again`,
   ],
   full: ["resource_exhausted", "the disk is full. What was written before is kept: free some space"],
   damaged: [
@@ -217,13 +228,13 @@ const ADVICE: Readonly<Record<SqlFailure, readonly [MuonError["status"], string]
   other: ["unavailable", "it cannot be used"],
 };
 
-const OUT_OF_FILES = ["unavailable", RAISE_FILE_LIMIT] as const;
+const OUT_OF_FILES_ADVICE = ["unavailable", RAISE_FILE_LIMIT] as const;
 
-const NO_DIRECTORY =
+const CANNOT_CREATE_ADVICE =
   "this user may not create it: give another file with FLAG, or move the default one with XDG_STATE_HOME";
 
-/** The error for those who use a file that was deleted or replaced in the meantime. */
-export function replacedError(path: string, { name, id }: FileKind = EVENTS): MuonError {
+/** Creates the error for a caller whose file was deleted or replaced while it was in use. */
+export function replacedError(path: string, { name, id }: FileKind = EVENTS_FILE_KIND): MuonError {
   return new MuonError(
     "unavailable",
     `The ${name} "${path}" was deleted or replaced while it was in use: try again with the new one`,
@@ -232,19 +243,21 @@ export function replacedError(path: string, { name, id }: FileKind = EVENTS): Mu
 }
 
 /**
- * Turns an error of SQLite or of the disk into one that users understand.
+ * Converts an SQLite or disk error to an error that users understand.
  *
- * @param how `notProcessed`: nothing was written. `kind`: what the file is. @default {true; the events file}
+ * @param options `notProcessed`: whether nothing was written. `kind`: what the file is. @default {true; the events file}
  */
 export function fileError(
   error: unknown,
   path: string,
-  how: { readonly notProcessed?: boolean; readonly kind?: FileKind | undefined } = {},
+  options: { readonly notProcessed?: boolean; readonly kind?: FileKind | undefined } = {},
 ): MuonError {
   if (error instanceof MuonError) return error;
-  const { notProcessed = true, kind: { name, flag, id } = EVENTS } = how;
-  const [status, usual] = isOutOfFiles(error) ? OUT_OF_FILES : ADVICE[sqlFailure(error)];
-  const advice = /^(?:EACCES|EPERM|EROFS)$/.test(Object(error).code) ? NO_DIRECTORY : usual;
+  const { notProcessed = true, kind: { name, flag, id } = EVENTS_FILE_KIND } = options;
+  const [status, generalAdvice] = isOutOfFiles(error)
+    ? OUT_OF_FILES_ADVICE
+    : ADVICE_BY_FAILURE[sqlFailure(error)];
+  const advice = /^(?:EACCES|EPERM|EROFS)$/.test(Object(error).code) ? CANNOT_CREATE_ADVICE : generalAdvice;
   const text = `The ${name} "${path}": ${advice.replace("FLAG", flag)} (${messageOf(error)})`;
   return new MuonError(status, text, { id, cause: error, notProcessed });
 }
