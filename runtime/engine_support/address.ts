@@ -1,44 +1,53 @@
 /**
- * Addresses of servers: `scheme://user:password@host:port,host:port/path?option=value`. A part that an engine does not
- * use is an error.
+ * Parses server addresses: `scheme://user:password@host:port,host:port/path?option=value`. An address is invalid if it
+ * has a part that the engine does not use.
  *
  * @module
  */
 
-/** What the addresses of one engine look like. */
+/** The address format of one engine. */
 export interface AddressForm {
   /** Name of the engine, for errors: `Redis`. */
   readonly engine: string;
   /** Completes the sentence "Address of Redis must be …". */
   readonly usage: string;
-  /** The port of a server without one. */
+  /** The default port, for a server whose address has no port. */
   readonly port: number;
-  /** The schemes: whether each demands TLS, and its own default port, if it has one. */
+  /** The allowed schemes. Each entry says whether the scheme requires TLS, and may have its own default port. */
   readonly schemes: Readonly<Record<string, { readonly secure: boolean; readonly port?: number }>>;
   /**
-   * Whether each server of a list is a whole URL, as for etcd and NATS. If not, the scheme and the login stand once, before
-   * the list, and a password may contain commas.
+   * Whether each server of a list is a whole URL, as for etcd and NATS. If not, the scheme and the login appear once,
+   * before the list, and a password may contain commas.
    *
    * @default {false}
    */
   readonly urls?: boolean;
   /** Whether an address may be `unix://user:password@/path/of/socket?option=value`. @default {false} */
   readonly sockets?: boolean;
-  /** The paths that mean something, without their first slash. @default {none} */
+  /** Matches the allowed paths, without their leading slash. @default {none} */
   readonly path?: RegExp;
-  /** The options after `?`, each with the values that it takes. `"any"`: the engine checks them. @default {none} */
+  /**
+   * The allowed options after `?`, each with a pattern for its values. With `"any"`, the engine checks the options
+   * itself. @default {none}
+   */
   readonly options?: Readonly<Record<string, RegExp>> | "any";
 }
 
 /** One server of an address. */
 export interface Server {
-  /** Its name or IP address, without brackets. */
+  /** The host name or IP address, without brackets. */
   readonly host: string;
-  /** Its port. */
+  /** The port of the server. */
   readonly port: number;
-  /** Whether it must be reached over TLS. One without a scheme must if any other server of the list must. */
+  /**
+   * Whether the server must be reached over TLS. A server without a scheme needs TLS if any other server of the list
+   * needs it.
+   */
   readonly secure: boolean;
-  /** The path of its Unix socket, in place of the host and the port. @default {it is reached over TCP} */
+  /**
+   * The path of the server's Unix socket, which is used instead of the host and the port.
+   * @default {it is reached over TCP}
+   */
   readonly socket?: string | undefined;
 }
 
@@ -48,9 +57,9 @@ export interface Address {
   readonly servers: readonly Server[];
   /** Whether any server must be reached over TLS. */
   readonly secure: boolean;
-  /** The user; `""`: none. */
+  /** The user name; empty if the address has none. */
   readonly user: string;
-  /** The password; `""`: none. */
+  /** The password; empty if the address has none. */
   readonly password: string;
   /** The path without its first slash. */
   readonly path: string;
@@ -60,24 +69,25 @@ export interface Address {
   readonly text: string;
 }
 
-/** Values of an option that must not be empty. */
+/** Matches the value of an option that must not be empty. */
 export const TEXT = /./s;
-/** Values of an option that is on or off. */
+/** Matches the value of an option that is `true` or `false`. */
 export const BOOLEAN = /^(true|false)$/;
-/** Values of an option that is a whole number. */
+/** Matches the value of an option that is a whole number. */
 export const COUNT = /^\d{1,15}$/;
 
 const URL_PARTS = /^(?:([a-z][a-z\d+.-]*):\/\/)?(?:([^/?#]*)@)?([^/?#]*)(?:\/([^?#]*))?(?:\?([^#]*))?$/is;
 const SOCKET_PARTS = /^unix:(?:\/\/([^/?#]*@)?)?(\/[^/?#@][^?#@]*)(\?[^#]*)?$/is;
-const SERVER = /^(\[[^\]]+\]|[^:\s\\]+)(?::(\d*))?$/;
+const SERVER_PARTS = /^(\[[^\]]+\]|[^:\s\\]+)(?::(\d*))?$/;
 
-/** What is wrong with an address. Its message has no part of the address. */
+/** Says what is wrong with an address. The message never quotes the address. */
 class Problem extends Error {}
 
 /**
  * Reads an address.
  *
- * @throws {TypeError} If it is invalid, or has a part that the form does not allow. The message has no secret.
+ * @throws {TypeError} If the address is invalid, or has a part that the format does not allow. The message contains no
+ *   secret.
  *
  * @example
  * ```ts
@@ -85,13 +95,17 @@ class Problem extends Error {}
  * // "a:6379, b:7000"
  * ```
  */
-export function parseAddress(address: string, form: AddressForm): Address {
+export function parseAddress(address: string, format: AddressForm): Address {
   try {
-    return form.sockets && /^\s*unix:\//i.test(address) ? parseSocket(address, form) : parse(address, form);
+    return format.sockets && /^\s*unix:\//i.test(address)
+      ? parseSocket(address, format)
+      : parse(address, format);
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
-    const why = error.message === "" ? "" : `. ${error.message}`;
-    throw new TypeError(`Address of ${form.engine} must be ${form.usage}: ${describe(address)}${why}`);
+    const detail = error.message === "" ? "" : `. ${error.message}`;
+    throw new TypeError(
+      `Address of ${format.engine} must be ${format.usage}: ${describeRedacted(address)}${detail}`,
+    );
   }
 }
 
@@ -101,29 +115,30 @@ export function hostAndPort({ host, port, socket }: Pick<Server, "host" | "port"
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function parse(address: string, form: AddressForm): Address {
-  const urls = (form.urls ? address.split(/(?<!\?.*),/s) : [address]).map((url) => {
+function parse(address: string, format: AddressForm): Address {
+  const urls = (format.urls ? address.split(/(?<!\?.*),/s) : [address]).map((url) => {
     if (/^[^?]*,\s*[a-z][a-z\d+.-]*:\/\//i.test(url)) {
       throw new Problem("Write the scheme once, before the list");
     }
     const [whole, name, login = "", hosts = "", path = "", query = ""] = URL_PARTS.exec(url.trim()) ?? [];
     if (whole === undefined) throw new Problem('Write "#" as %23');
     const scheme = name?.toLowerCase();
-    if (scheme !== undefined && !Object.hasOwn(form.schemes, scheme)) throw new Problem();
-    return { scheme: scheme === undefined ? undefined : form.schemes[scheme], login, hosts, path, query };
+    if (scheme !== undefined && !Object.hasOwn(format.schemes, scheme)) throw new Problem();
+    return { scheme: scheme === undefined ? undefined : format.schemes[scheme], login, hosts, path, query };
   });
-  // An unescaped "/" has ended the login early, so what looks like a host is a part of it.
+  // An "@" in the path means that an unescaped "/" has ended the login early. What looks like the host is then really a
+  // part of the login.
   if (urls.some(({ path }) => path.includes("@"))) throw new Problem('Write "/" in a password as %2F');
   const secure = urls.some(({ scheme }) => scheme?.secure);
   const servers = urls.flatMap(({ scheme, hosts }) =>
     hosts.split(",").map((host) => (
-      { ...parseServer(host.trim(), scheme?.port ?? form.port), secure: scheme?.secure ?? secure }
+      { ...parseServer(host.trim(), scheme?.port ?? format.port), secure: scheme?.secure ?? secure }
     ))
   );
-  const [user = "", ...password] = theOne("logins", urls.map(({ login }) => login)).split(":");
-  const path = decode(theOne("paths", urls.map(({ path }) => path)));
-  if (path !== "" && !form.path?.test(path)) {
-    throw new Problem(form.path ? "" : "A path would not keep data apart: leave it out");
+  const [user = "", ...password] = sharedPartOf("logins", urls.map(({ login }) => login)).split(":");
+  const path = decode(sharedPartOf("paths", urls.map(({ path }) => path)));
+  if (path !== "" && !format.path?.test(path)) {
+    throw new Problem(format.path ? "" : "A path would not keep data apart: leave it out");
   }
   return {
     servers,
@@ -131,46 +146,47 @@ function parse(address: string, form: AddressForm): Address {
     user: decode(user),
     password: decode(password.join(":")),
     path,
-    options: parseOptions(urls.at(-1)!.query, form),
+    options: parseOptions(urls.at(-1)!.query, format),
     text: servers.map(hostAndPort).join(", "),
   };
 }
 
-function parseSocket(address: string, form: AddressForm): Address {
+function parseSocket(address: string, format: AddressForm): Address {
   const [, login = "", path, query = ""] = SOCKET_PARTS.exec(address.trim()) ?? [];
   if (path === undefined) {
     throw new Problem('Write a socket as unix:///absolute/path, with "@" in its path as %40');
   }
-  // A client that ignored the socket must not reach another server, so the host is a name that never resolves.
-  const parsed = parse(`${login}socket.invalid${query}`, { ...form, urls: false });
+  // Use a host name that never resolves, so that a client that ignores the socket cannot reach another server.
+  const parsed = parse(`${login}socket.invalid${query}`, { ...format, urls: false });
   const server = { ...parsed.servers[0]!, socket: decode(path) };
   return { ...parsed, servers: [server], text: hostAndPort(server) };
 }
 
-function parseServer(server: string, usual: number): Pick<Server, "host" | "port"> {
-  const [, name = "", digits] = SERVER.exec(server) ?? [];
+function parseServer(server: string, defaultPort: number): Pick<Server, "host" | "port"> {
+  const [, name = "", digits] = SERVER_PARTS.exec(server) ?? [];
   const host = URL.parse(`http://${name}`)?.hostname;
-  const port = digits ? Number(digits) : usual;
+  const port = digits ? Number(digits) : defaultPort;
   if (host === undefined || port < 1 || port > 65_535) throw new Problem();
   return { host: host.replace(/^\[|\]$/g, ""), port };
 }
 
-function parseOptions(query: string, { options: known = {} }: AddressForm): Map<string, string> {
+function parseOptions(query: string, { options: allowedOptions = {} }: AddressForm): Map<string, string> {
   const options = new Map<string, string>();
   for (const pair of query.split("&").filter((pair) => pair !== "")) {
-    const [written = "", ...rest] = pair.split("=");
-    const [name, value] = [decode(written), decode(rest.join("="))];
-    if (known !== "any" && !Object.hasOwn(known, name)) {
-      const names = Object.keys(known).join(", ");
-      // An unescaped "?" or "&" makes a part of a password look like an option.
-      const isName = /^[\w.-]{1,40}$/.test(name) && rest.length > 0 && !query.includes("@") &&
+    const [escapedName = "", ...rest] = pair.split("=");
+    const [name, value] = [decode(escapedName), decode(rest.join("="))];
+    if (allowedOptions !== "any" && !Object.hasOwn(allowedOptions, name)) {
+      const names = Object.keys(allowedOptions).join(", ");
+      // Quote the unknown name only if it is clearly an option name: an unescaped "?" or "&" makes a part of a password
+      // look like an option.
+      const isSafeToQuote = /^[\w.-]{1,40}$/.test(name) && rest.length > 0 && !query.includes("@") &&
         ![...options.keys()].some((before) => /pass|secret|token|key/i.test(before));
       const advice = names === "" ? 'It takes no options after "?"' : `Its options are ${names}`;
-      throw new Problem(isName ? `It has no option "${name}". ${advice}` : advice);
+      throw new Problem(isSafeToQuote ? `It has no option "${name}". ${advice}` : advice);
     }
     if (options.has(name)) throw new Problem("It has an option twice");
-    if (known !== "any" && !known[name]!.test(value)) {
-      const values = valuesOf(known[name]!);
+    if (allowedOptions !== "any" && !allowedOptions[name]!.test(value)) {
+      const values = describeValues(allowedOptions[name]!);
       throw new Problem(`The value of ${name} is invalid${values === undefined ? "" : `: write ${values}`}`);
     }
     options.set(name, value);
@@ -178,19 +194,19 @@ function parseOptions(query: string, { options: known = {} }: AddressForm): Map<
   return options;
 }
 
-/** Says which values a pattern takes, if they are words or numbers. */
-function valuesOf({ source }: RegExp): string | undefined {
+/** Describes the values that a pattern accepts, for an error message. Works only for patterns of words or numbers. */
+function describeValues({ source }: RegExp): string | undefined {
   const digits = /^\^\[1-9\]\\d\{0,(\d+)\}\$$/.exec(source)?.[1];
   if (digits !== undefined) return `a whole number from 1 to ${"9".repeat(Number(digits) + 1)}`;
   if (/^\^\\d(\+|\{[\d,]+\})\$$/.test(source)) return "a whole number";
   return /^\^\(?([\w|-]+)\)?\$$/.exec(source)?.[1]?.replaceAll("|", " or ");
 }
 
-/** Returns the part that the servers of a list share. Some may leave it out. */
-function theOne(what: string, parts: readonly string[]): string {
-  const [one = "", other] = new Set(parts.filter((part) => part !== ""));
-  if (other !== undefined) throw new Problem(`Its servers have different ${what}`);
-  return one;
+/** Returns the value of an address part that all servers of a list must share. Some servers may leave the part out. */
+function sharedPartOf(partName: string, parts: readonly string[]): string {
+  const [first = "", other] = new Set(parts.filter((part) => part !== ""));
+  if (other !== undefined) throw new Problem(`Its servers have different ${partName}`);
+  return first;
 }
 
 function decode(escaped: string): string {
@@ -201,9 +217,10 @@ function decode(escaped: string): string {
   }
 }
 
-/** Shows an invalid address without its login and the values of its options. */
-function describe(address: string): string {
-  // It cannot be told whether the "@" ends a password, or is a part of one in an option.
+/** Describes an invalid address for an error message, without its login and its options. */
+function describeRedacted(address: string): string {
+  // Show nothing if an "@" follows a "?" or "#": the "@" may end the login's password, or be a part of a password in an
+  // option.
   if (/[?#].*@/s.test(address)) return "current value is not shown, as it may have a password";
   const shown = address.trim().replace(/^([a-z][a-z\d+.-]*:\/\/)?.*@/is, "$1").replace(/([?#]).*/s, "$1…");
   return `current value is ${JSON.stringify(shown)}`;

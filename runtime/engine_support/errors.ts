@@ -1,5 +1,5 @@
 /**
- * The errors of all engines, and one rule for their statuses.
+ * The error types of all engines, and the shared mapping from a kind of failure to a status.
  *
  * @module
  */
@@ -14,15 +14,16 @@ export type Failure =
   | "unknown"
   /** The server refuses this process's password, token or key. */
   | "login"
-  /** This process's account lacks a right. */
+  /** This process's account lacks a permission. */
   | "denied"
   /** The server has no memory, disk or quota left. */
   | "full"
   /** The server's version or set-up does not allow the operation. */
   | "refused";
 
-// A handler passes these errors on. As `unauthenticated` or `permission_denied`, they would blame its caller.
-const STATUSES: Readonly<Record<Failure, Status>> = {
+// Login and permission failures map to `failed_precondition`. A handler passes these errors on to its caller, and
+// `unauthenticated` or `permission_denied` would wrongly blame that caller.
+const STATUS_BY_FAILURE: Readonly<Record<Failure, Status>> = {
   unreachable: "unavailable",
   unknown: "unavailable",
   login: "failed_precondition",
@@ -31,14 +32,14 @@ const STATUSES: Readonly<Record<Failure, Status>> = {
   refused: "failed_precondition",
 };
 
-/** What OpenSSL, BoringSSL and rustls say of a response in plain text. */
-const NO_TLS = /wrong.version.number|packet.length.too.long|InvalidContentType/i;
+/** Matches the errors of OpenSSL, BoringSSL and rustls when a server responds in plain text instead of TLS. */
+const PLAIN_TEXT_RESPONSE_ERROR = /wrong.version.number|packet.length.too.long|InvalidContentType/i;
 
 /** Options of {@link EngineError}. */
 export interface EngineErrorOptions {
   /** Name of the engine: `Redis`. */
   readonly engine: string;
-  /** Its servers, without secrets. */
+  /** The addresses of the servers, without secrets. */
   readonly servers: string;
   /** The original error. @default {none} */
   readonly cause?: unknown;
@@ -46,17 +47,17 @@ export interface EngineErrorOptions {
 
 /** A failed operation on a server: `Redis at 10.0.0.2:6379: REASON`, with the id `muon.redis`. */
 export class EngineError extends MuonError {
-  /** Why it failed. It is not sent to other processes. */
+  /** The kind of failure. This field is not sent to other processes. */
   readonly failure: Failure;
 
   constructor(failure: Failure, reason: string, { engine, servers, cause }: EngineErrorOptions) {
-    const why = NO_TLS.test(reason)
+    const explanation = PLAIN_TEXT_RESPONSE_ERROR.test(reason)
       ? "it does not seem to speak TLS on this port, and the address asks for TLS"
       : reason;
     const outcome = failure === "unknown"
-      ? `${/[.?!]$/.test(why) ? "" : "."} It is unknown whether the write has happened`
+      ? `${/[.?!]$/.test(explanation) ? "" : "."} It is unknown whether the write has happened`
       : "";
-    super(STATUSES[failure], `${engine} at ${servers}: ${why}${outcome}`, {
+    super(STATUS_BY_FAILURE[failure], `${engine} at ${servers}: ${explanation}${outcome}`, {
       id: `muon.${engine.toLowerCase()}`,
       cause,
     });
@@ -77,19 +78,25 @@ export class MissingTablesError extends EngineError {
   }
 }
 
-/** Returns why an operation failed, or `undefined` if the error is none of an engine. */
+/** Returns why an operation failed, or `undefined` if the error is not an engine error. */
 export function failureOf(error: unknown): Failure | undefined {
   return error instanceof MuonError ? (error as Partial<EngineError>).failure : undefined;
 }
 
-/** Returns advice for an error of a TLS connection, or `""`. The alert with which a server refuses a client is often lost. */
+/**
+ * Returns a hint about client certificates if a TLS connection was cut, or else `""`. The hint is needed because the
+ * TLS alert with which a server refuses a client is often lost.
+ */
 export function certificateAdvice(error: unknown): string {
   const { code, cause } = Object(error);
-  const isCut = ["EPROTO", "EPIPE", "ECONNRESET"].includes(code ?? cause?.code);
-  return isCut ? " (the server may demand a client certificate: --tls_cert_file)" : "";
+  const isConnectionCut = ["EPROTO", "EPIPE", "ECONNRESET"].includes(code ?? cause?.code);
+  return isConnectionCut ? " (the server may demand a client certificate: --tls_cert_file)" : "";
 }
 
-/** Returns the message of an error's cause, if it has one: the errors of `fetch` say little themselves. */
+/**
+ * Returns the message of an error's cause, or the error's own message if there is no cause. The cause is preferred
+ * because the errors of `fetch` say little themselves.
+ */
 export function reasonOf(error: unknown): string {
   const cause: unknown = Object(error).cause;
   return messageOf(isError(cause) && cause.message !== "" ? cause : error);
@@ -98,7 +105,7 @@ export function reasonOf(error: unknown): string {
 /**
  * Returns the advice for an account that may not create or change muon's tables.
  *
- * @param schema The quoted name of their schema in PostgreSQL.
+ * @param schema The quoted name of the PostgreSQL schema that contains the tables.
  */
 export function creationAdvice(part: string, dialect: "postgres" | "mysql", schema = "public"): string {
   const flag = schema === "public" ? "" : ` --schema ${schema}`;

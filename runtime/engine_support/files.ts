@@ -1,5 +1,5 @@
 /**
- * Files with secrets and certificates that an address or a variable names.
+ * Reads files with secrets and certificates, whose paths are given in an address or an environment variable.
  *
  * @module
  */
@@ -9,29 +9,31 @@ import type { Platform } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
 import { settingsText } from "../util/text_file.ts";
 
-/** What an engine reads its variables and files from. */
+/** The part of the platform from which an engine reads environment variables and files. */
 export type Environment = Pick<Platform, "env" | "files" | "tlsFaults">;
 
 /**
  * Returns the text of a file.
  *
- * @param from `setting`: what names the file, for the error.
- * @throws {StartError} If it cannot be read. The message lacks the path, which may be the secret itself by mistake.
+ * @param from `setting`: the option or variable that gives the path, for the error message.
+ * @throws {StartError} If the file cannot be read. The message leaves out the path, because a user may have given the
+ *   secret itself instead of a path.
  */
 export async function readNamedFile(
   path: string,
   from: { readonly setting: string; readonly platform: Environment | undefined },
 ): Promise<string> {
-  const problem = (why: string) => new StartError(`Cannot read the file that ${from.setting} names: ${why}`);
-  if (from.platform?.files === undefined) throw problem("there are no files here");
+  const createError = (reason: string) =>
+    new StartError(`Cannot read the file that ${from.setting} names: ${reason}`);
+  if (from.platform?.files === undefined) throw createError("there are no files here");
   const bytes = await from.platform.files.read(path).catch((error) => {
-    throw problem(messageOf(error).replaceAll(path, "…"));
+    throw createError(messageOf(error).replaceAll(path, "…"));
   });
-  if (bytes === undefined) throw problem("it does not exist");
-  return settingsText(bytes, problem);
+  if (bytes === undefined) throw createError("it does not exist");
+  return settingsText(bytes, createError);
 }
 
-/** Returns the text of the file that a variable names, or `undefined` if it is not set. */
+/** Returns the text of the file whose path is in an environment variable, or `undefined` if the variable is not set. */
 export async function fileOfVariable(
   setting: string,
   platform: Environment | undefined,

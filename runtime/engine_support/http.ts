@@ -14,20 +14,26 @@ import { hostAndPort, type Server } from "./address.ts";
 import { certificateAdvice, EngineError, type Failure, failureOf, reasonOf } from "./errors.ts";
 import { afterSilence } from "./silence.ts";
 
-/** How long a member may be silent, in ms. */
-const TIMEOUT = 5_000;
-/** After so long a silence, a read also goes to the next member, and later requests begin there, in ms. */
-const SLOW = 500;
-/** How long a response shows that a member is fit for writes, in ms. */
-const FRESH = 1_000;
-/** Requests at once; more wait. With the streams, they must stay below the 256 connections of `fetch`. */
-const CONCURRENCY = 64;
-/** A body of at most so many bytes is read in one step, which is faster. */
-const SMALL = 16_384;
+/** How long a cluster member may be silent before a request fails, in ms. */
+const SILENCE_TIMEOUT = 5_000;
+/**
+ * How long a cluster member may be silent before it counts as slow, in ms. A read is then also sent to the next member,
+ * and later requests go to that member first.
+ */
+const SLOW_MEMBER_DELAY = 500;
+/** For how long after a response a cluster member is trusted with writes without a ping, in ms. */
+const RECENT_RESPONSE_WINDOW = 1_000;
+/**
+ * Default number of concurrent requests. Further requests wait. Together with the streams, the requests must stay below
+ * the limit of 256 connections that `fetch` has.
+ */
+const DEFAULT_CONCURRENCY = 64;
+/** A response body up to this size, in bytes, is read in one step, which is faster than streaming. */
+const MAX_SMALL_BODY_BYTES = 16_384;
 
-/** A request. */
+/** An HTTP request to a cluster member. */
 export interface HttpRequest {
-  /** Path and query, with the first slash. */
+  /** Path and query, with the leading slash. */
   readonly path: string;
   /** Method. @default {"GET"} */
   readonly method?: string;
@@ -37,18 +43,18 @@ export interface HttpRequest {
   readonly body?: unknown;
   /** A body of several values, which is sent as lines of JSON. @default {none} */
   readonly lines?: readonly unknown[];
-  /** Sends this request. @default {that of the cluster} */
+  /** The `fetch` function to use for this request. @default {that of the cluster} */
   readonly fetch?: typeof globalThis.fetch | undefined;
-  /** Ends the wait. @default {none} */
+  /** Cancels the request. @default {none} */
   readonly signal?: AbortSignal | undefined;
-  /** Called once a second while a long transfer goes on. @default {nothing} */
+  /** Called once a second while a long transfer is in progress. @default {nothing} */
   readonly progressed?: (() => void) | undefined;
 }
 
-/** How the caller of a request waits for it. */
+/** The options with which a caller cancels a request and observes its progress. */
 export type HttpWait = Pick<HttpRequest, "signal" | "progressed">;
 
-/** A complete response. */
+/** An HTTP response whose body has been read completely. */
 export interface HttpResponse {
   /** HTTP status. */
   readonly status: number;
@@ -58,27 +64,31 @@ export interface HttpResponse {
   readonly text: string;
 }
 
-/** Why a response is a failure. */
+/** The kind of failure that a response represents, with a text and a reason for the error. */
 export type Judgement = readonly [failure: Failure, text: string, reason?: ErrorReason | undefined];
 
 /** Options of {@link HttpCluster}. */
 export interface HttpClusterOptions {
   /** Name of the engine, for errors. */
   readonly engine: string;
-  /** The members. */
+  /** The servers that form the cluster. */
   readonly servers: readonly Server[];
-  /** Comes before the path of each request, with its first slash. @default {""} */
+  /** A prefix for the path of each request, with its leading slash. @default {""} */
   readonly base?: string;
-  /** Path of a cheap `GET`. Any response to it shows that a member runs. */
+  /** Path of a cheap `GET` request. Any response to this request shows that a member is running. */
   readonly ping: string;
   /**
-   * Returns why a response is a failure, or `undefined` if it is none. `unreachable` promises that the member has done
-   * nothing, so that a write goes to the next one. Without that promise, return `unknown`.
+   * Classifies a response: returns its failure, or `undefined` if the response is a success. Return `unreachable` only
+   * if the member has certainly not executed the request, because a write is then sent to the next member. Otherwise
+   * return `unknown`.
    */
   readonly judge: (response: HttpResponse) => Judgement | undefined;
   /** Sends the requests. */
   readonly fetch: typeof globalThis.fetch;
-  /** Reads and writes at once; more wait. Each takes a connection, which then stays open. @default {64} */
+  /**
+   * Maximum number of concurrent reads and writes. Further requests wait. Each request uses a connection, which then
+   * stays open. @default {64}
+   */
   readonly concurrency?: number;
   /** Added to the error if a member accepts a connection, and closes it without a response. @default {nothing} */
   readonly adviceIfClosed?: string;
@@ -86,22 +96,25 @@ export interface HttpClusterOptions {
   readonly clock: Clock;
 }
 
-/** Sends a request to one member. It calls `arriving` for each part of a large response. */
-type Attempt<T> = (member: number, signal: AbortSignal, arriving: () => void) => Promise<T>;
+/** Sends a request to one cluster member. The function calls `onChunk` for each part of a large response. */
+type Attempt<T> = (member: number, signal: AbortSignal, onChunk: () => void) => Promise<T>;
 
-/** Asks the member that responded last, and others if it fails. Methods reject with an {@link EngineError}. */
+/**
+ * An HTTP client for a cluster. It sends each request to the member that responded last, and to other members if that
+ * member fails. Methods reject with an {@link EngineError}.
+ */
 export class HttpCluster {
   /** The members' URLs, for messages. */
   readonly servers: string;
   readonly #options: HttpClusterOptions;
   readonly #origins: readonly string[];
-  /** Requests that wait for their turn, oldest first. */
+  /** Requests that wait for a free concurrency slot, oldest first. */
   readonly #waiting = new Set<() => void>();
-  #running = 0;
-  #current = 0;
+  #runningCount = 0;
+  #currentMember = 0;
   /** When the current member responded last. */
-  #heard = -Infinity;
-  #choosing: Promise<unknown> | undefined;
+  #lastResponseAt = -Infinity;
+  #pendingSelection: Promise<unknown> | undefined;
 
   constructor(options: HttpClusterOptions) {
     this.#options = options;
@@ -109,71 +122,79 @@ export class HttpCluster {
     this.#origins = servers.map(({ host, port, secure }) =>
       `${secure ? "https" : "http"}://${hostAndPort({ host, port })}${base}`
     );
-    this.servers = servers.map((one, at) => one.socket === undefined ? this.#origins[at] : hostAndPort(one))
+    this.servers = servers.map((server, at) =>
+      server.socket === undefined ? this.#origins[at] : hostAndPort(server)
+    )
       .join(",");
   }
 
-  /** Sends a request that may run any number of times. */
+  /** Sends an idempotent request, which may be executed any number of times. */
   read(request: HttpRequest): Promise<HttpResponse> {
-    return this.#inTurn(
+    return this.#withConcurrencySlot(
       request.signal,
       () =>
-        this.#any(
+        this.#tryMembers(
           (member, signal, arriving) => this.#exchange(member, { ...request, signal }, { arriving }),
           request.signal,
         ),
     );
   }
 
-  /** Sends a request with a body that must not run twice. If it may have run but is not confirmed, its failure is `unknown`. */
+  /**
+   * Sends a request with a body that must not be executed twice. If the request may have been executed but is not
+   * confirmed, its failure is `unknown`.
+   */
   write(request: HttpRequest): Promise<HttpResponse> {
-    return this.#inTurn(request.signal, async () => {
-      for (let left = this.#origins.length;; left--) {
-        await this.#choose(request.signal);
-        const member = this.#current;
-        const slow = this.#options.clock.after(SLOW, () => this.#leave(member));
+    return this.#withConcurrencySlot(request.signal, async () => {
+      for (let membersLeft = this.#origins.length;; membersLeft--) {
+        await this.#selectRunningMember(request.signal);
+        const member = this.#currentMember;
+        const slowTimer = this.#options.clock.after(SLOW_MEMBER_DELAY, () => this.#switchAwayFrom(member));
         try {
           const response = await this.#exchange(member, request, { once: true });
-          if (member === this.#current) this.#heard = this.#options.clock.now();
+          if (member === this.#currentMember) this.#lastResponseAt = this.#options.clock.now();
           return response;
         } catch (error) {
-          if (isFinal(error)) throw error;
-          this.#leave(member);
-          if (failureOf(error) !== "unreachable" || left === 1) throw error;
+          if (isSameOnAllMembers(error)) throw error;
+          this.#switchAwayFrom(member);
+          if (failureOf(error) !== "unreachable" || membersLeft === 1) throw error;
         } finally {
-          slow.cancel();
+          slowTimer.cancel();
         }
       }
     });
   }
 
-  /** Sends a read that the server holds back for up to `wait` ms. */
+  /** Sends a long-polling read, whose response the server may delay for up to `wait` ms. */
   async poll(request: HttpRequest, wait: number): Promise<HttpResponse> {
-    await this.#choose(request.signal);
-    return await this.#exchange(this.#current, request, { timeout: wait + TIMEOUT });
+    await this.#selectRunningMember(request.signal);
+    return await this.#exchange(this.#currentMember, request, { timeout: wait + SILENCE_TIMEOUT });
   }
 
-  /** Sends a read whose response is lines of JSON, until the signal is aborted or the server ends it. */
+  /**
+   * Sends a read whose response is lines of JSON, and yields each value until the signal is aborted or the server ends
+   * the response.
+   */
   async *lines<T>(request: HttpRequest & { readonly signal: AbortSignal }): AsyncGenerator<T, void> {
     const end = new AbortController();
     try {
-      const body = await this.#any(async (member, attempt) => {
+      const body = await this.#tryMembers(async (member, attempt) => {
         const signal = AbortSignal.any([request.signal, end.signal, attempt]);
         return await this.#send(
           member,
-          { request: { ...request, signal }, timeout: TIMEOUT },
+          { request: { ...request, signal }, timeout: SILENCE_TIMEOUT },
           async (response, received) => {
-            if (!response.ok) this.#judge(await complete(response, received), false);
+            if (!response.ok) this.#throwIfFailure(await readWholeResponse(response, received), false);
             return response.body!;
           },
         );
       }, request.signal);
       const decoder = new TextDecoder();
-      let rest = "";
+      let partialLine = "";
       for await (const part of body) {
         const lines = decoder.decode(part, { stream: true }).split("\n");
-        lines[0] = rest + lines[0];
-        rest = lines.pop()!;
+        lines[0] = partialLine + lines[0];
+        partialLine = lines.pop()!;
         for (const line of lines) if (line !== "") yield JSON.parse(line) as T;
       }
     } catch (error) {
@@ -184,7 +205,7 @@ export class HttpCluster {
     }
   }
 
-  /** Returns the JSON of a response. */
+  /** Parses the body of a response as JSON. */
   json<T>({ text }: HttpResponse): T {
     try {
       return JSON.parse(text);
@@ -198,9 +219,9 @@ export class HttpCluster {
     return new EngineError(failure, reason, { engine: this.#options.engine, servers: this.servers, cause });
   }
 
-  async #inTurn<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
+  async #withConcurrencySlot<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
     signal?.throwIfAborted();
-    if (this.#running < (this.#options.concurrency ?? CONCURRENCY)) this.#running++;
+    if (this.#runningCount < (this.#options.concurrency ?? DEFAULT_CONCURRENCY)) this.#runningCount++;
     else {
       const { promise, resolve } = Promise.withResolvers<void>();
       this.#waiting.add(resolve);
@@ -212,7 +233,7 @@ export class HttpCluster {
       return await work();
     } finally {
       const [next] = this.#waiting;
-      if (next === undefined) this.#running--;
+      if (next === undefined) this.#runningCount--;
       else {
         this.#waiting.delete(next);
         next();
@@ -220,102 +241,117 @@ export class HttpCluster {
     }
   }
 
-  /** Finds a member that runs, unless one has just responded. A write to a silent one could not be sent again. */
-  async #choose(signal: AbortSignal | undefined): Promise<void> {
-    if (this.#origins.length === 1 || this.#options.clock.now() - this.#heard < FRESH) return;
+  /**
+   * Pings the members to select one that is running, unless the current member has just responded. This check comes
+   * before a write, because a write to a silent member cannot safely be sent again.
+   */
+  async #selectRunningMember(signal: AbortSignal | undefined): Promise<void> {
+    if (
+      this.#origins.length === 1 || this.#options.clock.now() - this.#lastResponseAt < RECENT_RESPONSE_WINDOW
+    ) return;
     const ping: Attempt<string> = (member, signal) =>
       this.#send(
         member,
-        { request: { path: this.#options.ping, signal }, timeout: TIMEOUT },
-        (one) => one.text(),
+        { request: { path: this.#options.ping, signal }, timeout: SILENCE_TIMEOUT },
+        (response) => response.text(),
       );
-    await untilAborted(this.#choosing ??= this.#any(ping).finally(() => this.#choosing = undefined), signal);
+    await untilAborted(
+      this.#pendingSelection ??= this.#tryMembers(ping).finally(() => this.#pendingSelection = undefined),
+      signal,
+    );
   }
 
-  #leave(member: number): void {
-    if (member !== this.#current) return;
-    this.#current = (member + 1) % this.#origins.length;
-    this.#heard = -Infinity;
+  #switchAwayFrom(member: number): void {
+    if (member !== this.#currentMember) return;
+    this.#currentMember = (member + 1) % this.#origins.length;
+    this.#lastResponseAt = -Infinity;
   }
 
-  /** Returns the first result of any member. Each next one is asked when the one before fails or is silent. */
-  async #any<T>(attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+  /**
+   * Returns the first successful result of any member. The request goes to the next member whenever the previous member
+   * fails or is silent.
+   */
+  async #tryMembers<T>(attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
     signal?.throwIfAborted();
     const { clock } = this.#options;
     const count = this.#origins.length;
-    const first = this.#current;
+    const first = this.#currentMember;
     const running = new Set<AbortController>();
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     let started = 0;
     let timer: Timer | undefined;
     const postponeNext = (): void => {
       timer?.cancel();
-      if (started < count && running.size > 0) timer = clock.after(SLOW, next);
+      if (started < count && running.size > 0) timer = clock.after(SLOW_MEMBER_DELAY, tryNextMember);
     };
-    const next = (): void => {
+    const tryNextMember = (): void => {
       timer?.cancel();
       if (started === count) return;
       const member = (first + started++) % count;
-      const own = new AbortController();
-      running.add(own);
+      const controller = new AbortController();
+      running.add(controller);
       postponeNext();
-      attempt(member, own.signal, postponeNext).then((result) => {
-        // From now on, the others are too late.
-        if (!running.delete(own)) return own.abort();
-        stop();
-        this.#current = member;
-        this.#heard = clock.now();
+      attempt(member, controller.signal, postponeNext).then((result) => {
+        // If another member has already responded, cancel this attempt. Otherwise this member wins, and the other
+        // attempts are canceled.
+        if (!running.delete(controller)) return controller.abort();
+        cancelAttempts();
+        this.#currentMember = member;
+        this.#lastResponseAt = clock.now();
         resolve(result);
       }, (error) => {
-        if (!running.delete(own)) return;
-        if (isFinal(error)) return reject(error);
-        this.#leave(member);
-        next();
+        if (!running.delete(controller)) return;
+        if (isSameOnAllMembers(error)) return reject(error);
+        this.#switchAwayFrom(member);
+        tryNextMember();
         if (running.size === 0) reject(error);
       });
     };
-    const stop = (): void => {
+    const cancelAttempts = (): void => {
       timer?.cancel();
-      for (const own of running) own.abort();
+      for (const controller of running) controller.abort();
       running.clear();
     };
-    next();
+    tryNextMember();
     try {
       return await untilAborted(promise, signal);
     } catch (error) {
-      // Callers with short deadlines would otherwise stay with a silent member.
-      if (signal?.aborted && clock.now() - this.#heard > SLOW) this.#leave(first);
+      // Switch to the next member if the caller has aborted while the member was silent. Otherwise callers with short
+      // deadlines would keep using the silent member.
+      if (signal?.aborted && clock.now() - this.#lastResponseAt > SLOW_MEMBER_DELAY) {
+        this.#switchAwayFrom(first);
+      }
       throw error;
     } finally {
-      stop();
+      cancelAttempts();
     }
   }
 
   #exchange(
     member: number,
     request: HttpRequest,
-    { once = false, timeout = TIMEOUT, arriving }: {
+    { once = false, timeout = SILENCE_TIMEOUT, arriving }: {
       readonly once?: boolean;
       readonly timeout?: number;
       readonly arriving?: () => void;
     },
   ): Promise<HttpResponse> {
     return this.#send(member, { request, once, timeout }, async (response, received) => {
-      const whole = await complete(response, () => {
+      const wholeResponse = await readWholeResponse(response, () => {
         received();
         arriving?.();
       });
-      return this.#judge(whole, once);
+      return this.#throwIfFailure(wholeResponse, once);
     });
   }
 
-  #judge(response: HttpResponse, once: boolean): HttpResponse {
+  #throwIfFailure(response: HttpResponse, once: boolean): HttpResponse {
     const [failure, text = "", reason] = this.#options.judge(response) ?? [];
     if (failure === undefined) return response;
     throw withReason(this.error(failure === "unknown" && !once ? "unreachable" : failure, text), reason);
   }
 
-  /** The timeout includes `receive`, and begins again when that calls `received`. */
+  /** Sends a request to one member. The timeout also covers `receive`, and restarts whenever `receive` calls `received`. */
   async #send<T>(
     member: number,
     { request, timeout, once }: {
@@ -332,7 +368,7 @@ export class HttpCluster {
     const { clock, adviceIfClosed = "" } = this.#options;
     const fetch = request.fetch ?? this.#options.fetch;
     const { socket, secure } = this.#options.servers[member]!;
-    const late = new AbortController();
+    const timeoutController = new AbortController();
     let hasNewBytes = false;
     const hasReceived = (): boolean => {
       const result = hasNewBytes;
@@ -342,23 +378,25 @@ export class HttpCluster {
     const timer = afterSilence(
       clock,
       { timeout, sends: body?.length, progressed, hasReceived },
-      () => late.abort(),
+      () => timeoutController.abort(),
     );
     try {
       const response = await fetch(this.#origins[member] + path, {
         method,
         headers: body === undefined ? { ...headers } : { "content-type": type, ...headers },
-        ...(body === undefined ? {} : once ? streamed(body) : { body }),
+        ...(body === undefined ? {} : once ? asStreamBody(body) : { body }),
         ...(socket === undefined ? {} : { unix: socket }),
         redirect: "manual",
-        signal: signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]),
+        signal: signal === undefined
+          ? timeoutController.signal
+          : AbortSignal.any([signal, timeoutController.signal]),
       });
       return await receive(response, () => hasNewBytes = true);
     } catch (error) {
       signal?.throwIfAborted();
       if (failureOf(error) !== undefined) throw error;
       const advice = (neverConnected(error) ? "" : adviceIfClosed) + (secure ? certificateAdvice(error) : "");
-      const reason = late.signal.aborted
+      const reason = timeoutController.signal.aborted
         ? `no response within ${timeout / 1_000} s`
         : reasonOf(error) + advice;
       throw this.error(once && !neverConnected(error) ? "unknown" : "unreachable", reason, error);
@@ -368,10 +406,10 @@ export class HttpCluster {
   }
 }
 
-/** Reads the body of a response. If that may be large, it calls `received` for each part. */
-async function complete(response: Response, received: () => void): Promise<HttpResponse> {
+/** Reads the whole body of a response. If the body may be large, calls `received` for each part. */
+async function readWholeResponse(response: Response, received: () => void): Promise<HttpResponse> {
   const { status, headers } = response;
-  if (Number(headers.get("content-length") ?? Infinity) <= SMALL || response.body === null) {
+  if (Number(headers.get("content-length") ?? Infinity) <= MAX_SMALL_BODY_BYTES || response.body === null) {
     return { status, headers, text: await response.text() };
   }
   const decoder = new TextDecoder();
@@ -383,8 +421,11 @@ async function complete(response: Response, received: () => void): Promise<HttpR
   return { status, headers, text: text + decoder.decode() };
 }
 
-/** If a connection breaks that they have used before, Deno and Bun send the request again, unless its body is a stream. */
-function streamed(text: string): { readonly body: ReadableStream<Uint8Array>; readonly duplex: "half" } {
+/**
+ * Wraps a request body in a stream, to prevent automatic resending. When a reused connection breaks, Deno and Bun send
+ * the request again, unless its body is a stream.
+ */
+function asStreamBody(text: string): { readonly body: ReadableStream<Uint8Array>; readonly duplex: "half" } {
   const body = new ReadableStream<Uint8Array>({
     start(controller) {
       controller.enqueue(utf8(text));
@@ -394,8 +435,8 @@ function streamed(text: string): { readonly body: ReadableStream<Uint8Array>; re
   return { body, duplex: "half" };
 }
 
-/** Whether every other member would respond the same. */
-function isFinal(error: unknown): boolean {
+/** Whether every other member would respond with the same error, so that trying another member is useless. */
+function isSameOnAllMembers(error: unknown): boolean {
   const failure = failureOf(error);
   return failure !== undefined && failure !== "unreachable" && failure !== "unknown";
 }

@@ -1,5 +1,5 @@
 /**
- * What the errors of MySQL and MariaDB mean.
+ * Classifies the errors of MySQL and MariaDB.
  *
  * @module
  */
@@ -7,16 +7,19 @@
 import { messageOf } from "../model/errors.ts";
 import type { Failure } from "./errors.ts";
 
-/** What to do about a server that logs statements instead of rows. */
+/** The advice for a server whose binary log records statements instead of rows. */
 export const BINLOG_ADVICE: string =
   "binlog_format is STATEMENT, with which the server refuses muon's writes, as they are READ COMMITTED. " +
   "Set binlog_format to ROW or MIXED";
 
-/** Codes after which a write is certainly not committed: no table, a changed one, a conflict, a replica, an idle session. */
+/**
+ * Matches the error codes after which a write is certainly not committed: a missing table, a changed table, a lock
+ * conflict, a read-only replica, or a session that was closed for being idle.
+ */
 export const NOT_PERFORMED: RegExp = /^(1146|1615|1205|1213|1020|1290|1792|1836|4031)$/;
 
 /** Source: {@link https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html | MySQL's error codes}. */
-const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
+const FAILURE_BY_CODE: readonly (readonly [RegExp, Failure | undefined])[] = [
   [NOT_PERFORMED, "unreachable"],
   // Too many connections, a shutdown, a failed commit, a killed session or statement, a changed table, a broken socket.
   [/^(1040|1203|1047|1053|1180|1317|1927|1969|3024|1412|115[89]|116[01])$/, "unreachable"],
@@ -29,19 +32,19 @@ const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
 
 /** Returns why a request has failed, or `undefined` for an unexpected error of the server. */
 export function failureOf(error: unknown): Failure | undefined {
-  // A connection that is lost during the handshake has the code of any error of TLS.
+  // Check the message first: a connection that is lost during the handshake has the same code as any other TLS error.
   if (/ECONNRESET|EPIPE|disconnected before/.test(messageOf(error))) return "unreachable";
-  const found = FAILURES.find(([pattern]) => pattern.test(codeOf(error)));
-  return found === undefined ? "unreachable" : found[1];
+  const match = FAILURE_BY_CODE.find(([pattern]) => pattern.test(codeOf(error)));
+  return match === undefined ? "unreachable" : match[1];
 }
 
-/** Returns the number of a server's error, or the code of another. */
+/** Returns the error number if the error comes from the server, and otherwise the error's `code`. */
 export function codeOf(error: unknown): string {
   const { errno, sqlState, code = "" } = Object(error);
   return String(sqlState === undefined ? code : errno);
 }
 
-/** Whether a login has failed because the server or the account has as many connections as it may. */
+/** Whether a login has failed because the server or the account has reached its connection limit. */
 export function isConnectionLimit(error: unknown): boolean {
   return [1040, 1203, 1226].includes(Object(error).errno);
 }

@@ -1,36 +1,36 @@
 /**
- * For client packages that are written on Node's buffers and sockets.
+ * Helpers for client packages that are built on Node's buffers and sockets.
  *
  * @module
  */
 
 import type { Channel } from "amqplib";
 
-/** The socket of a package. */
+/** The methods of a client package's Node socket that muon uses. */
 export interface Socket {
   /** Sends bytes. */
   write(bytes: Uint8Array): boolean;
-  /** Holds back what is written. */
+  /** Starts to buffer writes. */
   cork(): void;
-  /** Sends what was held back. */
+  /** Sends the buffered writes. */
   uncork(): void;
-  /** Closes its direction. */
+  /** Closes the sending direction of the socket. */
   end(): void;
-  /** Closes it at once. */
+  /** Closes the socket immediately. */
   destroy(error: Error): void;
 }
 
-/** Makes a socket send in one system call what a package writes frame by frame. */
+/** Patches a socket so that the frames that a client package writes one by one are sent in a single system call. */
 export function writeTogether(socket: Socket): void {
   const write = socket.write.bind(socket);
-  let corked = false;
+  let isCorked = false;
   const uncork = (): void => {
-    corked = false;
+    isCorked = false;
     socket.uncork();
   };
   socket.write = (bytes) => {
-    if (!corked) {
-      corked = true;
+    if (!isCorked) {
+      isCorked = true;
       socket.cork();
       void Promise.resolve().then(uncork);
     }

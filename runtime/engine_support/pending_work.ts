@@ -1,5 +1,5 @@
 /**
- * The work that waits for one server, and the timeout for that server's silence.
+ * Tracks the requests that wait for one server, and fails them if the server is silent for too long.
  *
  * @module
  */
@@ -14,52 +14,58 @@ export interface Work extends Omit<SilenceOptions, "hasReceived"> {
   readonly fail: (error: Error) => void;
 }
 
-/** Work may wait for its connection behind earlier work, so only the time of the oldest work runs. */
+/**
+ * The pending requests to one server. Only the oldest request's timeout is running, because later requests may be
+ * queued behind it on the connection.
+ */
 export class PendingWork {
   readonly #timers: Pick<Clock, "after">;
   readonly #hasReceived: () => boolean;
-  /** From the oldest to the newest. */
+  /** The pending requests, oldest first. */
   readonly #pending = new Set<Work>();
   #oldest: { readonly work: Work; readonly timer: Timer } | undefined;
-  /** Set when the server has not responded in time. */
-  #silence: Error | undefined;
+  /** The timeout error. It is set once the server has failed to respond in time. */
+  #timeoutError: Error | undefined;
 
-  /** @param hasReceived As in {@link SilenceOptions}. */
+  /** @param hasReceived See `hasReceived` in {@link SilenceOptions}. */
   constructor(clock: Clock, hasReceived: () => boolean) {
     this.#timers = sharedTimers(clock);
     this.#hasReceived = hasReceived;
   }
 
-  /** Adds work that was just sent. The work fails at once if the server has already been silent for too long. */
+  /** Adds a request that was just sent. The request fails at once if the server has already been silent for too long. */
   add(work: Work): void {
-    if (this.#silence !== undefined) return work.fail(this.#silence);
+    if (this.#timeoutError !== undefined) return work.fail(this.#timeoutError);
     this.#pending.add(work);
-    if (this.#oldest === undefined) this.#time(work);
+    if (this.#oldest === undefined) this.#startTimeout(work);
   }
 
-  /** Removes work that has ended. */
+  /** Removes a request that has ended. */
   delete(work: Work): void {
     this.#pending.delete(work);
     if (this.#oldest?.work !== work) return;
     this.#oldest.timer.cancel();
     this.#oldest = undefined;
     const [next] = this.#pending;
-    if (next !== undefined) this.#time(next);
+    if (next !== undefined) this.#startTimeout(next);
   }
 
-  #time(work: Work): void {
+  #startTimeout(work: Work): void {
     const { timeout, sends } = work;
-    const options = { timeout, sends, hasReceived: this.#hasReceived, progressed: this.#progressed };
+    const options = { timeout, sends, hasReceived: this.#hasReceived, progressed: this.#reportProgress };
     this.#oldest = { work, timer: afterSilence(this.#timers, options, () => this.#failAll(timeout)) };
   }
 
-  /** All work may be waiting behind the transfer that has progressed. */
-  readonly #progressed = (): void => this.#pending.forEach((work) => work.progressed?.());
+  /**
+   * Reports progress to all pending requests, because all of them may be queued behind the transfer that has
+   * progressed.
+   */
+  readonly #reportProgress = (): void => this.#pending.forEach((work) => work.progressed?.());
 
   #failAll(timeout: number): void {
-    this.#silence = new Error(`no response within ${timeout} ms`);
+    this.#timeoutError = new Error(`no response within ${timeout} ms`);
     const failed = [...this.#pending];
     this.#pending.clear();
-    for (const work of failed) work.fail(this.#silence);
+    for (const work of failed) work.fail(this.#timeoutError);
   }
 }

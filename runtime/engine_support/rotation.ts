@@ -8,12 +8,12 @@ import type { Clock } from "../system/clock.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import type { Environment } from "./files.ts";
 
-/** How long requests use what was read from files before those are read again, in ms. */
-const FRESH = 1_000;
+/** How long the contents of files are used before the files are read again, in ms. */
+const RELOAD_INTERVAL = 1_000;
 
-const PARTS = ["ca", "cert", "key"] as const;
+const TLS_FILE_KEYS = ["ca", "cert", "key"] as const;
 
-/** A value that is read from files. */
+/** A value that is read from files, and can be reloaded when the files are replaced. */
 export interface Rotating<T> {
   /** The last usable value. */
   readonly current: T;
@@ -22,10 +22,10 @@ export interface Rotating<T> {
 }
 
 /**
- * Reads a value for the first time. While a file is replaced, it may be missing, empty or half written. So if a later read
- * fails, or its result is not usable, the last value stays.
+ * Reads a value, and returns an object that can reload it. If a reload fails or its result is not usable, the last
+ * value is kept, because a file may be missing, empty or half written while it is being replaced.
  *
- * @param isUsable Judges the result of a later read. @default {it is not empty}
+ * @param isUsable Decides whether the result of a reload is accepted. @default {it is not empty}
  * @throws The error of the first read.
  */
 export async function rotating<T>(
@@ -50,15 +50,19 @@ export async function rotating<T>(
 export interface RotatingCertificatesOptions {
   /** Checks that a key belongs to its certificate. */
   readonly platform: Environment | undefined;
-  /** Has the parts for which there is no file, and may itself be renewed in place. @default {none} */
+  /**
+   * Supplies `ca`, `cert` or `key` if no file is given for it. This object may itself be updated in place.
+   * @default {none}
+   */
   readonly fallback?: DialTlsOptions | undefined;
 }
 
 /**
- * Reads certificates for the first time. `current` is always the same object, whose members are renewed in place: do not
- * copy them, except for one connection. A later read counts only if all its files are complete and fit together.
+ * Reads certificates, and returns an object that can reload them. `current` is always the same object, and its
+ * properties are updated in place: do not copy them, except for use in one connection. A reload is accepted only if all
+ * files are complete and match each other.
  *
- * @param read Returns the text of the file of a part, or `undefined` if the part has no file.
+ * @param read Returns the text of the file for `ca`, `cert` or `key`, or `undefined` if no file is given for it.
  * @throws The error of the first read.
  */
 export async function rotatingCertificates(
@@ -66,7 +70,7 @@ export async function rotatingCertificates(
   { platform, fallback }: RotatingCertificatesOptions,
 ): Promise<Rotating<DialTlsOptions>> {
   const files = await rotating(async (): Promise<DialTlsOptions> => {
-    // One after the other: if several files are missing, the error always names the same one.
+    // Read the files one after the other, so that the error always names the same file if several are missing.
     return { ca: await read("ca"), cert: await read("cert"), key: await read("key") };
   }, (next, last) => canReplace(next, { last, platform }));
   const current = withCertificates({}, (part) => files.current[part] ?? fallback?.[part]);
@@ -74,26 +78,31 @@ export async function rotatingCertificates(
 }
 
 /**
- * Adds `ca`, `cert` and `key` to the TLS options of a library, as getters. A library keeps its options and copies them for
- * each connection, which thus gets renewed certificates.
+ * Adds `ca`, `cert` and `key` to the TLS options of a library, as getters. A library keeps its options and copies them
+ * for each connection, so each new connection gets the latest certificates.
  */
 export function withCertificates<T extends object>(
   options: T,
   get: (part: keyof DialTlsOptions) => string | undefined,
 ): T & DialTlsOptions {
-  for (const part of PARTS) Object.defineProperty(options, part, { enumerable: true, get: () => get(part) });
+  for (const part of TLS_FILE_KEYS) {
+    Object.defineProperty(options, part, {
+      enumerable: true,
+      get: () => get(part),
+    });
+  }
   return options;
 }
 
 /**
- * For clients that do not tell when they open a connection: returns a function to call before each request. It reloads at
- * most once a second, and returns a promise only while that goes on.
+ * Returns a function to call before each request, for clients that do not report when they open a connection. The
+ * function reloads at most once a second, and returns a promise only while a reload is in progress.
  */
 export function throttled(reload: () => Promise<unknown>, clock: Clock): () => Promise<unknown> | undefined {
   let readAt = clock.now();
   let reading: Promise<unknown> | undefined;
   return () => {
-    if (reading === undefined && clock.now() - readAt >= FRESH) {
+    if (reading === undefined && clock.now() - readAt >= RELOAD_INTERVAL) {
       readAt = clock.now();
       reading = reload().finally(() => reading = undefined);
     }
@@ -101,7 +110,7 @@ export function throttled(reload: () => Promise<unknown>, clock: Clock): () => P
   };
 }
 
-/** Returns a `fetch` that first reads the files again, at most once a second. */
+/** Returns a `fetch` that reloads the files before a request, at most once a second. */
 export function reloadingFetch(
   fetch: typeof globalThis.fetch,
   { files, clock }: { readonly files: Rotating<unknown>; readonly clock: Clock },
@@ -114,17 +123,18 @@ function canReplace(
   next: DialTlsOptions,
   { last, platform }: { readonly last: DialTlsOptions; readonly platform: Environment | undefined },
 ): boolean {
-  const changed = PARTS.filter((part) => next[part] !== last[part]);
+  const changed = TLS_FILE_KEYS.filter((part) => next[part] !== last[part]);
   if (changed.length === 0 || !changed.every((part) => isCompletePem(next[part]))) return false;
-  // Dates are never fatal, so the time does not matter.
+  // Pass 0 as the current time: a certificate's dates never cause a fatal fault, so the time does not matter.
   const faultsOf = (tls: DialTlsOptions): string[] =>
     platform?.tlsFaults?.(tls, 0).filter(({ fatal }) => fatal).map(({ why }) => why) ?? [];
-  // A library may take what muon's own check refuses, such as a key with a passphrase.
+  // Tolerate the faults that the previous files also had: a library may accept what muon's own check refuses, such as a
+  // key with a passphrase.
   const tolerated = faultsOf(last);
   return faultsOf(next).every((fault) => tolerated.includes(fault));
 }
 
 function isCompletePem(pem = ""): boolean {
-  const begun = pem.match(/-----BEGIN /g)?.length;
-  return begun !== undefined && begun === pem.match(/-----END [^-]+-----/g)?.length;
+  const beginMarkerCount = pem.match(/-----BEGIN /g)?.length;
+  return beginMarkerCount !== undefined && beginMarkerCount === pem.match(/-----END [^-]+-----/g)?.length;
 }

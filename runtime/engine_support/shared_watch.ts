@@ -1,26 +1,29 @@
 /**
- * One watch at a server for any number of readers.
+ * Shares one watch on a server among any number of readers.
  *
  * @module
  */
 
 import { untilAborted } from "../util/async.ts";
 
-/** Reports a first value, and another value after each change, until it fails or the signal is aborted. */
+/**
+ * Runs a watch: reports an initial value, and a new value after each change, until the watch fails or the signal is
+ * aborted.
+ */
 export type RunWatch<T> = (report: (value: T) => void, signal: AbortSignal) => Promise<unknown>;
 
-interface Run<T> {
+interface ActiveWatch<T> {
   readonly ending: AbortController;
   readers: number;
   latest?: { readonly value: T };
-  /** Resolves with the next report, or with the failure. */
+  /** Resolves at the next report, or when the watch fails. */
   changed: PromiseWithResolvers<void>;
 }
 
-/** Runs a watch from its first reader until its last reader has left. After a failure, the next reader starts it again. */
+/** Runs a watch while it has at least one reader. After a failure, the next reader restarts the watch. */
 export class SharedWatch<T> {
   readonly #watch: RunWatch<T>;
-  #run: Run<T> | undefined;
+  #active: ActiveWatch<T> | undefined;
 
   constructor(watch: RunWatch<T>) {
     this.#watch = watch;
@@ -28,38 +31,45 @@ export class SharedWatch<T> {
 
   /** The number of readers. */
   get readers(): number {
-    return this.#run?.readers ?? 0;
+    return this.#active?.readers ?? 0;
   }
 
-  /** Yields the latest value, and again after each report. A slow reader skips values. Throws if the watch fails. */
+  /**
+   * Yields the latest value, and then the new value after each report. A slow reader skips values. Throws if the watch
+   * fails.
+   */
   async *values(signal: AbortSignal): AsyncGenerator<T, never> {
     signal.throwIfAborted();
-    if (this.#run === undefined || this.#run.ending.signal.aborted) this.#run = this.#start();
-    const run = this.#run;
-    run.readers++;
+    if (this.#active === undefined || this.#active.ending.signal.aborted) this.#active = this.#start();
+    const active = this.#active;
+    active.readers++;
     try {
       for (;;) {
-        run.ending.signal.throwIfAborted();
-        const { changed, latest } = run;
+        active.ending.signal.throwIfAborted();
+        const { changed, latest } = active;
         if (latest !== undefined) yield latest.value;
         await untilAborted(changed.promise, signal);
       }
     } finally {
-      if (--run.readers === 0) run.ending.abort();
+      if (--active.readers === 0) active.ending.abort();
     }
   }
 
-  #start(): Run<T> {
-    const run: Run<T> = { ending: new AbortController(), readers: 0, changed: Promise.withResolvers() };
-    const report = (value: T): void => {
-      run.latest = { value };
-      run.changed.resolve();
-      run.changed = Promise.withResolvers();
+  #start(): ActiveWatch<T> {
+    const active: ActiveWatch<T> = {
+      ending: new AbortController(),
+      readers: 0,
+      changed: Promise.withResolvers(),
     };
-    this.#watch(report, run.ending.signal).catch((error) => {
-      run.ending.abort(error);
-      run.changed.resolve();
+    const report = (value: T): void => {
+      active.latest = { value };
+      active.changed.resolve();
+      active.changed = Promise.withResolvers();
+    };
+    this.#watch(report, active.ending.signal).catch((error) => {
+      active.ending.abort(error);
+      active.changed.resolve();
     });
-    return run;
+    return active;
   }
 }

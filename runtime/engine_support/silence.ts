@@ -1,21 +1,25 @@
 /**
- * A timeout that measures how long a server is silent, so that a large transfer over a slow link does not fail.
+ * A timeout that measures how long a server is silent, so that a large transfer over a slow connection does not time
+ * out.
  *
  * @module
  */
 
 import type { Clock, Timer } from "../system/clock.ts";
 
-/** Time between two looks at a transfer, in ms. */
+/** Time between two checks of a transfer's progress, in ms. */
 export const LOOK = 1_000;
-/** The slowest link that a request is given time for, in bytes per ms. A socket does not tell how much has left it. */
-const SLOWEST = 100;
+/**
+ * The lowest upload speed that the timeout allows for, in bytes per ms. The speed is assumed, because a socket does not
+ * report how much it has sent.
+ */
+const MIN_BYTES_PER_MS = 100;
 
-/** What the caller of a request can say about its transfer. */
+/** What the caller of a request can specify about the transfer. */
 export interface TransferOptions {
-  /** Size of the request in bytes. A large request gets time to reach the server. @default {0} */
+  /** Size of the request in bytes. A large request gets extra time to reach the server. @default {0} */
   readonly sends?: number | undefined;
-  /** Called once a second while the request or its response is on its way. @default {nothing} */
+  /** Called once a second while the request or its response is being transferred. @default {nothing} */
   readonly progressed?: (() => void) | undefined;
 }
 
@@ -27,35 +31,38 @@ export interface SilenceOptions extends TransferOptions {
   readonly hasReceived: () => boolean;
 }
 
-/** Returns how long a request of some bytes may take to reach the server, in ms. */
+/** Returns how long a request of this size may take to reach the server, in ms. */
 export function timeToSend(bytes: number): number {
-  return Math.floor(bytes / SLOWEST);
+  return Math.floor(bytes / MIN_BYTES_PER_MS);
 }
 
-/** Calls back when the server has been silent for too long. A request that ends within a second costs only a timer. */
+/**
+ * Calls `onSilence` when the server has been silent for too long. A request that ends within a second costs only one
+ * timer.
+ */
 export function afterSilence(
   clock: Pick<Clock, "after">,
   options: SilenceOptions,
-  silent: () => void,
+  onSilence: () => void,
 ): Timer {
   const { timeout, sends = 0 } = options;
   let waited = 0;
   let deadline = timeout;
   let timer: Timer;
-  const wait = (): void => {
+  const scheduleCheck = (): void => {
     const pause = Math.min(LOOK, deadline - waited);
     waited += pause;
-    timer = clock.after(pause, look);
+    timer = clock.after(pause, checkProgress);
   };
-  const look = (): void => {
+  const checkProgress = (): void => {
     const isReceiving = options.hasReceived() && waited > LOOK;
     if (isReceiving || waited <= timeToSend(sends)) {
       deadline = waited + timeout;
       options.progressed?.();
     }
-    if (waited < deadline) wait();
-    else silent();
+    if (waited < deadline) scheduleCheck();
+    else onSilence();
   };
-  wait();
+  scheduleCheck();
   return { cancel: () => timer.cancel() };
 }

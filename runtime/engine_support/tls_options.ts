@@ -8,15 +8,15 @@ import type { PeerTlsOptions } from "../system/platform.ts";
 
 /** The options of `tls.connect` that muon sets. */
 export interface NodeTlsOptions {
-  /** The authorities. */
+  /** The trusted certificate authorities. */
   readonly ca: string | undefined;
   /** The client's certificate chain. */
   readonly cert: string | undefined;
   /** The client's key. */
   readonly key: string | undefined;
-  /** The name that the handshake asks for. */
+  /** The server name that is sent in the handshake (SNI). */
   readonly servername?: string;
-  /** Replaces the check of the certificate's names. The runtime still checks its authority and its dates. */
+  /** Replaces the check of the names in the certificate. The runtime still checks the certificate's authority and dates. */
   readonly checkServerIdentity?: (name: string, certificate: object) => Error | undefined;
 }
 
@@ -25,15 +25,18 @@ export function isIpHost(host: string): boolean {
   return /^[\d.]+$|:/.test(host);
 }
 
-/** Returns options that accept a certificate for the host, or for any of `serverNames`. IPv6 may have brackets. */
+/**
+ * Returns options that accept a certificate for the host, or for any of `serverNames`. An IPv6 address may be in
+ * brackets.
+ */
 export function nodeTlsOptions(
   host: string,
   { ca, cert, key, serverNames = [], onlyServerNames }: PeerTlsOptions,
 ): NodeTlsOptions {
-  const accepted = (onlyServerNames ? serverNames : [...serverNames, host])
+  const acceptedNames = (onlyServerNames ? serverNames : [...serverNames, host])
     .map((name) => name.replace(/^\[|\]$/g, ""));
-  // Node sends no name by itself, and refuses an IP address as one.
-  const servername = accepted.find((name) => !isIpHost(name));
+  // Choose the server name for SNI explicitly: Node sends none by default, and refuses an IP address as the name.
+  const servername = acceptedNames.find((name) => !isIpHost(name));
   const options = { ca, cert, key, ...(servername === undefined ? {} : { servername }) };
   if (serverNames.length === 0) return options;
   // deno-lint-ignore muon/globals no-process-global -- every runtime that takes these options has it
@@ -41,7 +44,7 @@ export function nodeTlsOptions(
   return {
     ...options,
     checkServerIdentity(_, certificate) {
-      const errors = accepted.map((name) => check(name, certificate as Parameters<typeof check>[1]));
+      const errors = acceptedNames.map((name) => check(name, certificate as Parameters<typeof check>[1]));
       return errors.includes(undefined) ? undefined : errors[0];
     },
   };

@@ -10,19 +10,22 @@ import { LOOK, timeToSend, type TransferOptions } from "./silence.ts";
 
 /** A request that waits for its response. */
 export interface Transfer {
-  /** What its caller has said about it. */
+  /** The size of the request, and its progress callback. */
   readonly request: TransferOptions;
-  /** The number of looks before it began. */
+  /** The number of progress checks that had run when the request began. */
   readonly began: number;
 }
 
-/** The requests that wait on a connection whose server responds in order, so that any transfer brings each nearer. */
+/**
+ * Tracks the pending requests of a connection whose server responds in order. Progress of any transfer on such a
+ * connection counts as progress for every pending request.
+ */
 export class Transfers {
   readonly #clock: Clock;
   readonly #waiting = new LinkedList<Transfer>();
-  #sends = 0;
-  #looks = 0;
-  #isLooking = false;
+  #pendingBytes = 0;
+  #checkCount = 0;
+  #isCheckScheduled = false;
   #hasReceived = false;
 
   constructor(clock: Clock) {
@@ -31,41 +34,41 @@ export class Transfers {
 
   /** How long the waiting requests may take to reach the server, in ms. */
   get timeToSend(): number {
-    return timeToSend(this.#sends);
+    return timeToSend(this.#pendingBytes);
   }
 
-  /** Notes that bytes have arrived. */
+  /** Records that bytes have arrived. */
   received(): void {
     this.#hasReceived = true;
   }
 
-  /** Notes that a request is sent. Keep the result for {@link Transfers.delete}. */
+  /** Records that a request is being sent. Keep the result for {@link Transfers.delete}. */
   add(request: TransferOptions): Link<Transfer> {
-    const link = this.#waiting.add({ request, began: this.#looks });
-    this.#sends += request.sends ?? 0;
-    if (!this.#isLooking) this.#lookLater();
+    const link = this.#waiting.add({ request, began: this.#checkCount });
+    this.#pendingBytes += request.sends ?? 0;
+    if (!this.#isCheckScheduled) this.#scheduleCheck();
     return link;
   }
 
-  /** Notes that a request has ended. */
+  /** Records that a request has ended. */
   delete(link: Link<Transfer>): void {
     this.#waiting.delete(link);
-    this.#sends -= link.value.request.sends ?? 0;
+    this.#pendingBytes -= link.value.request.sends ?? 0;
   }
 
-  #lookLater(): void {
-    this.#isLooking = this.#waiting.size > 0;
-    if (this.#isLooking) this.#clock.after(LOOK, () => this.#look(), { background: true });
+  #scheduleCheck(): void {
+    this.#isCheckScheduled = this.#waiting.size > 0;
+    if (this.#isCheckScheduled) this.#clock.after(LOOK, () => this.#checkProgress(), { background: true });
   }
 
-  #look(): void {
+  #checkProgress(): void {
     for (const { request, began } of this.#waiting.values()) {
-      const waited = (this.#looks - began) * LOOK;
-      // The first look may see bytes that arrived before the request began.
+      const waited = (this.#checkCount - began) * LOOK;
+      // Skip a request's first check, which may see bytes that arrived before the request began.
       if (waited > 0 && (this.#hasReceived || waited <= this.timeToSend)) request.progressed?.();
     }
-    this.#looks++;
+    this.#checkCount++;
     this.#hasReceived = false;
-    this.#lookLater();
+    this.#scheduleCheck();
   }
 }
