@@ -1,6 +1,7 @@
 /**
- * A registry over a server that is asked, and watched, one service at a time. Unlike in a polled registry, what the
- * server's watch reports goes to callers without another read, and a service that cannot be read harms no other.
+ * A registry on top of a server that is queried and watched separately for each service. To "follow" a service is to
+ * keep a watch open on the server. Unlike in a polled registry, the records that the server's watch reports are passed
+ * on without another read, and a service that cannot be read does not affect other services.
  *
  * @module
  */
@@ -16,33 +17,45 @@ import type { PolledRegistryOptions } from "./polled.ts";
 import { checkDeregistration, checkRegistration } from "./registration.ts";
 import type { RegisterOptions, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 
-/** Where a backend reports to. */
+/** Receives the records that a backend's watch reports. */
 export interface Follower {
   /** Ends the watch. */
   readonly signal: AbortSignal;
-  /** Takes all nodes that are alive. `anew`: changes may have been missed, so watches get a `sync`. */
+  /**
+   * Reports the complete list of live nodes. Set `anew` if changes may have been missed: watches then get a `sync`
+   * event.
+   */
   report(records: readonly ServiceRecord[], options?: { readonly anew?: boolean }): void;
 }
 
-/** Changes the records of a server. Each record is checked already. */
+/** Changes the records on a server. The records are already validated. */
 export interface RecordWriter {
-  /** Why nodes cannot outlive the process that registers them. @default {they can} */
+  /** If set, nodes cannot outlive the process that registers them, and this text says why. @default {they can} */
   readonly attached?: string;
-  /** As {@link Registry.register}. */
+  /** Implements {@link Registry.register}. */
   put(record: ServiceRecord, ttl: number): Promise<void>;
-  /** As {@link Registry.renew}. */
+  /** Implements {@link Registry.renew}. */
   renew(record: ServiceRecord, ttl: number): Promise<boolean>;
-  /** As {@link Registry.deregister}. */
+  /** Implements {@link Registry.deregister}. */
   remove(record: ServiceRecord): Promise<void>;
 }
 
-/** A server with records. It returns only valid ones. Where a method takes a service, `undefined` stands for all. */
+/**
+ * The backend for a server that holds service records. It returns only valid records. A `service` argument of
+ * `undefined` means all services.
+ */
 export interface FollowedBackend extends Pick<Registry, "name" | "address" | "weighted" | "whyMissing"> {
-  /** Registers nodes; or, in a read-only registry, a sentence that says how nodes get there. */
+  /**
+   * The writer that registers nodes. A read-only registry has a sentence here instead, which tells the user how to add
+   * nodes.
+   */
   readonly writer: RecordWriter | string;
   /** Returns the nodes that are alive. */
   read(service: string | undefined, signal: AbortSignal): Promise<readonly ServiceRecord[]>;
-  /** Reports the nodes, and again after each change, until it fails or is aborted. @default {the registry polls} */
+  /**
+   * Watches the server: reports the nodes initially and after each change, until the watch fails or is aborted.
+   * @default {the registry polls}
+   */
   follow?(service: string | undefined, follower: Follower): Promise<void>;
   /** Closes the backend. */
   close?(): Promise<void> | void;
@@ -50,16 +63,22 @@ export interface FollowedBackend extends Pick<Registry, "name" | "address" | "we
 
 /** Options of {@link createFollowedRegistry}. */
 export interface FollowedRegistryOptions extends Pick<PolledRegistryOptions, "namespace" | "clock"> {
-  /** Time between two reads of a service that is not followed, and before another attempt, in ms. @default {1000} */
+  /**
+   * Time between two reads of a service that is polled instead of followed, in ms. This is also the delay before a
+   * retry. @default {1000}
+   */
   readonly poll?: number | undefined;
   /**
-   * Whether this process runs until it is stopped. If not, the registry polls, as an open request would keep the process
-   * from ending.
+   * Returns whether this process is long-running. If not, the registry polls, because an open watch request would keep
+   * the process from exiting.
    *
    * @default {() => true}
    */
   readonly stays?: (() => boolean) | undefined;
-  /** Services that are followed at once; more are polled. Each may take connections, of which servers allow few. @default {64} */
+  /**
+   * Maximum number of services that are followed at the same time. Further services are polled, because each watch may
+   * need connections, and servers allow only a few. @default {64}
+   */
   readonly maxFollowed?: number;
   /** Logs when the backend becomes unreachable, and when it is reachable again. @default {no log} */
   readonly log?: Logger | undefined;
@@ -70,7 +89,7 @@ export function createFollowedRegistry(backend: FollowedBackend, options: Follow
   return new FollowedRegistry(backend, options);
 }
 
-/** What the watches of one service share. */
+/** The state that all watches of one service share. */
 interface Feed {
   readonly hub: RecordHub;
   /** Settles with the first read. */
@@ -78,7 +97,7 @@ interface Feed {
   readonly ending: AbortController;
 }
 
-type Lookup = { readonly signal?: AbortSignal | undefined };
+type LookupOptions = { readonly signal?: AbortSignal | undefined };
 
 class FollowedRegistry implements Registry {
   readonly name: string;
@@ -89,11 +108,11 @@ class FollowedRegistry implements Registry {
   readonly #backend: FollowedBackend;
   readonly #options: FollowedRegistryOptions;
   readonly #feeds = new Map<string | undefined, Feed>();
-  /** The feeds that fail, and since when. */
-  readonly #failing = new Map<Feed, number>();
-  readonly #ending = new AbortController();
-  #followed = 0;
-  #closed: Promise<void> | undefined;
+  /** The feeds that are currently failing, each with the time of its first failure. */
+  readonly #failingSince = new Map<Feed, number>();
+  readonly #closeController = new AbortController();
+  #followedCount = 0;
+  #closing: Promise<void> | undefined;
 
   constructor(backend: FollowedBackend, options: FollowedRegistryOptions) {
     this.name = backend.name;
@@ -106,7 +125,7 @@ class FollowedRegistry implements Registry {
   }
 
   get away(): number {
-    const [since] = this.#failing.values();
+    const [since] = this.#failingSince.values();
     return since === undefined ? 0 : this.#options.clock.now() - since;
   }
 
@@ -115,9 +134,9 @@ class FollowedRegistry implements Registry {
   }
 
   async register(service: ServiceRecord, { ttl, detached }: RegisterOptions): Promise<void> {
-    const writer = this.#writer();
+    const writer = this.#requireWriter();
     if (detached && writer.attached !== undefined) {
-      throw this.#unimplemented(
+      throw this.#unimplementedError(
         `cannot keep the record of another process: ${writer.attached}. ` +
           "Run muon sidecar beside that process, or use the registry etcd or consul",
       );
@@ -126,18 +145,18 @@ class FollowedRegistry implements Registry {
   }
 
   async renew(service: ServiceRecord, { ttl }: { readonly ttl: number }): Promise<boolean> {
-    return await this.#writer().renew(checkRegistration(service, ttl), ttl);
+    return await this.#requireWriter().renew(checkRegistration(service, ttl), ttl);
   }
 
   async deregister(service: ServiceRecord): Promise<void> {
-    await this.#writer().remove(checkDeregistration(service));
+    await this.#requireWriter().remove(checkDeregistration(service));
   }
 
-  getService(name: string, { signal }: Lookup = {}): Promise<ServiceRecord[]> {
+  getService(name: string, { signal }: LookupOptions = {}): Promise<ServiceRecord[]> {
     return this.#read(name, signal);
   }
 
-  async listServices({ signal }: Lookup = {}): Promise<{ name: string; version: string }[]> {
+  async listServices({ signal }: LookupOptions = {}): Promise<{ name: string; version: string }[]> {
     return (await this.#read(undefined, signal)).map(({ name, version }) => ({ name, version }));
   }
 
@@ -151,35 +170,37 @@ class FollowedRegistry implements Registry {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.#closed ??= this.#close();
+    return this.#closing ??= this.#close();
   }
 
   async #close(): Promise<void> {
-    this.#ending.abort(
+    this.#closeController.abort(
       new MuonError("failed_precondition", `The ${this.name} registry is closed`, { id: "muon.registry" }),
     );
     for (const { hub } of [...this.#feeds.values()]) hub.close();
     await this.#backend.close?.();
   }
 
-  #writer(): RecordWriter {
-    this.#ending.signal.throwIfAborted();
+  #requireWriter(): RecordWriter {
+    this.#closeController.signal.throwIfAborted();
     const { writer } = this.#backend;
-    if (typeof writer === "string") throw this.#unimplemented(`is read-only: ${writer}`);
+    if (typeof writer === "string") throw this.#unimplementedError(`is read-only: ${writer}`);
     return writer;
   }
 
-  #unimplemented(what: string): MuonError {
-    return new MuonError("unimplemented", `The ${this.name} registry ${what}`, { id: "muon.registry" });
+  #unimplementedError(reason: string): MuonError {
+    return new MuonError("unimplemented", `The ${this.name} registry ${reason}`, { id: "muon.registry" });
   }
 
-  async #read(service: string | undefined, given: AbortSignal | undefined): Promise<ServiceRecord[]> {
-    const signal = given === undefined ? this.#ending.signal : AbortSignal.any([given, this.#ending.signal]);
+  async #read(service: string | undefined, callerSignal: AbortSignal | undefined): Promise<ServiceRecord[]> {
+    const signal = callerSignal === undefined
+      ? this.#closeController.signal
+      : AbortSignal.any([callerSignal, this.#closeController.signal]);
     signal.throwIfAborted();
-    return merged(await untilAborted(this.#backend.read(service, signal), signal), service);
+    return mergeRecordsOfService(await untilAborted(this.#backend.read(service, signal), signal), service);
   }
 
-  /** The feed runs from its first watch until its last one has ended. */
+  /** Creates the feed of a service. The feed runs from the start of its first watch until the end of its last watch. */
   #createFeed(service: string | undefined): Feed {
     const hub = new RecordHub({
       watched: () => {
@@ -188,12 +209,12 @@ class FollowedRegistry implements Registry {
       },
       unwatched: () => {
         if (this.#feeds.get(service) === feed) this.#feeds.delete(service);
-        this.#failing.delete(feed);
+        this.#failingSince.delete(feed);
         feed.ending.abort();
       },
     });
     const feed: Feed = { hub, first: Promise.withResolvers(), ending: new AbortController() };
-    if (this.#ending.signal.aborted) hub.close();
+    if (this.#closeController.signal.aborted) hub.close();
     return feed;
   }
 
@@ -203,9 +224,11 @@ class FollowedRegistry implements Registry {
     let hasReported = false;
     const report: Follower["report"] = (records, { anew = false } = {}) => {
       if (signal.aborted) return;
-      const isBack = this.#failing.delete(feed);
-      if (isBack && this.#failing.size === 0) log.info("registry can be read again", { registry: this.name });
-      feed.hub.replace(merged(records, service), { anew: anew || isBack });
+      const hasRecovered = this.#failingSince.delete(feed);
+      if (hasRecovered && this.#failingSince.size === 0) {
+        log.info("registry can be read again", { registry: this.name });
+      }
+      feed.hub.replace(mergeRecordsOfService(records, service), { anew: anew || hasRecovered });
       hasReported = true;
       feed.first.resolve();
     };
@@ -215,43 +238,49 @@ class FollowedRegistry implements Registry {
       } catch (error) {
         if (signal.aborted) return;
         if (!hasReported) {
-          // A watch that begins from now on gets an attempt of its own.
+          // Remove the failed feed, so that a later watch makes a new attempt.
           this.#feeds.delete(service);
           return feed.first.reject(error);
         }
-        if (this.#failing.size === 0) {
+        if (this.#failingSince.size === 0) {
           log.warn("registry cannot be read; known nodes are kept", { registry: this.name, error });
         }
-        if (!this.#failing.has(feed)) this.#failing.set(feed, clock.now());
+        if (!this.#failingSince.has(feed)) this.#failingSince.set(feed, clock.now());
       }
       await sleep(clock, poll, { signal, background: true }).catch(() => {});
     }
   }
 
-  /** Follows a service as long as that works, or reads it once. */
+  /** Follows a service until the server's watch ends. If the service cannot be followed, reads it once instead. */
   async #follow(service: string | undefined, follower: Follower): Promise<void> {
     const backend = this.#backend;
     const { maxFollowed = 64, stays } = this.#options;
-    if (backend.follow === undefined || this.#followed >= maxFollowed || stays?.() === false) {
+    if (backend.follow === undefined || this.#followedCount >= maxFollowed || stays?.() === false) {
       return follower.report(await backend.read(service, follower.signal));
     }
-    // Whatever the backend has begun ends with the first failure.
-    const over = new AbortController();
-    const signal = AbortSignal.any([follower.signal, over.signal]);
-    this.#followed++;
+    // Aborted when `follow` ends, so that its first failure cancels everything that the backend has started.
+    const followController = new AbortController();
+    const signal = AbortSignal.any([follower.signal, followController.signal]);
+    this.#followedCount++;
     try {
       await backend.follow(service, {
         signal,
         report: (records, options) => void (signal.aborted || follower.report(records, options)),
       });
     } finally {
-      this.#followed--;
-      over.abort();
+      this.#followedCount--;
+      followController.abort();
     }
   }
 }
 
-/** Servers ignore case, or keep similar names in one place, and so return other services, too. */
-function merged(records: readonly ServiceRecord[], service: string | undefined): ServiceRecord[] {
+/**
+ * Merges the records of one service, and drops the records of other services. A server may return other services too,
+ * because it ignores case or stores similar names together.
+ */
+function mergeRecordsOfService(
+  records: readonly ServiceRecord[],
+  service: string | undefined,
+): ServiceRecord[] {
   return mergeRecords(service === undefined ? records : records.filter(({ name }) => name === service));
 }

@@ -1,6 +1,6 @@
 /**
- * Records for nodes that neither muon nor Go Micro has registered, such as those in DNS. They list no methods, and their
- * protocol comes from a hint or from the registry's address.
+ * Builds records for foreign nodes: nodes that neither muon nor Go Micro has registered, such as those in DNS. These
+ * records list no methods, and their protocol comes from a hint or from the registry's address.
  *
  * @module
  */
@@ -10,55 +10,58 @@ import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../model/record/foreig
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 
 /** The metadata by which transports recognise each protocol. */
-const PROTOCOLS: ReadonlyMap<string, Node["metadata"]> = new Map<string, Node["metadata"]>([
+const METADATA_BY_PROTOCOL: ReadonlyMap<string, Node["metadata"]> = new Map<string, Node["metadata"]>([
   ["muon", { muon: "muon.v1" }],
   ["connect", { muon: "connect" }],
   ["grpc", { protocol: "grpc" }],
   ["mucp", { protocol: "mucp" }],
 ]);
 
-/** The protocols of such nodes, the preferred protocol first. */
-export const FOREIGN_PROTOCOLS: readonly string[] = [...PROTOCOLS.keys()];
+/** The protocols that a foreign node may speak, the preferred protocol first. */
+export const FOREIGN_PROTOCOLS: readonly string[] = [...METADATA_BY_PROTOCOL.keys()];
 
-/** Options of an address that say how such nodes are called. */
+/** The options of a registry's address that say how foreign nodes are called. */
 export const FOREIGN_OPTIONS: Readonly<Record<string, RegExp>> = {
   protocol: new RegExp(`^(${FOREIGN_PROTOCOLS.join("|")})$`),
   secure: BOOLEAN,
   servername: /^(?![\d.]+$)([\w.-]|\{(service|dashed)\})+$/,
 };
 
-/** What a registry knows of such a node. */
+/** What a registry knows about a node that neither muon nor Go Micro has registered. */
 export interface ForeignNode extends Pick<Node, "id" | "address"> {
-  /** Name of its service. */
+  /** Name of the node's service. */
   readonly service: string;
-  /** Its version. @default {""} */
+  /** Version of the node's service. @default {""} */
   readonly version?: string | undefined;
-  /** Its labels. @default {none} */
+  /** The node's labels. @default {none} */
   readonly metadata?: Node["metadata"] | undefined;
-  /** Words that may name its protocol, the most reliable first. */
+  /** Words that may name the node's protocol, the most reliable first. */
   readonly hints: readonly unknown[];
-  /** The names that its certificate may have, unless `?servername=` sets a name. @default {only its address} */
+  /** The names that the node's certificate may have, unless `?servername=` sets a name. @default {only its address} */
   readonly serverNames?: readonly string[];
 }
 
-/** Returns the protocol that the first of these words names: `grpc`, or `grpc-orders` as ports are often called. */
+/**
+ * Returns the protocol from the first hint that names one. A hint may be a protocol name such as `grpc`, or a typical
+ * port name such as `grpc-orders`.
+ */
 export function protocolIn(hints: readonly unknown[]): string | undefined {
   return hints
     .map((hint) => typeof hint === "string" ? hint.toLowerCase().replace(/-(?!web\b).*/s, "") : "")
-    .find((word) => PROTOCOLS.has(word));
+    .find((word) => METADATA_BY_PROTOCOL.has(word));
 }
 
 /**
- * Returns the record of a node.
+ * Builds the service record of a foreign node.
  *
- * @param options The options of the registry's address, for what the node does not say.
+ * @param options The options of the registry's address. They supply the settings that the node does not specify.
  */
 export function foreignRecord(
   { service, version = "", id, address, metadata = {}, hints, serverNames = [] }: ForeignNode,
   options: ReadonlyMap<string, string>,
 ): ServiceRecord {
   const { protocol: _, ...labels } = metadata;
-  const protocol = PROTOCOLS.get(protocolIn([...hints, options.get("protocol")]) ?? "");
+  const protocol = METADATA_BY_PROTOCOL.get(protocolIn([...hints, options.get("protocol")]) ?? "");
   const secure = options.get("secure");
   const names = options.get("servername")?.replaceAll("{service}", service)
     .replaceAll("{dashed}", service.replaceAll(".", "-")) ?? serverNames.join();
@@ -73,7 +76,8 @@ export function foreignRecord(
       address,
       metadata: {
         ...(secure === undefined ? {} : { secure }),
-        // Without any protocol, it would be called as Go Micro's first generation, though it may be a database.
+        // Mark a missing protocol as unknown. Without any protocol, the node would be called with the protocol of Go
+        // Micro's first generation, although it may be a database.
         ...(labels.muon === undefined ? protocol ?? { protocol: UNKNOWN_PROTOCOL } : {}),
         ...labels,
         ...(hasNames ? { [SERVER_NAMES]: names } : {}),

@@ -1,5 +1,5 @@
 /**
- * Reads records that other programs have written, and leaves out those that are invalid.
+ * Logs the invalid records that a registry skips when it reads records that other programs have written.
  *
  * @module
  */
@@ -7,8 +7,8 @@
 import { messageOf } from "../model/errors.ts";
 import type { Logger } from "../system/log.ts";
 
-/** How many problems are remembered. */
-const REMEMBERED = 1_000;
+/** Maximum number of skipped records that are remembered as already logged. */
+const MAX_REMEMBERED_RECORDS = 1_000;
 
 /** Logs each invalid record once, however often it is read. */
 export class Skipped {
@@ -21,10 +21,13 @@ export class Skipped {
     this.#log = log;
   }
 
-  /** Notes that the record at a place cannot be used. Returns no records. */
+  /**
+   * Logs that a record is skipped, unless that was logged before. `record` says where the record is. Returns an empty
+   * list, which callers use in place of the record.
+   */
   note(record: string, error: unknown): never[] {
     if (!this.#logged.has(record)) {
-      if (this.#logged.size === REMEMBERED) this.#logged.clear();
+      if (this.#logged.size === MAX_REMEMBERED_RECORDS) this.#logged.clear();
       this.#logged.add(record);
       this.#log.warn("registry record is skipped", {
         registry: this.#registry,

@@ -1,5 +1,5 @@
 /**
- * What the registries `denokv` and `kv` share: where their store is, and how its entries are read.
+ * Code that the `denokv` and `kv` registries share: locating their store, and reading its entries.
  *
  * @module
  */
@@ -11,16 +11,20 @@ import { PrivateDirectory } from "../private_directory.ts";
 import type { StoredValue } from "../stored/record_store.ts";
 import { KvAccess, type KvAccessOptions } from "./access.ts";
 
-/** A cleaner of the temporary directory deletes each of SQLite's files by its own age. */
-const ENDINGS = ["", "-wal", "-shm"];
+/**
+ * The suffixes of SQLite's files. Each file is checked separately, because a cleaner of the temporary directory deletes
+ * each file by its own age.
+ */
+const SQLITE_FILE_SUFFIXES = ["", "-wal", "-shm"];
 
 /** Options of `createDenoKvRegistry`. */
 export interface DenoKvRegistryOptions {
-  /** Clock, random numbers and the machine. */
+  /** Clock, random numbers and the platform. */
   readonly system: Pick<System, "clock" | "random" | "platform">;
   /**
-   * An open store, which the registry does not close, or a function that opens the store at an address. It is called
-   * when the store is first needed, and the registry closes that store.
+   * Either an open store, or a function that opens the store at an address. The registry does not close a store that is
+   * passed in. The function is called when the store is first needed, and the registry closes the store that it
+   * returns.
    */
   readonly kv: DenoKvStore | ((address: string) => Promise<DenoKvStore>);
   /**
@@ -28,9 +32,12 @@ export interface DenoKvRegistryOptions {
    * @default {`${platform.runtimeDirectory}/muon/denokv/registry.db`, in a directory that must be the user's own}
    */
   readonly address?: string;
-  /** Keeps its nodes apart from those of other namespaces. @default {none} */
+  /** Separates the registry's nodes from the nodes of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
-  /** Time between two polls while somebody watches, in ms: KV does not report the changes of other processes. @default {1000} */
+  /**
+   * Time between two polls while a watch is active, in ms. Polling is needed because KV does not report changes by
+   * other processes. @default {1000}
+   */
   readonly poll?: number;
   /** Longest time for one read or write, including retries on a locked database, in ms. @default {10000} */
   readonly timeout?: number;
@@ -38,21 +45,21 @@ export interface DenoKvRegistryOptions {
   readonly log?: Logger;
 }
 
-/** Where the default file of a registry is. */
-interface Place {
+/** Determines the location of a registry's default file. */
+interface DefaultLocation {
   /** Name of the registry. */
   readonly name: string;
-  /** Replaces the platform's runtime directory. */
+  /** A parent directory to use instead of the platform's runtime directory. */
   readonly below?: string | undefined;
 }
 
-/** Returns the access to a registry's store, and its address for messages. */
+/** Returns the object through which a registry accesses its store, and the store's address for messages. */
 export function accessOf(
   options: DenoKvRegistryOptions,
-  place: Place,
+  defaultLocation: DefaultLocation,
 ): { readonly address: string; readonly access: KvAccess } {
   const { system, kv, timeout, log = SILENT } = options;
-  const { address, prepare, identify } = placeOf(options, { ...place, log });
+  const { address, prepare, identify } = locateStore(options, { ...defaultLocation, log });
   const access = new KvAccess({
     system,
     address,
@@ -71,19 +78,20 @@ export function accessOf(
   return { address: redact(address), access };
 }
 
-/** Where the store is, and what must be done before it is opened there. */
-function placeOf(
+/** Returns the address of the store, and what must be done before the store is opened. */
+function locateStore(
   { system: { platform }, kv, address }: DenoKvRegistryOptions,
-  { name, below, log }: Place & { readonly log: Logger },
+  { name, below, log }: DefaultLocation & { readonly log: Logger },
 ): Pick<KvAccessOptions, "address" | "identify"> & { readonly prepare?: () => Promise<unknown> } {
   const { inodeOf } = platform as Inodes;
-  // A user's own function is called only once, and a relative path may name another file later.
+  // Detect replaced files only for the platform's own open function and an absolute path. A user's function is called
+  // only once, and a relative path may later refer to another file.
   if (address && kv === platform.openDenoKv && inodeOf && /^([a-z]:)?[\\/]/i.test(address)) {
-    const identityOf = (end: string): Promise<string | undefined> =>
-      // The store may work although this process may not look at its files.
-      Promise.resolve(address + end).then(inodeOf).then((inode) => inode?.toString(), (): undefined =>
+    const identityOf = (suffix: string): Promise<string | undefined> =>
+      // Ignore errors: the store may work even though this process is not allowed to inspect its files.
+      Promise.resolve(address + suffix).then(inodeOf).then((inode) => inode?.toString(), (): undefined =>
         undefined);
-    return { address, identify: () => Promise.all(ENDINGS.map(identityOf)) };
+    return { address, identify: () => Promise.all(SQLITE_FILE_SUFFIXES.map(identityOf)) };
   }
   if (address !== undefined || typeof kv !== "function") return { address: address ?? "(given)" };
   const { files, uid } = platform;
@@ -98,12 +106,14 @@ function placeOf(
   const directory = new PrivateDirectory({ registry: name, path, above, files, uid, log });
   const identify = (): Promise<(string | undefined)[]> =>
     Promise.all(
-      ENDINGS.map(async (end) => (await files.stat(`${path}/registry.db${end}`))?.identity),
+      SQLITE_FILE_SUFFIXES.map(async (suffix) =>
+        (await files.stat(`${path}/registry.db${suffix}`))?.identity
+      ),
     );
   return { address: `${path}/registry.db`, prepare: () => directory.prepare(), identify };
 }
 
-/** Returns the record in an entry. */
+/** Converts a KV entry to a stored registry record. */
 export function storedValue(name: string, { value, versionstamp }: DenoKvEntry): StoredValue {
   const stamp = versionstamp ?? undefined;
   return value instanceof Uint8Array

@@ -1,5 +1,6 @@
 /**
- * The `dns` registry. It only reads: the nodes of a service are its SRV records, or its A or AAAA records with one port.
+ * The read-only `dns` registry. The nodes of a service are its SRV records, or its A or AAAA records with one fixed
+ * port.
  *
  * @module
  */
@@ -30,11 +31,11 @@ export interface DnsRegistryOptions {
    * `secure` and `servername`.
    */
   readonly address: string;
-  /** It fills `{namespace}` in the address. @default {none} */
+  /** The value for `{namespace}` in the address. @default {none} */
   readonly namespace?: string | undefined;
   /** Clock, DNS client and files. */
   readonly system: Pick<System, "clock" | "platform">;
-  /** Logs when DNS cannot be asked. @default {no log} */
+  /** Logs failed DNS queries. @default {no log} */
   readonly log?: Logger;
 }
 
@@ -60,23 +61,26 @@ export async function createDnsRegistry(options: DnsRegistryOptions): Promise<Re
   if (platform.dns === undefined) {
     throw new StartError("The dns registry needs a DNS client: this runtime has none");
   }
-  const warned = new Set<string>();
+  const warnedServers = new Set<string>();
   const dns = await platform.dns(address.servers, {
     onUnconfirmed(server, error) {
-      if (warned.has(server)) return;
-      warned.add(server);
+      if (warnedServers.has(server)) return;
+      warnedServers.add(server);
       log.warn("the DNS server does not answer over TCP, and its answers over UDP may lack nodes", {
         server,
         error,
       });
     },
   });
-  const backend = new DnsBackend(address, { dns, search: await searchOf(address, platform), log });
+  const backend = new DnsBackend(address, { dns, search: await searchDomainsOf(address, platform), log });
   return createFollowedRegistry(backend, { namespace, clock, log, poll: address.interval });
 }
 
-/** The machine's search domains belong to the machine's servers. */
-async function searchOf({ servers, options }: DnsAddress, { files }: Platform): Promise<Search> {
+/**
+ * Returns the search domains. The machine's own search domains are used only together with the machine's own DNS
+ * servers.
+ */
+async function searchDomainsOf({ servers, options }: DnsAddress, { files }: Platform): Promise<Search> {
   const domains = options.get("search")?.split(",");
   if (domains !== undefined || servers.length > 0) return { domains: domains ?? [], dots: 1 };
   const bytes = await files?.read("/etc/resolv.conf");
@@ -93,7 +97,7 @@ class DnsBackend implements FollowedBackend {
   readonly #finder: HostFinder;
   readonly #skipped: Skipped;
   /** The last records of each service that the address lists. */
-  readonly #listed = new Map<string, readonly ServiceRecord[]>();
+  readonly #lastRecordsByService = new Map<string, readonly ServiceRecord[]>();
   readonly #options: ReadonlyMap<string, string>;
 
   constructor(
@@ -124,12 +128,15 @@ class DnsBackend implements FollowedBackend {
     this.#dns.cancel();
   }
 
-  /** A service that fails keeps its last records. The read fails only if all services do. */
+  /**
+   * Looks up all listed services. A service whose lookup fails keeps its last records. The read fails only if all
+   * lookups fail.
+   */
   async #readAll(services: readonly string[], signal: AbortSignal): Promise<readonly ServiceRecord[]> {
     const failures: { readonly service: string; readonly error: unknown }[] = [];
     await Promise.all(services.map(async (service) => {
       try {
-        this.#listed.set(service, await this.#recordsOf(service, signal));
+        this.#lastRecordsByService.set(service, await this.#recordsOf(service, signal));
       } catch (error) {
         failures.push({ service, error });
       }
@@ -137,13 +144,13 @@ class DnsBackend implements FollowedBackend {
     signal.throwIfAborted();
     if (failures.length > 0 && failures.length === services.length) throw failures[0]!.error;
     for (const { service, error } of failures) this.#skipped.note(`service ${service}`, error);
-    return [...this.#listed.values()].flat();
+    return [...this.#lastRecordsByService.values()].flat();
   }
 
   async #recordsOf(service: string, signal: AbortSignal): Promise<ServiceRecord[]> {
     const name = this.#address.nameOf(service);
     if (name === undefined) return [];
-    // As in `_grpc._tcp.{service}`.
+    // Take the protocol hint from the first label of the name, as in `_grpc._tcp.{service}`.
     const hints = [/^_(\w+)\./.exec(this.#address.pattern)?.[1]];
     const { completeName, hosts } = await this.#finder.find(name, signal);
     return hosts.map(({ ip, port, weight, target }) => {
@@ -156,16 +163,17 @@ class DnsBackend implements FollowedBackend {
 }
 
 /**
- * Returns the names that a host's certificate may have: those that were looked up, without `_muon._tcp`. A forged answer
- * could name any SRV target, so a target counts only below the complete name. Source: RFC 6125 §6.2.1.
+ * Returns the names that a host's certificate may have: the names that were looked up, without prefixes such as
+ * `_muon._tcp`. The SRV target is included only if it is a subdomain of the complete name, because a forged DNS
+ * response could name any target. Source: RFC 6125 §6.2.1.
  */
 function serverNamesOf(
   lookedUp: readonly [written: string, complete: string],
   target: string | undefined,
 ): string[] {
   const names = lookedUp.map((name) => name.replace(/^(_[\w-]+\.)+|\.$/g, ""));
-  const isBelow = target !== undefined && /^[\w.-]+$/.test(target) && target.endsWith(`.${names[1]}`);
-  return [...new Set(isBelow ? [...names, target] : names)];
+  const isSubdomain = target !== undefined && /^[\w.-]+$/.test(target) && target.endsWith(`.${names[1]}`);
+  return [...new Set(isSubdomain ? [...names, target] : names)];
 }
 
 /** The plugin for `--registry dns:NAME`. */

@@ -1,5 +1,5 @@
 /**
- * Finds the hosts behind a name. A search domain or an SRV target that fails hides no other.
+ * Resolves a DNS name to hosts. If the lookup of one search domain or SRV target fails, the others are still used.
  *
  * @module
  */
@@ -11,38 +11,41 @@ import type { Skipped } from "../skipped.ts";
 import type { DnsAddress } from "./address.ts";
 import { candidatesOf, type Search } from "./search.ts";
 
-/** The share of a host with the weight 0 beside others, which RFC 2782 wants to be very small. */
-const LEAST_WEIGHT = 0.01;
-/** Hosts whose addresses are asked for at once. Servers drop the questions of a larger burst. */
-const WIDTH = 16;
-/** How many names are remembered. With a wildcard record, any name has hosts. */
-const REMEMBERED = 10_000;
+/**
+ * The weight that replaces an SRV weight of 0. RFC 2782 says that such a host should have a very small chance of being
+ * selected among other hosts.
+ */
+const MIN_WEIGHT = 0.01;
+/** How many SRV targets are resolved at the same time. DNS servers drop the queries of a larger burst. */
+const MAX_CONCURRENT_LOOKUPS = 16;
+/** Maximum number of cached names. The limit is needed because with a wildcard record, every name resolves. */
+const MAX_CACHED_NAMES = 10_000;
 
 /** One address of a service. */
 export interface Host {
-  /** Its IP address. */
+  /** The IP address. */
   readonly ip: string;
-  /** Its port. */
+  /** The port. */
   readonly port: number;
-  /** The share of calls that its SRV record gives it. */
+  /** The relative share of calls, from the host's SRV record. */
   readonly weight?: number;
-  /** The name in its SRV record. */
+  /** The target name in the host's SRV record. */
   readonly target?: string;
 }
 
 /** The result of a lookup. */
 export interface Resolved {
-  /** The name with the search domain in which it was found. */
+  /** The name, including the search domain in which it was found. */
   readonly completeName: string;
-  /** Its hosts. */
+  /** The hosts that the name resolves to. */
   readonly hosts: readonly Host[];
 }
 
 /** Options of {@link HostFinder}. */
 export interface HostFinderOptions extends Pick<DnsAddress, "port" | "servers"> {
-  /** Asks the servers. */
+  /** Queries the DNS servers. */
   readonly dns: Dns;
-  /** Completes names. */
+  /** The search domains that are appended to names. */
   readonly search: Search;
   /** Logs the targets that cannot be resolved. */
   readonly skipped: Skipped;
@@ -51,46 +54,50 @@ export interface HostFinderOptions extends Pick<DnsAddress, "port" | "servers"> 
 /** Looks up names, and remembers the last result of each. */
 export class HostFinder {
   readonly #options: HostFinderOptions;
-  readonly #known = new Map<string, Resolved>();
+  readonly #lastResults = new Map<string, Resolved>();
 
   constructor(options: HostFinderOptions) {
     this.#options = options;
   }
 
   /**
-   * Returns the hosts of the first complete name that has any.
+   * Tries the name with each search domain, and returns the hosts of the first complete name that has any.
    *
-   * @throws {EngineError} If a failure leaves open whether the name has hosts.
+   * @throws {EngineError} If a lookup fails, so that it is unknown whether the name has hosts.
    */
   async find(name: string, signal: AbortSignal): Promise<Resolved> {
-    const known = this.#known.get(name);
+    const previous = this.#lastResults.get(name);
     let failure: EngineError | undefined;
     for (const completeName of candidatesOf(name, this.#options.search)) {
       signal.throwIfAborted();
       try {
-        const hosts = await this.#hostsOf(completeName, { known: known?.hosts ?? [], signal });
+        const hosts = await this.#hostsOf(completeName, { known: previous?.hosts ?? [], signal });
         if (hosts.length > 0) return this.#remember(name, { completeName, hosts });
       } catch (cause) {
-        // The service is known to be in this domain. In a later domain, its name may be that of another service.
-        if (completeName === known?.completeName) throw this.#error(completeName, cause);
+        // Do not try later search domains if the lookup fails in the domain where the service was found before. In a
+        // later domain, the name may belong to another service.
+        if (completeName === previous?.completeName) throw this.#error(completeName, cause);
         failure ??= this.#error(completeName, cause);
       }
     }
-    if (known !== undefined) return this.#remember(name, { ...known, hosts: [] });
+    if (previous !== undefined) return this.#remember(name, { ...previous, hosts: [] });
     if (failure !== undefined) throw failure;
     return { completeName: name, hosts: [] };
   }
 
   #remember(name: string, resolved: Resolved): Resolved {
-    if (this.#known.size === REMEMBERED) this.#known.clear();
-    this.#known.set(name, resolved);
+    if (this.#lastResults.size === MAX_CACHED_NAMES) this.#lastResults.clear();
+    this.#lastResults.set(name, resolved);
     return resolved;
   }
 
-  /** Of SRV records, returns the hosts of the lowest priority that has any. A target that fails keeps its known hosts. */
+  /**
+   * Resolves one complete name. For SRV records, returns the hosts of the lowest priority value that has any. A target
+   * whose lookup fails keeps its previous hosts.
+   */
   async #hostsOf(
     name: string,
-    { known, signal }: { readonly known: readonly Host[]; readonly signal: AbortSignal },
+    { known: previousHosts, signal }: { readonly known: readonly Host[]; readonly signal: AbortSignal },
   ): Promise<readonly Host[]> {
     const { dns, port, skipped } = this.#options;
     if (port !== undefined) return (await this.#addressesOf(name)).map((ip) => ({ ip, port }));
@@ -98,21 +105,23 @@ export class HostFinder {
     const resolve = async ({ name: target, port, weight }: SrvRecord): Promise<readonly Host[]> => {
       try {
         const ips = await this.#addressesOf(target.replace(/\.$/, ""));
-        return ips.map((ip) => ({ ip, port, target, weight: (weight || LEAST_WEIGHT) / ips.length }));
+        return ips.map((ip) => ({ ip, port, target, weight: (weight || MIN_WEIGHT) / ips.length }));
       } catch (error) {
         signal.throwIfAborted();
         failure ??= error;
         skipped.note(`target ${target} of ${name}`, error);
-        return known.filter((host) => host.target === target && host.port === port);
+        return previousHosts.filter((host) => host.target === target && host.port === port);
       }
     };
-    // The host "." says that there is no such service.
+    // Skip the target ".", which means that the service does not exist.
     const records = (await dns.services(name)).filter(({ name, port }) => /\w/.test(name) && port > 0);
     records.sort((a, b) => a.priority - b.priority);
     for (const targets of Map.groupBy(records, ({ priority }) => priority).values()) {
       const hosts: Host[] = [];
-      for (let at = 0; at < targets.length; at += WIDTH) {
-        hosts.push(...(await Promise.all(targets.slice(at, at + WIDTH).map(resolve))).flat());
+      for (let at = 0; at < targets.length; at += MAX_CONCURRENT_LOOKUPS) {
+        hosts.push(
+          ...(await Promise.all(targets.slice(at, at + MAX_CONCURRENT_LOOKUPS).map(resolve))).flat(),
+        );
       }
       if (hosts.length > 0) return hosts;
     }
@@ -120,7 +129,10 @@ export class HostFinder {
     return [];
   }
 
-  /** A host with both kinds of address is one node, not two. */
+  /**
+   * Returns the IPv4 addresses of a name, or the IPv6 addresses if it has none. This way, a host with both kinds of
+   * address becomes one node instead of two.
+   */
   async #addressesOf(name: string): Promise<readonly string[]> {
     const { dns } = this.#options;
     const ips = await dns.addresses(name, 4);

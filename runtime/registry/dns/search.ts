@@ -1,14 +1,18 @@
 /**
- * Search domains, as in resolv.conf(5). The runtimes' DNS clients do not agree on them.
+ * Search domains, as in resolv.conf(5). muon applies them itself, because the DNS clients of the runtimes treat them
+ * differently.
  *
  * @module
  */
 
-/** How a name is completed. */
+/** The settings for completing a short name with search domains. */
 export interface Search {
   /** The domains, in order. */
   readonly domains: readonly string[];
-  /** A name with so many dots is tried as it is before the domains, any other after them. */
+  /**
+   * The `ndots` value. A name with at least this many dots is tried unchanged first, and then with the domains. Any
+   * other name is tried with the domains first.
+   */
   readonly dots: number;
 }
 

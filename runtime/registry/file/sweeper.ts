@@ -9,7 +9,7 @@ import type { Logger } from "../../system/log.ts";
 import type { Files } from "../../system/platform.ts";
 import { decodeRecord, NewerFormatError } from "../stored/format.ts";
 
-/** Shortest time for which nobody has renewed a record that is removed, in ms. */
+/** Minimum time without a renewal after which a record's file is removed, in ms. */
 export const SWEEP_AFTER = 3_600_000;
 
 /** Options of {@link Sweeper}. */
@@ -18,39 +18,39 @@ export interface SweeperOptions {
   readonly path: string;
   /** The machine's files. */
   readonly files: Files;
-  /** Time. */
+  /** Measures how long files stay unchanged. */
   readonly clock: Clock;
   /** Logs what is removed. */
   readonly log: Logger;
 }
 
-interface Seen {
-  /** Differs when the file has been written again. */
+interface FileObservation {
+  /** Identifies the file's version. It changes whenever the file is rewritten. */
   readonly stamp: string;
-  /** Since when it has been seen unchanged, on the steady clock. */
+  /** When this version of the file was first seen, on the monotonic clock. */
   readonly since: number;
 }
 
 /**
- * Removes a file once it was seen unchanged for an hour, and for its node's time to live. Living processes renew their
- * records more often, and write endpoints again each hour. Wall clocks play no part, so that a clock which is set
- * removes no living node. Files that cannot be read as the registry's are never touched.
+ * Removes a file once the file has been seen unchanged for an hour, and for at least its node's time to live. Running
+ * processes renew their records more often, and rewrite their endpoints every hour. No wall clock is used, so setting
+ * the clock cannot remove a live node. Files that cannot be parsed as registry files are never touched.
  */
 export class Sweeper {
   readonly #options: SweeperOptions;
-  #seen = new Map<string, Seen>();
+  #observations = new Map<string, FileObservation>();
 
   constructor(options: SweeperOptions) {
     this.#options = options;
   }
 
-  /** Looks at all files. Call it again and again: the first call removes nothing. */
+  /** Scans all files, and removes the abandoned ones. Call this method periodically: the first call removes nothing. */
   async sweep(): Promise<void> {
     const { path, files } = this.#options;
-    const before = this.#seen;
-    this.#seen = new Map();
-    const used = new Set<string | undefined>();
-    let unsure = false;
+    const previousObservations = this.#observations;
+    this.#observations = new Map();
+    const usedEndpointFiles = new Set<string | undefined>();
+    let hasUncheckedRecord = false;
     const records = new Set((await files.list(path)).filter((file) => file.endsWith(".json")));
     for (const file of records) {
       const name = file.slice(0, -5);
@@ -59,42 +59,54 @@ export class Sweeper {
       try {
         const { ttl, endpoints } = decodeRecord(name, bytes);
         const renewal = `${path}/renewals/${file}`;
-        const renewed = await this.#see(renewal, before);
-        const unchanged = Math.min(await this.#see(`${path}/${file}`, before), renewed);
-        if (unchanged < Math.max(ttl, SWEEP_AFTER)) used.add(endpoints);
+        const renewalUnchangedFor = await this.#unchangedDuration(renewal, previousObservations);
+        const unchangedFor = Math.min(
+          await this.#unchangedDuration(`${path}/${file}`, previousObservations),
+          renewalUnchangedFor,
+        );
+        if (unchangedFor < Math.max(ttl, SWEEP_AFTER)) usedEndpointFiles.add(endpoints);
         else {
           await this.#remove(`${path}/${file}`);
           await this.#remove(renewal);
         }
       } catch (error) {
         const isDamaged = error instanceof TypeError || error instanceof SyntaxError;
-        unsure ||= error instanceof NewerFormatError || !isDamaged;
+        hasUncheckedRecord ||= error instanceof NewerFormatError || !isDamaged;
       }
     }
-    // A record of a later release, or one that could not be checked, may need any of the other files.
-    if (unsure) return;
+    // Keep all other files if a record is from a later release or could not be checked, because that record may need
+    // any of them.
+    if (hasUncheckedRecord) return;
     const abandoned = [
-      ...(await files.list(`${path}/endpoints`)).filter((file) => !used.has(file.slice(0, -5)))
+      ...(await files.list(`${path}/endpoints`)).filter((file) => !usedEndpointFiles.has(file.slice(0, -5)))
         .map((file) => `endpoints/${file}`),
       ...(await files.list(`${path}/renewals`)).filter((file) => !records.has(file))
         .map((file) => `renewals/${file}`),
     ];
     for (const file of abandoned) {
-      if (await this.#see(`${path}/${file}`, before) >= SWEEP_AFTER) await this.#remove(`${path}/${file}`);
+      if (await this.#unchangedDuration(`${path}/${file}`, previousObservations) >= SWEEP_AFTER) {
+        await this.#remove(`${path}/${file}`);
+      }
     }
   }
 
-  /** For how long a file has been seen unchanged, in ms; `Infinity` if there is none. */
-  async #see(file: string, before: ReadonlyMap<string, Seen>): Promise<number> {
+  /**
+   * Records the current version of a file, and returns how long the file has been seen unchanged, in ms. Returns
+   * `Infinity` if the file does not exist.
+   */
+  async #unchangedDuration(
+    file: string,
+    previousObservations: ReadonlyMap<string, FileObservation>,
+  ): Promise<number> {
     const { files, clock } = this.#options;
     const info = await files.stat(file);
     if (info === undefined) return Infinity;
     const stamp = `${info.identity} ${info.modified}`;
     const now = clock.now();
-    const known = before.get(file);
-    const seen = known?.stamp === stamp ? known : { stamp, since: now };
-    this.#seen.set(file, seen);
-    return now - seen.since;
+    const previous = previousObservations.get(file);
+    const observation = previous?.stamp === stamp ? previous : { stamp, since: now };
+    this.#observations.set(file, observation);
+    return now - observation.since;
   }
 
   async #remove(file: string): Promise<void> {

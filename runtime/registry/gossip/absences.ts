@@ -1,5 +1,5 @@
 /**
- * Says why a service has no node in the ring, although its process may be running.
+ * Explains why a service has no node in the gossip ring, although its process may be running.
  *
  * @module
  */
@@ -10,33 +10,41 @@ import type { Catalogue } from "./catalogue.ts";
 import { isLive } from "./swim/members.ts";
 import type { Swim } from "./swim/swim.ts";
 
-/** Most services whose last dead member is remembered; with more, all are forgotten. */
-const REMEMBERED = 10_000;
+/**
+ * Maximum number of services for which the last dead member is remembered. When the limit is reached, all entries are
+ * dropped.
+ */
+const MAX_REMEMBERED_SERVICES = 10_000;
 
-const ADVERTISE = "set --gossip_advertise and --server_advertise there to an address that other hosts reach";
+const ADVERTISE_ADVICE =
+  "set --gossip_advertise and --server_advertise there to an address that other hosts reach";
 
-/** Remembers which members have died with which services. The catalogue forgets them after half a minute. */
+/**
+ * Explains why a service is missing. For that purpose it remembers which dead members had which services, because the
+ * catalogue forgets dead members after half a minute.
+ */
 export class Absences {
   readonly #swim: Swim;
   readonly #catalogue: Catalogue;
-  /** The name of the member, by service. */
-  readonly #dead = new Map<string, string>();
+  /** For each service, the name of the last member that died with it. */
+  readonly #deadMemberByService = new Map<string, string>();
 
   constructor(swim: Swim, catalogue: Catalogue) {
     this.#swim = swim;
     this.#catalogue = catalogue;
   }
 
-  /** Notes that a member has been declared dead. */
+  /** Records that a member has been declared dead. */
   died(member: string): void {
-    if (this.#dead.size >= REMEMBERED) this.#dead.clear();
-    for (const { name } of this.#catalogue.get(member).records) this.#dead.set(name, member);
+    if (this.#deadMemberByService.size >= MAX_REMEMBERED_SERVICES) this.#deadMemberByService.clear();
+    for (const { name } of this.#catalogue.get(member).records) this.#deadMemberByService.set(name, member);
   }
 
-  /** As `Registry.whyMissing`. */
+  /** Implements `Registry.whyMissing`. */
   whyMissing(service: string): string | undefined {
     const { members, self } = this.#swim;
-    // The record of a live member is hidden only if its address is on another host's loopback.
+    // If a live member has a record of the missing service, the record must be hidden because its address is a loopback
+    // address on another host.
     for (const [{ nodes }, owner] of this.#catalogue.recordsOf(service)) {
       const member = members.get(owner);
       if (member === undefined || !isLive(member)) continue;
@@ -44,11 +52,11 @@ export class Absences {
         "which other hosts cannot reach: set --server_address there";
     }
     if (isLoopback(self.ip)) return undefined;
-    const dead = members.get(this.#dead.get(service) ?? "");
+    const dead = members.get(this.#deadMemberByService.get(service) ?? "");
     if (dead?.state !== "dead") return undefined;
     return `Its process has joined the ring, but does not answer at ${
       formatPeer(dead.info)
     }, the address that it ` +
-      `advertises. If it is running, open that port, or ${ADVERTISE}`;
+      `advertises. If it is running, open that port, or ${ADVERTISE_ADVICE}`;
   }
 }

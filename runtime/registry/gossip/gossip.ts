@@ -30,23 +30,30 @@ export type { GossipMember, GossipRegistry } from "./registry.ts";
 
 /** Options of {@link createGossipRegistry}. */
 export interface GossipRegistryOptions {
-  /** Clock, random numbers and the machine. */
+  /** Clock, random numbers and the platform. */
   readonly system: System;
   /**
-   * Members to join, as `host` or `host:port`. A name stands for all its IP addresses.
+   * Members to join, as `host` or `host:port`. A host name stands for all its IP addresses.
    *
    * @default {none; without `address`, the processes of this user on this host}
    */
   readonly seeds?: readonly string[] | undefined;
   /**
-   * `host` or `host:port` to listen on, for UDP and TCP. Without a port: 7946, or any if that is in use.
+   * `host` or `host:port` to listen on, for UDP and TCP. Without a port, 7946 is used, or any free port if 7946 is in
+   * use.
    *
    * @default {every address if a seed is not on loopback, else loopback}
    */
   readonly address?: string | undefined;
-  /** `host` or `host:port` at which others reach this member. @default {where it listens, or the machine's address} */
+  /**
+   * `host` or `host:port` at which other members reach this member.
+   * @default {where it listens, or the machine's address}
+   */
   readonly advertise?: string | undefined;
-  /** Keys of 16 or 32 bytes, in base64. The first one encrypts, and all decrypt. @default {none} */
+  /**
+   * Keys of 16 or 32 bytes, in base64. The first key is used to encrypt, and all keys are tried to decrypt.
+   * @default {none}
+   */
   readonly keys?: readonly string[] | undefined;
   /** Name of the ring, up to 255 bytes. Messages with another label are rejected. @default {none} */
   readonly label?: string | undefined;
@@ -59,12 +66,12 @@ export interface GossipRegistryOptions {
 }
 
 /** memberlist's default port. */
-const PORT = 7946;
-const MAKE_KEY = "create one with: openssl rand -base64 32";
+const DEFAULT_PORT = 7946;
+const MAKE_KEY_ADVICE = "create one with: openssl rand -base64 32";
 
 /**
- * Joins a ring. Resolves when it has the ring's records, when all seeds have failed, or after 3 seconds. It keeps trying
- * seeds that do not respond.
+ * Joins a gossip ring. Resolves when the ring's records have arrived, when all seeds have failed, or after 3 seconds.
+ * The registry keeps trying seeds that do not respond.
  *
  * @throws {StartError} If a key is missing or invalid, or the port cannot be opened.
  * @throws {TypeError} If an address is invalid.
@@ -95,22 +102,25 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   }
   if (utf8(label).length > 255) throw new StartError("--gossip_label must have at most 255 bytes");
   const seeds = (options.seeds ?? []).map((seed) => parseAddress(seed, "Each seed in --registry_address"))
-    .map(({ hostname, port }) => ({ hostname, port: port || PORT }));
-  const local = seeds.length === 0 && options.address === undefined
+    .map(({ hostname, port }) => ({ hostname, port: port || DEFAULT_PORT }));
+  const localRing = seeds.length === 0 && options.address === undefined
     ? new LocalRing(system, log, namespace)
     : undefined;
-  const listen = await resolve(options.address ?? defaultHost(seeds), { peers, flag: "--gossip_address" });
+  const listen = await resolveAddress(options.address ?? defaultHost(seeds), {
+    peers,
+    flag: "--gossip_address",
+  });
   const advertise = options.advertise === undefined
     ? { ip: ownIp(listen.ip, platform), port: 0 }
-    : await resolve(options.advertise, { peers, flag: "--gossip_advertise" });
+    : await resolveAddress(options.advertise, { peers, flag: "--gossip_advertise" });
 
   const keys = (options.keys ?? []).map(parseKey);
-  if (keys.length === 0 && local !== undefined) keys.push(await local.key());
+  if (keys.length === 0 && localRing !== undefined) keys.push(await localRing.key());
   if (keys.length === 0 && options.insecure !== true) {
     if (![listen.ip, ...seeds.map(({ hostname }) => hostname)].every(isLoopback)) {
       throw new StartError(
         `Gossip beyond loopback needs a key, or anyone on the network could register services. Set --gossip_key or ` +
-          `MUON_GOSSIP_KEY (${MAKE_KEY}), or allow that with --gossip_insecure`,
+          `MUON_GOSSIP_KEY (${MAKE_KEY_ADVICE}), or allow that with --gossip_insecure`,
       );
     }
     log.warn("the gossip ring has no key: every user of this host can join it. Set --gossip_key");
@@ -118,14 +128,18 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
 
   const envelope = new Envelope({ keys, label, cipher: peers.cipher, entropy });
   const port = new GossipPort({ peers, envelope, clock, log });
-  const anyPort = local !== undefined || options.address?.endsWith(":0");
-  const number = await open(port, { ...listen, preferred: anyPort ? 0 : listen.port || PORT });
-  const address = { ip: advertise.ip, port: advertise.port || number };
-  const source = local ?? { list: () => Promise.resolve(seeds) };
-  // A member that has fallen back to any port is not behind a firewall that needs a fixed port.
-  const isPortFree = !anyPort && listen.port === 0 && advertise.port === 0 &&
-    (options.address === undefined || number !== PORT);
-  const isIpChosen = options.advertise === undefined && advertise.ip !== listen.ip;
+  const wantsAnyPort = localRing !== undefined || options.address?.endsWith(":0");
+  const boundPort = await openGossipPort(port, {
+    ...listen,
+    preferred: wantsAnyPort ? 0 : listen.port || DEFAULT_PORT,
+  });
+  const address = { ip: advertise.ip, port: advertise.port || boundPort };
+  const source = localRing ?? { list: () => Promise.resolve(seeds) };
+  // The default port may be taken over later if no setting fixes the port. A member that has fallen back to a random
+  // port cannot be behind a firewall that needs a fixed port.
+  const isPortUnconfigured = !wantsAnyPort && listen.port === 0 && advertise.port === 0 &&
+    (options.address === undefined || boundPort !== DEFAULT_PORT);
+  const isIpDetected = options.advertise === undefined && advertise.ip !== listen.ip;
   const currentIp = (chosen: string): string | undefined => {
     const ip = currentAddress(platform, { chosen, listensOn: listen.ip });
     return ip?.includes(":") === chosen.includes(":") ? ip : undefined;
@@ -135,8 +149,8 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
     peers,
     port,
     address,
-    defaultPort: isPortFree ? { ip: listen.ip, port: PORT } : undefined,
-    currentIp: isIpChosen ? currentIp : undefined,
+    defaultPort: isPortUnconfigured ? { ip: listen.ip, port: DEFAULT_PORT } : undefined,
+    currentIp: isIpDetected ? currentIp : undefined,
     source,
     log,
   });
@@ -151,8 +165,8 @@ function defaultHost(seeds: readonly HostPort[]): string {
   return ip6 ? "[::]" : "0.0.0.0";
 }
 
-/** Returns the IP address of `host:port`, IPv4 if there is one. */
-async function resolve(
+/** Resolves `host:port` to an IP address and a port. IPv4 is preferred. */
+async function resolveAddress(
   address: string,
   { peers, flag }: { readonly peers: Peers; readonly flag: string },
 ): Promise<PeerAddress> {
@@ -165,19 +179,24 @@ async function resolve(
   }
 }
 
-function ownIp(listens: string, platform: Platform): string {
-  const own = listens === "0.0.0.0" || listens === "::" ? platform.ownAddress?.(listens) : listens;
-  if (own !== undefined && own.includes(":") === listens.includes(":")) return own;
+function ownIp(listenIp: string, platform: Platform): string {
+  const ip = listenIp === "0.0.0.0" || listenIp === "::" ? platform.ownAddress?.(listenIp) : listenIp;
+  if (ip !== undefined && ip.includes(":") === listenIp.includes(":")) return ip;
   throw new StartError("Cannot find an address at which other hosts reach this one: set --gossip_advertise");
 }
 
-/** memberlist also takes 24 bytes, but Deno has no AES-192-GCM. The error does not show the key. */
+/**
+ * Decodes a key of 16 or 32 bytes. memberlist also accepts 24 bytes, but Deno has no AES-192-GCM. The error message
+ * does not show the key.
+ */
 function parseKey(encoded: string, index: number): Uint8Array {
   if (/^(?:[a-z\d+/]{22}(?:==)?|[a-z\d+/]{43}=?)$/i.test(encoded)) return fromBase64(encoded);
-  throw new StartError(`Key ${index + 1} of --gossip_key must be 16 or 32 bytes in base64; ${MAKE_KEY}`);
+  throw new StartError(
+    `Key ${index + 1} of --gossip_key must be 16 or 32 bytes in base64; ${MAKE_KEY_ADVICE}`,
+  );
 }
 
-async function open(
+async function openGossipPort(
   gossip: GossipPort,
   { ip, port, preferred }: PeerAddress & { readonly preferred: number },
 ): Promise<number> {
@@ -185,11 +204,11 @@ async function open(
     return await gossip.open({ ip, port: preferred });
   } catch (cause) {
     const inUse = (cause as { readonly code?: unknown }).code === "EADDRINUSE";
-    if (inUse && port !== preferred) return await open(gossip, { ip, port, preferred: port });
+    if (inUse && port !== preferred) return await openGossipPort(gossip, { ip, port, preferred: port });
     throw new StartError(
       `Cannot listen for gossip on ${formatPeer({ ip, port: preferred })}: ` +
         `${inUse ? "the address is in use" : messageOf(cause)}; choose another with --gossip_address` +
-        (inUse && preferred === PORT
+        (inUse && preferred === DEFAULT_PORT
           ? ". If this is a seed, stop the process that has its port, which may be a member"
           : ""),
       { cause },
@@ -197,7 +216,7 @@ async function open(
   }
 }
 
-function list(text: string | undefined): string[] | undefined {
+function splitList(text: string | undefined): string[] | undefined {
   return text?.split(",").map((item) => item.trim()).filter((item) => item !== "");
 }
 
@@ -223,8 +242,8 @@ export default definePlugin({
       system,
       log,
       namespace,
-      seeds: list(address),
-      keys: list(options.gossip_key),
+      seeds: splitList(address),
+      keys: splitList(options.gossip_key),
       address: options.gossip_address,
       advertise: options.gossip_advertise,
       label: options.gossip_label,

@@ -1,5 +1,6 @@
 /**
- * The ring of one user on one host. A private directory has its key, and a file for each member, named after its port.
+ * The gossip ring of one user's processes on one host. A private directory holds the ring's key, and one file for each
+ * member, named after the member's port.
  *
  * @module
  */
@@ -15,9 +16,9 @@ import type { SeedSource } from "./seeds.ts";
 
 const KEY_SIZE = 32;
 
-/** The directory. */
+/** The private directory through which the processes of one user on one host find each other and share a key. */
 export class LocalRing implements SeedSource {
-  /** Its path. */
+  /** Path of the directory. */
   readonly path: string;
   readonly #files: Files;
   readonly #directory: PrivateDirectory;
@@ -35,7 +36,7 @@ export class LocalRing implements SeedSource {
     this.#key = entropy.fill(new Uint8Array(KEY_SIZE));
   }
 
-  /** Returns the key. The first process creates it. Rejects if the directory cannot be used. */
+  /** Returns the ring's key, which the first process creates. Rejects if the directory cannot be used. */
   async key(): Promise<Uint8Array> {
     await this.#directory.prepare();
     await this.#writeKey();
@@ -44,10 +45,14 @@ export class LocalRing implements SeedSource {
     return this.#key = key;
   }
 
-  /** Writes this member's file first. Of two processes that start together, at least one then sees the other. */
+  /**
+   * Lists the members of the local ring. This member's own file is written first, so that of two processes that start
+   * together, at least one sees the other.
+   */
   async list({ port }: PeerAddress): Promise<HostPort[]> {
     let names = await this.#files.list(this.path);
-    // The files are also missing after the system has cleaned its temporary directory.
+    // Write the files whenever they are missing, which also happens after the system has cleaned its temporary
+    // directory.
     if (!names.includes(`${port}`) || !names.includes("key")) {
       await this.#directory.prepare();
       await this.#writeKey();

@@ -1,6 +1,6 @@
 /**
- * What muon adds to memberlist's wire. A member's meta is `6d 75 01` and the revision of its records, as 32 bits. A user
- * message is `6d 75 01` and JSON, compressed with LZW.
+ * The messages that muon adds to memberlist's protocol. A member's meta is the bytes `6d 75 01`, followed by the 32-bit
+ * revision of the member's records. A user message is the bytes `6d 75 01`, followed by LZW-compressed JSON.
  *
  * @module
  */
@@ -9,69 +9,76 @@ import { isObject, parseRecord, type ServiceRecord } from "../../model/record/re
 import { concat, hasAt, text, utf8 } from "../../util/bytes.ts";
 import { compress, decompress } from "./wire/lzw.ts";
 
-const PREFIX = Uint8Array.of(0x6d, 0x75, 1);
+const MUON_PREFIX = Uint8Array.of(0x6d, 0x75, 1);
 
-/** The records of one member at one time. */
+/** Identifies one version of a member's records. */
 export interface Revision {
   /** Name of the member. */
   readonly owner: string;
-  /** Number of changes that it has made. */
+  /** Number of changes that the member has made to its records. */
   readonly revision: number;
 }
 
-/** All records of a member. Each has one node. */
+/** All records of a member. Each record has exactly one node. */
 export interface Snapshot extends Revision {
   /** The records. */
   readonly records: readonly ServiceRecord[];
 }
 
-/** The step to a revision from the one before. A `notice` has no content: the receiver fetches a snapshot. */
+/**
+ * The change from one revision to the next. A `notice` only announces the revision, and the receiver must fetch a
+ * snapshot.
+ */
 export type Change =
   & Revision
   & Readonly<{ type: "put"; record: ServiceRecord } | { type: "delete"; key: string } | { type: "notice" }>;
 
-/** Changes travel in datagrams. `fetch` is a request on a stream, and `snapshots` its response. */
+/**
+ * A message about records. Changes are sent in UDP datagrams. `fetch` is a request over TCP, and `snapshots` is its
+ * response.
+ */
 export type RecordMessage =
   | Change
   | Readonly<{ type: "fetch"; known: readonly Revision[] }>
   | Readonly<{ type: "snapshots"; snapshots: readonly Snapshot[] }>;
 
 /**
- * Returns the meta of a member whose records have this revision.
+ * Encodes the memberlist meta of a member whose records have this revision.
  *
- * @param lendsPort Whether it has the port of its host's seed without having asked for it. Earlier releases ignore that byte.
+ * @param lendsPort Whether the member holds the port of its host's seed without being configured for that port, so that
+ *   another member may take the port over. Earlier releases ignore this byte.
  */
 export function metaOf(revision: number, lendsPort: boolean = false): Uint8Array {
   const bytes = [revision >> 24, revision >> 16, revision >> 8, revision];
-  return Uint8Array.of(...PREFIX, ...bytes, ...lendsPort ? [1] : []);
+  return Uint8Array.of(...MUON_PREFIX, ...bytes, ...lendsPort ? [1] : []);
 }
 
 /** Whether another member of its host may take the seed's port when this member has ended. */
 export function lendsPort(member: { readonly meta: Uint8Array }): boolean {
-  return revisionOf(member) !== undefined && member.meta[PREFIX.length + 4] === 1;
+  return revisionOf(member) !== undefined && member.meta[MUON_PREFIX.length + 4] === 1;
 }
 
 /** Returns the revision in a member's meta; `undefined` if the member does not run muon. */
 export function revisionOf({ meta }: { readonly meta: Uint8Array }): number | undefined {
-  if (meta.length < 7 || !hasAt(meta, 0, PREFIX, PREFIX.length)) return undefined;
-  return new DataView(meta.buffer, meta.byteOffset).getUint32(PREFIX.length);
+  if (meta.length < 7 || !hasAt(meta, 0, MUON_PREFIX, MUON_PREFIX.length)) return undefined;
+  return new DataView(meta.buffer, meta.byteOffset).getUint32(MUON_PREFIX.length);
 }
 
 /** Encodes a user message. */
 export function pack(message: RecordMessage): Uint8Array {
-  return concat([PREFIX, compress(utf8(JSON.stringify(message)))]);
+  return concat([MUON_PREFIX, compress(utf8(JSON.stringify(message)))]);
 }
 
 /**
  * Decodes a user message.
  *
- * @param limit Largest JSON, in bytes.
- * @returns `undefined` if it belongs to another program, or to a later version of muon.
- * @throws {Error} If it is invalid.
+ * @param limit Maximum size of the decompressed JSON, in bytes.
+ * @returns `undefined` if the message belongs to another program, or to a later version of muon.
+ * @throws {Error} If the message is invalid.
  */
 export function unpack(data: Uint8Array, limit: number): RecordMessage | undefined {
-  if (!hasAt(data, 0, PREFIX, PREFIX.length)) return undefined;
-  const value = object(JSON.parse(text(decompress(data.subarray(PREFIX.length), limit))));
+  if (!hasAt(data, 0, MUON_PREFIX, MUON_PREFIX.length)) return undefined;
+  const value = parseObject(JSON.parse(text(decompress(data.subarray(MUON_PREFIX.length), limit))));
   const { type } = value;
   switch (type) {
     case "put":
@@ -81,13 +88,13 @@ export function unpack(data: Uint8Array, limit: number): RecordMessage | undefin
     case "notice":
       return { type, ...revision(value) };
     case "fetch":
-      return { type, known: objects(value.known).map(revision) };
+      return { type, known: parseObjects(value.known).map(revision) };
     case "snapshots":
       return {
         type,
-        snapshots: objects(value.snapshots).map((it) => ({
-          ...revision(it),
-          records: objects(it.records).map(record),
+        snapshots: parseObjects(value.snapshots).map((snapshot) => ({
+          ...revision(snapshot),
+          records: parseObjects(snapshot.records).map(record),
         })),
       };
     default:
@@ -104,17 +111,17 @@ function revision({ owner, revision }: Record<string, unknown>): Revision {
 
 function record(value: unknown): ServiceRecord {
   const record = parseRecord(value);
-  const [node, ...more] = record.nodes;
-  if (record.name && node?.id && node.address && more.length === 0) return record;
+  const [node, ...otherNodes] = record.nodes;
+  if (record.name && node?.id && node.address && otherNodes.length === 0) return record;
   throw new TypeError("a record needs a name, and one node with an id and an address");
 }
 
-function object(value: unknown): Record<string, unknown> {
+function parseObject(value: unknown): Record<string, unknown> {
   if (isObject(value)) return value;
   throw new TypeError("a user message is not an object");
 }
 
-function objects(value: unknown): Record<string, unknown>[] {
-  if (Array.isArray(value)) return value.map(object);
+function parseObjects(value: unknown): Record<string, unknown>[] {
+  if (Array.isArray(value)) return value.map(parseObject);
   throw new TypeError("a user message lacks a list");
 }

@@ -1,5 +1,5 @@
 /**
- * A member of a ring as a {@link Registry}.
+ * Implements {@link Registry} as a member of a gossip ring.
  *
  * @module
  */
@@ -32,9 +32,9 @@ import type { GossipPort } from "./wire/port.ts";
 
 /** A live member of a ring. */
 export interface GossipMember {
-  /** Its name. Those of muon begin with `muon-`. */
+  /** The member's name. The names of muon's members begin with `muon-`. */
   readonly name: string;
-  /** `ip:port` of its gossip. */
+  /** The `ip:port` at which the member receives gossip. */
   readonly address: string;
 }
 
@@ -50,58 +50,64 @@ export interface GossipRegistry extends Registry {
 export interface RingRegistryOptions {
   /** Clock and random numbers. */
   readonly system: System;
-  /** Resolves names. */
+  /** Resolves host names. */
   readonly peers: Peers;
-  /** An open port. The registry closes it. */
+  /** The open gossip port. The registry closes it. */
   readonly port: GossipPort;
-  /** Where other members reach that port. */
+  /** The address at which other members reach the gossip port. */
   readonly address: PeerAddress;
-  /** Where the port has tried to listen first, if no setting names that port. @default {a setting names it} */
+  /**
+   * The default address that the gossip port tried to listen on first. It is set only if no setting fixes the port.
+   * @default {a setting names it}
+   */
   readonly defaultPort?: PeerAddress | undefined;
-  /** Returns an IP address of the machine, if possible the given one. @default {a setting names the address} */
+  /** Returns a current IP address of the machine, preferably the given address. @default {a setting names the address} */
   readonly currentIp?: ((chosen: string) => string | undefined) | undefined;
-  /** The seeds. */
+  /** Provides the seeds: the members to contact first. */
   readonly source: SeedSource;
-  /** Logger. */
+  /** Logs changes of membership, and network problems. */
   readonly log: Logger;
 }
 
-/** Longest wait for other members, in ms: at the start, and for each later operation. */
-const WAIT = { start: 3_000, operation: 1_000 };
+/** Timeouts for waiting for other members, in ms: at startup, and for each later operation. */
+const TIMEOUTS = { start: 3_000, operation: 1_000 };
 /** How often a member checks that its machine still has its address, in ms. */
-const ADDRESS_CHECK = 5_000;
+const ADDRESS_CHECK_INTERVAL = 5_000;
 /** Shortest time between two warnings about UDP, in ms. */
-const UDP_WARNINGS = 600_000;
-const NO_UDP =
+const UDP_WARNING_INTERVAL = 600_000;
+const NO_UDP_WARNING =
   "gossip over UDP does not get through, so changes of services arrive late: open the gossip ports of both members for UDP, " +
   "and check --gossip_advertise";
 
-type Lookup = { readonly signal?: AbortSignal | undefined };
+type LookupOptions = { readonly signal?: AbortSignal | undefined };
 
-/** Connects membership, records and watches. */
+/** The gossip registry. It combines the membership protocol, the replication of records, and the watches. */
 export class RingRegistry implements GossipRegistry {
   readonly name = "gossip";
   readonly #options: RingRegistryOptions;
   readonly #timers: Timers;
   readonly #swim: Swim;
   readonly #catalogue: Catalogue;
-  readonly #absences: Absences;
+  readonly #missingServices: Absences;
   readonly #replicator: Replicator;
   readonly #seeds: Seeds;
   readonly #seedPort: SeedPort | undefined;
   readonly #hub = new RecordHub();
-  /** Services whose changes the hub does not have yet. */
-  readonly #changed = new Set<string>();
-  /** The records of this process. Their time to live is only checked here, so a renewal sends nothing. */
-  readonly #own = new Map<string, { readonly record: ServiceRecord; readonly expiry: Timer }>();
-  /** Until when this member, a seed, may have restarted and not been found by its ring, on the steady clock. */
-  #unfoundUntil = -Infinity;
+  /** Services whose changes have not been passed to the hub yet. */
+  readonly #changedServices = new Set<string>();
+  /** The records of this process. Their time to live is checked only in this process, so a renewal sends no message. */
+  readonly #ownRecords = new Map<string, { readonly record: ServiceRecord; readonly expiry: Timer }>();
+  /**
+   * If this member is a seed: until when it waits for an existing ring to find it, on the monotonic clock. The wait is
+   * needed because the seed may have just restarted.
+   */
+  #awaitRingUntil = -Infinity;
   /** Whether another seed has responded at the start. */
   #hasJoined = false;
-  #repair: Timer | undefined;
+  #repairTimer: Timer | undefined;
   #nextChange = Promise.withResolvers<void>();
-  #warnedOfLoopback = false;
-  #warnedOfUdp = -Infinity;
+  #hasWarnedOfLoopback = false;
+  #udpWarnedAt = -Infinity;
   #closing: Promise<void> | undefined;
 
   constructor(options: RingRegistryOptions) {
@@ -120,16 +126,16 @@ export class RingRegistry implements GossipRegistry {
       full: (member) => port.reject(`the ring is full: it has ${MAX_MEMBERS} members`, member),
       withoutUdp: (member) => this.#warnOfUdp(member),
     });
-    this.#absences = new Absences(swim, catalogue);
+    this.#missingServices = new Absences(swim, catalogue);
     const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
     this.#seedPort = defaultPort && new SeedPort({ swim, port, wanted: defaultPort, clock, log });
     const began = clock.now();
     const foundSelf = (): void => {
       this.#seedPort?.lend();
-      if (source.remove === undefined) this.#unfoundUntil = began + WAIT.start;
+      if (source.remove === undefined) this.#awaitRingUntil = began + TIMEOUTS.start;
     };
     this.#seeds = new Seeds({ ...options, swim, clock, random, foundSelf });
-    if (options.currentIp !== undefined) this.#followAddress();
+    if (options.currentIp !== undefined) this.#watchOwnAddress();
     port.handler = {
       receive: (message, from) =>
         message.type === "user" ? replicator.receive(message.data, from) : swim.receive(message, from),
@@ -149,7 +155,7 @@ export class RingRegistry implements GossipRegistry {
         this.#swim.members.ring.find(({ info }) => formatPeer(info) === formatPeer(seed))?.info;
       return this.#replicator.repair(info && revisionOf(info) !== undefined ? info : undefined);
     });
-    return this.#waitFor([joined], WAIT.start);
+    return this.#waitFor([joined], TIMEOUTS.start);
   }
 
   get address(): string {
@@ -161,7 +167,7 @@ export class RingRegistry implements GossipRegistry {
   }
 
   get [WAITS_FOR_MISSING](): boolean {
-    return this.#mayBeUnfound;
+    return this.#isAwaitingRing;
   }
 
   members(): GossipMember[] {
@@ -170,21 +176,21 @@ export class RingRegistry implements GossipRegistry {
   }
 
   async register(service: ServiceRecord, { ttl }: { readonly ttl: number }): Promise<void> {
-    this.#mustBeOpen("register");
+    this.#assertOpen("register");
     const sent = [];
     for (const record of byNode(checkRegistration(service, ttl))) {
       const key = keyOf(record);
-      const old = this.#own.get(key);
+      const old = this.#ownRecords.get(key);
       if (old === undefined || !sameRecord(old.record, record)) {
         sent.push(this.#replicator.publish(key, record));
       }
       old?.expiry.cancel();
-      this.#own.set(key, {
+      this.#ownRecords.set(key, {
         record,
         expiry: this.#timers.after(Math.min(ttl, MAX_DELAY), () => void this.#withdraw(key)),
       });
-      if (this.#warnedOfLoopback || !isOnLoopback(record) || isLoopback(this.#swim.self.ip)) continue;
-      this.#warnedOfLoopback = true;
+      if (this.#hasWarnedOfLoopback || !isOnLoopback(record) || isLoopback(this.#swim.self.ip)) continue;
+      this.#hasWarnedOfLoopback = true;
       this.#options.log.warn(
         "other hosts do not see this service, because it listens on loopback: set --server_address",
         {
@@ -197,18 +203,18 @@ export class RingRegistry implements GossipRegistry {
 
   /** Removes only records that this process has registered. Those of other members stay. */
   async deregister(service: ServiceRecord): Promise<void> {
-    this.#mustBeOpen("deregister");
+    this.#assertOpen("deregister");
     await this.#waitFor(byNode(checkDeregistration(service)).map((record) => this.#withdraw(keyOf(record))));
   }
 
-  async getService(name: string, options: Lookup = {}): Promise<ServiceRecord[]> {
+  async getService(name: string, options: LookupOptions = {}): Promise<ServiceRecord[]> {
     await this.#refresh("getService", { ...options, service: name });
-    return this.#unlessAlone(this.#hub.get(name));
+    return this.#throwIfEmptyAndIsolated(this.#hub.get(name));
   }
 
-  async listServices(options: Lookup = {}): Promise<{ name: string; version: string }[]> {
+  async listServices(options: LookupOptions = {}): Promise<{ name: string; version: string }[]> {
     await this.#refresh("listServices", options);
-    return this.#unlessAlone(this.#hub.list());
+    return this.#throwIfEmptyAndIsolated(this.#hub.list());
   }
 
   watch(options: WatchOptions = {}): AsyncIterable<RegistryEvent> {
@@ -218,13 +224,13 @@ export class RingRegistry implements GossipRegistry {
   whyMissing(service: string): string | undefined {
     const [{ outage }, { recentRejection }] = [this.#seeds, this.#options.port];
     if (outage !== undefined) return `This process cannot join the gossip ring: ${outage.reason}`;
-    return this.#absences.whyMissing(service) ??
+    return this.#missingServices.whyMissing(service) ??
       (recentRejection && `This process has rejected a gossip message ${recentRejection}`);
   }
 
   metrics(): string {
     const { rejected, ...bytes } = this.#options.port.counts;
-    const by = (label: string, counts: Readonly<Record<string, number>>) =>
+    const samplesBy = (label: string, counts: Readonly<Record<string, number>>) =>
       Object.entries(counts).map(([name, value]) => ({ labels: { [label]: name }, value }));
     return [
       gauge({ name: "muon_gossip_members", help: "Live members of the ring." }, [{
@@ -233,9 +239,9 @@ export class RingRegistry implements GossipRegistry {
       }]),
       counter(
         { name: "muon_gossip_events_total", help: "Suspicions, deaths and own refutations." },
-        by("event", this.#swim.counts),
+        samplesBy("event", this.#swim.counts),
       ),
-      counter({ name: "muon_gossip_bytes_total", help: "Bytes of gossip." }, by("direction", bytes)),
+      counter({ name: "muon_gossip_bytes_total", help: "Bytes of gossip." }, samplesBy("direction", bytes)),
       counter({ name: "muon_gossip_rejected_total", help: "Messages that were rejected." }, [{
         labels: {},
         value: rejected,
@@ -250,10 +256,10 @@ export class RingRegistry implements GossipRegistry {
   async #close(): Promise<void> {
     const { port, source, address } = this.#options;
     this.#hub.close();
-    this.#unfoundUntil = -Infinity;
+    this.#awaitRingUntil = -Infinity;
     this.#nextChange.resolve();
     this.#seeds.stop();
-    for (const { expiry } of this.#own.values()) expiry.cancel();
+    for (const { expiry } of this.#ownRecords.values()) expiry.cancel();
     await this.#waitFor([this.#swim.leave()]);
     this.#timers.stop();
     port.close();
@@ -261,70 +267,81 @@ export class RingRegistry implements GossipRegistry {
   }
 
   async #withdraw(key: string): Promise<void> {
-    this.#own.get(key)?.expiry.cancel();
-    if (this.#own.delete(key)) await this.#replicator.publish(key, undefined);
+    this.#ownRecords.get(key)?.expiry.cancel();
+    if (this.#ownRecords.delete(key)) await this.#replicator.publish(key, undefined);
   }
 
   #memberChanged(change: MemberChange, member: MemberInfo): void {
     this.#seedPort?.memberChanged(change, member);
-    if (change === "joined" && this.#mayBeUnfound) this.#repairSoon();
+    if (change === "joined" && this.#isAwaitingRing) this.#repairSoon();
     if (change === "removed") return this.#catalogue.delete(member.name);
     if (change === "joined" || change === "updated") this.#replicator.check();
     if (change === "updated") return;
-    if (change === "dead") this.#absences.died(member.name);
+    if (change === "dead") this.#missingServices.died(member.name);
     for (const { name } of this.#catalogue.get(member.name).records) this.#markChanged(name);
     this.#options.log.debug(`gossip member ${change}`, { member: member.name, address: formatPeer(member) });
   }
 
-  get #mayBeUnfound(): boolean {
-    return !this.#hasJoined && this.#timers.now() < this.#unfoundUntil;
+  get #isAwaitingRing(): boolean {
+    return !this.#hasJoined && this.#timers.now() < this.#awaitRingUntil;
   }
 
-  /** Lookups wait for the records of the members that arrive now, usually many in one message. */
+  /**
+   * Schedules one fetch of missing records for all members that have just joined, usually many in one message. Lookups
+   * are waiting for their records.
+   */
   #repairSoon(): void {
-    this.#repair ??= this.#timers.after(0, () => {
-      this.#repair = undefined;
+    this.#repairTimer ??= this.#timers.after(0, () => {
+      this.#repairTimer = undefined;
       void this.#replicator.repair();
     });
   }
 
   #warnOfUdp(member: MemberInfo): void {
-    if (this.#timers.now() < this.#warnedOfUdp + UDP_WARNINGS) return;
-    this.#warnedOfUdp = this.#timers.now();
-    this.#options.log.warn(NO_UDP, { own: this.address, other: formatPeer(member) });
+    if (this.#timers.now() < this.#udpWarnedAt + UDP_WARNING_INTERVAL) return;
+    this.#udpWarnedAt = this.#timers.now();
+    this.#options.log.warn(NO_UDP_WARNING, { own: this.address, other: formatPeer(member) });
   }
 
-  #followAddress(): void {
-    this.#timers.after(ADDRESS_CHECK, () => {
-      const { address: first, currentIp, log } = this.#options;
+  #watchOwnAddress(): void {
+    this.#timers.after(ADDRESS_CHECK_INTERVAL, () => {
+      const { address: originalAddress, currentIp, log } = this.#options;
       const old = this.#swim.self.ip;
-      // An interface without a link is not listed. Its substitute may be a bridge that no other host reaches, and must not stay.
-      const ip = currentIp!(first.ip) ?? old;
+      // Always ask for the original address again. An interface is not listed while it is disconnected, and the
+      // fallback address may belong to a bridge that no other host can reach, so the fallback must not become
+      // permanent.
+      const ip = currentIp!(originalAddress.ip) ?? old;
       if (ip !== old) {
         log.warn("the addresses of this machine have changed; gossip goes on at another one", { old, ip });
         this.#swim.change({ ip });
       }
-      this.#followAddress();
+      this.#watchOwnAddress();
     });
   }
 
   #markChanged(service: string): void {
-    if (this.#changed.size === 0) this.#timers.after(0, () => this.#flush());
-    this.#changed.add(service);
+    if (this.#changedServices.size === 0) this.#timers.after(0, () => this.#flush());
+    this.#changedServices.add(service);
   }
 
-  /** Merges the records of each changed service once, however many of them have changed. */
+  /**
+   * Passes the changed services to the hub. The records of each service are merged once, however many of them have
+   * changed.
+   */
   #flush(): void {
-    const visible = [...this.#changed].flatMap((service) => this.#catalogue.recordsOf(service))
+    const visible = [...this.#changedServices].flatMap((service) => this.#catalogue.recordsOf(service))
       .filter(([record, owner]) => this.#isVisible(record, owner)).map(([record]) => record);
-    this.#hub.replace(mergeRecords(visible), { services: this.#changed });
-    if (this.#changed.size === 0) return;
-    this.#changed.clear();
+    this.#hub.replace(mergeRecords(visible), { services: this.#changedServices });
+    if (this.#changedServices.size === 0) return;
+    this.#changedServices.clear();
     this.#nextChange.resolve();
     this.#nextChange = Promise.withResolvers();
   }
 
-  /** A loopback address of another host would lead to the wrong process. */
+  /**
+   * Whether a record is visible to this process. A loopback address on another host is hidden, because it would lead to
+   * the wrong process.
+   */
   #isVisible(record: ServiceRecord, owner: string): boolean {
     const { self, members } = this.#swim;
     if (owner === self.name) return true;
@@ -332,42 +349,51 @@ export class RingRegistry implements GossipRegistry {
     return member !== undefined && isLive(member) && (member.info.ip === self.ip || !isOnLoopback(record));
   }
 
-  /** Waits for changes that were announced, but have not arrived yet. A seed that may have restarted also waits for its ring. */
+  /**
+   * Waits for changes that were announced but have not arrived yet. A seed that may have just restarted also waits for
+   * its ring to find it.
+   */
   async #refresh(
     operation: string,
-    { signal, service }: Lookup & { readonly service?: string | undefined },
+    { signal, service }: LookupOptions & { readonly service?: string | undefined },
   ): Promise<void> {
-    this.#mustBeOpen(operation);
+    this.#assertOpen(operation);
     await untilAborted(this.#waitFor(this.#replicator.fetches), signal);
     this.#flush();
-    while (this.#mayBeUnfound && !this.#knows(service)) {
-      const left = this.#unfoundUntil - this.#timers.now();
-      await untilAborted(this.#waitFor([this.#nextChange.promise], left), signal);
+    while (this.#isAwaitingRing && !this.#hasRecordsOf(service)) {
+      const remainingMs = this.#awaitRingUntil - this.#timers.now();
+      await untilAborted(this.#waitFor([this.#nextChange.promise], remainingMs), signal);
     }
   }
 
-  /** Whether there is a record of a service; without a name, whether there is any record of another member. */
-  #knows(service: string | undefined): boolean {
+  /** Whether a record of the service exists. Without a service name: whether any other member has a record. */
+  #hasRecordsOf(service: string | undefined): boolean {
     if (service !== undefined) return this.#hub.get(service).length > 0;
     return this.#swim.members.ring.some(({ info }) => this.#catalogue.get(info.name).records.length > 0);
   }
 
-  /** A member that cannot join must not say that nothing is registered. */
-  #unlessAlone<T>(found: T[]): T[] {
+  /**
+   * Returns the results, but throws if they are empty and this member cannot join the ring. Such a member must not
+   * claim that nothing is registered.
+   */
+  #throwIfEmptyAndIsolated<T>(results: T[]): T[] {
     const { outage } = this.#seeds;
-    if (found.length > 0 || outage === undefined) return found;
+    if (results.length > 0 || outage === undefined) return results;
     throw new MuonError("unavailable", `Cannot join the gossip ring: ${outage.reason}`, {
       id: "muon.registry",
     });
   }
 
-  /** Waits for at most `ms`, and keeps the process alive meanwhile. The ring's own sockets and timers do not. */
-  async #waitFor(work: readonly unknown[], ms = WAIT.operation): Promise<void> {
+  /**
+   * Waits for promises for at most `ms`, and keeps the process alive meanwhile. The ring's own sockets and timers do
+   * not keep it alive.
+   */
+  async #waitFor(work: readonly unknown[], ms = TIMEOUTS.operation): Promise<void> {
     if (work.length === 0) return;
     await waitAtMost(this.#options.system.clock, ms, Promise.all(work), { background: false });
   }
 
-  #mustBeOpen(operation: string): void {
+  #assertOpen(operation: string): void {
     if (this.#closing === undefined) return;
     throw new MuonError("failed_precondition", `The gossip registry is closed: ${operation} cannot be done`, {
       id: "muon.registry",

@@ -1,10 +1,11 @@
 /**
- * Copies each member's records to all others.
+ * Replicates each member's service records to all other members.
  *
- * A member numbers the changes of its records, and gossips each one. Others apply a change only to the revision before
- * it, so they always hold a state that the owner really had. After a gap, or if a change is too large for a datagram,
- * they fetch a snapshot from the sender. The latest revision is also in the member's meta, which Go members forward,
- * too. That shows what is missing after a join, lost packets or a partition.
+ * A member numbers the changes of its records, and gossips each change. Other members apply a change only on top of the
+ * preceding revision, so they always hold a state that the owner really had. If they have missed a revision, or if a
+ * change is too large for a datagram, they fetch a snapshot from the sender. The latest revision is also in the
+ * member's meta, which members written in Go forward too. Comparing it with the stored revision shows what is missing
+ * after a join, lost packets or a partition.
  *
  * @module
  */
@@ -30,36 +31,36 @@ import type { GossipPort } from "./wire/port.ts";
 
 /** Options of {@link Replicator}. */
 export interface ReplicatorOptions {
-  /** This member. */
+  /** This member's instance of the membership protocol. */
   readonly swim: Swim;
-  /** The records. */
+  /** Stores the records of all members. */
   readonly catalogue: Catalogue;
   /** Sends requests, and counts invalid responses. */
   readonly port: Pick<GossipPort, "capacity" | "request" | "reject">;
-  /** Clock. */
+  /** Times the fetches of missing records. */
   readonly clock: Clock;
   /** Random numbers. */
   readonly random: Random;
 }
 
-/** How long a change may be on its way before it is fetched, on average, in ms. */
-const GRACE = 1_000;
+/** Average time to wait for a change to arrive by gossip before it is fetched, in ms. */
+const FETCH_DELAY = 1_000;
 /** Timeout of a fetch, in ms. */
-const TIMEOUT = 3_000;
-/** A fetch asks for this many members, and its response ends after this many bytes of records. */
-const PAGE = { owners: 1_000, bytes: RECORD_LIMITS.member };
-/** Largest JSON in a datagram and on a stream, in bytes. */
-const MAX_JSON = { datagram: 65_536, stream: 3 * RECORD_LIMITS.member };
-/** Most fetches at a time that follow a gap or a notice. */
+const FETCH_TIMEOUT = 3_000;
+/** Limits of one fetch: how many members' records it requests, and after how many bytes of records the response ends. */
+const FETCH_PAGE_LIMITS = { owners: 1_000, bytes: RECORD_LIMITS.member };
+/** Maximum size of the JSON in a datagram and on a TCP stream, in bytes. */
+const MAX_JSON_BYTES = { datagram: 65_536, stream: 3 * RECORD_LIMITS.member };
+/** Maximum number of concurrent fetches that are triggered by a missed revision or a notice. */
 const MAX_FETCHES = 16;
-/** Bytes of a datagram that stay free for the owner's `alive` and a ping. */
-const RESERVED = 300;
+/** Bytes of a datagram that are left free for the owner's `alive` message and a ping. */
+const RESERVED_DATAGRAM_BYTES = 300;
 
 /** Keeps a catalogue up to date. */
 export class Replicator {
   readonly #options: ReplicatorOptions;
   readonly #fetches = new Map<string, { revision: number; from: PeerAddress; done?: Promise<void> }>();
-  #scheduled = false;
+  #isRepairScheduled = false;
 
   constructor(options: ReplicatorOptions) {
     this.#options = options;
@@ -71,9 +72,10 @@ export class Replicator {
   }
 
   /**
-   * Sets or deletes a record of this member. Resolves when some members have the change, or do not respond.
+   * Sets or deletes a record of this member. Resolves when a few members have received the change, or have failed to
+   * respond.
    *
-   * @throws {RangeError} At once, if the records are too large.
+   * @throws {RangeError} Synchronously, if the records are too large.
    */
   publish(key: string, record: ServiceRecord | undefined): Promise<void> {
     const { swim, catalogue, port } = this.#options;
@@ -82,76 +84,85 @@ export class Replicator {
       ? { type: "delete", ...next, key }
       : { type: "put", ...next, record };
     this.#apply(change);
-    // A character has up to 3 bytes.
-    const data = 3 * JSON.stringify(change).length > MAX_JSON.datagram ? undefined : pack(change);
-    const fits = data !== undefined && data.length <= port.capacity - RESERVED;
+    // Estimate the size conservatively: a character takes up to 3 bytes in UTF-8.
+    const data = 3 * JSON.stringify(change).length > MAX_JSON_BYTES.datagram ? undefined : pack(change);
+    const fits = data !== undefined && data.length <= port.capacity - RESERVED_DATAGRAM_BYTES;
     return swim.update(
       metaOf(next.revision, lendsPort(swim.self)),
       fits ? data : pack({ type: "notice", ...next }),
     );
   }
 
-  /** Handles a user message of a datagram. Throws if it is invalid. */
+  /** Handles a user message from a datagram. Throws if the message is invalid. */
   receive(data: Uint8Array, from: PeerAddress): void {
     const { swim, catalogue, port } = this.#options;
-    const change = unpack(data, MAX_JSON.datagram);
+    const change = unpack(data, MAX_JSON_BYTES.datagram);
     if (change === undefined || !("owner" in change) || !this.#isNew(change)) return;
     const { owner, revision } = change;
     if (change.type === "notice" || revision > catalogue.get(owner).revision + 1) {
-      return this.#follow(change, from);
+      return this.#fetchAndAnnounce(change, from);
     }
     this.#apply(change);
     swim.spread(
       owner,
-      data.length <= port.capacity - RESERVED ? data : pack({ type: "notice", owner, revision }),
+      data.length <= port.capacity - RESERVED_DATAGRAM_BYTES
+        ? data
+        : pack({ type: "notice", owner, revision }),
     );
   }
 
-  /** Responds to a user message on a stream. Throws if it is invalid. */
+  /** Responds to a user message on a TCP stream. Throws if the message is invalid. */
   respond(data: Uint8Array): Uint8Array | undefined {
-    const request = unpack(data, MAX_JSON.stream);
+    const request = unpack(data, MAX_JSON_BYTES.stream);
     if (request?.type !== "fetch") return undefined;
     const snapshots: Snapshot[] = [];
     let bytes = 0;
-    for (const { owner, revision } of request.known.slice(0, PAGE.owners)) {
+    for (const { owner, revision } of request.known.slice(0, FETCH_PAGE_LIMITS.owners)) {
       const { size, ...snapshot } = this.#options.catalogue.get(owner);
       if (snapshot.revision <= revision) continue;
       snapshots.push(snapshot);
-      if ((bytes += size) >= PAGE.bytes) break;
+      if ((bytes += size) >= FETCH_PAGE_LIMITS.bytes) break;
     }
     return pack({ type: "snapshots", snapshots });
   }
 
-  /** Call this when a member has joined or changed. Fetches what is still missing a moment later. */
+  /**
+   * Schedules a fetch of the records that are still missing a moment from now. Call this method when a member has
+   * joined or changed.
+   */
   check(): void {
     const { swim, clock, random } = this.#options;
-    if (this.#scheduled) return;
-    this.#scheduled = true;
-    clock.after(GRACE * (0.5 + random.next()), async () => {
+    if (this.#isRepairScheduled) return;
+    this.#isRepairScheduled = true;
+    clock.after(FETCH_DELAY * (0.5 + random.next()), async () => {
       await this.repair();
-      this.#scheduled = false;
-      if (swim.members.ring.some((member) => this.#isAhead(member))) this.check();
+      this.#isRepairScheduled = false;
+      if (swim.members.ring.some((member) => this.#hasNewerRevision(member))) this.check();
     });
   }
 
   /**
-   * Fetches missing records, page by page, until none is missing or a round brings nothing.
+   * Fetches missing records, page by page, until none is missing or a round returns nothing new.
    *
-   * @param source A member that has just responded. @default {a random one}
+   * @param source The member to fetch from first. It should have just responded. @default {a random one}
    */
   async repair(source?: PeerAddress): Promise<void> {
     const { members } = this.#options.swim;
     while (true) {
-      const ahead = members.pick(PAGE.owners, (member) => this.#isAhead(member)).map(({ info }) => info);
-      if (ahead.length === 0) return;
-      const owners = ahead.map(({ name }) => name);
-      // Ask the owner last, so that not everyone asks it at once.
-      const any = source ?? members.pick(1, (it) => isLive(it) && revisionOf(it.info) !== undefined)[0]!.info;
-      if (!await this.#fetch(owners, any) && !await this.#fetch(owners, ahead[0]!)) return;
+      const outdatedOwners = members.pick(
+        FETCH_PAGE_LIMITS.owners,
+        (member) => this.#hasNewerRevision(member),
+      ).map(({ info }) => info);
+      if (outdatedOwners.length === 0) return;
+      const owners = outdatedOwners.map(({ name }) => name);
+      // Try another member first and the owner only as a fallback, so that not all members query the owner at once.
+      const firstSource = source ??
+        members.pick(1, (member) => isLive(member) && revisionOf(member.info) !== undefined)[0]!.info;
+      if (!await this.#fetch(owners, firstSource) && !await this.#fetch(owners, outdatedOwners[0]!)) return;
     }
   }
 
-  #isAhead(member: Member): boolean {
+  #hasNewerRevision(member: Member): boolean {
     return isLive(member) &&
       (revisionOf(member.info) ?? 0) > this.#options.catalogue.get(member.info.name).revision;
   }
@@ -168,34 +179,45 @@ export class Replicator {
     catalogue.set({ ...change, records: change.type === "put" ? [...records, change.record] : records });
   }
 
-  /** Fetches a change from its sender, and then announces it. So no member serves more than those it gossips to. */
-  #follow({ owner, revision }: Change, from: PeerAddress): void {
+  /**
+   * Fetches a change from its sender, and only then announces the change to others. This way, a member serves fetches
+   * only for the members that it gossips to.
+   */
+  #fetchAndAnnounce({ owner, revision }: Change, from: PeerAddress): void {
     const { swim, catalogue } = this.#options;
-    const running = this.#fetches.get(owner);
-    if (running !== undefined && revision > running.revision) Object.assign(running, { revision, from });
-    if (running !== undefined || this.#fetches.size >= MAX_FETCHES) return;
-    const wanted = this.#fetches.set(owner, { revision, from }).get(owner)!;
-    wanted.done = (async () => {
-      while (catalogue.get(owner).revision < wanted.revision && await this.#fetch([owner], wanted.from)) {
+    const runningFetch = this.#fetches.get(owner);
+    if (runningFetch !== undefined && revision > runningFetch.revision) {
+      Object.assign(runningFetch, { revision, from });
+    }
+    if (runningFetch !== undefined || this.#fetches.size >= MAX_FETCHES) return;
+    const pendingFetch = this.#fetches.set(owner, { revision, from }).get(owner)!;
+    pendingFetch.done = (async () => {
+      while (
+        catalogue.get(owner).revision < pendingFetch.revision && await this.#fetch([owner], pendingFetch.from)
+      ) {
         swim.spread(owner, pack({ type: "notice", owner, revision: catalogue.get(owner).revision }));
       }
       this.#fetches.delete(owner);
     })();
   }
 
-  /** Returns whether the response had something new. */
+  /** Fetches the snapshots of some owners from one member. Returns whether the response contained a newer revision. */
   async #fetch(owners: readonly string[], from: PeerAddress): Promise<boolean> {
     const { catalogue, port } = this.#options;
-    const known = owners.map((owner) => ({ owner, revision: catalogue.get(owner).revision }));
-    const reply = await port.request({ type: "user", data: pack({ type: "fetch", known }) }, from, TIMEOUT);
+    const knownRevisions = owners.map((owner) => ({ owner, revision: catalogue.get(owner).revision }));
+    const reply = await port.request(
+      { type: "user", data: pack({ type: "fetch", known: knownRevisions }) },
+      from,
+      FETCH_TIMEOUT,
+    );
     try {
-      const response = reply.type === "user" ? unpack(reply.data, MAX_JSON.stream) : undefined;
+      const response = reply.type === "user" ? unpack(reply.data, MAX_JSON_BYTES.stream) : undefined;
       for (const snapshot of response?.type === "snapshots" ? response.snapshots : []) {
         if (this.#isNew(snapshot)) catalogue.set(snapshot);
       }
     } catch (error) {
       port.reject(error, from);
     }
-    return known.some(({ owner, revision }) => catalogue.get(owner).revision > revision);
+    return knownRevisions.some(({ owner, revision }) => catalogue.get(owner).revision > revision);
   }
 }

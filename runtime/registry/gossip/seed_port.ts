@@ -1,6 +1,7 @@
 /**
- * Keeps the default port of a seed's host open. In a deployment without downtime, the new process finds that port in use, and
- * takes any port. When the old process has ended, the new one also listens on the seed's port.
+ * Keeps the default gossip port open on a seed's host. In a zero-downtime deployment, the new process finds that port
+ * in use, and falls back to a random port. When the old process has ended, the new process additionally listens on the
+ * default port.
  *
  * @module
  */
@@ -16,59 +17,69 @@ import type { GossipPort } from "./wire/port.ts";
 
 /** Options of {@link SeedPort}. */
 export interface SeedPortOptions {
-  /** This member. */
+  /** This member's instance of the membership protocol. */
   readonly swim: Swim;
-  /** Its port. */
+  /** This member's gossip port. */
   readonly port: Pick<GossipPort, "openAlso">;
-  /** Where it has tried to listen first, although no setting names that port. */
+  /** The default address that this member tried to listen on first, although no setting requires that port. */
   readonly wanted: PeerAddress;
-  /** Clock. */
+  /** Times the retries. */
   readonly clock: Clock;
   /** Logs that the port is taken over. */
   readonly log: Logger;
 }
 
-/** The pause between two tries, in ms. A member leaves the ring a moment before it closes its port. */
-const RETRY = 250;
+/**
+ * Delay between two attempts to open the port, in ms. Retries are needed because a member leaves the ring a moment
+ * before it closes its port.
+ */
+const RETRY_DELAY = 250;
 
 /**
- * Passes the port on between members that can do without it. A member that has asked for the port keeps its right to it, because
- * its next start would fail.
+ * Hands the seed's port over between members that are not configured for that port. The port is never taken from a
+ * member that is configured for it, because that member's next start would fail.
  */
 export class SeedPort {
   readonly #options: SeedPortOptions;
-  #isTaking = false;
-  /** Whether a member that has asked for the port has ended. Until it is back, a script may get the port by chance. */
+  #isTakingOver = false;
+  /**
+   * Whether a member that is configured for the port has ended. The port then stays reserved for that member, although
+   * a script may get the port by chance until the member is back.
+   */
   #isReserved = false;
 
   constructor(options: SeedPortOptions) {
     this.#options = options;
   }
 
-  /** Call this when the member has found that it is a seed. */
+  /**
+   * Announces that other members may take over the port when this member ends. Call this method when the member has
+   * found that it is a seed.
+   */
   lend(): void {
     const { swim } = this.#options;
     if (!lendsPort(swim.self)) swim.change({ meta: metaOf(revisionOf(swim.self)!, true) });
   }
 
-  /** Call this for each change of another member. */
+  /** Takes over the port if its holder has ended. Call this method for each change of another member. */
   memberChanged(change: MemberChange, member: MemberInfo): void {
     const { swim: { self }, wanted } = this.#options;
     if (change !== "left" && change !== "dead" || member.ip !== self.ip) return;
     if (!lendsPort(member)) this.#isReserved ||= member.port === wanted.port;
-    else if (!this.#isTaking && self.port !== wanted.port && !lendsPort(self)) this.#take();
+    else if (!this.#isTakingOver && self.port !== wanted.port && !lendsPort(self)) this.#takeOver();
   }
 
-  #take(): void {
+  #takeOver(): void {
     const { swim, port, wanted, clock, log } = this.#options;
-    this.#isTaking = !this.#isReserved &&
-      !swim.members.ring.some((one) =>
-        isLive(one) && one.info.ip === swim.self.ip && (one.info.port === wanted.port || lendsPort(one.info))
+    this.#isTakingOver = !this.#isReserved &&
+      !swim.members.ring.some((member) =>
+        isLive(member) && member.info.ip === swim.self.ip &&
+        (member.info.port === wanted.port || lendsPort(member.info))
       );
-    if (!this.#isTaking) return;
+    if (!this.#isTakingOver) return;
     port.openAlso(wanted).then(() => {
       log.info("this process has taken over the gossip port of its host's seed", { port: wanted.port });
       this.lend();
-    }, () => clock.after(RETRY, () => this.#take()));
+    }, () => clock.after(RETRY_DELAY, () => this.#takeOver()));
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Timers that end together.
+ * Timer helpers for the gossip registry.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import type { Clock, Timer } from "../../system/clock.ts";
 export class Timers implements Clock {
   readonly #clock: Clock;
   readonly #active = new Set<Timer>();
-  #stopped = false;
+  #isStopped = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -25,7 +25,7 @@ export class Timers implements Clock {
   }
 
   after(ms: number, callback: () => void): Timer {
-    if (this.#stopped) return { cancel() {} };
+    if (this.#isStopped) return { cancel() {} };
     const timer = this.#clock.after(ms, () => {
       this.#active.delete(timer);
       callback();
@@ -34,17 +34,18 @@ export class Timers implements Clock {
     return { cancel: () => void (this.#active.delete(timer) && timer.cancel()) };
   }
 
-  /** Cancels all timers, also future ones. */
+  /** Cancels all timers. Timers that are set afterwards never fire. */
   stop(): void {
-    this.#stopped = true;
+    this.#isStopped = true;
     for (const timer of this.#active) timer.cancel();
     this.#active.clear();
   }
 }
 
 /**
- * Calls back after `ms`. If the timer is more than `late` ms late, it waits for another `grace` ms. An event loop that
- * was blocked runs its timers before it reads the packets that have arrived, so the response may already be there.
+ * Calls `callback` after `ms`. If the timer fires more than `late` ms late, it waits for another `grace` ms first. The
+ * reason is that an event loop that was blocked runs its timers before it reads the packets that have arrived, so the
+ * awaited response may already be there.
  */
 export function afterReading(
   clock: Clock,

@@ -6,33 +6,34 @@
 
 import type { DnsMessage } from "../../util/dns_message.ts";
 
-/** The domain that all names are in. */
+/** The mDNS domain in which the registry handles all names. It is also Go Micro's domain. */
 export const DOMAIN = "micro";
 
 /**
- * Exchanges the two domains in a name. The registry works with `micro`, and its sockets apply this in both directions. So
- * the namespace's names arrive in `micro`, and those of Go Micro in a domain that nobody reads.
+ * Swaps the `micro` domain and the namespace's domain at the end of a name. The registry itself always works with
+ * `micro`, and its sockets apply this swap to incoming and outgoing names. So names of the namespace arrive in `micro`,
+ * while Go Micro's names arrive in a domain that the registry ignores.
  */
 export function swapDomain(namespace: string | undefined, name: string): string {
   if (namespace === undefined) return name;
-  const [plain, own] = [`.${DOMAIN}`, `.${namespace}.muon`];
-  if (name.endsWith(plain)) return name.slice(0, -plain.length) + own;
-  return name.endsWith(own) ? name.slice(0, -own.length) + plain : name;
+  const [defaultSuffix, namespaceSuffix] = [`.${DOMAIN}`, `.${namespace}.muon`];
+  if (name.endsWith(defaultSuffix)) return name.slice(0, -defaultSuffix.length) + namespaceSuffix;
+  return name.endsWith(namespaceSuffix) ? name.slice(0, -namespaceSuffix.length) + defaultSuffix : name;
 }
 
 /** Applies {@link swapDomain} to all names of a message. */
 export function swapDomains(namespace: string | undefined, message: DnsMessage): DnsMessage {
   if (namespace === undefined) return message;
-  const renamed = <T extends { readonly name: string; readonly target?: string }>(part: T): T => ({
+  const swapNames = <T extends { readonly name: string; readonly target?: string }>(part: T): T => ({
     ...part,
     name: swapDomain(namespace, part.name),
     ...part.target !== undefined && { target: swapDomain(namespace, part.target) },
   });
   return {
     ...message,
-    questions: message.questions.map(renamed),
-    answers: message.answers.map(renamed),
-    authorities: message.authorities.map(renamed),
-    additionals: message.additionals.map(renamed),
+    questions: message.questions.map(swapNames),
+    answers: message.answers.map(swapNames),
+    authorities: message.authorities.map(swapNames),
+    additionals: message.additionals.map(swapNames),
   };
 }

@@ -1,8 +1,8 @@
 /**
- * The registry `muon`: the registry of another process, which runs the service `muon.discovery`.
+ * The `muon` registry: a client for the registry of another process, which runs the service `muon.discovery`.
  *
- * It polls instead of holding a stream open, so that it works behind any proxy and on the edge, and keeps no process
- * alive. While nothing changes, a poll carries no records.
+ * The client polls instead of holding a stream open, so that it works behind any proxy and on the edge, and does not
+ * keep the process alive. If nothing has changed, the response to a poll contains no records.
  *
  * @module
  */
@@ -41,7 +41,7 @@ export function createMuonRegistry(options: MuonRegistryOptions): Registry {
   });
   const { system: { clock }, namespace, poll, log } = options;
   const servers = new Servers(options);
-  const registry = createPolledRegistry(new Backend(servers, options.address), {
+  const registry = createPolledRegistry(new DiscoveryBackend(servers, options.address), {
     namespace,
     clock,
     poll,
@@ -50,13 +50,13 @@ export function createMuonRegistry(options: MuonRegistryOptions): Registry {
   return Object.assign(registry, { [CHANNEL]: servers });
 }
 
-class Backend implements PolledBackend {
+class DiscoveryBackend implements PolledBackend {
   readonly name = "muon";
   readonly address: string;
   readonly endsLooks = true;
   anew = false;
   readonly #servers: Servers;
-  #last: Required<Omit<Snapshot, "away">> | undefined;
+  #lastSnapshot: Required<Omit<Snapshot, "away">> | undefined;
 
   constructor(servers: Servers, address: string) {
     this.#servers = servers;
@@ -64,7 +64,7 @@ class Backend implements PolledBackend {
   }
 
   async look(names?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
-    const last = this.#last;
+    const last = this.#lastSnapshot;
     const services = names === undefined || names.size > MOST_NAMES ? undefined : [...names].sort();
     const response = await this.#servers.call(
       "Snapshot",
@@ -77,13 +77,14 @@ class Backend implements PolledBackend {
       });
     }
     this.anew = last !== undefined && last.instance !== instance;
-    this.#last = { instance, tag, records };
+    this.#lastSnapshot = { instance, tag, records };
     return records;
   }
 
   async put(service: ServiceRecord, ttl: number): Promise<void> {
     await this.#servers.call("Register", { service, ttl }).catch((cause) => {
-      // A service retries other errors, but fails its start for a record that the registry cannot store.
+      // Convert `invalid_argument` to a `RangeError`. A service then fails to start, because the registry cannot store
+      // its record, whereas it would retry other errors.
       throw cause?.status === "invalid_argument" ? new RangeError(cause.detail, { cause }) : cause;
     });
   }
@@ -140,5 +141,5 @@ export default definePlugin({
   },
 }) as Plugin<"registry", typeof FLAGS>;
 
-// Declaration files need these names for inferred types.
+// Re-exported because declaration files need this name for inferred types.
 export type { ServerOptions } from "./servers.ts";

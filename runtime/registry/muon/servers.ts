@@ -1,5 +1,6 @@
 /**
- * Calls the service `muon.discovery` with `fetch`. A registry exists before any client, and must work on the edge.
+ * Calls the service `muon.discovery` with plain `fetch`, because a registry is created before any RPC client, and must
+ * work on the edge.
  *
  * @module
  */
@@ -19,38 +20,42 @@ import type { Channel } from "./channel.ts";
 import { DISCOVERY } from "./snapshot.ts";
 
 /** How long one server has to respond, in ms. */
-const TIMEOUT = 2_000;
-/** How long a server that has not responded in time is only the last resort, in ms. */
-const AVOIDED = 10_000;
-/** Largest response, in bytes. */
-const LIMIT = 67_108_864;
-/** Responses after which another server would not help, by their HTTP status. */
-const REFUSALS: Readonly<Record<number, Status>> = {
+const REQUEST_TIMEOUT = 2_000;
+/** For how long after a timeout a server is tried only as a last resort, in ms. */
+const AVOID_AFTER_TIMEOUT = 10_000;
+/** Maximum size of a response, in bytes. */
+const MAX_RESPONSE_BYTES = 67_108_864;
+/** The HTTP statuses after which trying another server would not help, each with the status of the resulting error. */
+const STATUS_BY_HTTP_REFUSAL: Readonly<Record<number, Status>> = {
   400: "invalid_argument",
   401: "unauthenticated",
   403: "permission_denied",
 };
-const ID = "muon.registry";
+const ERROR_ID = "muon.registry";
 
-/** Where `muon.discovery` runs, and how this process proves who it is. On the same machine, the user's key file does. */
+/**
+ * Where `muon.discovery` runs, and how this process authenticates. On the same machine, the user's key file is enough
+ * to authenticate.
+ */
 export interface ServerOptions {
-  /** `host:port` or `https://host:port`; several with commas between them. */
+  /** `host:port` or `https://host:port`. Separate several servers with commas. */
   readonly address: string;
   /**
-   * Read-only servers, in the same form. Reads go there, and to `address` only while none of them has a current copy.
+   * Read-only servers, in the same format as `address`. Reads go to these servers, and go to `address` only while none
+   * of them has an up-to-date copy.
    *
    * @default {none}
    */
   readonly readers?: string | undefined;
   /** Clock and network. */
   readonly system: System;
-  /** The namespace, which the servers must have as well. @default {none} */
+  /** The namespace. The servers must have the same namespace. @default {none} */
   readonly namespace?: string | undefined;
   /** A bearer token. @default {none} */
   readonly token?: string | undefined;
   /**
-   * An account that gets and renews tokens by OAuth's client credentials, at `url`. Without `url`, at `/oauth2/token` of
-   * the same servers. @default {none}
+   * An account that obtains and renews tokens with OAuth's client credentials grant. The token endpoint is `url`, or by
+   * default `/oauth2/token` on the same servers. @default {none}
    */
   readonly login?:
     | { readonly id: string; readonly secret: string; readonly url?: string | undefined }
@@ -63,18 +68,18 @@ export interface ServerOptions {
 
 type Json = Readonly<Record<string, unknown>>;
 
-/** Calls the first server that responds, and stays with it. */
+/** The client for the servers of `muon.discovery`. It calls the first server that responds, and keeps using that server. */
 export class Servers implements Channel {
   readonly #options: ServerOptions;
   readonly #fetch: typeof fetch;
   readonly #proofFor: ReturnType<typeof ownerProofs>;
   readonly #tokens: TokenSource | undefined;
   readonly #closing = new Ending();
-  /** In each layer, the one that responded last is the first. */
+  /** The URLs of the writable and of the read-only servers. In each list, the server that responded last comes first. */
   readonly #urls: { writers: readonly URL[]; readers: readonly URL[] };
 
-  /** When a server last let a request time out, by its origin. */
-  readonly #silent = new Map<string, number>();
+  /** For each server's origin, the time of its last timeout. */
+  readonly #lastTimeoutAt = new Map<string, number>();
 
   /** @throws {TypeError} If an address is invalid. */
   constructor(options: ServerOptions) {
@@ -97,7 +102,7 @@ export class Servers implements Channel {
   /** @throws {MuonError} `unavailable`, if no server responds; otherwise the error of the service. */
   async call(method: string, input: object): Promise<Json> {
     const token = await this.token();
-    const ask = async (url: URL) => {
+    const callServer = async (url: URL) => {
       const proof = await this.#proofFor(
         DISCOVERY,
         `${url.hostname}:${url.port || (url.protocol === "https:" ? 443 : 80)}`,
@@ -112,15 +117,15 @@ export class Servers implements Channel {
       });
       if (status === 200) return json;
       if (status === 401) this.refused();
-      const refusal = REFUSALS[status];
+      const refusal = STATUS_BY_HTTP_REFUSAL[status];
       if (refusal === undefined) {
         throw new Error(`HTTP ${status} ${json.message ?? ""}`, { cause: status });
       }
       throw new MuonError(refusal, `The muon registry at ${url.host} refused the call: ${json.message}`, {
-        id: ID,
+        id: ERROR_ID,
       });
     };
-    return await this.#anyServer(ask, method === "Snapshot" ? ["readers", "writers"] : ["writers"]);
+    return await this.#tryServers(callServer, method === "Snapshot" ? ["readers", "writers"] : ["writers"]);
   }
 
   async token(): Promise<string | undefined> {
@@ -146,50 +151,55 @@ export class Servers implements Channel {
   }
 
   close(): void {
-    this.#closing.end(new MuonError("canceled", "The muon registry is closed", { id: ID }));
+    this.#closing.end(new MuonError("canceled", "The muon registry is closed", { id: ERROR_ID }));
   }
 
-  /** Tries each server until one responds. A `MuonError` counts as a response, and an old copy does if there is no other. */
-  async #anyServer<T extends Json>(
+  /**
+   * Tries each server until one responds. A `MuonError` counts as a response. A stale copy from a read-only server is
+   * returned only if no other server responds.
+   */
+  async #tryServers<T extends Json>(
     request: (url: URL) => Promise<T>,
-    layers: readonly ("readers" | "writers")[] = ["writers"],
+    serverKinds: readonly ("readers" | "writers")[] = ["writers"],
   ): Promise<T> {
     const now = this.#options.system.clock.now();
-    const servers = layers.flatMap((layer) =>
+    const servers = serverKinds.flatMap((layer) =>
       this.#urls[layer].map((url) => ({
         layer,
         url,
-        isSilent: now - (this.#silent.get(url.origin) ?? -Infinity) < AVOIDED,
+        isSilent: now - (this.#lastTimeoutAt.get(url.origin) ?? -Infinity) < AVOID_AFTER_TIMEOUT,
       }))
     ).sort((a, b) => Number(a.isSilent) - Number(b.isSilent));
     const reasons: string[] = [];
-    let unimplemented = true;
-    let old: T | undefined;
+    let areAllUnimplemented = true;
+    let staleResult: T | undefined;
     for (const { layer, url, isSilent } of servers) {
-      if (isSilent && old !== undefined) break;
+      if (isSilent && staleResult !== undefined) break;
       try {
         const result = await request(url);
-        this.#silent.delete(url.origin);
+        this.#lastTimeoutAt.delete(url.origin);
         if (result.away !== undefined) {
-          old ??= result;
+          staleResult ??= result;
           continue;
         }
         this.#urls[layer] = [url, ...this.#urls[layer].filter((other) => other !== url)];
         return result;
       } catch (error) {
-        if (error instanceof MuonError && old === undefined) throw error;
-        unimplemented &&= Object(error).cause === 501;
+        if (error instanceof MuonError && staleResult === undefined) throw error;
+        areAllUnimplemented &&= Object(error).cause === 501;
         reasons.push(`${url.host}: ${messageOf(error)}`);
       }
     }
-    if (old !== undefined) return old;
-    if (unimplemented) {
-      throw new MuonError("unimplemented", `No server accepts the call (${reasons.join("; ")})`, { id: ID });
+    if (staleResult !== undefined) return staleResult;
+    if (areAllUnimplemented) {
+      throw new MuonError("unimplemented", `No server accepts the call (${reasons.join("; ")})`, {
+        id: ERROR_ID,
+      });
     }
     throw new MuonError(
       "unavailable",
       `Cannot reach ${DISCOVERY} (${reasons.join("; ")}). Is muon os running there?`,
-      { id: ID },
+      { id: ERROR_ID },
     );
   }
 
@@ -197,7 +207,7 @@ export class Servers implements Channel {
   async #logIn(
     { id, secret, url }: NonNullable<ServerOptions["login"]>,
   ): Promise<{ token: string; ttl: number }> {
-    const at = async (endpoint: URL) => {
+    const requestToken = async (endpoint: URL) => {
       const { status, json: { access_token: token, expires_in: seconds, error } } = await this.#post(
         endpoint,
         {
@@ -217,25 +227,27 @@ export class Servers implements Channel {
         `${endpoint.host} issues no token for "${id}": ${
           error ?? `HTTP ${status}`
         }. Check the id and the secret`,
-        { id: ID },
+        { id: ERROR_ID },
       );
     };
     return await (url === undefined
-      ? this.#anyServer((server) => at(new URL("/oauth2/token", server)))
-      : at(new URL(url)));
+      ? this.#tryServers((server) => requestToken(new URL("/oauth2/token", server)))
+      : requestToken(new URL(url)));
   }
 
   async #post(url: URL, init: RequestInit): Promise<{ readonly status: number; readonly json: Json }> {
-    const over = new AbortController();
-    const { signal } = over;
+    const controller = new AbortController();
+    const { signal } = controller;
     const { clock } = this.#options.system;
-    const timer = clock.after(TIMEOUT, () => {
-      this.#silent.set(url.origin, clock.now());
-      over.abort(new Error(`no response within ${TIMEOUT} ms`));
+    const timer = clock.after(REQUEST_TIMEOUT, () => {
+      this.#lastTimeoutAt.set(url.origin, clock.now());
+      controller.abort(new Error(`no response within ${REQUEST_TIMEOUT} ms`));
     });
     const request = async () => {
       const response = await this.#fetch(url.href, { ...init, method: "POST", redirect: "manual", signal });
-      const body = text(await readBody(response, { limit: LIMIT, what: "answer", id: ID }));
+      const body = text(
+        await readBody(response, { limit: MAX_RESPONSE_BYTES, what: "answer", id: ERROR_ID }),
+      );
       const json: unknown = response.headers.get("content-type")?.includes("json")
         ? JSON.parse(body)
         : undefined;
@@ -245,7 +257,7 @@ export class Servers implements Channel {
     try {
       return await this.#closing.during(() => untilAborted(request(), signal));
     } catch (error) {
-      over.abort(error);
+      controller.abort(error);
       throw error;
     } finally {
       timer.cancel();
@@ -254,12 +266,14 @@ export class Servers implements Channel {
 }
 
 function urlsOf(addresses: string, flag: string): readonly URL[] {
-  return addresses.split(",").map((one) => urlOf(one.trim(), flag));
+  return addresses.split(",").map((address) => urlOf(address.trim(), flag));
 }
 
 function urlOf(address: string, flag: string): URL {
-  const whole = /^https?:\/\//.test(address) ? address : /:\d+$/.test(address) ? `http://${address}` : "";
-  if (URL.canParse(whole) && new URL(whole).href === `${new URL(whole).origin}/`) return new URL(whole);
+  const fullUrl = /^https?:\/\//.test(address) ? address : /:\d+$/.test(address) ? `http://${address}` : "";
+  if (URL.canParse(fullUrl) && new URL(fullUrl).href === `${new URL(fullUrl).origin}/`) {
+    return new URL(fullUrl);
+  }
   throw new TypeError(
     `The muon registry needs the address of muon os, as ${flag} host:port or https://host:port: current value is ${
       JSON.stringify(address.replace(/.*@/s, "…@"))

@@ -1,20 +1,21 @@
 /**
- * The messages of `Registry.Snapshot`, with which the registry `muon` reads the service `muon.discovery`.
+ * The request and response of `Registry.Snapshot`, the method with which the `muon` registry reads from the service
+ * `muon.discovery`.
  *
  * @module
  */
 
 import type { ServiceRecord } from "../../model/record/record.ts";
 
-/** Name of the service. */
+/** Name of the discovery service. */
 export const DISCOVERY = "muon.discovery";
 
-/** Most names in a request. A client that needs more asks for all. */
+/** Maximum number of service names in a request. A client that needs more services requests all of them. */
 export const MOST_NAMES = 256;
 
-/** Asks for the current records. */
+/** A request for the current service records. */
 export interface SnapshotRequest {
-  /** The caller's namespace, which must be that of the service. @default {none} */
+  /** The caller's namespace, which must match the namespace of `muon.discovery`. @default {none} */
   readonly namespace?: string | undefined;
   /** Names of the services. @default {all} */
   readonly services?: readonly string[] | undefined;
@@ -22,14 +23,20 @@ export interface SnapshotRequest {
   readonly tag?: string | undefined;
 }
 
-/** The current records. */
+/** The response with the current service records. */
 export interface Snapshot {
-  /** Identifies the process that responds. After a restart it may not know all nodes yet. */
+  /**
+   * Identifies the process that responds. A new value means a restart, after which the process may not know all nodes
+   * yet.
+   */
   readonly instance: string;
   /** Changes when the records change, like an ETag. */
   readonly tag: string;
-  /** Missing if the request had the same `tag`. */
+  /** The service records. They are left out if the request had the current `tag`. */
   readonly records?: readonly ServiceRecord[];
-  /** How long a reader has not reached its writer, in ms. Missing while its copy is current. */
+  /**
+   * For how long a read-only server has been unable to reach the writable server, in ms. Left out while its copy is up
+   * to date.
+   */
   readonly away?: number;
 }

@@ -1,8 +1,9 @@
 /**
- * How the `file` and `denokv` registries store records: JSON, in three kinds of values. A record is written when a node
- * registers, a renewal every few seconds, and a list of endpoints once for all nodes that have the same.
+ * The storage format of the `file` and `denokv` registries: three kinds of JSON values. A record is written when a node
+ * registers. A renewal is written every few seconds. A list of endpoints is written once, and shared by all nodes that
+ * have the same endpoints.
  *
- * In format 1, a record contains its endpoints, and is written again instead of a renewal.
+ * In format 1, a record contains its endpoints, and the whole record is rewritten instead of a renewal.
  *
  * @module
  */
@@ -16,63 +17,63 @@ import {
   type ServiceRecord,
 } from "../../model/record/record.ts";
 
-/** The largest record without its endpoints, in bytes: as much as Deno KV takes for a value. */
+/** Maximum size of a record without its endpoints, in bytes. This is Deno KV's size limit for a value. */
 export const MAX_RECORD = 65_536;
-/** The largest list of endpoints, in bytes: some 30,000 methods. */
+/** Maximum size of a list of endpoints, in bytes. This is enough for about 30,000 methods. */
 export const MAX_ENDPOINTS = 4_194_304;
 
-/** Says when a node was alive, and for how long it counts as such. */
+/** Says when a node was last known to be alive, and for how long it counts as alive. */
 export interface Renewal {
-  /** When it was written, in ms since the epoch on the writer's wall clock. */
+  /** When the renewal was written, in ms since the epoch on the writer's wall clock. */
   readonly written: number;
-  /** For how long from then the node counts as alive, in ms. */
+  /** How long after `written` the node counts as alive, in ms. */
   readonly ttl: number;
-  /** When the record that it renews was written. A record renews itself. */
+  /** The `written` time of the record that is renewed. A record counts as its own first renewal. */
   readonly registered: number;
 }
 
 /** What a stored record holds. */
 export interface StoredRecord extends Renewal {
-  /** A service in one version with one node. It has its endpoints only in format 1. */
+  /** One version of a service, with exactly one node. The endpoints are included only in format 1. */
   readonly service: ServiceRecord;
-  /** Name of its list of endpoints; `undefined` in format 1. */
+  /** The name under which the record's list of endpoints is stored; `undefined` in format 1. */
   readonly endpoints: string | undefined;
-  /** Id of the process that wrote it, if its machine tells such ids. */
+  /** Id of the process that wrote the record, if the machine provides process ids. */
   readonly process: string | undefined;
 }
 
 /** The process that writes a record. */
 export interface Writer {
-  /** Its pid, for people who look into the store. */
+  /** The pid of the process. It is stored only for people who inspect the store. */
   readonly pid: number;
-  /** Its machine's name, likewise. */
+  /** The name of the machine. It is stored only for people who inspect the store. */
   readonly hostname: string;
-  /** Its id on its machine. */
+  /** The id by which other processes on the machine can check whether the process has ended. */
   readonly process: string | undefined;
 }
 
-const FORMAT = 2;
+const CURRENT_FORMAT = 2;
 
-/** A record was written by a later release. It must stay as it is. */
+/** Thrown for a record that a later muon release has written. Such a record must not be changed. */
 export class NewerFormatError extends TypeError {
   constructor(format: number) {
     super(
-      `it has format ${format}, and this version of muon reads up to format ${FORMAT}: update this program`,
+      `it has format ${format}, and this version of muon reads up to format ${CURRENT_FORMAT}: update this program`,
     );
   }
 }
 
 /**
- * The first part of the names of a service's records: the service's name as far as it fits into a file name. Several
- * services may share it.
+ * Returns a service's group: the prefix of the names of its records. The prefix is the service name, reduced to what
+ * fits into a file name, so several services may share a group.
  */
 export function groupOf(service: string): string {
   return slug(service, 64).replace(/^[^a-z0-9]/, "_") || "_";
 }
 
 /**
- * The name of a node's record: group and version for people, and a hash of the whole key. It is short, holds no path,
- * and differs where keys differ, also on file systems that ignore case.
+ * Returns the name of a node's record: the group and version in readable text, and a hash of the whole key. The name is
+ * short and contains no path. Different keys give different names, even on file systems that ignore case.
  *
  * @example
  * ```ts
@@ -83,43 +84,43 @@ export function recordName(service: string, version: string, node: string): stri
   return `${groupOf(service)}@${slug(version, 32)}~${hashOf(service, version, node)}`;
 }
 
-/** A hash of texts, as 16 hexadecimal digits: for keys in which the texts themselves are not allowed. */
+/** Returns a hash of strings, as 16 hexadecimal digits. Use it in keys that cannot contain the strings themselves. */
 export function hashOf(...texts: readonly string[]): string {
   return fnv1a64(utf8(JSON.stringify(texts)));
 }
 
-/** The group of a record's name. */
+/** Extracts the group (see {@link groupOf}) from a record's name. */
 export function groupOfName(name: string): string {
   return name.slice(0, name.indexOf("@"));
 }
 
 /**
- * A record's bytes; in format 1 if it names no list of endpoints.
+ * Encodes a record. Format 1 is used if the record does not refer to a separate list of endpoints.
  *
- * @throws {RangeError} If it is larger than {@link MAX_RECORD} allows.
+ * @throws {RangeError} If the record is larger than {@link MAX_RECORD}.
  */
 export function encodeRecord(
   { service, endpoints, written, ttl }: Omit<StoredRecord, "registered" | "process">,
   { pid, hostname, process }: Writer,
 ): Uint8Array {
   const { name, version, metadata, nodes } = service;
-  const inline = endpoints === undefined;
+  const hasInlineEndpoints = endpoints === undefined;
   const bytes = utf8(
     JSON.stringify({
-      "muon.registry": inline ? 1 : FORMAT,
+      "muon.registry": hasInlineEndpoints ? 1 : CURRENT_FORMAT,
       written,
       ttl,
       pid,
       host: hostname,
       process,
-      service: inline ? service : { name, version, metadata, nodes },
+      service: hasInlineEndpoints ? service : { name, version, metadata, nodes },
       endpoints,
     }),
   );
   if (bytes.length > MAX_RECORD) {
     throw new RangeError(
       `Record of service "${name}" must fit into ${MAX_RECORD} bytes ${
-        inline ? "with" : "without"
+        hasInlineEndpoints ? "with" : "without"
       } its endpoints: ` +
         `it has ${bytes.length}; shorten its metadata`,
     );
@@ -130,21 +131,23 @@ export function encodeRecord(
 /**
  * Reads a record.
  *
- * @param name The name under which it is stored.
- * @throws {TypeError | SyntaxError} That says why it is not a record of this registry.
+ * @param name The name under which the record is stored.
+ * @throws {TypeError | SyntaxError} If the bytes are not a record of this registry. The message says why.
  */
 export function decodeRecord(name: string, bytes: Uint8Array): StoredRecord {
   if (bytes.length > MAX_RECORD) throw new TypeError(`it has more than ${MAX_RECORD} bytes`);
   const value = JSON.parse(looseText(withoutBom(bytes))) as Readonly<Record<string, unknown>> | null;
   if (typeof value !== "object" || value === null) throw new TypeError("it holds no JSON object");
   const format = value["muon.registry"];
-  if (typeof format === "number" && format > FORMAT) throw new NewerFormatError(format);
-  if (format !== 1 && format !== FORMAT) throw new TypeError(`it is not of format 1 or ${FORMAT}`);
+  if (typeof format === "number" && format > CURRENT_FORMAT) throw new NewerFormatError(format);
+  if (format !== 1 && format !== CURRENT_FORMAT) {
+    throw new TypeError(`it is not of format 1 or ${CURRENT_FORMAT}`);
+  }
   const { written, ttl, endpoints, process } = value;
   if (!isTime(written) || !isTime(ttl) || ttl === 0) throw new TypeError("its times are invalid");
   const service = parseRecord(value.service);
-  const [node, ...more] = service.nodes;
-  if (node === undefined || more.length > 0) {
+  const [node, ...otherNodes] = service.nodes;
+  if (node === undefined || otherNodes.length > 0) {
     throw new TypeError(`it must hold one node, and holds ${service.nodes.length}`);
   }
   if (service.name === "" || node.id === "" || node.address === "") {
@@ -165,12 +168,12 @@ export function decodeRecord(name: string, bytes: Uint8Array): StoredRecord {
   };
 }
 
-/** A renewal's bytes. */
+/** Encodes a renewal. */
 export function encodeRenewal({ written, ttl, registered }: Renewal): Uint8Array {
   return utf8(JSON.stringify({ written, ttl, registered }));
 }
 
-/** Reads a renewal; `undefined` if there is none. */
+/** Decodes a renewal. Returns `undefined` if the bytes are missing or invalid. */
 export function decodeRenewal(bytes: Uint8Array | undefined): Renewal | undefined {
   if (bytes === undefined) return undefined;
   try {
@@ -182,9 +185,9 @@ export function decodeRenewal(bytes: Uint8Array | undefined): Renewal | undefine
 }
 
 /**
- * A list of endpoints and its name, which is a hash of its bytes.
+ * Encodes a service's list of endpoints. Also returns the name to store it under, which is a hash of the bytes.
  *
- * @throws {RangeError} If it is larger than {@link MAX_ENDPOINTS} allows.
+ * @throws {RangeError} If the list is larger than {@link MAX_ENDPOINTS}.
  */
 export function encodeEndpoints(
   { name, endpoints }: ServiceRecord,
@@ -202,7 +205,7 @@ export function encodeEndpoints(
 /**
  * Reads a list of endpoints.
  *
- * @throws {TypeError | SyntaxError} That says what is wrong with it.
+ * @throws {TypeError | SyntaxError} If the list is invalid. The message says why.
  */
 export function decodeEndpoints(name: string, bytes: Uint8Array): readonly EndpointRecord[] {
   if (endpointsName(bytes) !== name) throw new TypeError("its list of endpoints is damaged");

@@ -1,6 +1,6 @@
 /**
- * What the registries over a store have in common: which nodes are alive, by records that are written once and renewals
- * that nobody watches.
+ * The logic that the `file` and `denokv` registries share. It determines which nodes are alive from records, which are
+ * written once, and from renewals, which do not wake watchers.
  *
  * @module
  */
@@ -30,84 +30,97 @@ import {
 import type { RecordStore, StoredValue } from "./record_store.ts";
 import { isDenied } from "../../system/system_error.ts";
 
-/** Records read at a time. */
-const WIDTH = 16;
-/** Time after which records are listed though the store's revision is the same, in ms: some file systems are careless. */
-const LIST_AGAIN = 10_000;
-/** How often one look lists the records at most, if some are removed meanwhile. */
-const MOST_LISTINGS = 3;
-/** Most groups whose last look is remembered. A caller may ask for any number of unknown names. */
-const MOST_GROUPS = 10_000;
-/** Time after which a record is written again, in ms, so that nothing that cleans up takes it for abandoned. */
-const WRITE_AGAIN = 3_600_000;
+/** Number of records that are read concurrently. */
+const MAX_CONCURRENT_READS = 16;
+/**
+ * Time after which the records are listed again even though the store's revision has not changed, in ms. Some file
+ * systems do not report changes reliably.
+ */
+const RELIST_INTERVAL = 10_000;
+/**
+ * Maximum number of times that one poll lists the records. The listing is repeated if records are removed while they
+ * are being read.
+ */
+const MAX_LISTINGS = 3;
+/**
+ * Maximum number of groups whose last poll time is remembered. The limit is needed because a caller may look up any
+ * number of unknown names.
+ */
+const MAX_REMEMBERED_GROUPS = 10_000;
+/** Time after which a record is rewritten, in ms, so that no cleanup mistakes the record for abandoned. */
+const REWRITE_INTERVAL = 3_600_000;
 
 /** Options of {@link StoredRecords}. */
 export interface StoredRecordsOptions {
-  /** Where the records are. */
+  /** The store that holds the records. */
   readonly store: RecordStore;
-  /** Time. */
+  /** Measures the nodes' times to live. */
   readonly clock: Clock;
-  /** Names this process in its records. */
+  /** Provides the pid and host name that this process writes into its records. */
   readonly platform: Pick<Platform, "pid" | "hostname">;
-  /** Tells which nodes have died before their time to live is over. @default {only the time to live counts} */
+  /**
+   * Detects nodes whose processes have ended before their time to live has expired.
+   * @default {only the time to live counts}
+   */
   readonly processes?: Processes | undefined;
   /** Logs what is skipped and removed. */
   readonly log: Logger;
 }
 
-/** What is known of a stored record. */
-interface Known {
+/** The cached state of a stored record. */
+interface CachedRecord {
   readonly stamp: string | undefined;
-  /** The record with its endpoints; `undefined`: it is not one of this registry's. */
+  /** The record with its endpoints; `undefined` if the stored value is not a valid record of this registry. */
   readonly record: ServiceRecord | undefined;
   readonly stored: StoredRecord | undefined;
-  /** Why it is skipped. */
+  /** Why the record is skipped. */
   readonly problem: string | undefined;
-  /** Whether that is because a later release wrote it. */
+  /** Whether the record is skipped because a later muon release wrote it. */
   readonly newer?: boolean;
   /** The latest renewal, or the record itself. */
   renewal: Renewal | undefined;
-  /** When renewals were read last, on the steady clock. */
+  /** When the record's renewal was last read, on the monotonic clock. */
   checked: number;
-  /** Until when the node counts as alive, on the steady clock. */
+  /** Until when the node counts as alive, on the monotonic clock. */
   deadline: number;
-  /** Whether its process has ended. */
+  /** Whether the node's process has ended. */
   ended: boolean;
 }
 
 /** A record that this process has written. */
-interface Own {
-  /** The node's address; empty once another process was seen to use the same id. */
+interface OwnRecord {
+  /** The node's address. It is set to an empty string once another process is found to use the same node id. */
   readonly address: string;
   readonly bytes: Uint8Array;
-  /** When it was written, on the steady and on the wall clock. */
+  /** When the record was written: `since` is on the monotonic clock, and `written` is on the wall clock. */
   readonly since: number;
   readonly written: number;
-  /** When it was renewed, on the steady and on the wall clock. */
+  /** When the record was last renewed: `renewed` is on the monotonic clock, and `renewedWall` is on the wall clock. */
   renewed: number;
   renewedWall: number;
 }
 
 /**
- * Reads and writes the records of a store. It reads only the services that are asked for, and of those only what has
+ * Reads and writes the records of a store. It reads only the requested services, and only the records that have
  * changed.
  *
- * A node is alive for its time to live after its last renewal. The writer's wall clock decides when the reader sees a
- * record for the first time; after that the reader's steady clock does, so that a clock that is set kills no node.
+ * A node counts as alive for its time to live after its last renewal. When a reader sees a record for the first time,
+ * the record's age is taken from the writer's wall clock. After that, the reader uses its own monotonic clock, so that
+ * setting the wall clock does not expire a node.
  */
 export class StoredRecords implements PolledBackend {
   readonly name: string;
   readonly address: string;
   readonly #options: StoredRecordsOptions;
   readonly #store: RecordStore;
-  readonly #known = new Map<string, Known>();
-  /** Lists of endpoints by name: all nodes with the same endpoints share one. */
+  readonly #cache = new Map<string, CachedRecord>();
+  /** Cached lists of endpoints, by name. All nodes with the same endpoints share one list. */
   readonly #endpoints = new Map<string, readonly EndpointRecord[]>();
-  readonly #own = new Map<string, Own>();
-  /** Groups whose records are known as they are at {@link #revision}; `undefined` stands for all. */
-  readonly #listed = new Set<string | undefined>();
-  /** When each group was last known completely, on the steady clock. */
-  readonly #looked = new Map<string | undefined, number>();
+  readonly #ownRecords = new Map<string, OwnRecord>();
+  /** The groups whose records have been listed at the current {@link #revision}. `undefined` stands for all groups. */
+  readonly #listedGroups = new Set<string | undefined>();
+  /** When each group was last polled completely, on the monotonic clock. */
+  readonly #lastPolledAt = new Map<string | undefined, number>();
   #revision: string | undefined;
   #listedAt = -Infinity;
   #sweptAt: number | undefined;
@@ -124,28 +137,28 @@ export class StoredRecords implements PolledBackend {
     const { clock } = this.#options;
     const began = clock.now();
     const revision = await this.#store.revision();
-    if (revision === undefined || revision !== this.#revision || began - this.#listedAt >= LIST_AGAIN) {
-      this.#listed.clear();
+    if (revision === undefined || revision !== this.#revision || began - this.#listedAt >= RELIST_INTERVAL) {
+      this.#listedGroups.clear();
       this.#listedAt = began;
     }
     this.#revision = revision;
     const groups = new Set(services === undefined ? [undefined] : [...services].map(groupOf));
     for (const group of groups) {
-      if (this.#listed.has(undefined) || this.#listed.has(group)) continue;
-      // A node that has left since the listing may have a successor that the listing lacks.
-      for (let listings = 0; listings < MOST_LISTINGS; listings++) if (await this.#list(group)) break;
-      this.#listed.add(group);
+      if (this.#listedGroups.has(undefined) || this.#listedGroups.has(group)) continue;
+      // List again if a record has disappeared since the listing: its node may have a successor that the listing lacks.
+      for (let listings = 0; listings < MAX_LISTINGS; listings++) if (await this.#list(group)) break;
+      this.#listedGroups.add(group);
     }
-    const nodes = new Map<string, Known>();
-    for (const [name, known] of this.#known) {
-      if (known.record !== undefined && (groups.has(undefined) || groups.has(groupOfName(name)))) {
-        nodes.set(name, known);
+    const nodes = new Map<string, CachedRecord>();
+    for (const [name, cached] of this.#cache) {
+      if (cached.record !== undefined && (groups.has(undefined) || groups.has(groupOfName(name)))) {
+        nodes.set(name, cached);
       }
     }
     await this.#findEnded(nodes);
     await this.#readRenewals(nodes);
-    if (this.#looked.size >= MOST_GROUPS) this.#looked.clear();
-    for (const group of groups) this.#looked.set(group, began);
+    if (this.#lastPolledAt.size >= MAX_REMEMBERED_GROUPS) this.#lastPolledAt.clear();
+    for (const group of groups) this.#lastPolledAt.set(group, began);
     this.anew = this.#store.replaced?.() ?? false;
     const now = clock.now();
     const alive: ServiceRecord[] = [];
@@ -160,7 +173,7 @@ export class StoredRecords implements PolledBackend {
     const now = clock.now();
     let count = 0;
     let latest = -Infinity;
-    for (const { record, renewal, deadline, ended } of this.#known.values()) {
+    for (const { record, renewal, deadline, ended } of this.#cache.values()) {
       if (record?.name !== service || ended || deadline > now) continue;
       count++;
       latest = Math.max(latest, renewal!.written);
@@ -169,7 +182,7 @@ export class StoredRecords implements PolledBackend {
   }
 
   unreadable(service?: string): string | undefined {
-    for (const [name, { newer, problem }] of this.#known) {
+    for (const [name, { newer, problem }] of this.#cache) {
       if (newer && (service === undefined || groupOfName(name) === groupOf(service))) {
         return `${this.#store.locate(name)}: ${problem}`;
       }
@@ -194,14 +207,14 @@ export class StoredRecords implements PolledBackend {
         writer,
       ),
     }));
-    // Before the records that name it.
+    // Write the list of endpoints first, because the records refer to it.
     if (endpoints !== undefined) await this.#store.write("endpoints", { ...endpoints, ttl });
     for (const { name, bytes, node } of values) {
       await this.#checkNotNewer(name);
-      const address = await this.#checkShared(record, { name, node });
+      const address = await this.#warnIfIdIsShared(record, { name, node });
       await this.#store.write("record", { name, bytes, ttl });
       const since = clock.now();
-      this.#own.set(name, { address, bytes, since, written, renewed: since, renewedWall: written });
+      this.#ownRecords.set(name, { address, bytes, since, written, renewed: since, renewedWall: written });
     }
   }
 
@@ -210,22 +223,23 @@ export class StoredRecords implements PolledBackend {
     const { clock } = this.#options;
     const now = clock.now();
     const written = clock.wall();
-    const renewals = new Map<string, Own>();
+    const renewals = new Map<string, OwnRecord>();
     for (const { id } of record.nodes) {
       const name = recordName(record.name, record.version, id);
-      const own = this.#own.get(name);
-      if (own === undefined || now - own.since >= WRITE_AGAIN) return false;
-      // Watchers may have taken the node for dead by now, and do not see renewals of dead nodes at once.
-      if (Math.max(now - own.renewed, written - own.renewedWall) > ttl * 0.75) return false;
+      const ownRecord = this.#ownRecords.get(name);
+      if (ownRecord === undefined || now - ownRecord.since >= REWRITE_INTERVAL) return false;
+      // Require a new registration if the renewal is late. Watchers may already consider the node dead, and they do not
+      // notice renewals of dead nodes immediately.
+      if (Math.max(now - ownRecord.renewed, written - ownRecord.renewedWall) > ttl * 0.75) return false;
       const bytes = await this.#store.read("record", name);
-      if (bytes === undefined || !sameBytes(bytes, own.bytes)) return false;
-      renewals.set(name, own);
+      if (bytes === undefined || !sameBytes(bytes, ownRecord.bytes)) return false;
+      renewals.set(name, ownRecord);
     }
-    for (const [name, own] of renewals) {
-      const bytes = encodeRenewal({ written, ttl, registered: own.written });
+    for (const [name, ownRecord] of renewals) {
+      const bytes = encodeRenewal({ written, ttl, registered: ownRecord.written });
       await this.#store.write("renewal", { name, bytes, ttl });
-      own.renewed = now;
-      own.renewedWall = written;
+      ownRecord.renewed = now;
+      ownRecord.renewedWall = written;
     }
     await this.#sweep();
     return true;
@@ -234,9 +248,9 @@ export class StoredRecords implements PolledBackend {
   async remove(record: ServiceRecord): Promise<void> {
     for (const { id, address } of record.nodes) {
       const name = recordName(record.name, record.version, id);
-      this.#own.delete(name);
+      this.#ownRecords.delete(name);
       await this.#checkNotNewer(name);
-      if (await this.#isAnothers(name, address)) {
+      if (await this.#belongsToOtherNode(name, address)) {
         this.#options.log.warn(
           "registry record stays: another process with the same node id has written it",
           {
@@ -249,7 +263,9 @@ export class StoredRecords implements PolledBackend {
 
   watched(changed: () => void): void {
     this.#store.watched?.((group) => {
-      if (group === undefined || this.#looked.has(undefined) || this.#looked.has(group)) changed();
+      if (group === undefined || this.#lastPolledAt.has(undefined) || this.#lastPolledAt.has(group)) {
+        changed();
+      }
     });
   }
 
@@ -261,28 +277,31 @@ export class StoredRecords implements PolledBackend {
     await this.#store.close?.();
   }
 
-  /** Lists the records, and reads those that have changed. Returns whether all of them were still there. */
+  /**
+   * Lists the records, and reads the changed ones. Returns `false` if a listed record was removed before it could be
+   * read.
+   */
   async #list(group: string | undefined): Promise<boolean> {
     const values = await this.#store.list(group);
     const names = new Set(values.map(({ name }) => name));
-    for (const name of this.#known.keys()) {
-      if ((group === undefined || groupOfName(name) === group) && !names.has(name)) this.#known.delete(name);
+    for (const name of this.#cache.keys()) {
+      if ((group === undefined || groupOfName(name) === group) && !names.has(name)) this.#cache.delete(name);
     }
     const changed = values.filter(({ name, stamp }) =>
-      stamp === undefined || this.#known.get(name)?.stamp !== stamp
+      stamp === undefined || this.#cache.get(name)?.stamp !== stamp
     );
     if (changed.length === 0) return true;
-    for (let i = 0; i < changed.length; i += WIDTH) {
-      await Promise.all(changed.slice(i, i + WIDTH).map((value) => this.#read(value)));
+    for (let i = 0; i < changed.length; i += MAX_CONCURRENT_READS) {
+      await Promise.all(changed.slice(i, i + MAX_CONCURRENT_READS).map((value) => this.#read(value)));
     }
-    const used = new Set([...this.#known.values()].map(({ stored }) => stored?.endpoints));
-    for (const name of this.#endpoints.keys()) if (!used.has(name)) this.#endpoints.delete(name);
-    return changed.every(({ name }) => this.#known.has(name));
+    const usedEndpointLists = new Set([...this.#cache.values()].map(({ stored }) => stored?.endpoints));
+    for (const name of this.#endpoints.keys()) if (!usedEndpointLists.has(name)) this.#endpoints.delete(name);
+    return changed.every(({ name }) => this.#cache.has(name));
   }
 
   async #read(value: StoredValue): Promise<void> {
     const { name } = value;
-    const before = this.#known.get(name);
+    const previous = this.#cache.get(name);
     let { stamp, unfit: problem } = value;
     let stored: StoredRecord | undefined;
     let record: ServiceRecord | undefined;
@@ -290,22 +309,24 @@ export class StoredRecords implements PolledBackend {
     try {
       const bytes = problem === undefined ? await value.read() : undefined;
       if (problem === undefined && bytes === undefined) {
-        this.#known.delete(name);
+        this.#cache.delete(name);
         return;
       }
       if (bytes !== undefined) stored = decodeRecord(name, bytes);
     } catch (error) {
       newer = error instanceof NewerFormatError;
-      const broken = error instanceof TypeError || error instanceof SyntaxError;
-      // Too many open files, for example: no reason to lose a node that was alive.
-      if (!broken && before?.record !== undefined) {
-        this.#known.set(name, { ...before, stamp: undefined });
+      const isInvalid = error instanceof TypeError || error instanceof SyntaxError;
+      // Keep the previous record after a read error, such as too many open files. Such an error is no reason to drop a
+      // node that was alive.
+      if (!isInvalid && previous?.record !== undefined) {
+        this.#cache.set(name, { ...previous, stamp: undefined });
         return;
       }
       if (isOutage(error)) throw error;
-      // A change of the file's rights does not change its stamp.
-      if (!broken) stamp = undefined;
-      problem = broken ? messageOf(error) : `it cannot be read: ${messageOf(error)}`;
+      // Clear the stamp, so that the record is read again next time: fixing the file's permissions would not change its
+      // stamp.
+      if (!isInvalid) stamp = undefined;
+      problem = isInvalid ? messageOf(error) : `it cannot be read: ${messageOf(error)}`;
     }
     if (stored !== undefined) {
       try {
@@ -316,14 +337,14 @@ export class StoredRecords implements PolledBackend {
         stamp = undefined;
       }
     }
-    if (problem !== undefined && problem !== before?.problem) {
+    if (problem !== undefined && problem !== previous?.problem) {
       this.#options.log.warn("registry record is skipped", {
         record: this.#store.locate(name),
         why: problem,
       });
     }
     if (record === undefined || stored === undefined) {
-      this.#known.set(name, {
+      this.#cache.set(name, {
         stamp,
         problem,
         newer,
@@ -336,30 +357,30 @@ export class StoredRecords implements PolledBackend {
       });
       return;
     }
-    // An equal record keeps its identity, by which others see that nothing has changed.
-    if (before?.record !== undefined && sameContent(before, stored)) record = before.record;
+    // Reuse the previous object if the content is equal, because other code detects changes by object identity.
+    if (previous?.record !== undefined && sameContent(previous, stored)) record = previous.record;
     if (
-      before?.record !== undefined && before.stored?.written === stored.written &&
-      before.stored.ttl === stored.ttl
+      previous?.record !== undefined && previous.stored?.written === stored.written &&
+      previous.stored.ttl === stored.ttl
     ) {
-      this.#known.set(name, { ...before, stamp, record, stored });
+      this.#cache.set(name, { ...previous, stamp, record, stored });
       return;
     }
     const { clock } = this.#options;
-    const lastLook = Math.max(
-      this.#looked.get(undefined) ?? -Infinity,
-      this.#looked.get(groupOfName(name)) ?? -Infinity,
+    const lastPollAt = Math.max(
+      this.#lastPolledAt.get(undefined) ?? -Infinity,
+      this.#lastPolledAt.get(groupOfName(name)) ?? -Infinity,
     );
-    const times = { now: clock.now(), wall: clock.wall(), lastLook };
+    const times = { now: clock.now(), wall: clock.wall(), lastLook: lastPollAt };
     const age = times.wall - stored.written;
-    this.#known.set(name, {
+    this.#cache.set(name, {
       stamp,
       problem,
       record,
       stored,
       renewal: stored,
-      // One that was written just now has no renewals yet.
-      checked: age >= 0 && age < stored.ttl / 4 ? times.now : lastLook,
+      // A record that was written just now has no renewal yet, so its renewal counts as already checked.
+      checked: age >= 0 && age < stored.ttl / 4 ? times.now : lastPollAt,
       deadline: deadlineOf(stored, times),
       ended: false,
     });
@@ -367,8 +388,8 @@ export class StoredRecords implements PolledBackend {
 
   async #endpointsOf({ endpoints: name, service }: StoredRecord): Promise<readonly EndpointRecord[]> {
     if (name === undefined) return service.endpoints;
-    const known = this.#endpoints.get(name);
-    if (known !== undefined) return known;
+    const cached = this.#endpoints.get(name);
+    if (cached !== undefined) return cached;
     const bytes = await this.#store.read("endpoints", name);
     if (bytes === undefined) throw new TypeError("its list of endpoints is missing");
     const list = this.#endpoints.get(name) ?? decodeEndpoints(name, bytes);
@@ -377,20 +398,21 @@ export class StoredRecords implements PolledBackend {
   }
 
   /** Finds the nodes whose processes have ended, and removes their records. */
-  async #findEnded(nodes: ReadonlyMap<string, Known>): Promise<void> {
+  async #findEnded(nodes: ReadonlyMap<string, CachedRecord>): Promise<void> {
     const { processes, log } = this.#options;
     if (processes === undefined) return;
-    const asked = new Map<string, boolean>();
-    for (const [name, known] of nodes) {
-      const id = known.stored!.process;
-      if (known.ended || id === undefined) continue;
-      let ended = asked.get(id);
-      if (ended === undefined) asked.set(id, ended = processes.hasEnded(id));
+    const hasEndedByProcess = new Map<string, boolean>();
+    for (const [name, cached] of nodes) {
+      const id = cached.stored!.process;
+      if (cached.ended || id === undefined) continue;
+      let ended = hasEndedByProcess.get(id);
+      if (ended === undefined) hasEndedByProcess.set(id, ended = processes.hasEnded(id));
       if (!ended) continue;
-      known.ended = true;
+      cached.ended = true;
       try {
         const bytes = await this.#store.read("record", name);
-        // Its successor may have the same id.
+        // Remove the record only if it still belongs to the ended process. A successor may have registered with the
+        // same node id.
         if (bytes === undefined || decodeRecord(name, bytes).process !== id) continue;
         await this.#store.remove(name);
         log.debug("removed the registry record of a process that has ended", {
@@ -405,42 +427,44 @@ export class StoredRecords implements PolledBackend {
     }
   }
 
-  /** Reads renewals four times in a time to live, and before a node counts as dead. */
-  async #readRenewals(nodes: ReadonlyMap<string, Known>): Promise<void> {
+  /** Reads the renewals that are due: four times per time to live, and once more before a node counts as dead. */
+  async #readRenewals(nodes: ReadonlyMap<string, CachedRecord>): Promise<void> {
     const { clock } = this.#options;
     const now = clock.now();
-    const due: string[] = [];
+    const dueNames: string[] = [];
     for (const [name, { renewal, checked, deadline, ended }] of nodes) {
       if (ended) continue;
-      if (now >= checked + renewal!.ttl / 4 || (deadline <= now && checked < deadline)) due.push(name);
+      if (now >= checked + renewal!.ttl / 4 || (deadline <= now && checked < deadline)) dueNames.push(name);
     }
-    if (due.length === 0) return;
-    const found = await this.#store.renewals(due);
+    if (dueNames.length === 0) return;
+    const renewalBytes = await this.#store.renewals(dueNames);
     const wall = clock.wall();
-    for (const name of due) {
-      const known = nodes.get(name)!;
-      const renewal = decodeRenewal(found.get(name));
-      if (renewal?.registered === known.stored!.written && !sameRenewal(renewal, known.renewal!)) {
-        known.renewal = renewal;
-        known.deadline = deadlineOf(renewal, { now, wall, lastLook: known.checked });
+    for (const name of dueNames) {
+      const cached = nodes.get(name)!;
+      const renewal = decodeRenewal(renewalBytes.get(name));
+      if (renewal?.registered === cached.stored!.written && !sameRenewal(renewal, cached.renewal!)) {
+        cached.renewal = renewal;
+        cached.deadline = deadlineOf(renewal, { now, wall, lastLook: cached.checked });
       }
-      known.checked = now;
+      cached.checked = now;
     }
   }
 
   /**
-   * Warns once if another process uses the id of a node that was registered here. At the first registration the record
-   * may be that of a process that crashed and was started again.
+   * Warns once if another process uses the id of a node that this process has registered. The first registration is not
+   * checked, because an existing record may then be left over from a crash before a restart.
    *
    * @returns The address to remember for the node.
    */
-  async #checkShared(
+  async #warnIfIdIsShared(
     record: ServiceRecord,
     { name, node }: { readonly name: string; readonly node: Node },
   ): Promise<string> {
-    const own = this.#own.get(name);
-    if (own === undefined) return node.address;
-    if (own.address !== node.address || !await this.#isAnothers(name, node.address)) return own.address;
+    const ownRecord = this.#ownRecords.get(name);
+    if (ownRecord === undefined) return node.address;
+    if (ownRecord.address !== node.address || !await this.#belongsToOtherNode(name, node.address)) {
+      return ownRecord.address;
+    }
     this.#options.log.warn(SHARED_ID, { service: record.name, id: node.id });
     return "";
   }
@@ -452,7 +476,7 @@ export class StoredRecords implements PolledBackend {
       if (bytes !== undefined) decodeRecord(name, bytes);
     } catch (error) {
       if (isOutage(error)) throw error;
-      // A damaged record may be replaced.
+      // Ignore other errors, because a damaged record may be overwritten.
       if (!(error instanceof NewerFormatError)) return;
       throw new MuonError(
         "failed_precondition",
@@ -464,8 +488,11 @@ export class StoredRecords implements PolledBackend {
     }
   }
 
-  /** Whether a stored record is of a node at another address than this one; empty stands for any address. */
-  async #isAnothers(name: string, address: string): Promise<boolean> {
+  /**
+   * Whether the stored record belongs to a node at a different address than `address`. An empty `address` matches any
+   * address.
+   */
+  async #belongsToOtherNode(name: string, address: string): Promise<boolean> {
     const bytes = await this.#store.read("record", name);
     if (bytes === undefined || address === "") return false;
     try {
@@ -479,7 +506,7 @@ export class StoredRecords implements PolledBackend {
     const { clock, log } = this.#options;
     const now = clock.now();
     this.#sweptAt ??= now;
-    if (now - this.#sweptAt < WRITE_AGAIN / 2) return;
+    if (now - this.#sweptAt < REWRITE_INTERVAL / 2) return;
     this.#sweptAt = now;
     await this.#store.sweep?.().catch((error) =>
       log.debug("cannot remove old registry records", { registry: this.name, error })
@@ -488,19 +515,27 @@ export class StoredRecords implements PolledBackend {
 }
 
 /**
- * Until when a node counts as alive, on the steady clock, after a renewal that was not seen before.
+ * Returns until when a node counts as alive after a new renewal, on the monotonic clock.
  *
- * Written at `t`, it counts until `t + ttl` on the wall clock; a time in the future counts as now. As it was written
- * after the reader's last look, it counts at least for its `ttl` from that look, whatever the wall clock did.
+ * A renewal that was written at time `t` is valid until `t + ttl` on the wall clock. A time in the future is treated as
+ * now. The renewal was written after the reader's last poll, so it is also valid for at least `ttl` after that poll,
+ * however the wall clock has changed.
  */
 function deadlineOf(
   { written, ttl }: Renewal,
-  { now, wall, lastLook }: { readonly now: number; readonly wall: number; readonly lastLook: number },
+  { now, wall, lastLook: lastPollAt }: {
+    readonly now: number;
+    readonly wall: number;
+    readonly lastLook: number;
+  },
 ): number {
-  return Math.max(now + ttl - Math.max(0, wall - written), lastLook + ttl);
+  return Math.max(now + ttl - Math.max(0, wall - written), lastPollAt + ttl);
 }
 
-/** Whether the store has failed, so that a record is neither missing nor damaged. A forbidden file is only skipped. */
+/**
+ * Whether an error means that the whole store has failed, rather than that one record is missing or damaged. A file
+ * without read permission is not an outage: that record is only skipped.
+ */
 function isOutage(error: unknown): boolean {
   return error instanceof MuonError && error.status === "unavailable" && !isDenied(error.cause);
 }
@@ -509,7 +544,7 @@ function sameRenewal(a: Renewal, b: Renewal): boolean {
   return a.written === b.written && a.ttl === b.ttl && a.registered === b.registered;
 }
 
-function sameContent({ stored }: Known, other: StoredRecord): boolean {
+function sameContent({ stored }: CachedRecord, other: StoredRecord): boolean {
   return stored!.endpoints === other.endpoints && sameRecord(stored!.service, other.service);
 }
 

@@ -11,20 +11,24 @@ import type { PolledBackend } from "../../polled.ts";
 import type { StoredRecords } from "../../stored/stored.ts";
 import { keyOf } from "../../registration.ts";
 
-/** Adds the nodes in the `former` directory, while that exists. It is polled, and nothing is registered there. */
+/**
+ * Returns a backend that also lists the nodes in the `former` directory, as long as that directory exists. The former
+ * directory is only polled: nothing is registered there.
+ */
 export function withFormerDirectory(
   records: StoredRecords,
   { former, files, log }: { readonly former: StoredRecords; readonly files: Files; readonly log: Logger },
 ): PolledBackend {
-  let warned = false;
-  // The variable may be left from another user's session, or Deno may lack the permission.
+  let hasWarned = false;
+  // Treat an error as a missing directory: the variable may be left over from another user's session, or Deno may lack
+  // the permission.
   const exists = (): Promise<boolean> =>
     files.stat(former.address).then((info) => info !== undefined, () => false);
-  const skip = (error: unknown): readonly ServiceRecord[] => {
-    if (!warned) {
+  const warnAndSkip = (error: unknown): readonly ServiceRecord[] => {
+    if (!hasWarned) {
       log.warn("the registry directory of earlier releases is skipped", { directory: former.address, error });
     }
-    warned = true;
+    hasWarned = true;
     return [];
   };
   return {
@@ -34,16 +38,16 @@ export function withFormerDirectory(
       return records.anew;
     },
     async look(services) {
-      const found = await records.look(services);
-      if (!await exists()) return found;
-      // An upgraded node may have kept its id.
-      const keys = new Set(found.map(keyOf));
-      const others = await former.look(services).catch(skip);
-      return [...found, ...others.filter((record) => !keys.has(keyOf(record)))];
+      const currentRecords = await records.look(services);
+      if (!await exists()) return currentRecords;
+      // Skip records that are also in the current directory, because an upgraded node may have kept its id.
+      const keys = new Set(currentRecords.map(keyOf));
+      const formerRecords = await former.look(services).catch(warnAndSkip);
+      return [...currentRecords, ...formerRecords.filter((record) => !keys.has(keyOf(record)))];
     },
     async remove(record) {
       await records.remove(record);
-      if (await exists()) await former.remove(record).catch(skip);
+      if (await exists()) await former.remove(record).catch(warnAndSkip);
     },
     expired: (service) => records.expired(service),
     unreadable: (service) => records.unreadable(service),

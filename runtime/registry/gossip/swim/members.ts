@@ -1,5 +1,5 @@
 /**
- * The members that one member knows.
+ * One member's list of the other members of its gossip ring.
  *
  * @module
  */
@@ -7,20 +7,23 @@
 import { below, type Random } from "../../../system/random.ts";
 import { MAX_MEMBERS, type MemberInfo, type MemberState } from "../wire/messages.ts";
 
-/** Another member. */
+/** Another member of the gossip ring, as this member sees it. */
 export interface Member extends MemberState {
-  /** What it has last said about itself. */
+  /** The latest information that the member has announced about itself. */
   info: MemberInfo;
-  /** Its state. */
+  /** Whether the member is alive, suspect, dead or has left. */
   state: MemberState["state"];
-  /** When it died or left. */
+  /** When the member died or left. */
   ended: number;
-  /** When it was last asked to refute its death. */
+  /** When the member was last asked to refute the report of its death. */
   challenged: number;
 }
 
-/** Most members that are remembered after their removal. An old packet cannot bring those back. */
-const MAX_REMOVED = 4_096;
+/**
+ * Maximum number of members that are remembered after their removal. They are remembered so that an old packet cannot
+ * bring them back.
+ */
+const MAX_REMOVED_MEMBERS = 4_096;
 
 /** Whether a member is alive or only suspected. */
 export function isLive({ state }: MemberState): boolean {
@@ -33,28 +36,28 @@ export class Members {
   readonly #byName = new Map<string, Member>();
   readonly #removed = new Set<Member>();
   #ring: Member[] = [];
-  #next = 0;
+  #nextProbeIndex = 0;
 
   constructor(random: Random) {
     this.#random = random;
   }
 
-  /** Live members, and those that have ended recently. */
+  /** The live members, and the members that have recently died or left. */
   get ring(): readonly Member[] {
     return this.#ring;
   }
 
-  /** Members that have ended earlier, the oldest first. */
+  /** The members that were removed from the ring some time after they died or left, oldest first. */
   get removed(): ReadonlySet<Member> {
     return this.#removed;
   }
 
-  /** Returns a member, also a removed one. */
+  /** Returns a member by name, even if it was removed from the ring. */
   get(name: string): Member | undefined {
     return this.#byName.get(name);
   }
 
-  /** Adds a member to the ring, unless it is there. Returns `false` if the ring is full. */
+  /** Adds a member to the ring, unless it is already there. Returns `false` if the ring is full. */
   add(member: Member): boolean {
     if (this.#byName.has(member.info.name) && !this.#removed.has(member)) return true;
     if (this.#ring.length + 1 >= MAX_MEMBERS) return false;
@@ -64,42 +67,47 @@ export class Members {
     return true;
   }
 
-  /** Removes the members that have ended before a time, and returns them. */
+  /** Removes the members that died or left before a given time, and returns them. */
   removeEnded(before: number): Member[] {
     const ended = this.#ring.filter((member) => !isLive(member) && member.ended < before);
     if (ended.length === 0) return ended;
     for (const member of ended) this.#removed.add(member);
-    this.#next = this.#ring.slice(0, this.#next).filter((member) => !this.#removed.has(member)).length;
+    this.#nextProbeIndex =
+      this.#ring.slice(0, this.#nextProbeIndex).filter((member) => !this.#removed.has(member)).length;
     this.#ring = this.#ring.filter((member) => !this.#removed.has(member));
     for (const oldest of this.#removed) {
-      if (this.#removed.size <= MAX_REMOVED) break;
+      if (this.#removed.size <= MAX_REMOVED_MEMBERS) break;
       this.#removed.delete(oldest);
       this.#byName.delete(oldest.info.name);
     }
     return ended;
   }
 
-  /** Returns the next live member to probe. Each round has all of them, in a new order. */
+  /** Returns the next live member to probe. Each round covers all live members, in a new random order. */
   nextToProbe(): Member | undefined {
-    for (let left = 2 * this.#ring.length; left > 0; left--) {
-      if (this.#next >= this.#ring.length) {
-        this.#next = 0;
+    for (let stepsLeft = 2 * this.#ring.length; stepsLeft > 0; stepsLeft--) {
+      if (this.#nextProbeIndex >= this.#ring.length) {
+        this.#nextProbeIndex = 0;
         for (let at = 1; at < this.#ring.length; at++) this.#shuffle(at);
       }
-      const member = this.#ring[this.#next++]!;
+      const member = this.#ring[this.#nextProbeIndex++]!;
       if (isLive(member)) return member;
     }
     return undefined;
   }
 
-  /** Returns `count` random members that are wanted, or all of them if there are fewer. */
-  pick(count: number, wanted: (member: Member) => boolean): Member[] {
+  /** Returns `count` random members that match a predicate, or all matching members if there are fewer. */
+  pick(count: number, isWanted: (member: Member) => boolean): Member[] {
     const picked: Member[] = [];
     const { length } = this.#ring;
-    // The ring is shuffled, so neighbours are as random as any others.
-    for (let seen = 0, start = below(this.#random, length); seen < length && picked.length < count; seen++) {
-      const member = this.#ring[(start + seen) % length]!;
-      if (wanted(member)) picked.push(member);
+    // Take consecutive members from a random start. The ring is shuffled, so neighbours are a random sample.
+    for (
+      let offset = 0, start = below(this.#random, length);
+      offset < length && picked.length < count;
+      offset++
+    ) {
+      const member = this.#ring[(start + offset) % length]!;
+      if (isWanted(member)) picked.push(member);
     }
     return picked;
   }

@@ -18,55 +18,59 @@ import { LAN, type Tuning } from "./tuning.ts";
 export interface ProberOptions {
   /** Returns this member. */
   readonly self: () => PeerAddress & { readonly name: string };
-  /** The others. */
+  /** The other members of the ring. */
   readonly members: Members;
-  /** Clock. */
+  /** Times the probes. */
   readonly clock: Clock;
   /** Random numbers. */
   readonly random: Random;
-  /** For pings over TCP. */
+  /** Sends pings over TCP. */
   readonly network: Pick<GossipNetwork, "request">;
-  /** Differences from memberlist. */
+  /** The settings in which muon differs from memberlist. */
   readonly tuning: Tuning;
   /** Sends a datagram. */
   readonly send: (messages: readonly Message[], to: PeerAddress) => void;
   /** Called when a probe has failed. */
   readonly accuse: (accusation: Accusation) => void;
-  /** Called when a member has answered two probes in a row only over TCP. */
+  /** Called when a member has responded to two consecutive probes only over TCP. */
   readonly withoutUdp?: ((member: MemberInfo) => void) | undefined;
 }
 
-interface Pending {
+interface PendingPing {
   readonly ping: Ping;
   nacks: number;
   finish(acked: boolean): void;
 }
 
-/** With this many pings waiting for an ack, requests to ping for others are ignored. */
-const MAX_PENDING = 1_024;
-/** Time to read waiting packets after the event loop was blocked, in ms. */
-const READING = 50;
+/** Maximum number of pings that wait for an ack. At this limit, other members' requests for indirect pings are ignored. */
+const MAX_PENDING_PINGS = 1_024;
+/** Extra time for reading the packets that arrived while the event loop was blocked, in ms. */
+const PACKET_READ_GRACE = 50;
 /** The first version of memberlist's protocol that has nacks. */
 const NACK_VERSION = 4;
 
 /** Sends pings and waits for their acks. */
 export class Prober {
   readonly #options: ProberOptions;
-  readonly #pending = new Map<number, Pending>();
-  /** The members that have answered their last probe only over TCP. */
-  readonly #overTcp = new WeakSet<Member>();
+  readonly #pending = new Map<number, PendingPing>();
+  /** The members that responded to their last probe only over TCP. */
+  readonly #tcpOnlyMembers = new WeakSet<Member>();
   #sequence: number;
-  #probing = false;
-  /** Lifeguard's local health multiplier: a member that misses packets itself gives others more time. */
+  #isProbing = false;
+  /** Lifeguard's local health multiplier. A member that misses packets itself waits longer for the acks of others. */
   #slowdown = 1;
 
   constructor(options: ProberOptions) {
     this.#options = options;
-    // Acks name no sender. With a random start, recorded acks of other members do not match.
+    // Start with a random sequence number. An ack does not name its sender, so recorded acks of other members could
+    // otherwise match.
     this.#sequence = below(options.random, 2 ** 31);
   }
 
-  /** Makes probes wait longer (above 0) or less long (below 0). */
+  /**
+   * Adjusts the multiplier for the probe timeout: a positive `change` makes probes wait longer, and a negative `change`
+   * shortens the wait.
+   */
   slowDown(change: number): void {
     this.#slowdown = Math.min(LAN.maxSlowdown, Math.max(1, this.#slowdown + change));
   }
@@ -74,9 +78,9 @@ export class Prober {
   /** Probes the next member, unless a probe is in progress. */
   probe(): void {
     const { members, self, network, tuning, send, accuse, withoutUdp } = this.#options;
-    const member = this.#probing ? undefined : members.nextToProbe();
+    const member = this.#isProbing ? undefined : members.nextToProbe();
     if (member === undefined) return;
-    this.#probing = true;
+    this.#isProbing = true;
     const { info } = member;
     const suspect: Accusation = {
       type: "suspect",
@@ -86,21 +90,26 @@ export class Prober {
     };
     const timeout = LAN.probeInterval * this.#slowdown;
     let expectedNacks = 0;
-    let refused = false;
+    let wasRefused = false;
     let isOverTcp = false;
-    const pending = this.#expect(info.name, timeout, (acked) => {
-      this.#probing = false;
+    const pending = this.#createPendingPing(info.name, timeout, (acked) => {
+      this.#isProbing = false;
       fallback.cancel();
-      if (this.#overTcp.delete(member) && isOverTcp) withoutUdp?.(info);
-      if (isOverTcp) this.#overTcp.add(member);
+      if (this.#tcpOnlyMembers.delete(member) && isOverTcp) withoutUdp?.(info);
+      if (isOverTcp) this.#tcpOnlyMembers.add(member);
       if (acked) return this.slowDown(-1);
-      if (refused) return accuse({ ...suspect, type: "dead" });
+      if (wasRefused) return accuse({ ...suspect, type: "dead" });
       this.slowDown(expectedNacks === 0 ? 1 : Math.max(0, expectedNacks - pending.nacks));
       accuse(suspect);
     });
     const { ping } = pending;
     const fallback = this.#after(LAN.probeTimeout, async () => {
-      for (const helper of members.pick(LAN.indirectChecks, (it) => it !== member && it.state === "alive")) {
+      for (
+        const helper of members.pick(
+          LAN.indirectChecks,
+          (other) => other !== member && other.state === "alive",
+        )
+      ) {
         const nack = (helper.info.versions[1] ?? 0) >= NACK_VERSION;
         if (nack) expectedNacks++;
         send([{ ...ping, type: "indirectPing", target: info, nack }], helper.info);
@@ -108,24 +117,25 @@ export class Prober {
       const reply = await network.request(ping, info, timeout - LAN.probeTimeout);
       isOverTcp = reply.type === "ack" && reply.sequence === ping.sequence;
       if (isOverTcp) pending.finish(true);
-      refused = reply.type === "refused" && tuning.trustRefusals;
-      // On a network, a firewall may refuse: wait whether another member gets through.
-      if (refused && isLoopback(info.ip)) pending.finish(false);
+      wasRefused = reply.type === "refused" && tuning.trustRefusals;
+      // Fail the probe immediately only on loopback. On a network, the refusal may come from a firewall, so wait to see
+      // whether another member gets through.
+      if (wasRefused && isLoopback(info.ip)) pending.finish(false);
     });
-    // A suspected member learns of it with the ping, and refutes with the ack.
+    // Send the suspicion along with the ping, so that a suspected member can refute it with its ack.
     send(member.state === "suspect" ? [suspect, ping] : [ping], info);
   }
 
-  /** Sends messages and a ping in one datagram. Resolves with whether the ack has arrived. */
+  /** Sends messages and a ping in one datagram. Resolves with `true` if the ack arrives in time. */
   deliver(messages: readonly Message[], to: Pick<MemberInfo, "name" | "ip" | "port">): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#options.send([...messages, this.#expect(to.name, LAN.probeTimeout, resolve).ping], to);
+      this.#options.send([...messages, this.#createPendingPing(to.name, LAN.probeTimeout, resolve).ping], to);
     });
   }
 
-  /** Pings a member for another one. */
+  /** Handles a request for an indirect ping: pings the target on behalf of another member, and reports the result. */
   async relay({ sequence, name, target, nack, source }: IndirectPing, from: PeerAddress): Promise<void> {
-    if (this.#pending.size >= MAX_PENDING) return;
+    if (this.#pending.size >= MAX_PENDING_PINGS) return;
     const acked = await this.deliver([], { ...target, name });
     if (acked || nack) this.#options.send([{ type: acked ? "ack" : "nack", sequence }], source ?? from);
   }
@@ -137,10 +147,10 @@ export class Prober {
     else if (pending !== undefined) pending.nacks++;
   }
 
-  #expect(name: string, timeout: number, done: (acked: boolean) => void): Pending {
+  #createPendingPing(name: string, timeout: number, done: (acked: boolean) => void): PendingPing {
     const sequence = this.#sequence = (this.#sequence + 1) >>> 0;
     const timer = this.#after(timeout, () => pending.finish(false));
-    const pending: Pending = {
+    const pending: PendingPing = {
       ping: { type: "ping", sequence, name, source: this.#options.self() },
       nacks: 0,
       finish: (acked) => {
@@ -154,6 +164,6 @@ export class Prober {
 
   #after(ms: number, callback: () => void): Timer {
     const { clock, tuning } = this.#options;
-    return afterReading(clock, { ms, late: tuning.lateTimer, grace: READING }, callback);
+    return afterReading(clock, { ms, late: tuning.lateTimer, grace: PACKET_READ_GRACE }, callback);
   }
 }

@@ -1,5 +1,6 @@
 /**
- * The time that a suspected member has to refute. Source: `suspicion.go` of memberlist, which follows Lifeguard.
+ * The timeout within which a suspected member must refute the suspicion. Source: `suspicion.go` of memberlist, which
+ * follows Lifeguard.
  *
  * @module
  */
@@ -10,15 +11,15 @@ import { LAN } from "./tuning.ts";
 
 /** Options of {@link Suspicion}. */
 export interface SuspicionOptions {
-  /** Clock. */
+  /** Runs the timeout. */
   readonly clock: Clock;
   /** Number of live members. */
   readonly size: number;
-  /** The first member that suspects. */
+  /** Name of the member that raised the suspicion first. */
   readonly from: string;
-  /** See `Tuning.lateTimer`. */
+  /** How late the timer may fire before the suspected member gets extra time, in ms. See `Tuning.lateTimer`. */
   readonly late: number;
-  /** Called when the time is over. */
+  /** Called when the timeout expires. */
   readonly expired: () => void;
 }
 
@@ -26,21 +27,21 @@ export interface SuspicionOptions {
 export class Suspicion {
   readonly #options: SuspicionOptions;
   readonly #accusers: Set<string>;
-  readonly #start: number;
-  readonly #expected: number;
+  readonly #startedAt: number;
+  readonly #expectedConfirmations: number;
   #timer: Timer;
 
   constructor(options: SuspicionOptions) {
     this.#options = options;
     this.#accusers = new Set([options.from]);
-    this.#start = options.clock.now();
-    this.#expected = options.size - 2 < LAN.confirmations ? 0 : LAN.confirmations;
+    this.#startedAt = options.clock.now();
+    this.#expectedConfirmations = options.size - 2 < LAN.confirmations ? 0 : LAN.confirmations;
     this.#timer = this.#schedule();
   }
 
-  /** Adds a member that also suspects. Returns whether that has shortened the timeout. */
+  /** Records that another member confirms the suspicion. Returns whether the confirmation has shortened the timeout. */
   confirm(from: string): boolean {
-    if (this.#accusers.size > this.#expected || this.#accusers.has(from)) return false;
+    if (this.#accusers.size > this.#expectedConfirmations || this.#accusers.has(from)) return false;
     this.#accusers.add(from);
     this.#timer.cancel();
     this.#timer = this.#schedule();
@@ -56,8 +57,10 @@ export class Suspicion {
     const { clock, size, late, expired } = this.#options;
     const min = Math.round(LAN.suspicion * Math.max(1, Math.log10(size)));
     const max = min * LAN.unconfirmedFactor;
-    const progress = this.#expected === 0 ? 1 : Math.log(this.#accusers.size) / Math.log(this.#expected + 1);
-    const ms = Math.max(0, this.#start + Math.round(max - progress * (max - min)) - clock.now());
+    const progress = this.#expectedConfirmations === 0
+      ? 1
+      : Math.log(this.#accusers.size) / Math.log(this.#expectedConfirmations + 1);
+    const ms = Math.max(0, this.#startedAt + Math.round(max - progress * (max - min)) - clock.now());
     return afterReading(clock, { ms, late, grace: min }, expired);
   }
 }

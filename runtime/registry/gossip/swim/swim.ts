@@ -1,6 +1,6 @@
 /**
- * Which members are alive: SWIM with Lifeguard, as in `state.go` of memberlist v0.5.4. `tuning.ts` lists the
- * differences. The clock, random numbers and the network are passed in.
+ * The membership protocol, which determines which members are alive: SWIM with Lifeguard, as in `state.go` of
+ * memberlist v0.5.4. `tuning.ts` lists the differences. The clock, random numbers and the network are passed in.
  *
  * @module
  */
@@ -25,7 +25,7 @@ import { LAN, TUNING, type Tuning } from "./tuning.ts";
 
 /** Options of {@link Swim}. */
 export interface SwimOptions {
-  /** This member. Its name must be new for each process. */
+  /** The identity of this member. Its name must be different for each process. */
   readonly self: Pick<MemberInfo, "name" | "ip" | "port" | "meta">;
   /** Clock. The member runs as long as its timers fire. */
   readonly clock: Clock;
@@ -37,35 +37,44 @@ export interface SwimOptions {
   readonly takesUserMessages: (member: MemberInfo) => boolean;
   /** Called for each change of another member. `removed` follows some time after `dead` or `left`. */
   readonly changed: (change: MemberChange, member: MemberInfo) => void;
-  /** Called for a member that does not fit into the ring. */
+  /** Called when a member cannot be added because the ring is full. */
   readonly full?: (member: MemberInfo) => void;
-  /** Called when a member has answered two probes in a row only over TCP. */
+  /** Called when a member has responded to two consecutive probes only over TCP. */
   readonly withoutUdp?: (member: MemberInfo) => void;
-  /** Differences from memberlist. @default {TUNING} */
+  /** The settings in which muon differs from memberlist. @default {TUNING} */
   readonly tuning?: Tuning;
 }
 
 /** What happened to a member. */
 export type MemberChange = "joined" | "updated" | "dead" | "left" | "removed";
 
-/** Understands the versions 2 to 5 of memberlist's protocol, and speaks 2, its default. */
-const VERSIONS = Uint8Array.of(2, 5, 2, 0, 0, 0);
-/** Largest step of an incarnation. A forged accusation with the highest number could not be refuted. */
-const MAX_STEP = 2 ** 20;
-/** Most user messages that wait. Members fetch what they have missed. */
+/**
+ * The protocol versions that this member announces. It understands versions 2 to 5 of memberlist's protocol, and speaks
+ * version 2, which is memberlist's default.
+ */
+const PROTOCOL_VERSIONS = Uint8Array.of(2, 5, 2, 0, 0, 0);
+/**
+ * Largest accepted increase of an incarnation number. Without this limit, a forged accusation with the highest possible
+ * number could not be refuted.
+ */
+const MAX_INCARNATION_STEP = 2 ** 20;
+/** Maximum number of queued user messages. Dropping more is safe, because members fetch what they have missed. */
 const MAX_USER_MESSAGES = 64;
-/** One of the latest dead members is pinged at this interval, in ms. */
+/** Every `interval` ms, one of the `latest` most recently dead members is pinged, to reconnect after a partition. */
 const RECONNECT = { interval: 10_000, latest: 64 };
-/** Shortest time between two push/pulls that are not scheduled, in ms. */
-const EXTRA_PUSH_PULL = 2_000;
-/** Members that get this member's own changes directly, without waiting for a round of gossip. */
-const DIRECT = 8;
+/**
+ * Minimum time between two push/pulls (exchanges of the whole member list), in ms. It limits the push/pulls that events
+ * trigger in addition to the periodic ones.
+ */
+const MIN_PUSH_PULL_INTERVAL = 2_000;
+/** Number of members to which this member sends its own changes directly, without waiting for a round of gossip. */
+const DIRECT_FAN_OUT = 8;
 
-/** One member of a ring. */
+/** Runs the SWIM membership protocol for one member of a gossip ring. */
 export class Swim implements MessageHandler {
   /** The other members. */
   readonly members: Members;
-  /** How often this member has seen a suspicion or a death, and refuted one about itself. */
+  /** How many suspicions and deaths this member has seen, and how many accusations against itself it has refuted. */
   readonly counts = { suspicion: 0, death: 0, refutation: 0 };
   readonly #options: SwimOptions;
   readonly #tuning: Tuning;
@@ -74,16 +83,16 @@ export class Swim implements MessageHandler {
   readonly #userMessages = new Broadcasts(MAX_USER_MESSAGES);
   readonly #suspicions = new Map<Member, Suspicion>();
   #self: MemberInfo;
-  #size = 1;
-  #left = false;
-  #gossiping = false;
-  #lastPushPull = -Infinity;
+  #liveCount = 1;
+  #hasLeft = false;
+  #isGossiping = false;
+  #lastPushPullAt = -Infinity;
 
-  /** Starts a member that is alone. */
+  /** Starts a member that does not know any other member yet. */
   constructor(options: SwimOptions) {
     const { self, random, clock, tuning = TUNING } = this.#options = options;
     this.#tuning = tuning;
-    this.#self = { ...self, incarnation: 1, versions: VERSIONS };
+    this.#self = { ...self, incarnation: 1, versions: PROTOCOL_VERSIONS };
     this.members = new Members(random);
     this.#prober = new Prober({
       ...options,
@@ -91,17 +100,18 @@ export class Swim implements MessageHandler {
       tuning,
       members: this.members,
       send: (messages, to) => this.#send(messages.map(encode), to),
-      accuse: (accusation) => this.#accuse(accusation),
+      accuse: (accusation) => this.#handleAccusation(accusation),
     });
     let lastProbe = clock.now();
     this.#every(() => LAN.probeInterval, () => {
-      // This process was blocked or asleep: the others may have declared it dead.
+      // Exchange member lists if this process was blocked or suspended, because the other members may have declared it
+      // dead.
       if (clock.now() - lastProbe > LAN.suspicion) this.#pushPull();
       lastProbe = clock.now();
       this.#prober.probe();
     });
     this.#every(
-      () => LAN.pushPullInterval * Math.max(1, Math.ceil(Math.log2(this.#size)) - 4),
+      () => LAN.pushPullInterval * Math.max(1, Math.ceil(Math.log2(this.#liveCount)) - 4),
       () => this.#pushPull(),
     );
     this.#every(() => RECONNECT.interval, () => {
@@ -112,42 +122,48 @@ export class Swim implements MessageHandler {
     });
   }
 
-  /** This member. */
+  /** The current information about this member. */
   get self(): MemberInfo {
     return this.#self;
   }
 
-  /** Number of live members, with this one. */
+  /** Number of live members, including this member. */
   get size(): number {
-    return this.#size;
+    return this.#liveCount;
   }
 
-  /** Exchanges the member list with the member at an address. The reply is a `pushPull` if that has worked. */
+  /**
+   * Exchanges member lists with the member at an address. The reply is a `pushPull` message if the exchange has
+   * succeeded.
+   */
   async join(address: PeerAddress): Promise<Reply> {
-    const reply = await this.#options.network.request(this.#state(this.#size === 1), address);
+    const reply = await this.#options.network.request(this.#pushPullMessage(this.#liveCount === 1), address);
     if (reply.type !== "pushPull") return reply;
-    // What a newcomer learns is no news to the ring.
-    const newcomer = this.members.ring.length === 0;
-    this.merge(reply.members, { quiet: newcomer });
-    if (newcomer && !this.#left) this.#broadcast({ type: "alive", info: this.#self });
+    // A newcomer does not gossip the members that it learns about, because the ring already knows them.
+    const isNewcomer = this.members.ring.length === 0;
+    this.merge(reply.members, { quiet: isNewcomer });
+    if (isNewcomer && !this.#hasLeft) this.#broadcast({ type: "alive", info: this.#self });
     return reply;
   }
 
-  /** Merges another member's list. With `quiet`, its new members are not gossiped. */
+  /** Merges another member's list into this member's list. With `quiet`, newly learned members are not gossiped. */
   merge(states: readonly MemberState[], { quiet = false } = {}): void {
     for (const { info, state } of states) {
       const { name, incarnation } = info;
-      // A newcomer lists suspected members, as everyone else does.
-      if (state === "alive" || (state === "suspect" && quiet)) this.#alive(info, quiet);
-      if (state === "left") this.#accuse({ type: "dead", name, incarnation, from: name });
-      // After a partition, each side says that the other is dead. Give them time to refute.
-      else if (state !== "alive") this.#accuse({ type: "suspect", name, incarnation, from: this.#self.name });
+      // A newcomer also adds suspected members, so that its list matches the lists of the other members.
+      if (state === "alive" || (state === "suspect" && quiet)) this.#handleAlive(info, quiet);
+      if (state === "left") this.#handleAccusation({ type: "dead", name, incarnation, from: name });
+      // Treat a member that is reported dead only as suspect, so that it has time to refute. After a partition, each
+      // side reports the other side as dead.
+      else if (state !== "alive") {
+        this.#handleAccusation({ type: "suspect", name, incarnation, from: this.#self.name });
+      }
     }
   }
 
-  /** Leaves the ring. Resolves when some members have confirmed it, or after the probe timeout. */
+  /** Leaves the ring. Resolves when a few members have acknowledged the leave, or after the probe timeout. */
   async leave(): Promise<void> {
-    this.#left = true;
+    this.#hasLeft = true;
     const { name, incarnation } = this.#self;
     const goodbye: Accusation = { type: "dead", name, incarnation, from: name };
     this.#broadcast(goodbye);
@@ -166,24 +182,25 @@ export class Swim implements MessageHandler {
 
   /** Changes this member's address or meta. */
   change(fields: Partial<Pick<MemberInfo, "ip" | "meta">>): void {
-    if (this.#left) return;
+    if (this.#hasLeft) return;
     this.#self = { ...this.#self, ...fields, incarnation: this.#self.incarnation + 1 };
     this.#broadcast({ type: "alive", info: this.#self });
   }
 
   /**
-   * Resolves with whether another process may have a member's address. Such a process ignores a ping for the member's name, and
-   * closes the connection at once. A member that is only blocked leaves the connection open.
+   * Checks whether another process may have taken over a member's address. Such a process ignores a ping for the
+   * member's name, and closes the connection at once. In contrast, a member that is only blocked leaves the connection
+   * open.
    */
   async mayBeReplaced(member: MemberInfo): Promise<boolean> {
     if (await this.#prober.deliver([], member)) return false;
     const { network, clock } = this.#options;
-    const late = clock.now() + LAN.probeTimeout;
+    const deadline = clock.now() + LAN.probeTimeout;
     const ping = { type: "ping", sequence: 0, name: member.name, source: this.#self } as const;
-    return (await network.request(ping, member, LAN.probeInterval)).type !== "ack" && clock.now() < late;
+    return (await network.request(ping, member, LAN.probeInterval)).type !== "ack" && clock.now() < deadline;
   }
 
-  /** Gossips a user message. It replaces an earlier one about the same subject. */
+  /** Gossips a user message. It replaces an earlier message about the same subject. */
   spread(subject: string, data: Uint8Array): void {
     this.#userMessages.add(subject, encode({ type: "user", data }));
     this.#startGossip();
@@ -201,10 +218,10 @@ export class Swim implements MessageHandler {
       case "nack":
         return this.#prober.answered(message.type, message.sequence);
       case "alive":
-        return this.#alive(message.info);
+        return this.#handleAlive(message.info);
       case "suspect":
       case "dead":
-        return this.#accuse(message);
+        return this.#handleAccusation(message);
     }
   }
 
@@ -214,64 +231,73 @@ export class Swim implements MessageHandler {
     }
     if (request.type !== "pushPull") return undefined;
     this.merge(request.members);
-    return this.#state(request.join);
+    return this.#pushPullMessage(request.join);
   }
 
-  /** Sends messages to some members. Resolves after three acks, so that one dead member delays nothing. */
-  #announce(messages: readonly Message[], wanted: (member: MemberInfo) => boolean): Promise<unknown> {
-    const enough = Promise.withResolvers<void>();
+  /** Sends messages directly to a few members. Resolves after three acks, so that a single dead member causes no delay. */
+  #announce(messages: readonly Message[], isWanted: (member: MemberInfo) => boolean): Promise<unknown> {
+    const enoughAcks = Promise.withResolvers<void>();
     let acks = 0;
-    const all = this.members.pick(DIRECT, (it) => isLive(it) && wanted(it.info)).map(async ({ info }) => {
-      // Where UDP is blocked, the change would otherwise wait for the next push/pull.
-      if (!await this.#prober.deliver(messages, info)) await this.#tellOverTcp(info);
-      else if (++acks === LAN.fanOut) enough.resolve();
-    });
-    return Promise.race([enough.promise, Promise.all(all)]);
+    const deliveries = this.members.pick(DIRECT_FAN_OUT, (member) => isLive(member) && isWanted(member.info))
+      .map(async ({ info }) => {
+        // Fall back to TCP if there is no ack. Where UDP is blocked, the change would otherwise wait for the next
+        // push/pull.
+        if (!await this.#prober.deliver(messages, info)) await this.#pushStateOverTcp(info);
+        else if (++acks === LAN.fanOut) enoughAcks.resolve();
+      });
+    return Promise.race([enoughAcks.promise, Promise.all(deliveries)]);
   }
 
-  async #tellOverTcp(member: MemberInfo): Promise<void> {
-    await this.#options.network.request(this.#state(false), member, LAN.probeTimeout);
+  async #pushStateOverTcp(member: MemberInfo): Promise<void> {
+    await this.#options.network.request(this.#pushPullMessage(false), member, LAN.probeTimeout);
   }
 
-  #state(join: boolean): Message {
-    const self = { info: this.#self, state: this.#left ? "left" : "alive" } as const;
+  #pushPullMessage(join: boolean): Message {
+    const self = { info: this.#self, state: this.#hasLeft ? "left" : "alive" } as const;
     return { type: "pushPull", join, members: [self, ...this.members.ring] };
   }
 
-  #alive(info: MemberInfo, quiet = false): void {
+  #handleAlive(info: MemberInfo, quiet = false): void {
     const { name, incarnation } = info;
     const self = this.#self;
     if (name === self.name) return incarnation > self.incarnation ? this.#refute(incarnation) : undefined;
-    const known = this.members.get(name);
-    if (known !== undefined) {
-      const step = incarnation - known.info.incarnation;
-      if (step <= 0 && !isLive(known)) return void this.#challenge(known, info);
-      if (step <= 0 || step > MAX_STEP) return;
-      // Of two live members with one name, the first stays. muon's names are unique, so such a member has moved.
-      if (isLive(known) && !sameAddress(known.info, info) && !this.#options.takesUserMessages(info)) return;
+    const existing = this.members.get(name);
+    if (existing !== undefined) {
+      const step = incarnation - existing.info.incarnation;
+      if (step <= 0 && !isLive(existing)) return void this.#challenge(existing, info);
+      if (step <= 0 || step > MAX_INCARNATION_STEP) return;
+      // If two live members have the same name, keep the first. The exception is a muon member: its name is unique, so
+      // a new address means that the member has moved.
+      if (isLive(existing) && !sameAddress(existing.info, info) && !this.#options.takesUserMessages(info)) {
+        return;
+      }
     }
-    const member = known ?? { info, state: "dead", ended: 0, challenged: -Infinity };
+    const member = existing ?? { info, state: "dead", ended: 0, challenged: -Infinity };
     if (!this.members.add(member)) return this.#options.full?.(info);
-    const joined = !isLive(member);
-    if (joined) this.#size++;
+    const hasJoined = !isLive(member);
+    if (hasJoined) this.#liveCount++;
     this.#endSuspicion(member);
     member.info = info;
     member.state = "alive";
     if (!quiet) this.#broadcast({ type: "alive", info });
-    this.#options.changed(joined ? "joined" : "updated", info);
-    // This process has that member's port now, so the others would get no refusal there.
-    if (sameAddress(info, self)) this.#accuse({ type: "dead", name, incarnation, from: self.name });
-    // Gossip carries about 150 changes a second. One push/pull carries all.
-    if (joined && this.#broadcasts.size > this.#tuning.backlog) this.#pushPull();
+    this.#options.changed(hasJoined ? "joined" : "updated", info);
+    // Declare a member dead if it has this process's own address. This process has taken over the port, so other
+    // members would never get a refused connection there.
+    if (sameAddress(info, self)) this.#handleAccusation({ type: "dead", name, incarnation, from: self.name });
+    // Use a push/pull if many broadcasts are queued. Gossip carries only about 150 changes a second, while one
+    // push/pull carries all of them.
+    if (hasJoined && this.#broadcasts.size > this.#tuning.backlog) this.#pushPull();
   }
 
-  #accuse(accusation: Accusation): void {
+  #handleAccusation(accusation: Accusation): void {
     const { type, name, incarnation, from } = accusation;
     const { clock, changed } = this.#options;
     if (name === this.#self.name) return this.#refute(incarnation);
     const member = this.members.get(name);
     if (member === undefined || !isLive(member)) return;
-    if (incarnation < member.info.incarnation || incarnation - member.info.incarnation > MAX_STEP) return;
+    if (
+      incarnation < member.info.incarnation || incarnation - member.info.incarnation > MAX_INCARNATION_STEP
+    ) return;
     if (type === "suspect" && this.#suspicions.get(member)?.confirm(from) === false) return;
     member.info = { ...member.info, incarnation };
     this.#broadcast(accusation);
@@ -279,16 +305,16 @@ export class Swim implements MessageHandler {
       this.#endSuspicion(member);
       member.state = name === from ? "left" : "dead";
       member.ended = clock.now();
-      this.#size--;
+      this.#liveCount--;
       if (member.state === "dead") this.counts.death++;
       changed(member.state, member.info);
     } else if (member.state === "alive") {
       member.state = "suspect";
       this.counts.suspicion++;
-      const expired = () => this.#accuse(this.#accusation("dead", member));
+      const expired = () => this.#handleAccusation(this.#accusation("dead", member));
       this.#suspicions.set(
         member,
-        new Suspicion({ clock, size: this.#size, from, late: this.#tuning.lateTimer, expired }),
+        new Suspicion({ clock, size: this.#liveCount, from, late: this.#tuning.lateTimer, expired }),
       );
     }
   }
@@ -302,22 +328,24 @@ export class Swim implements MessageHandler {
     this.#suspicions.delete(member);
   }
 
-  #refute(accused: number): void {
-    const step = accused - this.#self.incarnation;
-    if (this.#left || step > MAX_STEP) return;
+  #refute(accusedIncarnation: number): void {
+    const step = accusedIncarnation - this.#self.incarnation;
+    if (this.#hasLeft || step > MAX_INCARNATION_STEP) return;
     if (step >= 0) {
-      this.#self = { ...this.#self, incarnation: accused + 1 };
+      this.#self = { ...this.#self, incarnation: accusedIncarnation + 1 };
       this.counts.refutation++;
       this.#prober.slowDown(1);
     }
-    // An old accusation shows that its sender has missed the refutation.
+    // Announce that this member is alive even if the accusation is outdated, because its sender has evidently missed
+    // the refutation.
     this.#broadcast({ type: "alive", info: this.#self });
   }
 
   /**
-   * Asks a member that has ended to refute that. A running process does so with its ack. A replayed packet cannot.
+   * Asks a member that is recorded as dead or left to prove that it is alive. A running process refutes the accusation
+   * with its ack, which a replayed packet cannot do.
    *
-   * @returns Whether it has responded.
+   * @returns Whether the member has responded.
    */
   async #challenge(member: Member, address: MemberInfo): Promise<boolean> {
     const now = this.#options.clock.now();
@@ -326,7 +354,10 @@ export class Swim implements MessageHandler {
     return await this.#prober.deliver([this.#accusation("suspect", member)], address);
   }
 
-  /** memberlist forgets dead members, so the two sides of a long partition never meet again. */
+  /**
+   * Pings a random dead member, and joins it if it responds. This heals a long partition. memberlist itself forgets
+   * dead members, so there the two sides never meet again.
+   */
   async #reconnect(): Promise<void> {
     const { clock, random } = this.#options;
     const since = clock.now() - this.#tuning.reconnectFor;
@@ -336,13 +367,13 @@ export class Swim implements MessageHandler {
     if (member !== undefined && await this.#challenge(member, member.info)) await this.join(member.info);
   }
 
-  /** Starts a push/pull with a random member, as soon as the last one is long enough ago. */
+  /** Starts a push/pull with a random member, as soon as enough time has passed since the last push/pull. */
   #pushPull(): void {
     const { clock } = this.#options;
     const now = clock.now();
-    if (this.#lastPushPull >= now) return;
-    this.#lastPushPull = Math.max(now, this.#lastPushPull + EXTRA_PUSH_PULL);
-    clock.after(this.#lastPushPull - now, () => {
+    if (this.#lastPushPullAt >= now) return;
+    this.#lastPushPullAt = Math.max(now, this.#lastPushPullAt + MIN_PUSH_PULL_INTERVAL);
+    clock.after(this.#lastPushPullAt - now, () => {
       for (const { info } of this.members.pick(1, ({ state }) => state === "alive")) void this.join(info);
     });
   }
@@ -352,31 +383,35 @@ export class Swim implements MessageHandler {
     this.#startGossip();
   }
 
-  /** An idle member has no timer for gossip. Its first round starts at once. */
+  /**
+   * Starts the rounds of gossip, unless they are running. An idle member has no gossip timer, so its first round starts
+   * at once.
+   */
   #startGossip(): void {
-    if (this.#gossiping) return;
-    this.#gossiping = true;
+    if (this.#isGossiping) return;
+    this.#isGossiping = true;
     this.#options.clock.after(0, () => this.#gossip());
   }
 
   #gossip(): void {
     const { clock, takesUserMessages } = this.#options;
-    const forAll = this.#broadcasts.size > 0;
-    const peers = forAll || this.#userMessages.size > 0
+    const hasBroadcasts = this.#broadcasts.size > 0;
+    const peers = hasBroadcasts || this.#userMessages.size > 0
       ? this.members.pick(
         LAN.fanOut,
-        (it) => forAll ? it.state !== "left" : isLive(it) && takesUserMessages(it.info),
+        (member) =>
+          hasBroadcasts ? member.state !== "left" : isLive(member) && takesUserMessages(member.info),
       )
       : [];
     for (const peer of peers) this.#send([], peer.info, isLive(peer) && takesUserMessages(peer.info));
-    this.#gossiping = peers.length > 0;
-    if (this.#gossiping) clock.after(LAN.gossipInterval, () => this.#gossip());
+    this.#isGossiping = peers.length > 0;
+    if (this.#isGossiping) clock.after(LAN.gossipInterval, () => this.#gossip());
   }
 
   /** Sends a datagram, and fills the rest of it with broadcasts. */
   #send(messages: Uint8Array[], to: PeerAddress, withUserMessages = false): void {
     const { network } = this.#options;
-    const limit = Math.max(this.#tuning.minRetransmits, LAN.retransmits * String(this.#size).length);
+    const limit = Math.max(this.#tuning.minRetransmits, LAN.retransmits * String(this.#liveCount).length);
     for (const queue of withUserMessages ? [this.#broadcasts, this.#userMessages] : [this.#broadcasts]) {
       if (queue.size === 0) continue;
       messages.push(
@@ -386,7 +421,10 @@ export class Swim implements MessageHandler {
     if (messages.length > 0) network.send(messages, to);
   }
 
-  /** Repeats work. The first wait is random, so that members that start together do not work together. */
+  /**
+   * Runs `work` periodically. The first delay is random, so that members that start together do not all act at the same
+   * time.
+   */
   #every(interval: () => number, work: () => void): void {
     const { clock, random } = this.#options;
     const run = () => {

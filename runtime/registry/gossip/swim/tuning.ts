@@ -8,45 +8,48 @@
 export const LAN = {
   /** Time between two probes. */
   probeInterval: 1_000,
-  /** Wait for an ack, before other members and TCP are tried. */
+  /** How long to wait for an ack before trying indirect pings and TCP. */
   probeTimeout: 500,
-  /** Members that are asked to ping a member that does not respond. */
+  /** Number of members that are asked to ping a member that does not respond. */
   indirectChecks: 3,
-  /** A member that seems unhealthy itself waits up to this many intervals for an ack. */
+  /** A member that seems unhealthy itself waits up to this many probe intervals for an ack. */
   maxSlowdown: 8,
-  /** Shortest suspicion. It grows with log10 of the ring's size. */
+  /** Minimum suspicion timeout. It grows with log10 of the ring's size. */
   suspicion: 4_000,
-  /** A suspicion that no member confirms is this many times longer. */
+  /** The timeout of a suspicion that no member confirms is this many times longer than the minimum. */
   unconfirmedFactor: 6,
-  /** Confirmations that make a suspicion as short as possible. */
+  /** Number of confirmations that reduce a suspicion timeout to its minimum. */
   confirmations: 2,
-  /** How often a message is sent, for each decimal digit of the ring's size. */
+  /** How many times a message is sent, per decimal digit of the ring's size. */
   retransmits: 4,
   /** Time between two rounds of gossip. */
   gossipInterval: 200,
-  /** Members that get each round. */
+  /** Number of members that each round of gossip is sent to. */
   fanOut: 3,
-  /** How long dead members still get gossip, so that they can refute. */
+  /** How long dead members still receive gossip, so that they can refute the report of their death. */
   gossipToTheDead: 30_000,
-  /** Time between two exchanges of the whole member list. It grows above 32 members. */
+  /** Time between two exchanges of the whole member list. It grows in rings of more than 32 members. */
   pushPullInterval: 30_000,
 } as const;
 
-/** Where muon differs from memberlist. None of it changes the wire format. */
+/** The settings in which muon differs from memberlist. None of them changes the wire format. */
 export interface Tuning {
-  /** Whether a member is dead at once if nobody reaches it and its TCP port refuses connections. */
+  /** Whether a member is declared dead immediately if no member reaches it and its TCP port refuses connections. */
   readonly trustRefusals: boolean;
-  /** Fewest times that a message is sent. If each member sends it 4 times, about 2 % miss it; with 8, 0.03 %. */
+  /**
+   * Minimum number of times that each member sends a message. With 4 times, about 2 % of the members miss the message;
+   * with 8 times, 0.03 %.
+   */
   readonly minRetransmits: number;
-  /** A timer that is later than this lets waiting packets be read before it accuses a member. */
+  /** If a timeout fires later than this, in ms, the packets that have arrived are read before a member is accused. */
   readonly lateTimer: number;
   /** How long dead members are pinged, so that a partition can heal. */
   readonly reconnectFor: number;
-  /** With more broadcasts than this waiting, new members are learned by push/pull. */
+  /** If more broadcasts than this are queued, new members are learned through a push/pull instead of gossip. */
   readonly backlog: number;
 }
 
-/** The defaults. `swim_test.ts` shows what happens without each. */
+/** The default tuning. `swim_test.ts` shows what happens without each setting. */
 export const TUNING: Tuning = {
   trustRefusals: true,
   minRetransmits: 8,

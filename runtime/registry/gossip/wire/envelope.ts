@@ -22,22 +22,25 @@ import {
 } from "./messages.ts";
 import { type Fields, readStruct } from "./msgpack.ts";
 
-/** Largest message on a stream, compressed or not, in bytes. */
+/** Maximum size of a message on a TCP stream, before and after decompression, in bytes. */
 export const MAX_STREAM = 8 * 1024 * 1024;
-/** Most bytes that one datagram may expand to. */
-const MAX_DATAGRAM = 65_536;
+/** Maximum size of a datagram after decompression, in bytes. */
+const MAX_DATAGRAM_BYTES = 65_536;
 const MAX_NESTING = 4;
-const NONCE = 12;
+const NONCE_BYTES = 12;
 /** Bytes that encryption adds: version, nonce and tag. */
-const ENCRYPTION = 1 + NONCE + 16;
+const ENCRYPTION_OVERHEAD = 1 + NONCE_BYTES + 16;
 
 /** Options of {@link Envelope}. */
 export interface EnvelopeOptions {
-  /** AES keys. The first one encrypts, and all decrypt. Without keys, messages are plain text. */
+  /**
+   * AES keys. The first key is used to encrypt, and all keys are tried to decrypt. Without keys, messages are not
+   * encrypted.
+   */
   readonly keys: readonly Uint8Array[];
   /** Label of the ring, or the empty string. */
   readonly label: string;
-  /** AES-GCM. */
+  /** The AES-GCM implementation. */
   readonly cipher: Cipher;
   /** Source of nonces. */
   readonly entropy: Entropy;
@@ -46,7 +49,10 @@ export interface EnvelopeOptions {
 /** Which way a message travels on a stream. Only requests begin with the label. */
 export type Direction = "request" | "response";
 
-/** Takes the chunks of a stream, and returns its message when it is complete. Throws a `RangeError` if it is invalid. */
+/**
+ * Receives the chunks of a stream, and returns the message once it is complete. Throws a `RangeError` if the message is
+ * invalid.
+ */
 export type StreamReader = (chunk: Uint8Array) => Message | undefined;
 
 /** Wraps and unwraps the messages of one ring. */
@@ -61,9 +67,9 @@ export class Envelope {
     this.#header = label.length === 0 ? EMPTY : concat([Uint8Array.of(TYPE.label, label.length), label]);
   }
 
-  /** Most bytes that a datagram needs besides its messages and the 2 bytes of each one's length. */
+  /** Maximum number of bytes that a datagram needs in addition to its messages and their 2-byte lengths. */
   get overhead(): number {
-    return this.#header.length + ENCRYPTION + 2;
+    return this.#header.length + ENCRYPTION_OVERHEAD + 2;
   }
 
   /** Returns a datagram with up to 255 encoded messages. */
@@ -76,34 +82,37 @@ export class Envelope {
       ),
       ...messages,
     ]);
-    return concat([this.#header, ...this.#encrypted ? this.#encrypt(body, this.#label) : [body]]);
+    return concat([this.#header, ...this.#isEncrypted ? this.#encrypt(body, this.#label) : [body]]);
   }
 
-  /** Returns the messages of a datagram. @throws {RangeError} If it is invalid, or belongs to another ring. */
+  /** Returns the messages of a datagram. @throws {RangeError} If the datagram is invalid, or belongs to another ring. */
   readDatagram(datagram: Uint8Array): Message[] {
     checkLabel(datagram, this.#header);
     let body = datagram.subarray(this.#header.length);
-    if (this.#encrypted) body = this.#decrypt(body, this.#label);
+    if (this.#isEncrypted) body = this.#decrypt(body, this.#label);
     if (body[0] === TYPE.checksum) {
       if (crc32(body.subarray(5)) !== uint32(body, 1)) throw new RangeError("the checksum is wrong");
       body = body.subarray(5);
     }
-    return unwrap(body, { depth: 0, budget: { bytes: MAX_DATAGRAM } });
+    return unwrap(body, { depth: 0, budget: { bytes: MAX_DATAGRAM_BYTES } });
   }
 
   /** Returns the bytes of a message on a stream. */
   stream(message: Message, direction: Direction): Uint8Array {
     const header = direction === "request" ? this.#header : EMPTY;
     const body = encodeForStream(message);
-    if (!this.#encrypted) return concat([header, body]);
-    const length = body.length + ENCRYPTION;
+    if (!this.#isEncrypted) return concat([header, body]);
+    const length = body.length + ENCRYPTION_OVERHEAD;
     const head = Uint8Array.of(TYPE.encrypted, length >> 24, length >> 16, length >> 8, length);
     return concat([header, head, ...this.#encrypt(body, concat([head, this.#label]))]);
   }
 
-  /** Returns a reader for one stream. It continues where it stopped, so many small chunks cost no more than one. */
+  /**
+   * Returns a reader for one stream. The reader resumes parsing where it stopped, so many small chunks cost no more
+   * than one large chunk.
+   */
   streamReader(direction: Direction): StreamReader {
-    const input = new Input(EMPTY);
+    const input = new InputBuffer(EMPTY);
     const parser = this.#parse(input, direction === "request" ? this.#header : EMPTY);
     return (chunk) => {
       input.append(chunk);
@@ -111,19 +120,21 @@ export class Envelope {
     };
   }
 
-  get #encrypted(): boolean {
+  get #isEncrypted(): boolean {
     return this.#options.keys.length > 0;
   }
 
-  *#parse(input: Input, header: Uint8Array): Parser<Message> {
+  *#parse(input: InputBuffer, header: Uint8Array): Parser<Message> {
     const start = yield* input.bytes(header.length + 1);
     checkLabel(start, header);
     const type = start.at(-1)!;
     if (type !== TYPE.encrypted) {
-      if (this.#encrypted) throw new RangeError("the message is not encrypted: the peer has no --gossip_key");
+      if (this.#isEncrypted) {
+        throw new RangeError("the message is not encrypted: the peer has no --gossip_key");
+      }
       return yield* parseMessage(type, input);
     }
-    if (!this.#encrypted) throw new RangeError("the message is encrypted: set --gossip_key");
+    if (!this.#isEncrypted) throw new RangeError("the message is encrypted: set --gossip_key");
     const length = yield* input.bytes(4);
     const associated = concat([Uint8Array.of(type), length, this.#label]);
     return parseComplete(this.#decrypt(yield* input.bytes(uint32(length, 0)), associated));
@@ -131,17 +142,17 @@ export class Envelope {
 
   #encrypt(body: Uint8Array, associated: Uint8Array): Uint8Array[] {
     const { keys, cipher, entropy } = this.#options;
-    const nonce = entropy.fill(new Uint8Array(NONCE));
+    const nonce = entropy.fill(new Uint8Array(NONCE_BYTES));
     return [Uint8Array.of(1), nonce, cipher.encrypt(body, { key: keys[0]!, nonce, associated })];
   }
 
   /** Accepts version 1 of the encryption. Version 0 belongs to memberlist's protocol 1, which is not supported. */
   #decrypt(body: Uint8Array, associated: Uint8Array): Uint8Array {
     const { keys, cipher } = this.#options;
-    for (const key of body[0] === 1 && body.length > ENCRYPTION ? keys : []) {
-      const plain = cipher.decrypt(body.subarray(1 + NONCE), {
+    for (const key of body[0] === 1 && body.length > ENCRYPTION_OVERHEAD ? keys : []) {
+      const plain = cipher.decrypt(body.subarray(1 + NONCE_BYTES), {
         key,
-        nonce: body.subarray(1, 1 + NONCE),
+        nonce: body.subarray(1, 1 + NONCE_BYTES),
         associated,
       });
       if (plain !== undefined) return plain;
@@ -159,7 +170,10 @@ function checkLabel(data: Uint8Array, header: Uint8Array): void {
   );
 }
 
-/** Decompresses and splits. All compressed parts of a datagram share one budget. */
+/**
+ * Decompresses the body of a datagram, and splits it into messages. All compressed parts of a datagram share one size
+ * budget.
+ */
 function unwrap(
   body: Uint8Array,
   { depth, budget }: { depth: number; budget: { bytes: number } },
@@ -167,7 +181,7 @@ function unwrap(
   if (depth > MAX_NESTING) throw new RangeError("the messages are nested too deeply");
   const inner = { depth: depth + 1, budget };
   if (body[0] === TYPE.compressed) {
-    const plain = expand(fieldsOf(body), budget.bytes);
+    const plain = decompressFields(fieldsOf(body), budget.bytes);
     budget.bytes -= plain.length;
     return unwrap(plain, inner);
   }
@@ -182,25 +196,25 @@ function unwrap(
   return messages;
 }
 
-function expand(fields: Fields, limit: number): Uint8Array {
+function decompressFields(fields: Fields, limit: number): Uint8Array {
   if (fields.integer("Algo") !== 0) throw new RangeError("the compression is unknown");
   return decompress(fields.bytes("Buf", MAX_STREAM), limit);
 }
 
-/** Yields while it needs more bytes. */
+/** An incremental parser: a generator that yields whenever it needs more bytes. */
 type Parser<T> = Generator<undefined, T>;
 
-function* parseMessage(type: number, input: Input): Parser<Message> {
+function* parseMessage(type: number, input: InputBuffer): Parser<Message> {
   const fields = yield* input.struct();
   if (type === TYPE.compressed) {
-    const plain = expand(fields, MAX_STREAM);
+    const plain = decompressFields(fields, MAX_STREAM);
     if (plain[0] === TYPE.compressed) throw new RangeError("the messages are nested too deeply");
     return parseComplete(plain);
   }
   if (type === TYPE.user) return { type: "user", data: yield* input.bytes(fields.integer("UserMsgLen")) };
   if (type !== TYPE.pushPull) return messageOfFields(type, fields);
   const members = [];
-  for (let left = fields.integer("Nodes", MAX_MEMBERS); left > 0; left--) {
+  for (let membersLeft = fields.integer("Nodes", MAX_MEMBERS); membersLeft > 0; membersLeft--) {
     members.push(memberStateOf(yield* input.struct()));
   }
   yield* input.bytes(fields.integer("UserStateLen"));
@@ -208,13 +222,13 @@ function* parseMessage(type: number, input: Input): Parser<Message> {
 }
 
 function parseComplete(data: Uint8Array): Message {
-  const message = parseMessage(data[0]!, new Input(data.subarray(1))).next().value;
+  const message = parseMessage(data[0]!, new InputBuffer(data.subarray(1))).next().value;
   if (message === undefined) throw new RangeError("a message is incomplete");
   return message;
 }
 
-/** The bytes of a stream that have arrived. */
-class Input {
+/** A buffer with the bytes of a stream that have arrived so far. */
+class InputBuffer {
   #buffer: Uint8Array;
   #length: number;
   #at = 0;

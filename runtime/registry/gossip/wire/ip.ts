@@ -1,5 +1,6 @@
 /**
- * IP addresses as text and as bytes. Each address has one form: for memberlist, a second one is a conflict.
+ * Converts IP addresses between text and bytes. Each address has one canonical format, because memberlist treats a
+ * second spelling as an address conflict.
  *
  * @module
  */
@@ -14,23 +15,25 @@ export function isIp(host: string): boolean {
 /** Returns the 4 or 16 bytes of a valid address. */
 export function ipBytes(ip: string): Uint8Array {
   if (!ip.includes(":")) return Uint8Array.from(ip.split("."), Number);
-  const [head = [], tail = []] = shortest(ip).split("::").map((part) => part === "" ? [] : part.split(":"));
+  const [head = [], tail = []] = canonicalIp6(ip).split("::").map((part) =>
+    part === "" ? [] : part.split(":")
+  );
   const groups = [...head, ...Array<string>(8 - head.length - tail.length).fill("0"), ...tail];
   return Uint8Array.from(groups.map((group) => parseInt(group, 16)).flatMap((value) => [value >> 8, value]));
 }
 
 /**
- * Returns an address as text. An IPv4 address in 16 bytes, as Go often has it, becomes plain IPv4.
+ * Returns an address as text. An IPv4-mapped address of 16 bytes, which Go often uses, becomes a plain IPv4 address.
  *
- * @throws {RangeError} If it has neither 4 nor 16 bytes.
+ * @throws {RangeError} If the address has neither 4 nor 16 bytes.
  */
 export function ipText(bytes: Uint8Array): string {
   if (bytes.length === 4) return bytes.join(".");
   if (bytes.length !== 16) throw new RangeError("an IP address has neither 4 nor 16 bytes");
   const hex = toHex(bytes);
-  return /^0{20}f{4}/.test(hex) ? ipText(bytes.subarray(12)) : shortest(hex.match(/..../g)!.join(":"));
+  return /^0{20}f{4}/.test(hex) ? ipText(bytes.subarray(12)) : canonicalIp6(hex.match(/..../g)!.join(":"));
 }
 
-function shortest(ip6: string): string {
+function canonicalIp6(ip6: string): string {
   return new URL(`http://[${ip6}]`).hostname.slice(1, -1);
 }

@@ -5,79 +5,84 @@
  * @module
  */
 
-const CLEAR = 256;
-const END = 257;
+const CLEAR_CODE = 256;
+const END_CODE = 257;
 const LAST_CODE = 4095;
 
-/** Returns the width of the next code in bits, given the highest code that it may be. */
-function widthOf(highest: number): number {
-  return Math.min(12, 32 - Math.clz32(highest));
+/** Returns the width of the next code in bits, given the highest value that the code can have. */
+function widthOf(highestCode: number): number {
+  return Math.min(12, 32 - Math.clz32(highestCode));
 }
 
 /** Compresses bytes. */
 export function compress(data: Uint8Array): Uint8Array {
   const out = new Uint8Array(2 * data.length + 8);
   const codes = new Map<number, number>();
-  let [length, bits, held, highest] = [0, 0, 0, END];
+  let [length, bits, bitCount, highestCode] = [0, 0, 0, END_CODE];
   const write = (code: number) => {
-    bits |= code << held;
-    for (held += widthOf(highest); held >= 8; held -= 8, bits >>>= 8) out[length++] = bits;
+    bits |= code << bitCount;
+    for (bitCount += widthOf(highestCode); bitCount >= 8; bitCount -= 8, bits >>>= 8) out[length++] = bits;
   };
-  write(CLEAR);
+  write(CLEAR_CODE);
   for (let at = 0; at < data.length;) {
     let code = data[at++]!;
-    for (let longer; at < data.length && (longer = codes.get(code << 8 | data[at]!)) !== undefined; at++) {
-      code = longer;
+    for (
+      let longerCode;
+      at < data.length && (longerCode = codes.get(code << 8 | data[at]!)) !== undefined;
+      at++
+    ) {
+      code = longerCode;
     }
     write(code);
-    codes.set(code << 8 | (data[at] ?? 0), ++highest);
-    if (highest < LAST_CODE) continue;
-    write(CLEAR);
+    codes.set(code << 8 | (data[at] ?? 0), ++highestCode);
+    if (highestCode < LAST_CODE) continue;
+    write(CLEAR_CODE);
     codes.clear();
-    highest = END;
+    highestCode = END_CODE;
   }
-  write(END);
-  if (held > 0) out[length++] = bits;
+  write(END_CODE);
+  if (bitCount > 0) out[length++] = bits;
   return out.slice(0, length);
 }
 
 /**
  * Decompresses bytes.
  *
- * @param limit Largest result, in bytes.
+ * @param limit Maximum size of the result, in bytes.
  * @throws {RangeError} If the data is invalid, or the result is too large.
  */
 export function decompress(data: Uint8Array, limit: number): Uint8Array {
   let out = new Uint8Array(Math.min(limit, 4 * data.length));
-  // Where the output of each code began. Code 258 + n repeats the nth output and the byte after it.
+  // The offset in the output at which each code began. Code 258 + n repeats the output of the nth code, plus the byte
+  // after it.
   let starts: number[] = [];
-  let [length, bits, held, at] = [0, 0, 0, 0];
+  let [length, bits, bitCount, at] = [0, 0, 0, 0];
   while (true) {
-    const highest = END + starts.length;
-    const width = widthOf(highest);
-    for (; held < width; held += 8) {
+    const highestCode = END_CODE + starts.length;
+    const width = widthOf(highestCode);
+    for (; bitCount < width; bitCount += 8) {
       if (at === data.length) throw new RangeError("the compressed data is incomplete");
-      bits |= data[at++]! << held;
+      bits |= data[at++]! << bitCount;
     }
     const code = bits & (1 << width) - 1;
     bits >>>= width;
-    held -= width;
-    if (code === END) return out.subarray(0, length);
-    if (code > highest) throw new RangeError("the compressed data is invalid");
-    if (code === CLEAR) {
+    bitCount -= width;
+    if (code === END_CODE) return out.subarray(0, length);
+    if (code > highestCode) throw new RangeError("the compressed data is invalid");
+    if (code === CLEAR_CODE) {
       starts = [];
       continue;
     }
-    if (highest <= LAST_CODE) starts.push(length);
-    let from = code < CLEAR ? 0 : starts[code - END - 1]!;
-    const end = length + (code < CLEAR ? 1 : starts[code - END]! - from + 1);
+    if (highestCode <= LAST_CODE) starts.push(length);
+    let from = code < CLEAR_CODE ? 0 : starts[code - END_CODE - 1]!;
+    const end = length + (code < CLEAR_CODE ? 1 : starts[code - END_CODE]! - from + 1);
     if (end > limit) throw new RangeError(`the compressed data expands to more than ${limit} bytes`);
     if (end > out.length) {
       const larger = new Uint8Array(Math.min(limit, 2 * end));
       larger.set(out);
       out = larger;
     }
-    if (code < CLEAR) out[length++] = code;
+    if (code < CLEAR_CODE) out[length++] = code;
     while (length < end) out[length++] = out[from++]!;
   }
 }

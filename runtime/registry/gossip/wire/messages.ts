@@ -10,7 +10,7 @@ import { concat } from "../../../util/bytes.ts";
 import { ipBytes, ipText } from "./ip.ts";
 import { type Fields, readStruct, type Struct, writeStruct } from "./msgpack.ts";
 
-/** The first byte of each message. */
+/** The codes of the message types. The code is the first byte of each message. */
 export const TYPE = {
   ping: 0,
   indirectPing: 1,
@@ -29,37 +29,46 @@ export const TYPE = {
   label: 244,
 } as const;
 
-/** Most members in a ring. */
+/** Maximum number of members in a ring. */
 export const MAX_MEMBERS = 10_000;
 
 const STATES = ["alive", "suspect", "dead", "left"] as const;
 
-/** What a member says about itself. */
+/** The information that a member announces about itself. */
 export interface MemberInfo extends PeerAddress {
   /** Unique name. */
   readonly name: string;
-  /** Only the member itself increases it. A higher one overrides what was said before. */
+  /**
+   * The version of this information. Only the member itself increases the number, and a higher number overrides all
+   * earlier statements about the member.
+   */
   readonly incarnation: number;
   /** Up to 512 bytes for the application. */
   readonly meta: Uint8Array;
-  /** Lowest, highest and current version of memberlist's protocol, then of the application's. */
+  /**
+   * The lowest, highest and current version of memberlist's protocol, followed by the same three for the application's
+   * protocol.
+   */
   readonly versions: Uint8Array;
-  /** Its address, if it wrote that in 16 bytes. Go compares the bytes, so they are forwarded unchanged. */
+  /**
+   * The member's IP address, if the member encoded it in 16 bytes. Go compares the raw bytes, so they are forwarded
+   * unchanged.
+   */
   readonly longIp?: Uint8Array | undefined;
 }
 
-/** A member, and what another one thinks of it. */
+/** A member, and its state as another member sees it. */
 export interface MemberState {
-  /** What it has last said about itself. */
+  /** The latest information that the member has announced about itself. */
   readonly info: MemberInfo;
-  /** Its state. */
+  /** Whether the member is alive, suspect, dead or has left. */
   readonly state: typeof STATES[number];
 }
 
 /** Asks the member `name` for an ack. The ack goes to `source`, or else to the sender of the datagram. */
 export type Ping = Readonly<{ type: "ping"; sequence: number; name: string; source?: Source | undefined }>;
 type Source = PeerAddress & { readonly name: string };
-/** Asks another member to ping `target`. With `nack`, it also reports a failure. */
+/** Asks another member to ping `target`. With `nack`, that member also reports if the ping fails. */
 export type IndirectPing =
   & Omit<Ping, "type">
   & Readonly<{ type: "indirectPing"; target: PeerAddress; nack: boolean }>;
@@ -68,7 +77,7 @@ export type Accusation = Readonly<
   { type: "suspect" | "dead"; name: string; incarnation: number; from: string }
 >;
 
-/** A message. `pushPull` and `error` only travel on streams. */
+/** A message of memberlist's protocol. `pushPull` and `error` are sent only over TCP streams. */
 export type Message =
   | Ping
   | IndirectPing
@@ -91,7 +100,7 @@ export function encodeForStream(message: Message): Uint8Array {
   const out = writeStruct([TYPE[message.type]], structOf(message));
   for (const { info, state } of message.type === "pushPull" ? message.members : []) {
     writeStruct(out, {
-      ...headOf(info),
+      ...commonMemberFields(info),
       Name: info.name,
       Port: info.port,
       State: STATES.indexOf(state),
@@ -125,7 +134,7 @@ function structOf(message: Message): Struct {
       return { From: message.from, Incarnation: message.incarnation, Node: message.name };
     case "alive": {
       const { info } = message;
-      return { ...headOf(info), Node: info.name, Port: info.port, Vsn: info.versions };
+      return { ...commonMemberFields(info), Node: info.name, Port: info.port, Vsn: info.versions };
     }
     case "user":
       return { UserMsgLen: message.data.length };
@@ -136,7 +145,7 @@ function structOf(message: Message): Struct {
   }
 }
 
-function headOf({ ip, longIp, incarnation, meta }: MemberInfo): Struct {
+function commonMemberFields({ ip, longIp, incarnation, meta }: MemberInfo): Struct {
   return { Addr: longIp ?? ipBytes(ip), Incarnation: incarnation, Meta: meta.length === 0 ? null : meta };
 }
 
@@ -153,14 +162,14 @@ export function decode(data: Uint8Array): Message {
     : messageOfFields(data[0]!, fieldsOf(data));
 }
 
-/** Returns the map of a complete message. @throws {RangeError} If it is invalid. */
+/** Parses the MessagePack map of a complete message. @throws {RangeError} If the map is invalid. */
 export function fieldsOf(data: Uint8Array): Fields {
   const fields = readStruct(data, 1);
   if (fields === undefined) throw new RangeError("a message is incomplete");
   return fields;
 }
 
-/** Returns a message that consists of one map. @throws {RangeError} If it is invalid. */
+/** Builds a message from its type code and its single MessagePack map. @throws {RangeError} If the message is invalid. */
 export function messageOfFields(type: number, fields: Fields): Message {
   switch (type) {
     case TYPE.ping:
@@ -192,7 +201,7 @@ export function messageOfFields(type: number, fields: Fields): Message {
   }
 }
 
-/** Returns one member of a push/pull. @throws {RangeError} If it is invalid. */
+/** Decodes one member's entry in a push/pull message. @throws {RangeError} If the entry is invalid. */
 export function memberStateOf(fields: Fields): MemberState {
   return {
     info: infoOf(fields, fields.text("Name")),
@@ -211,7 +220,7 @@ function infoOf(fields: Fields, name: string): MemberInfo {
   if (name === "") throw new RangeError("a member has no name");
   const { ip, port } = addressOf(fields, "Addr", "Port");
   const bytes = fields.bytes("Addr", 16);
-  // Copies: a view would keep the whole packet in memory.
+  // Copy the byte fields, because a view would keep the whole packet in memory.
   return {
     name,
     ip,

@@ -2,8 +2,8 @@
  * The part of {@link https://github.com/msgpack/msgpack/blob/master/spec.md | MessagePack} that memberlist uses: flat
  * maps of booleans, unsigned integers and bytes. Go writes text and bytes with the same type.
  *
- * A general library does not fit: memberlist's streams have no length, so the reader must report where a map ends, and
- * whether it is complete.
+ * A general MessagePack library is not suitable: memberlist's streams have no length prefix, so the reader must report
+ * where a map ends, and whether the map is complete.
  *
  * @module
  */
@@ -15,7 +15,7 @@ export type Struct = Readonly<Record<string, boolean | number | string | Uint8Ar
 
 type Value = boolean | number | Uint8Array | null;
 
-/** Writes a map, byte for byte as Go does, after the bytes in `out`. */
+/** Appends a map to `out`, with exactly the same bytes as Go writes. */
 export function writeStruct(out: number[], struct: Struct): number[] {
   const names = Object.keys(struct);
   out.push(0x80 | names.length);
@@ -41,29 +41,46 @@ function writeRaw(out: number[], value: string | Uint8Array): void {
   }
 }
 
-/** Writes 16 bits with this type, or 32 bits with the next one. */
+/** Writes a 16-bit value with the type code `type`, or a 32-bit value with the code `type + 1`. */
 function writeWide(out: number[], type: number, value: number): void {
   if (value < 0x10000) out.push(type);
   else out.push(type + 1, value >>> 24, value >>> 16 & 0xff);
   out.push(value >>> 8 & 0xff, value & 0xff);
 }
 
-/** Bytes that follow each type: of an integer, and of the length of text or bytes. Go's `int` is written as signed. */
-const INTEGER: Readonly<Record<number, number>> = { 0xcc: 1, 0xcd: 2, 0xce: 4, 0xd0: 1, 0xd1: 2, 0xd2: 4 };
-const LENGTH: Readonly<Record<number, number>> = { 0xc4: 1, 0xc5: 2, 0xc6: 4, 0xd9: 1, 0xda: 2, 0xdb: 4 };
+/**
+ * For each type code, the number of bytes that follow: the bytes of an integer, or in the next table, of the length of
+ * a text or byte string. Go's `int` is written as a signed integer.
+ */
+const INTEGER_BYTES_BY_TYPE: Readonly<Record<number, number>> = {
+  0xcc: 1,
+  0xcd: 2,
+  0xce: 4,
+  0xd0: 1,
+  0xd1: 2,
+  0xd2: 4,
+};
+const LENGTH_BYTES_BY_TYPE: Readonly<Record<number, number>> = {
+  0xc4: 1,
+  0xc5: 2,
+  0xc6: 4,
+  0xd9: 1,
+  0xda: 2,
+  0xdb: 4,
+};
 
 /**
  * Reads a map.
  *
  * @returns `undefined` if the data ends before the map does.
- * @throws {RangeError} If there is something else.
+ * @throws {RangeError} If the data is not a map of the supported kind.
  */
 export function readStruct(data: Uint8Array, at: number): Fields | undefined {
   if (at >= data.length) return undefined;
   const head = data[at++]!;
   if (head >> 4 !== 8) throw new RangeError("a message is not a map");
   const values = new Map<string, Value>();
-  for (let left = head & 15; left > 0; left--) {
+  for (let fieldsLeft = head & 15; fieldsLeft > 0; fieldsLeft--) {
     if (at >= data.length) return undefined;
     if (data[at]! >> 5 !== 5) throw new RangeError("the name of a field is not a short text");
     const end = (data[at++]! & 31) + at;
@@ -73,20 +90,23 @@ export function readStruct(data: Uint8Array, at: number): Fields | undefined {
 
     const type = data[at++]!;
     let number = 0;
-    for (let size = INTEGER[type] ?? LENGTH[type] ?? 0; size > 0; size--) {
+    for (let size = INTEGER_BYTES_BY_TYPE[type] ?? LENGTH_BYTES_BY_TYPE[type] ?? 0; size > 0; size--) {
       number = 256 * number + (data[at++] ?? 0);
     }
     if (type < 0x80) values.set(name, type);
     else if (type >> 5 === 5) values.set(name, data.subarray(at, at += type & 31));
-    else if (type in LENGTH) values.set(name, data.subarray(at, at += number));
-    else if (type in INTEGER) values.set(name, number);
+    else if (type in LENGTH_BYTES_BY_TYPE) values.set(name, data.subarray(at, at += number));
+    else if (type in INTEGER_BYTES_BY_TYPE) values.set(name, number);
     else if (type === 0xc2 || type === 0xc3) values.set(name, type === 0xc3);
     else if (type !== 0xc0) throw new RangeError("a field has an unknown type");
   }
   return at > data.length ? undefined : new Fields(values, at);
 }
 
-/** A map that was read. A missing field has its zero value, as in Go. An invalid one throws a `RangeError`. */
+/**
+ * The fields of a decoded map. A missing field has its zero value, as in Go. Reading an invalid field throws a
+ * `RangeError`.
+ */
 export class Fields {
   readonly #values: ReadonlyMap<string, Value>;
   /** Position of the first byte after the map. */

@@ -1,5 +1,6 @@
 /**
- * The port of a member: messages in datagrams, and one request with its response on each TCP connection.
+ * The network port of a gossip member. It carries messages in UDP datagrams, and one request with its response on each
+ * TCP connection.
  *
  * @module
  */
@@ -22,9 +23,9 @@ import type { Message } from "./messages.ts";
 /** The response to a request, or why there is none. `refused`: nothing listens at the address. */
 export type Reply = Message | { readonly type: "refused" };
 
-/** How a member reaches others. */
+/** The interface through which a member sends to other members. */
 export interface GossipNetwork {
-  /** Bytes that the messages of one datagram may have. Each message counts 2 bytes more. */
+  /** Maximum total size of the messages in one datagram, in bytes. Each message needs 2 extra bytes for its length. */
   readonly capacity: number;
   /** Sends encoded messages in one datagram. */
   send(messages: readonly Uint8Array[], to: PeerAddress): void;
@@ -32,7 +33,7 @@ export interface GossipNetwork {
   request(message: Message, to: PeerAddress, timeout?: number): Promise<Reply>;
 }
 
-/** Handles the messages that arrive. It throws if one is invalid. */
+/** Handles incoming messages. Its methods throw if a message is invalid. */
 export interface MessageHandler {
   /** Handles a message of a datagram. */
   receive(message: Message, from: PeerAddress): void;
@@ -42,45 +43,48 @@ export interface MessageHandler {
 
 /** Options of {@link GossipPort}. */
 export interface GossipPortOptions {
-  /** Sockets. */
+  /** Opens UDP and TCP sockets. */
   readonly peers: Peers;
-  /** Keys and label. */
+  /** Adds and removes the ring's label and encryption. */
   readonly envelope: Envelope;
-  /** Clock. */
+  /** Runs the timeouts of connections. */
   readonly clock: Clock;
   /** Logs messages that are rejected. */
   readonly log: Logger;
 }
 
 /** Largest datagram that is sent, in bytes. */
-const DATAGRAM = { network: 1_400, loopback: 8_000 };
+const MAX_DATAGRAM_BYTES = { network: 1_400, loopback: 8_000 };
 /** How long a connection may be open, in ms. */
-const TIMEOUT = 10_000;
-/** Limits for all incoming connections together. Above them, the oldest or the largest one is closed. */
-const INCOMING = { count: 256, bytes: 2 * MAX_STREAM };
+const CONNECTION_TIMEOUT = 10_000;
+/**
+ * Limits for all incoming connections together. With too many connections, the oldest is closed. With too many buffered
+ * bytes, the connection with the most bytes is closed.
+ */
+const INCOMING_LIMITS = { count: 256, bytes: 2 * MAX_STREAM };
 /** Shortest time between two warnings, in ms. */
 const WARN_INTERVAL = 60_000;
 
-interface Incoming {
+interface IncomingConnection {
   bytes: number;
   close(): void;
 }
 
-/** A {@link GossipNetwork} on sockets. */
+/** Implements {@link GossipNetwork} with UDP and TCP sockets. */
 export class GossipPort implements GossipNetwork {
-  /** Gets the messages. Until it is set, they are ignored. */
+  /** Receives the incoming messages. Until the handler is set, messages are ignored. */
   handler: MessageHandler | undefined;
   capacity = 0;
   /** Bytes sent and received, and messages rejected. */
   readonly counts = { sent: 0, received: 0, rejected: 0 };
   readonly #options: GossipPortOptions;
-  readonly #incoming = new Set<Incoming>();
+  readonly #incoming = new Set<IncomingConnection>();
   readonly #outgoing = new Set<(reply: Reply) => void>();
   #port: PeerPort | undefined;
-  #furtherPort: PeerPort | undefined;
-  #rejection: { readonly at: number; readonly text: string } | undefined;
-  #buffered = 0;
-  #warned = -Infinity;
+  #secondPort: PeerPort | undefined;
+  #lastRejection: { readonly at: number; readonly text: string } | undefined;
+  #bufferedBytes = 0;
+  #warnedAt = -Infinity;
 
   constructor(options: GossipPortOptions) {
     this.#options = options;
@@ -89,20 +93,24 @@ export class GossipPort implements GossipNetwork {
   /** Opens the port, and returns its number. Rejects with the system's error. */
   async open(address: PeerAddress): Promise<number> {
     const { envelope } = this.#options;
-    this.capacity = (isLoopback(address.ip) ? DATAGRAM.loopback : DATAGRAM.network) - envelope.overhead;
+    this.capacity = (isLoopback(address.ip) ? MAX_DATAGRAM_BYTES.loopback : MAX_DATAGRAM_BYTES.network) -
+      envelope.overhead;
     this.#port = await this.#bind(address);
     return this.#port.port;
   }
 
-  /** Also receives at a second address. Rejects with the system's error. */
+  /** Starts to listen at a second address as well. Rejects with the system's error. */
   async openAlso(address: PeerAddress): Promise<void> {
-    this.#furtherPort = await this.#bind(address);
-    if (this.#port === undefined) this.#furtherPort.close();
+    this.#secondPort = await this.#bind(address);
+    if (this.#port === undefined) this.#secondPort.close();
   }
 
-  /** From where and why a message was rejected within the last minute; `undefined` if none was. */
+  /**
+   * The sender and the reason of the last rejected message, if it was rejected within the last minute; otherwise
+   * `undefined`.
+   */
   get recentRejection(): string | undefined {
-    const { at = -Infinity, text } = this.#rejection ?? {};
+    const { at = -Infinity, text } = this.#lastRejection ?? {};
     return this.#options.clock.now() - at < WARN_INTERVAL ? text : undefined;
   }
 
@@ -123,13 +131,13 @@ export class GossipPort implements GossipNetwork {
   }
 
   send(messages: readonly Uint8Array[], to: PeerAddress): void {
-    this.#port?.send(this.#count(this.#options.envelope.datagram(messages)), to);
+    this.#port?.send(this.#countSent(this.#options.envelope.datagram(messages)), to);
   }
 
-  request(message: Message, to: PeerAddress, timeout = TIMEOUT): Promise<Reply> {
+  request(message: Message, to: PeerAddress, timeout = CONNECTION_TIMEOUT): Promise<Reply> {
     const { envelope, clock } = this.#options;
     return new Promise((resolve) => {
-      if (this.#port === undefined) return resolve(failure("the registry is closed"));
+      if (this.#port === undefined) return resolve(errorReply("the registry is closed"));
       const finish = (reply: Reply) => {
         this.#outgoing.delete(finish);
         timer.cancel();
@@ -144,35 +152,35 @@ export class GossipPort implements GossipNetwork {
             const response = read(chunk);
             if (response !== undefined) finish(response);
           } catch (error) {
-            finish(failure(messageOf(error)));
+            finish(errorReply(messageOf(error)));
           }
         },
         closed: (refused) =>
-          finish(refused ? { type: "refused" } : failure("the connection failed or was closed")),
+          finish(refused ? { type: "refused" } : errorReply("the connection failed or was closed")),
       });
-      const timer = clock.after(timeout, () => finish(failure(`no response within ${timeout} ms`)));
+      const timer = clock.after(timeout, () => finish(errorReply(`no response within ${timeout} ms`)));
       this.#outgoing.add(finish);
-      connection.write(this.#count(envelope.stream(message, "request")));
+      connection.write(this.#countSent(envelope.stream(message, "request")));
     });
   }
 
-  /** Counts a message that cannot be used. Anyone can send those, so at most one is logged each minute. */
+  /** Counts a message that is rejected. Anyone can send invalid messages, so at most one rejection is logged per minute. */
   reject(error: unknown, from: PeerAddress): void {
     const { clock, log } = this.#options;
     const total = ++this.counts.rejected;
-    this.#rejection = { at: clock.now(), text: `from ${formatPeer(from)}: ${messageOf(error)}` };
-    if (clock.now() < this.#warned + WARN_INTERVAL) return;
-    this.#warned = clock.now();
+    this.#lastRejection = { at: clock.now(), text: `from ${formatPeer(from)}: ${messageOf(error)}` };
+    if (clock.now() < this.#warnedAt + WARN_INTERVAL) return;
+    this.#warnedAt = clock.now();
     log.warn("gossip message rejected", { from: formatPeer(from), reason: messageOf(error), total });
   }
 
   /** Closes the port and all connections. */
   close(): void {
     this.#port?.close();
-    this.#furtherPort?.close();
+    this.#secondPort?.close();
     this.#port = this.handler = undefined;
     for (const incoming of this.#incoming) incoming.close();
-    for (const finish of this.#outgoing) finish(failure("the registry is closed"));
+    for (const finish of this.#outgoing) finish(errorReply("the registry is closed"));
   }
 
   /** Reads one request and responds. The peer then closes the connection. */
@@ -181,51 +189,53 @@ export class GossipPort implements GossipNetwork {
     let read: StreamReader | undefined = envelope.streamReader("request");
     const close = () => {
       if (!this.#incoming.delete(incoming)) return;
-      this.#buffered -= incoming.bytes;
+      this.#bufferedBytes -= incoming.bytes;
       read = undefined;
       timer.cancel();
       connection.close();
     };
-    const incoming: Incoming = { bytes: 0, close };
-    const timer = clock.after(TIMEOUT, close);
-    if (this.#incoming.add(incoming).size > INCOMING.count) this.#incoming.values().next().value!.close();
+    const incoming: IncomingConnection = { bytes: 0, close };
+    const timer = clock.after(CONNECTION_TIMEOUT, close);
+    if (this.#incoming.add(incoming).size > INCOMING_LIMITS.count) {
+      this.#incoming.values().next().value!.close();
+    }
     const respond = (response: Message | undefined) => {
       read = undefined;
       if (response === undefined) return close();
-      const bytes = this.#count(envelope.stream(response, "response"));
+      const bytes = this.#countSent(envelope.stream(response, "response"));
       connection.write(bytes);
-      this.#reserve(incoming, bytes.length);
+      this.#trackBufferedBytes(incoming, bytes.length);
     };
     return {
       closed: close,
       data: (chunk) => {
         this.counts.received += chunk.length;
-        this.#reserve(incoming, chunk.length);
+        this.#trackBufferedBytes(incoming, chunk.length);
         try {
           const request = read?.(chunk);
           if (request !== undefined) respond(this.handler?.respond(request));
         } catch (error) {
           this.reject(error, from);
-          respond(failure("the peer rejected the request: see its log"));
+          respond(errorReply("the peer rejected the request: see its log"));
         }
       },
     };
   }
 
-  #reserve(incoming: Incoming, bytes: number): void {
+  #trackBufferedBytes(incoming: IncomingConnection, bytes: number): void {
     incoming.bytes += bytes;
-    this.#buffered += bytes;
-    if (this.#buffered > INCOMING.bytes) {
+    this.#bufferedBytes += bytes;
+    if (this.#bufferedBytes > INCOMING_LIMITS.bytes) {
       [...this.#incoming].reduce((a, b) => a.bytes >= b.bytes ? a : b).close();
     }
   }
 
-  #count(bytes: Uint8Array): Uint8Array {
+  #countSent(bytes: Uint8Array): Uint8Array {
     this.counts.sent += bytes.length;
     return bytes;
   }
 }
 
-function failure(error: string): Message {
+function errorReply(error: string): Message {
   return { type: "error", error };
 }
