@@ -44,29 +44,38 @@ export interface PluginKinds {
 /** A kind of plugin. */
 export type PluginKind = keyof PluginKinds;
 
-/** How other processes reach this one. */
+/** How other processes can reach this process. */
 export interface Advertised {
-  /** `host:port`; `undefined` before the process listens, and in a process that only calls. */
+  /**
+   * Returns the `host:port` of this process. It is `undefined` before the process listens, and in a process that only
+   * makes calls.
+   */
   address(): string | undefined;
-  /** Whether it is reached over TLS. */
+  /** Whether this process is reached over TLS. */
   readonly secure: boolean;
   /** Origins whose pages may call from a browser. */
   readonly cors: readonly string[];
 }
 
-/** What a plugin is created with. */
+/** The context that a plugin's `create` function receives. */
 export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKind = PluginKind> {
-  /** Where its server is, as `--registry_address` says or in the URL after the plugin's name. @default {not said} */
+  /**
+   * The address of the plugin's server, from a flag such as `--registry_address`, or from the URL after the plugin's
+   * name. @default {not said}
+   */
   readonly address: string | undefined;
-  /** As `--namespace` says: up to 32 lower-case letters, digits and `-`. @default {none} */
+  /** The value of `--namespace`: up to 32 lower-case letters, digits and `-`. @default {none} */
   readonly namespace?: string | undefined;
-  /** The name of the service, for a registry, broker or transport to tell its server. @default {there is no service} */
+  /**
+   * The name of the service, which a registry, broker or transport can report to its server.
+   * @default {there is no service}
+   */
   readonly service?: string | undefined;
   /** Values of the plugin's flags. */
   readonly options: OwnFlagValues<F>;
   /** The service's logger. */
   readonly log: Logger;
-  /** Clock, random numbers and the machine. */
+  /** The clock, random numbers and access to the machine. */
   readonly system: System;
   /** Keys and certificates that this process uses to call others. */
   readonly tls: DialTlsOptions | undefined;
@@ -76,40 +85,53 @@ export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKi
   readonly connectionTimes?: ConnectionTimes | undefined;
   /** The registry that the process uses; `undefined` for a registry plugin. */
   readonly registry: K extends "registry" ? undefined : Registry;
-  /** Calls services, without interceptors, for the kinds `kv`, `db` and `auth`; `undefined` for the others. */
+  /**
+   * Calls services without running interceptors. It is set for the kinds `kv`, `db` and `auth`, and `undefined` for the
+   * other kinds.
+   */
   readonly caller: K extends ResourcePluginKind ? Caller : undefined;
-  /** Reads settings and creates other plugins, for the kinds `kv`, `db` and `auth`. @default {for the others, nothing} */
+  /**
+   * Reads settings and creates other plugins. It is set only for the kinds `kv`, `db` and `auth`.
+   * @default {for the others, nothing}
+   */
   readonly resources?: Pick<ResourceContext, "setting" | "plugin" | "isolate">;
-  /** How other processes reach this one. */
+  /** How other processes can reach this process. */
   readonly advertised: Advertised;
   /** Codecs that the program added to muon's own. */
   readonly codecs: readonly Codec[];
-  /** `false`: nobody chose this plugin, muon uses it by default. */
+  /** Whether the user chose this plugin. It is `false` if muon uses the plugin as a default. */
   readonly chosen: boolean;
 }
 
-/** What a plugin's author writes. */
+/** The definition of a plugin, which its author passes to `definePlugin`. */
 export interface PluginDefinition<K extends PluginKind = PluginKind, F extends OwnFlags = OwnFlags> {
-  /** What it implements. */
+  /** The kind of component that the plugin implements. */
   readonly kind: K;
-  /** The name that selects it: `--registry consul`, or `--registry consul://10.0.0.2:8500`. */
+  /** The name that selects the plugin: `--registry consul`, or `--registry consul://10.0.0.2:8500`. */
   readonly name: string;
   /**
-   * Flags of its own. Each is also a variable (`MUON_…`, `MICRO_…`), a key of the config file, and an option in code.
+   * The plugin's own flags. Each is also a variable (`MUON_…`, `MICRO_…`), a key of the config file, and an option in
+   * code.
    *
    * @default {{}}
    */
   readonly flags?: F;
-  /** `false`: the plugin has no server, and an address is an error. @default {true} */
+  /**
+   * Whether the plugin accepts an address. Set it to `false` if the plugin has no server: an address is then an error.
+   * @default {true}
+   */
   readonly takesAddress?: boolean;
   /**
-   * `true`: what it creates for one `namespace` sees nothing of another, nor of what has none, and the other way round.
-   * Without it, a registry, broker, kv or db is refused if a namespace is set.
+   * Whether the plugin isolates namespaces: an instance for one `namespace` shares nothing with instances for another
+   * namespace, or for none. Without this, a registry, broker, kv or db plugin is rejected if a namespace is set.
    *
    * @default {false}
    */
   readonly namespaces?: boolean;
-  /** What a broker can do; errors recommend it to programs that need it. @default {not said} */
+  /**
+   * The abilities of a broker plugin. Error messages use them to recommend this broker to programs that need one of
+   * these abilities. @default {not said}
+   */
   readonly can?: Partial<BrokerAbilities>;
   /**
    * Creates the implementation when the service starts. muon disposes it when the service stops. If this throws, or takes
@@ -127,7 +149,7 @@ export type PluginSettings<F extends OwnFlags> =
 export interface ConfiguredPlugin<K extends PluginKind = PluginKind> {
   /** The plugin. */
   readonly plugin: PluginDefinition<K>;
-  /** Its options, by name. */
+  /** The options of the plugin, by name. */
   readonly settings: Readonly<Record<string, unknown>>;
 }
 
@@ -135,7 +157,7 @@ export interface ConfiguredPlugin<K extends PluginKind = PluginKind> {
 export interface Plugin<K extends PluginKind = PluginKind, F extends OwnFlags = OwnFlags>
   extends PluginDefinition<K, F> {
   /**
-   * Keeps the options. The implementation is created when the service starts.
+   * Returns the plugin with these options. The implementation is not created until the service starts.
    *
    * @throws {TypeError} If the plugin has no such option, or its value has the wrong type.
    */
@@ -171,7 +193,7 @@ export function definePlugin<const K extends PluginKind, const F extends OwnFlag
     checkSettings(settings, { name, flags });
     return { plugin: plugin as unknown as PluginDefinition<K>, settings };
   };
-  // A function's own name cannot be assigned.
+  // Use `defineProperty`, because the `name` of a function is read-only.
   Object.defineProperty(plugin, "name", { value: name });
   return Object.assign(plugin, {
     kind: definition.kind,
@@ -194,7 +216,10 @@ const KINDS: Readonly<Record<PluginKind, true>> = {
   auth: true,
 };
 
-/** What a value lacks to be a plugin; `undefined`: nothing. A copy of muon takes the plugins of another one. */
+/**
+ * Returns why a value is not a valid plugin, or `undefined` if it is. The check is structural, so that one copy of muon
+ * accepts the plugins of another copy.
+ */
 export function pluginProblem(value: unknown): string | undefined {
   if ((typeof value !== "object" && typeof value !== "function") || value === null) {
     return `expected { kind, name, create }, got ${textOf(value)}`;
@@ -220,7 +245,7 @@ export function pluginProblem(value: unknown): string | undefined {
   return undefined;
 }
 
-/** Whether an option is a plugin with its options, and no implementation. */
+/** Whether an option is a plugin with its settings, as opposed to a ready-made implementation. */
 export function isConfigured(value: unknown): value is ConfiguredPlugin {
   if (typeof value !== "object" || value === null) return false;
   const { plugin, settings } = value as Partial<ConfiguredPlugin>;
@@ -236,31 +261,40 @@ function checkSettings(
       `Options of the plugin "${name}" must be an object: current value is ${textOf(settings)}`,
     );
   }
-  const known = ["address", ...Object.keys(flags)];
+  const optionNames = ["address", ...Object.keys(flags)];
   for (const [option, value] of Object.entries(settings)) {
-    if (!known.includes(option)) {
+    if (!optionNames.includes(option)) {
       throw new TypeError(
-        `Unknown option "${option}" of the plugin "${name}"; there is ${known.join(", ")}${
-          didYouMean(option, known)
+        `Unknown option "${option}" of the plugin "${name}"; there is ${optionNames.join(", ")}${
+          didYouMean(option, optionNames)
         }`,
       );
     }
-    const wanted = option === "address" ? "string" : typeOfFlag(flags[option]!);
-    if (value === undefined || typeof value === wanted) continue;
+    const expectedType = option === "address" ? "string" : typeOfFlag(flags[option]!);
+    if (value === undefined || typeof value === expectedType) continue;
     throw new TypeError(
       `Option "${option}" of the plugin "${name}" must be ${
-        wanted === "object" ? "an" : "a"
-      } ${wanted}: current value is ${textOf(value)}`,
+        expectedType === "object" ? "an" : "a"
+      } ${expectedType}: current value is ${textOf(value)}`,
     );
   }
 }
 
-/** `redis://10.0.0.2`, `sqlite:./dev.db`, `memory:`. One letter before the colon is a drive of Windows. */
-const AFTER_NAME = /^([a-z][\w+.-]+):(?:\/\/)?(.*)$/is;
-/** A path may have a colon itself, so its address must be unmistakable: `./own.ts://host`, `@acme/dns:{service}`. */
-const AFTER_PATH = /^(?![A-Z]:)([^:]+):(?:\/\/|(?=\?|.*\{|[a-z]+:\/\/))(.*)$/s;
-/** Schemes that providers hand out, most of them for TLS, with the plugins that take such a URL whole. */
-const OTHER_SCHEMES: Readonly<Record<string, string>> = {
+/**
+ * Matches a plugin name followed by an address: `redis://10.0.0.2`, `sqlite:./dev.db`, `memory:`. A name needs two
+ * characters, because a single letter before the colon is a Windows drive.
+ */
+const NAME_AND_ADDRESS = /^([a-z][\w+.-]+):(?:\/\/)?(.*)$/is;
+/**
+ * Matches a path or package followed by an address: `./own.ts://host`, `@acme/dns:{service}`. A path may contain a
+ * colon itself, so only an unmistakable address is split off.
+ */
+const PATH_AND_ADDRESS = /^(?![A-Z]:)([^:]+):(?:\/\/|(?=\?|.*\{|[a-z]+:\/\/))(.*)$/s;
+/**
+ * Maps URL schemes that hosting providers use, most of them for TLS, to the plugin that takes the whole URL as its
+ * address.
+ */
+const SCHEME_ALIASES: Readonly<Record<string, string>> = {
   amqp: "rabbitmq",
   amqps: "rabbitmq",
   kafkas: "kafka",
@@ -271,7 +305,8 @@ const OTHER_SCHEMES: Readonly<Record<string, string>> = {
 /**
  * Splits the URL of a registry, a broker, a transport or a store into the name of a plugin and its address.
  *
- * @param isPlugin Whether the program has a plugin of a name, which then stands for no other plugin.
+ * @param isPlugin Returns whether the program has a plugin with a name. Such a name is never treated as an alias of
+ *   another plugin.
  *
  * @example
  * ```ts
@@ -285,15 +320,15 @@ export function splitUrl(
   url: string,
   isPlugin?: (name: string) => boolean,
 ): { readonly name: string; readonly address: string | undefined } {
-  const named = AFTER_NAME.exec(url);
-  const [, scheme = url, rest = ""] = named ?? AFTER_PATH.exec(url) ?? [];
-  const name = named === null ? scheme : scheme.toLowerCase();
+  const nameMatch = NAME_AND_ADDRESS.exec(url);
+  const [, scheme = url, rest = ""] = nameMatch ?? PATH_AND_ADDRESS.exec(url) ?? [];
+  const name = nameMatch === null ? scheme : scheme.toLowerCase();
   if (rest === "") return { name, address: undefined };
-  if (!Object.hasOwn(OTHER_SCHEMES, name) || isPlugin?.(name)) {
+  if (!Object.hasOwn(SCHEME_ALIASES, name) || isPlugin?.(name)) {
     return { name, address: withoutSlashBeforeDrive(rest) };
   }
-  // Without its slashes, such a URL is mistyped, and the error shows it whole.
+  // A URL without `//` is mistyped. Return all of it as the name, so that the error message shows the whole URL.
   return url.startsWith("://", name.length)
-    ? { name: OTHER_SCHEMES[name]!, address: url }
+    ? { name: SCHEME_ALIASES[name]!, address: url }
     : { name: url, address: undefined };
 }
