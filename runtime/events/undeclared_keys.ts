@@ -16,6 +16,9 @@ const MAX_TOPICS = 1_000;
 /** How many keys a warning names. */
 const MAX_KEYS = 20;
 
+/** Stands for the value of a getter. The comparison must run none of the program's functions. */
+const UNREAD = {};
+
 const MESSAGE = "an event has keys that the schema of its topic lacks, and they are sent to the broker; " +
   "remove them from the event, or add them to the schema";
 
@@ -29,43 +32,38 @@ export function warnOfUndeclaredKeys(
   const count = counts.get(topic) ?? (counts.size < MAX_TOPICS ? 0 : COMPARED_EVENTS);
   if (count >= COMPARED_EVENTS) return;
   const dropped = new Set<string>();
-  const hasUndeclaredKeys = isOnlyStripped(event, parsed, { path: [], dropped }) && dropped.size > 0;
+  const hasUndeclaredKeys = isOnlyStripped(event, parsed, { depth: 0, dropped }) && dropped.size > 0;
   counts.set(topic, hasUndeclaredKeys ? COMPARED_EVENTS : count + 1);
   if (hasUndeclaredKeys) log.warn(MESSAGE, { topic, keys: [...dropped].slice(0, MAX_KEYS).join(", ") });
 }
 
 /**
- * Whether `parsed` is `given` without some keys. Adds the paths of those keys to `dropped`, with `*` for any index. Any other
- * difference shows a transform, which may have read a key that is missing in its result.
+ * Whether `parsed` is `given` without some keys, and adds those keys to `dropped`. Any other difference shows a transform,
+ * which may have read a key that is missing in its result. A key gets no path, because the keys of a record are the users' data.
  */
 function isOnlyStripped(
   given: unknown,
   parsed: unknown,
-  { path, dropped }: { readonly path: readonly string[]; readonly dropped: Set<string> },
+  { depth, dropped }: { readonly depth: number; readonly dropped: Set<string> },
 ): boolean {
-  if (Object.is(given, parsed)) return true;
+  if (Object.is(given, parsed) || given === UNREAD) return true;
   if (given instanceof Date && parsed instanceof Date) return given.getTime() === parsed.getTime();
   const [before, after] = [fieldsOf(given), fieldsOf(parsed)];
-  if (before === undefined || after === undefined || path.length > LIMITS.maxDepth) return false;
+  if (before === undefined || after === undefined || depth > LIMITS.maxDepth) return false;
   const isList = Array.isArray(given);
   if (isList !== Array.isArray(parsed) || (isList && before.size !== after.size)) return false;
-  for (const key of before.keys()) if (!after.has(key)) dropped.add([...path, key].join("."));
+  for (const [key, value] of before) if (value !== undefined && !after.has(key)) dropped.add(key);
   return [...after].every(([key, value]) =>
-    before.has(key) &&
-    isOnlyStripped(before.get(key), value, { path: [...path, isList ? "*" : key], dropped })
+    isOnlyStripped(before.get(key), value, { depth: depth + 1, dropped })
   );
 }
 
-/**
- * Returns the fields that a codec sends of an object or an array. Returns `undefined` for any other value, and for an object
- * with `toJSON` or a getter, because the comparison must run none of the program's functions.
- */
+/** Returns the fields that a codec sends of an object or an array; `undefined` for other values, and if `toJSON` decides. */
 function fieldsOf(value: unknown): Map<string, unknown> | undefined {
   if (typeof value !== "object" || value === null || "toJSON" in value) return undefined;
   if (Symbol.iterator in value && !Array.isArray(value)) return undefined;
   const properties = Object.entries(Object.getOwnPropertyDescriptors(value)).filter(([, { enumerable }]) =>
     enumerable
   );
-  if (properties.some(([, { get }]) => get !== undefined)) return undefined;
-  return new Map(properties.flatMap(([key, { value }]) => value === undefined ? [] : [[key, value]]));
+  return new Map(properties.map(([key, { get, value }]) => [key, get === undefined ? value : UNREAD]));
 }

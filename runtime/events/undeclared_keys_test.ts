@@ -61,10 +61,21 @@ async function keysOf(schema, value) {
   return warnings()[0]?.[1];
 }
 
-test("the warning names nested keys, also of an entity and with an asynchronous schema", async () => {
-  const Team = z.object({ since: z.coerce.date(), lead: User, members: z.array(User) });
-  const team = { since: new Date(0), lead: ROW, members: [ROW, ROW], budget: null };
-  assert.equal(await keysOf(Team, team), "budget, lead.password, members.*.password");
+test("the warning names nested keys without their paths, also of an entity and with an asynchronous schema", async () => {
+  const Team = z.object({
+    since: z.coerce.date(),
+    lead: User,
+    members: z.array(User),
+    byMail: z.record(z.string(), User),
+  });
+  const team = {
+    since: new Date(0),
+    lead: ROW,
+    members: [ROW, { id: "2", pin: 1 }],
+    byMail: { "ada@example.com": { id: "3", salt: "" } },
+    budget: null,
+  };
+  assert.equal(await keysOf(Team, team), "budget, password, pin, salt");
   assert.equal(await keysOf(User, Object.assign(new class Entity {}(), ROW)), "password");
   assert.equal(await keysOf(User.refine(() => Promise.resolve(true)), ROW), "password");
 });
@@ -89,6 +100,7 @@ const SILENT_CASES = {
     ...ROW,
     tags: [1],
   }],
+  "a value that the schema replaces": [z.object({ id: z.string().optional().catch(undefined) }), { id: 4 }],
   "a key that is not enumerable": [User, Object.defineProperty({ id: "1" }, "password", { value: "" })],
   "an event whose toJSON decides what is sent": [User, { ...ROW, toJSON: () => ({ id: "1" }) }],
 };
@@ -98,11 +110,11 @@ for (const [name, [schema, value]] of Object.entries(SILENT_CASES)) {
 
 test("the comparison runs no getter, and ends at a cycle", () => {
   const { log, warnings } = recordingLog();
-  const lazy = Object.defineProperty({ ...ROW }, "orders", { enumerable: true, get: assert.fail });
-  warnOfUndeclaredKeys({ topic: "a", event: lazy, parsed: { id: "1" } }, log);
+  const lazy = Object.defineProperty({ ...ROW }, "id", { enumerable: true, get: assert.fail });
+  warnOfUndeclaredKeys({ topic: "lazy", event: lazy, parsed: { id: "1" } }, log);
   const [event, parsed] = [{ ...ROW }, { id: "1" }].map((value) => Object.assign(value, { self: value }));
   warnOfUndeclaredKeys({ topic: "a", event, parsed }, log);
-  assert.deepEqual(warnings(), []);
+  assert.deepEqual(warnings(), [["lazy", "password"]]);
 });
 
 test("the first 10 events of the first 1,000 topics are compared, and 20 keys are named", () => {

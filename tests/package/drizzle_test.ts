@@ -13,6 +13,7 @@ import { ShopProject } from "../support/drizzle_project.ts";
 import { ownedDatabase } from "../support/sql_databases.ts";
 
 const LONG = { timeout: 600_000, skip: without("postgres") };
+const RUN = { node: "node --import tsx", deno: "deno run -A", bun: "bun" };
 const ADA = "register email=ada@example.com name=Ada";
 
 /** Passes only if the policy hides the other tenant's invoice, and the tenant's role may write to the outbox. */
@@ -65,6 +66,9 @@ for (const runtime of RUNTIMES) {
       await dev.ready(/ready +dev\.ts/);
       const id = await assertWelcomes(shop);
       await shop.addInvoices();
+      // The migration comes last, so only its own restart can apply it.
+      await until(() => shop.muon("get billing").then(() => true, () => false));
+      await shop.script("generate");
       await until(() =>
         shop.muon(`call billing add customerId=${id} cents=70`).then(() => true, () => false)
       );
@@ -74,6 +78,17 @@ for (const runtime of RUNTIMES) {
       }]);
       await dev.stop("SIGINT");
       assert.doesNotMatch(dev.stderr, / (warn|error) /);
+    });
+
+    await t.test("the folder of muon dev takes no empty migration, and notices a changed one", async () => {
+      const start = `${RUN[runtime]} dev.ts`;
+      await shop.sh(
+        "cp migrations/0000_first.sql first.sql && echo '-- Custom SQL' > migrations/0000_first.sql",
+      );
+      await assert.rejects(shop.sh(start), /A migration is empty\. Write/);
+      await shop.sh("echo 'SELECT 1;' >> migrations/0000_first.sql");
+      await assert.rejects(shop.sh(start), /An applied migration has changed\. Delete \.pglite/);
+      await shop.sh("mv first.sql migrations/0000_first.sql");
     });
 
     await t.test("the guide's tests and types hold, also with row-level security", async () => {
@@ -90,8 +105,7 @@ for (const runtime of RUNTIMES) {
       // A slow statement makes the replicas overlap.
       await shop.sh(`echo '--> statement-breakpoint\nSELECT pg_sleep(3);' >> migrations/0000_first.sql`);
       if (runtime === "bun") await shop.sh("bun run build && mv migrations elsewhere");
-      const start =
-        { node: "node --import tsx main.ts", deno: "deno run -A main.ts", bun: "dist/shop" }[runtime];
+      const start = runtime === "bun" ? "dist/shop" : `${RUN[runtime]} main.ts`;
       const migrate = () =>
         runtime === "bun" ? shop.sh(`${start} migrate`, { env }) : shop.script("migrate", { env });
       await Promise.all([migrate(), migrate(), migrate()]);

@@ -86,10 +86,9 @@ export class ShopProject implements AsyncDisposable {
     for (const path of paths) await this.write(path, await blockWith(DRIZZLE_GUIDE, `// shop/${path}\n`));
   }
 
-  /** Follows the sections on a second table, and on its test. */
+  /** Follows the sections on a second table and on its test, but does not generate the migration yet. */
   async addInvoices(): Promise<void> {
     await appendFile(join(this.#folder, "schema.ts"), await blockWith(DRIZZLE_GUIDE, 'pgTable("invoices"'));
-    await this.script("generate");
     await this.copyFromGuide("src/billing.ts", "src/billing_test.ts");
     const main = await readFile(join(this.#folder, "main.ts"), "utf8");
     const listed = main.replace("services = [Customers]", "services = [Customers, Billing]");

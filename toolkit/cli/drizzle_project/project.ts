@@ -90,9 +90,10 @@ change of the tables, write the next migration, and commit it:
 ${run} generate
 \`\`\`
 
-The test and \`muon dev\` apply new migrations when they start. Never run
-\`drizzle-kit push\`, because it drops the tables of the outbox. muon's guide
-\`docs/guides/drizzle.md\` adds a second table, a join, tenants and a Worker.
+The test and \`muon dev\` apply new migrations. To begin again with an empty
+database, delete \`.pglite\`. Never run \`drizzle-kit push\`, because it drops the
+tables of the outbox. muon's guide \`docs/guides/drizzle.md\` adds a second table,
+a join, tenants and a Worker.
 
 ## Run on PostgreSQL
 

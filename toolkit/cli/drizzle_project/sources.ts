@@ -85,16 +85,29 @@ export async function migrateDatabase(url = process.env.MUON_SQL) {
 `;
 
 const PGLITE = `import { PGlite } from "@electric-sql/pglite";
+import { readMigrationFiles } from "drizzle-orm/migrator";
 import { drizzle } from "drizzle-orm/pglite";
 import { migrate } from "drizzle-orm/pglite/migrator";
 import { migrationOptions } from "./migrate.ts";
 
 /** Opens PostgreSQL in this process. Without a folder, it is in memory. */
 export async function openPglite(folder?: string) {
+  // Drizzle applies a migration once, and ignores later changes of its file.
+  const files = readMigrationFiles(migrationOptions());
+  if (files.some(({ sql }) => !/^(?!--)\\s*\\S/m.test(sql.join("")))) {
+    throw new Error("A migration is empty. Write its SQL, and start again");
+  }
   const client = await PGlite.create(folder);
   const database = drizzle(client);
   await migrate(database, migrationOptions());
   const close = () => client.close();
+  const applied = await client.query<{ hash: string }>(
+    "SELECT hash FROM drizzle.__drizzle_migrations ORDER BY id",
+  );
+  if (applied.rows.some(({ hash }, index) => hash !== files[index]?.hash)) {
+    await close();
+    throw new Error(\`An applied migration has changed. Delete \${folder}\`);
+  }
   return Object.assign(database, { [Symbol.asyncDispose]: close });
 }
 `;
@@ -247,6 +260,8 @@ import { run } from "@muon/muon";
 import { replace } from "@muon/muon/testing";
 import { db } from "./db.ts";
 import { services } from "./main.ts";
+// This import makes muon dev restart when you generate a migration.
+import "./migrations/meta/_journal.json" with { type: "json" };
 import project from "./${PROJECT_FILE}" with { type: "json" };
 import { openPglite } from "./pglite.ts";
 import web from "./web.ts";
@@ -256,7 +271,7 @@ import web from "./web.ts";
 await new Promise<void>((resolve) => {
   const lock = createServer().listen(${port}, "127.0.0.1", resolve).unref();
   lock.on("error", ({ message }) => {
-    console.error(\`Cannot lock the folder .pglite: \${message}\`);
+    console.error(\`Another process still has .pglite: \${message}\`);
     process.exit(1);
   });
 });
