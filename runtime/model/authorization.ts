@@ -1,5 +1,5 @@
 /**
- * What guards, ports and the gateway agree on about a caller's token.
+ * The conventions for a caller's token that guards, ports and the gateway share.
  *
  * @module
  */
@@ -8,35 +8,41 @@ import { type ValueKey, valueKey } from "./context.ts";
 
 /** An account whose token was verified. */
 export interface VerifiedAccount {
-  /** Its id. */
+  /** The id of the account. */
   readonly id: string;
-  /** What its token permits. */
+  /** The scopes that the account's token grants. */
   readonly scopes: readonly string[];
-  /** The claims of its token. */
+  /** The claims of the account's token. */
   readonly claims: Readonly<Record<string, unknown>>;
 }
 
-/** The account that a guard has found for a call or an event. */
+/** The key of the context value that holds the account which a guard has verified for a call or an event. */
 export const ACCOUNT: ValueKey<VerifiedAccount | undefined> = /* @__PURE__ */ valueKey("account", undefined);
 
-/** Name of the cookie with a token. With this prefix, browsers let no other subdomain set it. */
+/**
+ * The name of the cookie that holds a token. With the prefix `__Host-`, browsers do not let other subdomains set the
+ * cookie.
+ */
 export const TOKEN_COOKIE = "__Host-muon-token";
 
-/** Key in the metadata of an endpoint's record. It is `true` if the method takes calls whose token is not valid. */
+/** A key in the metadata of an endpoint's record. Its value is `true` if the method accepts calls with an invalid token. */
 export const IGNORES_TOKEN = "ignoresToken";
 
-/** The schemes that a browser sends by itself, as to a proxy that has asked for a password. */
+/**
+ * Matches the authorization schemes that a browser sends automatically, for example to a proxy that has asked for a
+ * password.
+ */
 const BROWSER_SCHEME = /^(?:Basic|Digest|Negotiate|NTLM) /i;
 
-/** Whether a value of `authorization` is meant as a token, valid or not. */
+/** Whether the value of an `authorization` header is meant as a token. The token does not have to be valid. */
 export function hasToken(authorization: string | null | undefined): authorization is string {
   return typeof authorization === "string" && !BROWSER_SCHEME.test(authorization);
 }
 
-/** What {@link isTokenScheme} asks of a value, for messages. */
+/** Describes, for error messages, the values that {@link isTokenScheme} accepts. */
 export const SCHEME_RULE = "one word, such as Token, and not Basic, Digest, Negotiate or NTLM";
 
-/** Whether a word can stand before tokens in `authorization`. */
+/** Whether a word can be used as the scheme before a token in the `authorization` header, as `Bearer` is. */
 export function isTokenScheme(word: string): boolean {
   return /^[\w.-]+$/.test(word) && hasToken(`${word} `);
 }

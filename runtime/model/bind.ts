@@ -1,5 +1,6 @@
 /**
- * Makes a resource of a layer of an application: a plain object that is built from the context of each call.
+ * Turns a layer of an application into a resource. The layer is a plain object that is built from the context of each
+ * call.
  *
  * @module
  */
@@ -8,11 +9,12 @@ import type { Context, Resource } from "./context.ts";
 import { ONLY_BOUND } from "./resource.ts";
 
 /**
- * Declares an object that each `ctx.use` builds anew. Its tables and clients so have the deadline, the trace and the
- * forwarded token of that call. `service.use` and `mesh.use` throw for it, as they have no context.
+ * Declares a resource whose object is built anew by each `ctx.use`. The tables and clients that the object uses
+ * therefore have the deadline, the trace and the forwarded token of the current call. `service.use` and `mesh.use`
+ * throw for this resource, because they have no context.
  *
- * @param name Its name in errors.
- * @param create Builds the object. It must open nothing, because muon does not close its result.
+ * @param name The name of the resource in error messages.
+ * @param create Builds the object. The function must not open anything, because muon does not close its result.
  * @throws {TypeError} If the name or the function is missing.
  *
  * @example

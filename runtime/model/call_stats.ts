@@ -8,7 +8,8 @@ import type { Status } from "./errors.ts";
 import { Latency } from "../util/latency.ts";
 
 /**
- * Statistics of the calls of one endpoint. They are stored on objects that a call already has, which saves a lookup.
+ * Statistics of the calls of one endpoint. They are stored on objects that a call already refers to, so counting a call
+ * needs no lookup.
  */
 export class CallStats {
   /** Number of successful calls. */
@@ -38,8 +39,11 @@ export class CallStats {
   }
 }
 
-/** The statuses that a caller causes. `failed_precondition` is none of them: it depends on the state of the service. */
-const MISTAKES: readonly Status[] = [
+/**
+ * The statuses that indicate a mistake of the caller. `failed_precondition` is not included, because it depends on the
+ * state of the service.
+ */
+const CALLER_MISTAKE_STATUSES: readonly Status[] = [
   "invalid_argument",
   "out_of_range",
   "unauthenticated",
@@ -49,19 +53,22 @@ const MISTAKES: readonly Status[] = [
   "canceled",
 ];
 
-/** The part of some counts that says how many errors the callers have caused. */
+/** The field of a set of statistics that counts the errors which callers have caused. */
 export interface Mistakes {
-  /** Such errors, as a wrong input or a missing token. They are included in `errors`. @default {0} */
+  /**
+   * The number of errors that callers have caused, such as invalid input or a missing token. They are included in
+   * `errors`. @default {0}
+   */
   readonly mistakes?: number;
 }
 
-/** Whether a status means that the caller has made a mistake, or has given up. */
+/** Whether a status means that the caller has made a mistake or has canceled the call. */
 export function isCallersMistake(status: string): boolean {
-  return MISTAKES.includes(status as Status);
+  return CALLER_MISTAKE_STATUSES.includes(status as Status);
 }
 
 /** Counts the errors that callers have caused. */
 export function mistakesOf({ failed }: CallStats): Mistakes {
-  const mistakes = MISTAKES.reduce((sum, status) => sum + (failed.get(status) ?? 0), 0);
+  const mistakes = CALLER_MISTAKE_STATUSES.reduce((sum, status) => sum + (failed.get(status) ?? 0), 0);
   return mistakes === 0 ? {} : { mistakes };
 }

@@ -1,53 +1,59 @@
 /**
- * How a declared error is sent: as a detail, which every transport carries.
+ * The wire format of a declared error. It is sent as an error detail, because every transport carries details.
  *
  * @module
  */
 
-/** The type of the detail that makes an error a declared one. */
+/** The type name of the error detail that marks an error as declared by its method. */
 export const DECLARED = "muon.DeclaredError";
 
-/** Where some data has values that JSON writes as others: the name of the type, or such names by key. */
+/**
+ * Describes which values in some data JSON cannot represent, so that they can be restored: the name of a value's type,
+ * or such descriptions by key for an object or array.
+ */
 export type NativeTypes = "Date" | "bigint" | "bytes" | { readonly [key: string]: NativeTypes };
 
-/** The value of that detail. */
+/** The value of the error detail that describes a declared error. */
 export interface DeclaredDetail {
   /** The name of the error. */
   readonly type: string;
-  /** Its data as JSON. @default {none} */
+  /** The data of the error, as a JSON value. @default {none} */
   readonly data?: unknown;
-  /** How to restore the data. @default {it is as it was} */
+  /** Which values in `data` must be restored to dates, bigints or bytes. @default {it is as it was} */
   readonly types?: NativeTypes;
-  /** Hash of the schema that has returned the data, if it would change or refuse them in a second run. @default {none} */
+  /**
+   * The hash of the schema that produced the data. It is set only if running that schema on the data again would change
+   * or reject the data. @default {none}
+   */
   readonly transformedBy?: string;
 }
 
-/** Returns name and data of a declared error; `undefined` for any other value. Never throws. */
+/** Returns the name and the data of a declared error, or `undefined` for any other value. Never throws. */
 export function declaredOf(error: unknown): { readonly type: string; readonly data: unknown } | undefined {
   try {
     const { details } = error as { readonly details?: readonly { type: string; value: DeclaredDetail }[] };
-    const found = details?.find(({ type }) => type === DECLARED)?.value;
-    if (typeof found?.type !== "string") return undefined;
-    return { type: found.type, data: restored(found.data, found.types) };
+    const detail = details?.find(({ type }) => type === DECLARED)?.value;
+    if (typeof detail?.type !== "string") return undefined;
+    return { type: detail.type, data: restoreNativeTypes(detail.data, detail.types) };
   } catch {
     return undefined;
   }
 }
 
-function restored(value: unknown, types: NativeTypes | undefined): unknown {
+function restoreNativeTypes(value: unknown, types: NativeTypes | undefined): unknown {
   if (types === undefined) return value;
   if (types === "Date") return new Date(value as string);
   if (types === "bigint") return BigInt(value as string);
   if (types === "bytes") return bytesOfBase64(value as string);
-  const part = (item: unknown, key: string | number): unknown =>
-    restored(item, Object.hasOwn(types, key) ? types[key] : undefined);
+  const restoreItem = (item: unknown, key: string | number): unknown =>
+    restoreNativeTypes(item, Object.hasOwn(types, key) ? types[key] : undefined);
   return Array.isArray(value)
-    ? value.map(part)
-    : Object.fromEntries(Object.entries(value as object).map(([key, item]) => [key, part(item, key)]));
+    ? value.map(restoreItem)
+    : Object.fromEntries(Object.entries(value as object).map(([key, item]) => [key, restoreItem(item, key)]));
 }
 
-/** Reads base64 in as little code as a page should load. */
+/** Decodes base64. It is written to be as small as possible, because web pages load this code. */
 export function bytesOfBase64(text: string): Uint8Array {
   const binary = atob(text);
-  return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
+  return new Uint8Array(binary.length).map((_, index) => binary.charCodeAt(index));
 }

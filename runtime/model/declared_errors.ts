@@ -1,6 +1,6 @@
 /**
- * Errors that a method declares. They are results of the method, and no failures of its service. The browser's client
- * uses this file, too, so it must stay small.
+ * Errors that a method declares. They count as results of the method, not as failures of its service. The browser's
+ * client uses this file, too, so it must stay small.
  *
  * @module
  */
@@ -8,7 +8,7 @@
 import { declaredOf } from "./declared_detail.ts";
 import type { AnySchema, StandardSchemaV1 } from "./schema/schema.ts";
 
-/** The statuses that a declared error can have. The others mean that a node or the network has failed. */
+/** The statuses that a declared error can have. All other statuses mean that a node or the network has failed. */
 export const DECLARABLE = [
   "invalid_argument",
   "not_found",
@@ -21,13 +21,13 @@ export const DECLARABLE = [
   "unauthenticated",
 ] as const;
 
-/** One error of a method. */
+/** Declares one error that a method may throw. */
 export interface ErrorDeclaration {
-  /** Its status, which also sets the HTTP status. */
+  /** The status of the error, which also determines the HTTP status. */
   readonly status: typeof DECLARABLE[number];
-  /** Schema of its data. It must not be asynchronous. @default {it has no data} */
+  /** The schema of the error's data. The schema must not be asynchronous. @default {it has no data} */
   readonly data?: AnySchema;
-  /** Its text for people. @default {its name} */
+  /** The human-readable message of the error. @default {its name} */
   readonly message?: string;
 }
 
@@ -48,12 +48,12 @@ export type ErrorDeclarations = Readonly<Record<string, ErrorDeclaration>>;
  * ```
  */
 export interface Throws<E> {
-  /** For the compiler only. Never has a value. */
+  /** Exists only for the type checker, and never has a value at runtime. */
   readonly "~declares"?: DataOf<E>;
   /**
    * Creates a declared error, which the handler then throws.
    *
-   * @throws {MuonError} `internal`, if the data does not fit its schema, or has more than 4 kB as JSON in ASCII.
+   * @throws {MuonError} `internal`, if the data does not match its schema, or is larger than 4 kB as ASCII JSON.
    */
   error<K extends keyof E & string>(
     type: K,
@@ -61,26 +61,26 @@ export interface Throws<E> {
   ): Error;
 }
 
-/** The argument for the data of a declared error, if its declaration has a schema. */
+/** The parameter list for the data of a declared error: one argument if the declaration has a schema, otherwise none. */
 export type DataArgument<D> = [D] extends [{ readonly data: StandardSchemaV1<infer I, unknown> }] ? [data: I]
   : [];
 
-/** The types of the data of some errors, by name. `muon types` writes the same. */
+/** Maps the name of each declared error to the type of its data. `muon types` generates the same mapping. */
 export type DataOf<E> = {
   [K in keyof E]: E[K] extends { readonly data: StandardSchemaV1<unknown, infer O> } ? O : undefined;
 };
 
-/** The errors as a caller gets them: a union, whose members differ in `type`. */
+/** The declared errors as a caller receives them: a union that is discriminated by `type`. */
 export type ErrorsOf<Data, Base> = {
   [K in keyof Data & string]: Base & {
     /** The name of the error. */
     readonly type: K;
-    /** What its schema has returned. */
+    /** The data of the error, as its schema has returned it. */
     readonly data: Data[K];
   };
 }[keyof Data & string];
 
-/** The {@link DataOf} the errors that the type of a method declares; `never` if it declares none. */
+/** The {@link DataOf} mapping of the errors that the method type `F` declares, or `never` if it declares none. */
 export type DeclaredBy<F> = F extends (input: never, ctx: infer C) => unknown ? 0 extends 1 & C ? never
   : "~declares" extends keyof NonNullable<C> ? NonNullable<NonNullable<C>["~declares"]>
   : never
@@ -88,11 +88,11 @@ export type DeclaredBy<F> = F extends (input: never, ctx: infer C) => unknown ? 
 
 /** Marks the type of a call with the union of its declared errors. */
 export interface MayFailWith<E> {
-  /** For the compiler only. Never has a value. */
+  /** Exists only for the type checker, and never has a value at runtime. */
   readonly "~errors"?: readonly [E];
 }
 
-/** What the type of a call gains if its method `F` declares errors. `Base` is the class of errors. */
+/** The marker that is added to the type of a call if its method `F` declares errors. `Base` is the class of the errors. */
 export type Declared<F, Base> = [DeclaredBy<F>] extends [never] ? unknown
   : MayFailWith<ErrorsOf<DeclaredBy<F>, Base>>;
 
@@ -102,7 +102,7 @@ export type SafeResult<T, E> =
   | ([E] extends [never] ? never : { readonly output: undefined; readonly error: E });
 
 /**
- * Returns the output of a call, or its declared error. It rejects with any other error.
+ * Awaits a call, and returns either its output or its declared error. Rejects if the call fails with any other error.
  *
  * @example
  * ```ts
@@ -120,8 +120,8 @@ export async function safe<T, E = never>(call: PromiseLike<T> & MayFailWith<E>):
 }
 
 /**
- * Whether a thrown value is a declared error with a name. The client's method only tells the compiler which names there
- * are, and which data each has.
+ * Whether a thrown value is the declared error with the given name. The client method that you pass is not called: it
+ * only tells the compiler which names exist, and which data each error has.
  *
  * @example
  * ```ts

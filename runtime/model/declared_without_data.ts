@@ -1,6 +1,7 @@
 /**
- * What remains of a declared error whose data is too large for a transport. Callers do not take it for the declared error,
- * as their types promise its data. But a method that declares the same error can still pass its status on.
+ * The fallback for a declared error whose data is too large for a transport: only its name is sent. Callers do not
+ * treat it as the declared error, because their types promise the data. But a method that declares the same error can
+ * still pass its status on.
  *
  * @module
  */
@@ -8,27 +9,30 @@
 import { DECLARED } from "./declared_detail.ts";
 import type { ErrorDetail, MuonError } from "./errors.ts";
 
-const WITHOUT_DATA = "muon.DeclaredErrorWithoutData";
-/** Longest name that is kept, so that the detail fits into every transport. */
-const LONGEST_NAME = 100;
+const WITHOUT_DATA_DETAIL = "muon.DeclaredErrorWithoutData";
+/** The maximum length of an error name that is sent, so that the detail fits into every transport. */
+const MAX_NAME_LENGTH = 100;
 
-/** Returns the details to send in place of those that are too large; `undefined` unless the error is a declared one. */
+/**
+ * Returns the details to send instead of a declared error's details that are too large. Returns `undefined` if the
+ * error is not a declared error.
+ */
 export function shortDetails({ details }: MuonError): ErrorDetail[] | undefined {
-  const type = nameIn(details, DECLARED) ?? nameIn(details, WITHOUT_DATA);
-  return type === undefined ? undefined : [{ type: WITHOUT_DATA, value: { type } }];
+  const type = errorNameIn(details, DECLARED) ?? errorNameIn(details, WITHOUT_DATA_DETAIL);
+  return type === undefined ? undefined : [{ type: WITHOUT_DATA_DETAIL, value: { type } }];
 }
 
-/** Returns the name of a declared error that has arrived without its data; `undefined` for any other error. */
+/** Returns the name of a declared error that has arrived without its data, or `undefined` for any other error. */
 export function declaredWithoutData({ details }: MuonError): string | undefined {
-  return nameIn(details, WITHOUT_DATA);
+  return errorNameIn(details, WITHOUT_DATA_DETAIL);
 }
 
-function nameIn(details: MuonError["details"], detailType: string): string | undefined {
+function errorNameIn(details: MuonError["details"], detailType: string): string | undefined {
   try {
     const { type } = Object(details?.find((detail) => detail?.type === detailType)?.value);
-    return typeof type === "string" && type.length <= LONGEST_NAME ? type : undefined;
+    return typeof type === "string" && type.length <= MAX_NAME_LENGTH ? type : undefined;
   } catch {
-    // Details that throw when they are read must not keep the error from being sent.
+    // Ignore details that throw when they are read, so that the error can still be sent.
     return undefined;
   }
 }

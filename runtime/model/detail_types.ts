@@ -1,6 +1,6 @@
 /**
- * Links the details of an error to the protobuf types of the method that has failed. The server knows these types, and the
- * transport knows whether the caller needs them.
+ * Associates the details of an error with the protobuf types of the method that has failed. This connects two layers:
+ * the server knows the types, and the transport knows whether the caller needs them.
  *
  * @module
  */
@@ -12,12 +12,12 @@ export type DetailEncoder = (value: unknown) => Uint8Array;
 
 const encoders = new WeakMap<ErrorDetail, DetailEncoder>();
 
-/** Notes how a detail is written as the message that it names. */
+/** Records the function that encodes a detail as the protobuf message that the detail's type names. */
 export function setDetailType(detail: ErrorDetail, encoder: DetailEncoder): void {
   encoders.set(detail, encoder);
 }
 
-/** Returns the encoder of a detail, if the method's `.proto` files have its type. */
+/** Returns the encoder of a detail, if the method's `.proto` files define the detail's type. */
 export function detailType(detail: ErrorDetail): DetailEncoder | undefined {
   return encoders.get(detail);
 }

@@ -1,9 +1,10 @@
 /**
- * Editions, and the table of all that they change. A better default that would break a correct program is a row of this table.
- * Other code asks {@link applies}, and never compares years.
+ * Editions, and the table of the changes that they make. A "row" is one change that an edition makes, and one entry of
+ * the table {@link ROWS}. A better default becomes a row if it would break a correct program. Other code calls
+ * {@link applies}, and never compares years.
  *
- * An edition is frozen once it is released, as 2027 is: a new row needs a new edition. No row may move stored data, and an
- * option that a program has written wins over a row.
+ * An edition is frozen once it is released, and 2027 is released: a new row (one change) needs a new edition. No row
+ * may move stored data, and an option that a program sets explicitly takes precedence over a row.
  *
  * @module
  */
@@ -15,24 +16,30 @@ export type Edition = 2027;
 
 const EDITIONS: readonly unknown[] = [2027] satisfies Edition[];
 
-/** In the metadata of an endpoint's record: the edition of its service. */
+/** The key in the metadata of an endpoint's record that holds the edition of its service. */
 export const EDITION = "muon_edition";
 
-/** One difference that an edition makes. */
+/** A row of the table {@link ROWS}: one change that an edition makes. */
 export interface Row {
-  /** The first edition that has it. */
+  /** The first edition that makes this change. */
   readonly since: Edition;
-  /** Whether the start fails until the program has answered. Otherwise the edition fills in a default, or refuses a call. */
+  /**
+   * Whether the start fails until the program sets an option explicitly. Otherwise the edition supplies a default, or
+   * rejects a call.
+   */
   readonly asks: boolean;
-  /** Whether a call throws, because the start cannot see what the row is about. @default {false} */
+  /** Whether the change makes a call throw, because the affected code cannot be detected at the start. @default {false} */
   readonly refusesCall?: boolean;
-  /** What changes, or what is open. */
+  /** A text for users that says what changes, or which decision the program has left open. */
   readonly what: string;
-  /** What to write: the answer, or what keeps the behaviour without the edition. */
+  /**
+   * A text for users that says what to write in the program: the missing option, or the code that keeps the behaviour
+   * from before the edition.
+   */
   readonly write: string;
 }
 
-/** All differences. */
+/** All changes that editions make, by name. Each entry is called a row. */
 export const ROWS = {
   blockOnFault: {
     since: 2027,
@@ -227,33 +234,42 @@ export const ROWS = {
   },
 } as const satisfies Record<string, Row>;
 
-/** The name of a row. */
+/** The name of a row, which is one change that an edition makes. */
 export type RowName = keyof typeof ROWS;
 
-/** A service, or whatever else may name an edition. A description from a later release may name a later edition. */
+/**
+ * A service, or anything else that may name an edition. The type is any number, because a description from a later
+ * release may name a later edition.
+ */
 export interface HasEdition {
-  /** Its edition. @default {none} */
+  /** The year of the edition. @default {none} */
   readonly edition?: number | undefined;
 }
 
-/** An interceptor, a resource, a workflow or a process that has left options unwritten. */
+/** An interceptor, a resource, a workflow or a process whose options leave some decisions to the edition. */
 export interface LeavesRows {
-  /** The rows that decide about these options. @default {none} */
+  /**
+   * The names of the rows (the changes that an edition makes) that affect the options which the program has not set.
+   * @default {none}
+   */
   readonly editionRows?: readonly RowName[] | undefined;
 }
 
-/** Whether a row holds for a service. */
+/** Whether the service's edition includes a row, which is one change that an edition makes. */
 export function applies(row: RowName, service: HasEdition | undefined): boolean {
   return (service?.edition ?? 0) >= ROWS[row].since;
 }
 
-/** Returns the edition that all services of a process have, for what belongs to none of them. */
+/**
+ * Returns the lowest edition among the services of a process, or none if any service has none. It applies to features
+ * that belong to the process and not to one service.
+ */
 export function commonEdition(services: readonly HasEdition[]): HasEdition {
   const editions = services.map(({ edition = 0 }) => edition);
   return { edition: editions.length === 0 ? undefined : Math.min(...editions) || undefined };
 }
 
-/** Returns the edition of the service that has an endpoint, from the endpoint's record. */
+/** Returns the edition of an endpoint's service, from the metadata of the endpoint's record. */
 export function editionIn(metadata: Readonly<Record<string, string>>): HasEdition {
   return { edition: Number(metadata[EDITION]) || undefined };
 }

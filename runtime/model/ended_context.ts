@@ -1,5 +1,5 @@
 /**
- * The error of work that a handler starts after its own call has ended.
+ * The error for work that a handler starts after its own call has ended.
  *
  * @module
  */
@@ -7,9 +7,9 @@
 import { MuonError } from "./errors.ts";
 
 /**
- * Returns the error, which says how to do such work.
+ * Creates the error for using a context whose call has ended. The message advises `ctx.detach()`.
  *
- * @param reason Why the handler's signal is aborted; `undefined`: its deadline has passed.
+ * @param reason Why the handler's signal was aborted, or `undefined` if its deadline has passed.
  */
 export function endedContext(reason: MuonError | undefined, id: string): MuonError {
   return new MuonError(

@@ -1,6 +1,6 @@
 /**
- * Streams that their method has declared endless. A stop does not wait for them: it ends them with an error that tells the
- * reader to call the method again.
+ * Streams that their method has declared endless. A service that stops does not wait for them: it ends them with an
+ * error that tells the reader to call the method again.
  *
  * @module
  */
@@ -8,10 +8,13 @@
 import { ENDLESS_ID } from "./call.ts";
 import { givenReason, MuonError, withReason } from "./errors.ts";
 
-/** Key of an endpoint's metadata that is `true` with the option `endless`. */
+/** The key in an endpoint's metadata whose value is `true` if the method has the option `endless`. */
 export const ENDLESS = "muon_endless";
 
-/** A call option with which the caller gets the error of {@link endOfEndless}. Otherwise the client calls again by itself. */
+/**
+ * A call option that turns off reconnecting: the caller gets the error of {@link endOfEndless}. Without this option,
+ * the client calls the method again automatically.
+ */
 export const ONE_STREAM: unique symbol = Symbol("one stream");
 
 /** Whether the metadata of an endpoint declares its stream endless. */
@@ -19,22 +22,25 @@ export function isEndless(metadata: Readonly<Record<string, string>> | undefined
   return metadata?.[ENDLESS] === "true";
 }
 
-/** Creates the error with which a stop ends an endless stream. */
+/** Creates the error with which a stopping service ends an endless stream that it serves. */
 export function endOfEndless(): MuonError {
   return new MuonError("unavailable", "this node stops: call the method again", { id: ENDLESS_ID });
 }
 
-/** Creates the error with which a stop takes a stream that its service reads off the connection. The node is not at fault. */
+/**
+ * Creates the error with which a stopping service cancels an endless stream that it reads from another node. That node
+ * is not at fault.
+ */
 export function leftEndless(): MuonError {
   return new MuonError("canceled", "The caller canceled the call", { id: ENDLESS_ID });
 }
 
-/** Whether an error is one of {@link endOfEndless}, from any process, or of {@link leftEndless}. */
+/** Whether an error was created by {@link endOfEndless}, in any process, or by {@link leftEndless}. */
 export function isEndOfEndless(error: unknown): boolean {
   return error instanceof MuonError && error.id === ENDLESS_ID;
 }
 
-/** Creates the error of a loop over an endless stream, when the service that runs the loop has stopped. */
+/** Creates the error that a loop over an endless stream throws when the service that runs the loop has stopped. */
 export function cutStream(): MuonError {
   const detail = "The service that reads this stream has stopped";
   return withReason(new MuonError("unavailable", detail, { id: "muon.client" }), "reader_stopped");
@@ -48,8 +54,8 @@ export function isCutStream(thrown: unknown): boolean {
 /** Key of the method of {@link IgnoresCutStreams}. */
 export const IGNORE_CUT_STREAMS: unique symbol = Symbol("muon.ignoreCutStreams");
 
-/** What muon's own platforms have besides the members of a `Platform`. */
+/** A method that muon's built-in platforms have in addition to the members of `Platform`. */
 export interface IgnoresCutStreams {
-  /** From now on, an unhandled rejection with an error of {@link cutStream} does not end the process. */
+  /** After this call, an unhandled rejection with an error of {@link cutStream} does not end the process. */
   readonly [IGNORE_CUT_STREAMS]?: () => void;
 }

@@ -1,9 +1,9 @@
 /**
- * The reasons by which muon tells its own errors apart where their status is not enough. Code never decides by the text of
- * such an error, but by `errorReason` of `errors.ts`.
+ * The reasons that distinguish muon's own errors when their status is not specific enough. Code must never inspect the
+ * message of such an error: it calls `errorReason` of `errors.ts` instead.
  *
- * A reason belongs to a text: a copy of an error keeps the reason if it keeps the text. Users do not see a reason, and
- * transports send it only within the mesh.
+ * A reason goes together with the message: a copy of an error keeps the reason only if it keeps the message. Users do
+ * not see reasons, and transports send them only within the mesh.
  *
  * @module
  */
@@ -16,17 +16,17 @@ export type ErrorReason =
   | "output_too_large"
   /** A message of a Connect stream, in either direction, exceeds `maxMessage`. */
   | "envelope_too_large"
-  /** Another body exceeds `maxMessage`, or an input that was not read to its end. */
+  /** Any other body exceeds `maxMessage`, or an input that was not read to its end does. */
   | "body_too_large"
   /** Metadata has too many bytes or entries. */
   | "metadata_too_large"
-  /** A text cannot be the key of an entry or a lock. */
+  /** A string is not valid as the key of a store entry or a lock. */
   | "invalid_key"
-  /** The codec cannot write an input or an event. */
+  /** The codec cannot encode an input or an event. */
   | "unencodable"
-  /** The server of a store, broker or registry is full. The text has its address. */
+  /** The server of a store, broker or registry is full. The error message contains the server's address. */
   | "engine_full"
-  /** A limit with `by` has refused a call, because the calls with the same key have used up their share. */
+  /** A limit with the option `by` has refused a call, because the calls with the same key have used up their quota. */
   | "limit_of_key"
   /** A handler has failed because it could not reach another service. */
   | "dependency_unavailable"
@@ -38,15 +38,15 @@ export type ErrorReason =
   | "outcome_unknown"
   /** muon has raised the error, although its `id` does not say so, and no other reason applies. */
   | "refused"
-  /** The text of an internal error was replaced for a caller from outside. */
+  /** The message of an internal error was replaced with a generic one, for a caller from outside the mesh. */
   | "hidden"
   /** A program behind the sidecar has sent a 404 that does not say whether a handler has run. */
   | "plain_not_found"
-  /** Another program listens on the address. */
+  /** Another program is already listening on the address. */
   | "address_in_use"
-  /** No server responded at the start. */
+  /** No server responded while the process was starting. */
   | "server_down"
-  /** The node refuses a call because it stops. */
+  /** The node refuses a call because it is shutting down. */
   | "stopping"
   /** The service that reads an endless stream has stopped. */
   | "reader_stopped"

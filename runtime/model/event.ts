@@ -1,5 +1,5 @@
 /**
- * Events that are kept: stored ones, dead letters, and those for later or in an outbox.
+ * Types for events that are retained: stored events, dead letters, delayed events, and events in an outbox.
  *
  * @module
  */
@@ -22,8 +22,8 @@ export interface ReadOptions {
   /** Where to start. @default {"first"} */
   readonly from?: ReadFrom;
   /**
-   * Leaves out events from this time on, in ms since the epoch. The first of them ends the iteration, unless the broker
-   * has partitions, where earlier ones may follow it.
+   * Leaves out the events from this time on, in ms since the epoch. The first such event ends the iteration, unless the
+   * broker has partitions, because there earlier events may still follow.
    *
    * @default {none are left out}
    */
@@ -38,13 +38,13 @@ export interface ReadOptions {
 export interface StoredEvent<T = unknown> {
   /** Position in the topic. Pass it as `{ from: { after: position } }` to continue after this event. */
   readonly position: string;
-  /** When it was published, in ms since the epoch. */
+  /** When the event was published, in ms since the epoch. */
   readonly time: number;
   /** Id of the event; subscribers have it as `ctx.eventId`. */
   readonly id: string;
   /** An id that no other event has; subscribers have it as `ctx.uniqueEventId`. */
   readonly uniqueId?: string | undefined;
-  /** Key of the event; `undefined`: it has none. */
+  /** The key of the event, or `undefined` if it has none. */
   readonly key: string | undefined;
   /** Metadata that the publisher sent. */
   readonly metadata: Metadata;
@@ -69,31 +69,34 @@ export function fromProblem(from: unknown): string | undefined {
 export interface ListedLetter {
   /** Id of the event. */
   readonly id: string;
-  /** An id that no other event has. Missing if an earlier release lists the letter. */
+  /** The unique id of the event. It is missing if a node of an earlier release lists the dead letter. */
   readonly uniqueId?: string | undefined;
-  /** An id that no other letter has, not even of the same event. Missing if an earlier release lists the letter. */
+  /**
+   * An id that no other dead letter has, not even another dead letter of the same event. It is missing if a node of an
+   * earlier release lists the dead letter.
+   */
   readonly letterId?: string | undefined;
-  /** Its topic. */
+  /** The topic of the event. */
   readonly topic: string;
-  /** The queue; empty if there is none. */
+  /** The queue that failed to handle the event, or an empty string if the subscription has no queue. */
   readonly queue: string;
   /** Why the last attempt failed. */
   readonly reason: string;
   /** Number of attempts. */
   readonly attempts: number;
-  /** When it became a dead letter, in ms since the epoch. */
+  /** When the event became a dead letter, in ms since the epoch. */
   readonly time: number;
-  /** The beginning of the event as text, or its size. */
+  /** A preview of the event: its beginning as text, or its size. */
   readonly event: string;
 }
 
-/** Chooses among the dead letters. */
+/** A filter that selects dead letters. */
 export interface LetterQuery {
-  /** The id of a letter, the unique id of an event, an id that several events may have, or `all`. @default {"all"} */
+  /** The id of a dead letter, the unique id of an event, an id that several events may have, or `all`. @default {"all"} */
   readonly id?: string | undefined;
-  /** Only letters of this topic. @default {all topics} */
+  /** Selects only the dead letters of this topic. @default {all topics} */
   readonly topic?: string | undefined;
-  /** Only letters of this queue. @default {all queues} */
+  /** Selects only the dead letters of this queue. @default {all queues} */
   readonly queue?: string | undefined;
 }
 
@@ -105,40 +108,43 @@ export interface LetterList {
   readonly topics: readonly { readonly topic: string; readonly count: number }[];
 }
 
-/** Chooses among the events for later. */
+/** A filter that selects delayed events, which are scheduled for a later time. */
 export interface ScheduledQuery {
   /** Only events of this topic. @default {all topics} */
   readonly topic?: string | undefined;
   /** Only events that were published with this id. @default {any id} */
   readonly id?: string | undefined;
-  /** The most events to return. Those that are due first are chosen. */
+  /** The maximum number of events to return. The events that are due first are returned. */
   readonly limit: number;
-  /** The list may end with the event with which the bodies reach so many bytes. @default {no limit} */
+  /**
+   * A soft limit for the total size of the bodies, in bytes. The list may end after the event that reaches this size.
+   * @default {no limit}
+   */
   readonly bytes?: number | undefined;
 }
 
-/** An event for later, as tools show it. */
+/** A delayed event, as tools show it. */
 export interface ListedLater extends Pick<ListedLetter, "id" | "topic" | "event"> {
-  /** When it is due, in ms since the epoch. */
+  /** When the event is due, in ms since the epoch. */
   readonly at: number;
-  /** What keeps it: `broker`, or `outbox` and the name of that. */
+  /** Where the event is stored: `broker`, or `outbox` followed by the name of the outbox. */
   readonly keptIn: string;
 }
 
 /** Response of `Debug.Later`. */
 export interface LaterList {
-  /** The events, in the order of their times. */
+  /** The delayed events, ordered by the time at which they are due. */
   readonly events: readonly ListedLater[];
-  /** Why events may be missing. */
+  /** The reasons why the list may be incomplete. */
   readonly problems: readonly string[];
 }
 
-/** The most that an event may be ahead, in ms: 100 years. */
-const FURTHEST = 3_155_760_000_000;
+/** The longest time for which an event may be delayed, in ms: 100 years. */
+const MAX_EVENT_DELAY = 3_155_760_000_000;
 
 /**
- * Returns when an event is due, in ms since the epoch; `undefined` if it has no time. One whose time has come is due
- * now, and still replaces an event with its id.
+ * Returns when an event is due, in ms since the epoch, or `undefined` if neither `delay` nor `at` is set. A time in the
+ * past becomes the current time, so the event still replaces a delayed event with the same id.
  *
  * @throws {TypeError | RangeError} If `delay` or `at` is invalid, or both are set.
  */
@@ -148,9 +154,9 @@ export function dueTime(
 ): number | undefined {
   if (delay == null && at == null) return undefined;
   if (delay != null && at != null) throw new TypeError('An event has "delay" or "at", not both');
-  const ahead = at == null ? delay : at instanceof Date ? at.getTime() - now : NaN;
-  if (typeof ahead === "number" && ahead <= FURTHEST && (at != null || ahead >= 0)) {
-    return ahead > 0 ? Math.ceil(now + ahead) : Math.floor(now);
+  const delayMs = at == null ? delay : at instanceof Date ? at.getTime() - now : NaN;
+  if (typeof delayMs === "number" && delayMs <= MAX_EVENT_DELAY && (at != null || delayMs >= 0)) {
+    return delayMs > 0 ? Math.ceil(now + delayMs) : Math.floor(now);
   }
   throw new RangeError(
     `Option ${
@@ -162,49 +168,49 @@ export function dueTime(
 }
 
 /** @throws {TypeError} If the id of an event cannot be sent in a header. */
-export function checkEventId(id: unknown, what: string): void {
+export function checkEventId(id: unknown, subject: string): void {
   if (typeof id === "string" && /^[\x21-\x7e]{1,255}$/.test(id)) return;
   throw new TypeError(
-    `${what} must be 1 to 255 printable characters of ASCII without spaces: current value is ${
+    `${subject} must be 1 to 255 printable characters of ASCII without spaces: current value is ${
       valueText(id)
     }`,
   );
 }
 
-/** Stands for the broker of events in an outbox that name none. Every process publishes them. */
+/** The placeholder for the broker of outbox events that name no broker. Any process may publish these events. */
 export const ANY_BROKER = "any";
 
-/** The events in an outbox that are meant for one broker. */
+/** The state of one lane of an outbox: the events that are meant for one broker. */
 export interface LaneState {
   /** Name and address of the broker, or {@link ANY_BROKER}. */
   readonly broker: string;
   /** Number of events that should be published now. */
   readonly waiting: number;
-  /** Since when the oldest of them waits, in ms since the epoch. @default {none waits, or it is unknown} */
+  /** Since when the oldest due event has been waiting, in ms since the epoch. @default {none waits, or it is unknown} */
   readonly oldest?: number | undefined;
-  /** Number of events for later. */
+  /** The number of delayed events. */
   readonly scheduled: number;
-  /** When the first of them is due, in ms since the epoch. @default {there is none} */
+  /** When the first delayed event is due, in ms since the epoch. @default {there is none} */
   readonly next?: number | undefined;
 }
 
 /** The backlog of an outbox. */
 export interface OutboxState {
-  /** Name of its database's resource, or `kv`. */
+  /** The name of the resource of the outbox's database, or `kv` if the outbox is in a key-value store. */
   readonly name: string;
-  /** URL of its key-value store, without the password. @default {it is in a database} */
+  /** The URL of the outbox's key-value store, without the password. @default {it is in a database} */
   readonly store?: string;
-  /** Its events, by broker. */
+  /** The events in the outbox, grouped by broker. */
   readonly lanes: readonly LaneState[];
   /** Number of events that cannot be published. */
   readonly refused: number;
   /** Events in tables of other schemas, which no process publishes. @default {there are none} */
   readonly stranded?: readonly StrandedEvents[];
-  /** Why it cannot be read. @default {it can} */
+  /** Why the outbox cannot be read. @default {it can} */
   readonly problem?: string;
 }
 
-/** Events that wait in another table than that of their outbox. */
+/** Events that wait in a table of another database schema than the outbox's own table, so no process publishes them. */
 export interface StrandedEvents {
   /** The table, with its schema. */
   readonly table: string;
@@ -212,7 +218,10 @@ export interface StrandedEvents {
   readonly events: number;
 }
 
-/** Returns since when events of a lane are due, if that is more than a minute ago: then nobody publishes them. */
+/**
+ * Returns the time since which events of a lane have been due, if that is more than a minute ago, which means that
+ * nothing is publishing them. Otherwise returns `undefined`.
+ */
 export function stuckSince(
   { oldest = Infinity, next = Infinity }: LaneState,
   now: number,
@@ -223,32 +232,32 @@ export function stuckSince(
 
 /** The backlog of a queue, as tools show it. */
 export interface ListedQueue {
-  /** Its topic. */
+  /** The topic of the queue. */
   readonly topic: string;
-  /** Its name; empty for subscriptions without a queue. */
+  /** The name of the queue, or an empty string for subscriptions without a queue. */
   readonly queue: string;
-  /** Number of subscriptions that receive from it now. */
+  /** The number of subscriptions that currently consume from the queue. */
   readonly members: number;
   /** Number of events that are not handled yet. */
   readonly waiting: number;
-  /** When the oldest of them was published, in ms since the epoch. @default {none waits} */
+  /** When the oldest waiting event was published, in ms since the epoch. @default {none waits} */
   readonly oldest?: number | undefined;
 }
 
 /** Response of `Debug.Backlog`. */
 export interface NodeBacklog {
-  /** The events that wait in the memory of the process, if its broker stores none. */
+  /** The events that wait in the memory of the process, if its broker does not store events. */
   readonly queues: readonly ListedQueue[];
-  /** The outboxes that it has open. */
+  /** The outboxes that the process has open. */
   readonly outboxes: readonly OutboxState[];
 }
 
-/** Adds up the backlogs of members that have the same topic and queue. */
+/** Adds up the backlogs of the consumers that have the same topic and queue. */
 export function sumOfQueues(members: readonly ListedQueue[]): readonly ListedQueue[] {
   return Array.from(
     Map.groupBy(members, ({ topic, queue }) => `${topic} ${queue}`).values(),
-    (all) =>
-      all.reduce((sum, { members, waiting, oldest }) => ({
+    (group) =>
+      group.reduce((sum, { members, waiting, oldest }) => ({
         ...sum,
         members: sum.members + members,
         waiting: sum.waiting + waiting,
@@ -257,23 +266,24 @@ export function sumOfQueues(members: readonly ListedQueue[]): readonly ListedQue
   );
 }
 
-/** What became of the dead letters that were to be delivered again. */
+/** The result of delivering dead letters again. */
 export interface Redriven {
-  /** Number of those that are delivered again. */
+  /** The number of dead letters that are delivered again. */
   readonly again: number;
-  /** Number of those that stay. @default {0} */
+  /** The number of dead letters that were skipped, and remain dead letters. @default {0} */
   readonly skipped?: number;
-  /** The first hundred of those, each with the reason why it stays. @default {none} */
+  /** The first hundred skipped dead letters, each with the reason why it was skipped. @default {none} */
   readonly letters?: readonly Pick<ListedLetter, "id" | "letterId" | "topic" | "queue" | "reason">[];
-  /** The letters that are counted in `again`, but could not be removed, each with the reason. @default {none} */
+  /** The dead letters that are counted in `again`, but could not be removed, each with the reason. @default {none} */
   readonly notRemoved?: readonly Pick<ListedLetter, "id" | "letterId" | "reason">[];
 }
 
-/** How a subscription or a read takes the records of other programs. */
+/** Options for how a subscription or a read decodes records that other programs have written. */
 export interface RecordOptions<Tombstones extends boolean = boolean, Raw extends boolean = boolean> {
   /**
-   * Whether a record without a value, which says that its key was deleted, arrives as `null`. The schema does not check `null`
-   * then. Otherwise such a record cannot be read. The JSON `null` also arrives as `null`, unless `raw` is set.
+   * Whether a tombstone arrives as `null`, which the schema then does not check. A tombstone is a record without a
+   * value, and says that its key was deleted. Without this option, such a record cannot be read. The JSON `null` also
+   * arrives as `null`, unless `raw` is set.
    *
    * @default {false}
    */

@@ -1,6 +1,7 @@
 /**
- * What a method says about its HTTP response besides headers: the status, and the length of a download. Both travel as
- * headers of the call, so every transport brings them to a gateway, and `once` and `cached` store them.
+ * The properties of its HTTP response that a method can set besides headers: the status, and the length of a download.
+ * Both are sent as headers of the call, so every transport carries them to a gateway, and `once` and `cached` store
+ * them.
  *
  * @module
  */
@@ -8,23 +9,29 @@
 import { valueText } from "./errors.ts";
 import type { Metadata } from "./metadata.ts";
 
-/** Header of a call's response with the status of `ctx.setHttpStatus`. */
+/** The response header of a call that carries the status which the handler has set with `ctx.setHttpStatus`. */
 export const CHOSEN_STATUS = "muon-http-status";
-/** Header of a call's response with the `content-length` of a download. Transports use that name themselves. */
+/**
+ * The response header of a call that carries the `content-length` of a download. It needs another name, because
+ * transports use `content-length` themselves.
+ */
 export const DOWNLOAD_LENGTH = "muon-download-length";
-/** Trailer of a stream that its handler has ended because the service stops. Another node could continue the stream. */
+/**
+ * The trailer that marks a stream which its handler has ended because the service is stopping. Another node could
+ * continue the stream.
+ */
 export const ENDED_BY_STOP = "muon-ended-by-stop";
 
-/** Whether a method may choose an HTTP status. Errors have the statuses from 400. */
+/** Whether a method may choose this HTTP status: 200 to 399. The statuses from 400 are reserved for errors. */
 export function isChoosableStatus(status: unknown): status is number {
   return typeof status === "number" && Number.isInteger(status) && status >= 200 && status < 400;
 }
 
 /**
- * Checks a status that a method chooses.
+ * Validates an HTTP status that a method has chosen.
  *
- * @param name What was given the status, for the error.
- * @throws {TypeError} If it is not a status of success or a redirect.
+ * @param name The option or function that received the status, for the error message.
+ * @throws {TypeError} If the status is neither a success nor a redirect.
  */
 export function checkStatus(status: unknown, name: string): void {
   if (isChoosableStatus(status)) return;
@@ -35,12 +42,15 @@ export function checkStatus(status: unknown, name: string): void {
   );
 }
 
-/** Whether HTTP allows no body with a status. */
+/** Whether HTTP forbids a body in a response with this status. */
 export function isBodiless(status: number): boolean {
   return status === 204 || status === 205 || status === 304;
 }
 
-/** Reads a number of bytes in a header. Returns `undefined` if the header is missing or has something else. */
+/**
+ * Parses a header whose value is a number of bytes. Returns `undefined` if the header is missing or is not such a
+ * number.
+ */
 export function byteCountOf(header: string | undefined): number | undefined {
   return header !== undefined && /^\d{1,15}$/.test(header) ? Number(header) : undefined;
 }

@@ -19,9 +19,9 @@ export type HttpMethod = typeof HTTP_METHODS[number];
 
 /** A parsed route. */
 export interface HttpRoute {
-  /** Its HTTP method. */
+  /** The HTTP method of the route. */
   readonly method: HttpMethod;
-  /** Its path, with parameters as `:id`. */
+  /** The path of the route, with parameters written as `:id`. */
   readonly path: string;
   /** Names of the parameters. */
   readonly parameters: readonly string[];
@@ -37,22 +37,22 @@ export function routesOf(services: readonly ServiceDefinition[]): readonly strin
   return services.flatMap(({ endpoints }) => endpoints.flatMap(({ http }): string | string[] => http ?? []));
 }
 
-/** Key of an endpoint's metadata that has the option {@link HttpOptions.body}. */
+/** The key in an endpoint's metadata that holds the option {@link HttpOptions.body}. */
 export const HTTP_BODY = "http.body";
-/** Key of an endpoint's metadata that is `true` with the option {@link HttpOptions.download}. */
+/** The key in an endpoint's metadata whose value is `true` if the option {@link HttpOptions.download} is set. */
 export const HTTP_DOWNLOAD = "http.download";
-/** Key of an endpoint's metadata that has the option {@link HttpOptions.httpStatus}, as `200,201`. */
+/** The key in an endpoint's metadata that holds the option {@link HttpOptions.httpStatus}, such as `200,201`. */
 export const HTTP_STATUS = "http.status";
-/** Key of an endpoint's metadata that is `true` with the option {@link HttpOptions.crossSite}. */
+/** The key in an endpoint's metadata whose value is `true` if the option {@link HttpOptions.crossSite} is set. */
 export const HTTP_CROSS_SITE = "http.crossSite";
-/** Key of an endpoint's metadata that is `true` with the option `serverSentEvents`. */
+/** The key in an endpoint's metadata whose value is `true` if the option `serverSentEvents` is set. */
 export const HTTP_EVENTS = "http.serverSentEvents";
 
-/** How a method is called at its route, if not with JSON. */
+/** Options for a method whose HTTP route differs from the usual JSON request and response. */
 export interface HttpOptions {
   /**
-   * The field of the input that gets the whole body of the request. Bytes, a file or a text get it unchanged, whatever
-   * its content type. The other fields come from the path and the query.
+   * The field of the input that receives the whole body of the request. If the field is bytes, a file or a string, it
+   * receives the body unchanged, whatever the content type. The other fields come from the path and the query.
    *
    * @default {the body has fields of the input}
    */
@@ -65,15 +65,15 @@ export interface HttpOptions {
    */
   readonly download?: boolean;
   /**
-   * The HTTP status of success, such as 201, or 303 for a redirect. Of a list, the first is sent unless the handler calls
-   * `ctx.setHttpStatus`. OpenAPI describes all of them.
+   * The HTTP status of a successful call, such as 201, or 303 for a redirect. If this is a list, its first status is
+   * sent unless the handler calls `ctx.setHttpStatus`. OpenAPI describes all statuses in the list.
    *
    * @default {200, or 204 without an output}
    */
   readonly httpStatus?: number | readonly number[];
   /**
-   * Whether pages of any site may use the route, as the form of a payment provider does. Their requests arrive without
-   * the token's cookie.
+   * Whether web pages of any site may use the route, such as the form of a payment provider. Their requests arrive
+   * without the token's cookie.
    *
    * @default {false}
    */
@@ -82,12 +82,13 @@ export interface HttpOptions {
 
 /** Returns the statuses that an endpoint declares with {@link HttpOptions.httpStatus}. */
 export function declaredStatuses(metadata: Endpoint["metadata"]): readonly number[] {
-  // A record may come from any program.
+  // Filter out invalid statuses, because any program may have written the record.
   return metadata?.[HTTP_STATUS]?.split(",").map(Number).filter(isChoosableStatus) ?? [];
 }
 
 /**
- * Returns the metadata of an endpoint together with its {@link HttpOptions}, which gateways read from there.
+ * Returns the metadata of an endpoint with its {@link HttpOptions} added, because gateways read these options from the
+ * metadata.
  *
  * @throws {TypeError} If an option does not fit the route or the schemas.
  */
@@ -116,8 +117,11 @@ export function withHttpOptions(
     if (route?.method === "GET") throw new TypeError("a GET has no body: use POST or PUT, or leave out body");
     if (route?.parameters.includes(body)) throw new TypeError(`"${body}" is both the body and in the path`);
   }
-  const sent = download ? Shape.of(jsonSchema(output, "output").schema) : undefined;
-  if (sent !== undefined && !sent.isBytes && !sent.types.has("string") && sent.file === undefined) {
+  const outputShape = download ? Shape.of(jsonSchema(output, "output").schema) : undefined;
+  if (
+    outputShape !== undefined && !outputShape.isBytes && !outputShape.types.has("string") &&
+    outputShape.file === undefined
+  ) {
     throw new TypeError(
       "download needs an output whose JSON Schema is bytes, a text, or { data, type, name }",
     );
@@ -131,14 +135,14 @@ export function withHttpOptions(
   };
 }
 
-const ROUTE = /^(GET|POST|PUT|PATCH|DELETE) (\/\S*)$/;
-/** A part of a path: a parameter, or characters that need no encoding in a URL. */
-const PART = /^(?::[A-Za-z_]\w*|[\w.~!$&'()+,;=@-]+)$/;
+const ROUTE_PATTERN = /^(GET|POST|PUT|PATCH|DELETE) (\/\S*)$/;
+/** Matches one segment of a path: a parameter, or characters that need no encoding in a URL. */
+const SEGMENT_PATTERN = /^(?::[A-Za-z_]\w*|[\w.~!$&'()+,;=@-]+)$/;
 
 /**
  * Parses a route.
  *
- * @throws {TypeError} That says which part is wrong.
+ * @throws {TypeError} If the route is invalid. The message says which part is wrong.
  *
  * @example
  * ```ts
@@ -146,24 +150,26 @@ const PART = /^(?::[A-Za-z_]\w*|[\w.~!$&'()+,;=@-]+)$/;
  * ```
  */
 export function parseHttpRoute(text: unknown): HttpRoute {
-  const [, method, path = ""] = typeof text === "string" ? ROUTE.exec(text) ?? [] : [];
+  const [, method, path = ""] = typeof text === "string" ? ROUTE_PATTERN.exec(text) ?? [] : [];
   if (method === undefined) {
     throw new TypeError(
       `http must be a method and a path, as "GET /users/:id", with one of ${HTTP_METHODS.join(", ")}: ` +
         `current value is ${valueText(text)}`,
     );
   }
-  const parts = path === "/" ? [] : path.slice(1).split("/");
-  const wrong = parts.find((part) => !PART.test(part));
-  if (wrong !== undefined) {
+  const segments = path === "/" ? [] : path.slice(1).split("/");
+  const invalidSegment = segments.find((segment) => !SEGMENT_PATTERN.test(segment));
+  if (invalidSegment !== undefined) {
     throw new TypeError(
-      `http: ${JSON.stringify(wrong)} in ${JSON.stringify(path)} is neither a name nor a parameter as ":id"`,
+      `http: ${JSON.stringify(invalidSegment)} in ${
+        JSON.stringify(path)
+      } is neither a name nor a parameter as ":id"`,
     );
   }
-  const parameters = parts.filter((part) => part.startsWith(":")).map((part) => part.slice(1));
-  const twice = parameters.find((name, at) => parameters.indexOf(name) !== at);
-  if (twice !== undefined) {
-    throw new TypeError(`http: ${JSON.stringify(path)} has the parameter ":${twice}" twice`);
+  const parameters = segments.filter((segment) => segment.startsWith(":")).map((segment) => segment.slice(1));
+  const duplicate = parameters.find((name, index) => parameters.indexOf(name) !== index);
+  if (duplicate !== undefined) {
+    throw new TypeError(`http: ${JSON.stringify(path)} has the parameter ":${duplicate}" twice`);
   }
   return { method: method as HttpMethod, path, parameters };
 }

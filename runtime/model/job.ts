@@ -12,9 +12,9 @@ import type { WorkflowDefinition } from "./workflow.ts";
 export interface JobDefinition {
   /** Name of the method. */
   readonly member: string;
-  /** The name under which its data is stored. @default {`member`} */
+  /** The name under which the job's data is stored. @default {`member`} */
   readonly storedName?: string | undefined;
-  /** Decides when it runs. It must also be in `uses` of the service. */
+  /** The scheduler that decides when the job runs. This resource must also be listed in `uses` of the service. */
   readonly scheduler: Resource<Scheduler>;
   /** Describes the method if it is a workflow. */
   readonly workflow?: WorkflowDefinition;
@@ -27,7 +27,7 @@ export function storedNameOf(
   return storedName;
 }
 
-/** Returns the workflow with a stored name, or with a method of that name. No name of a service stands for two jobs. */
+/** Returns the workflow whose stored name or method name is `name`. Within a service, no name refers to two jobs. */
 export function findWorkflow(
   jobs: readonly JobDefinition[] | undefined,
   name: unknown,
@@ -39,11 +39,11 @@ export function findWorkflow(
 
 /** Decides when a job runs. */
 export interface Scheduler {
-  /** Runs the job at its times. Resolves after `stopping` is aborted and the last run has ended. */
+  /** Runs the job at its scheduled times. Resolves after `stopping` is aborted and the last run has ended. */
   schedule(job: Job): Promise<void>;
   /**
-   * Runs the job once if one of its times has passed since its last run, for platforms without timers between requests.
-   * Returns its next time, in ms since the epoch.
+   * Runs the job once if a scheduled time has passed since its last run. This is for platforms without timers between
+   * requests. Returns the next scheduled time, in ms since the epoch.
    */
   runIfDue?(job: Job): Promise<number>;
 }
@@ -52,31 +52,34 @@ export interface Scheduler {
 export interface JobResult {
   /** `ok`, or the status of the run's error. */
   readonly status: Status | "ok";
-  /** The text of that error. @default {none} */
+  /** The message of the run's error. @default {none} */
   readonly detail?: string | undefined;
   /** The id of the run's trace. */
   readonly trace: string;
 }
 
-/** What the scheduler of `@Every` has besides the members of a {@link Scheduler}. */
+/** A method that the scheduler of `@Every` has in addition to the members of {@link Scheduler}. */
 export interface RunsOnDemand {
-  /** Runs the job `service/stored name` once, after a running turn. The signal ends only the wait for that turn. */
+  /**
+   * Runs a job once, after any run in progress has ended. `name` is `service/stored name`. The signal cancels only the
+   * wait for the run in progress.
+   */
   runOnDemand?(name: string, signal: AbortSignal): Promise<JobResult>;
 }
 
 /** A job of a running service. */
 export interface Job {
-  /** `service/stored name`, the same on all nodes. */
+  /** The name of the job, as `service/stored name`. It is the same on all nodes. */
   readonly name: string;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
-  /** Whether to leave a run that is due to another node, which is ready while this node is not. @default {never} */
+  /** Whether this node should skip a due run, because it is not ready and another node is. @default {never} */
   isLeftToOthers?(): Promise<boolean>;
   /**
-   * Calls the method, and logs and records its result. Does not wait for it after the signal is aborted.
+   * Calls the job's method, and logs and records the result. Stops waiting for the method when the signal is aborted.
    *
-   * @param options `signal` and `deadline` of its context.
-   * @returns `ok`, or the status of its error.
+   * @param options The `signal` and the `deadline` of the method's context.
+   * @returns `ok`, or the status of the method's error.
    */
   run(
     input: unknown,

@@ -1,6 +1,6 @@
 /**
- * Definitions with the same name and different handlers are one service. The services of one `.proto` package are an
- * example.
+ * Merges definitions that have the same name and different handlers into one service. The services of one `.proto`
+ * package are an example.
  *
  * @module
  */
@@ -10,9 +10,9 @@ import { findWorkflow, storedNameOf } from "./job.ts";
 import { qualifiedMember } from "./names.ts";
 
 /**
- * Checks that a process can serve a definition in addition to others.
+ * Checks that a process can serve a definition in addition to the definitions that it already serves.
  *
- * @throws {TypeError} If one of them has the same name, and the two cannot be one service.
+ * @throws {TypeError} If a served definition has the same name, and the two cannot be merged into one service.
  */
 export function checkMergeable(definition: ServiceDefinition, served: readonly ServiceDefinition[]): void {
   for (const other of served) {
@@ -23,37 +23,41 @@ export function checkMergeable(definition: ServiceDefinition, served: readonly S
   }
 }
 
-function conflictOf(one: ServiceDefinition, other: ServiceDefinition): string | undefined {
-  if (one.version !== other.version) return "; a second version needs a process of its own";
-  if (one.handler === other.handler) {
+function conflictOf(definition: ServiceDefinition, other: ServiceDefinition): string | undefined {
+  if (definition.version !== other.version) return "; a second version needs a process of its own";
+  if (definition.handler === other.handler) {
     return "; put its methods into one class, or give each class a service name of its own";
   }
-  const both = `: ${other.handler} and ${one.handler}`;
-  if (one.edition !== other.edition) return `${both} have different editions. Give both the same`;
-  for (const [key, value] of Object.entries(one.metadata)) {
+  const bothHandlers = `: ${other.handler} and ${definition.handler}`;
+  if (definition.edition !== other.edition) {
+    return `${bothHandlers} have different editions. Give both the same`;
+  }
+  for (const [key, value] of Object.entries(definition.metadata)) {
     if ((other.metadata[key] ?? value) !== value) {
-      return `${both} have different values for the metadata "${key}"`;
+      return `${bothHandlers} have different values for the metadata "${key}"`;
     }
   }
-  // The runs of a workflow are stored under the names of its service and its own, without the handler.
-  const shared = one.jobs?.find((job) =>
+  // Two handlers must not have a workflow of the same name: its runs are stored under the names of the service and the
+  // workflow, without the handler's name.
+  const sharedWorkflow = definition.jobs?.find((job) =>
     job.workflow !== undefined &&
     (findWorkflow(other.jobs, job.member) ?? findWorkflow(other.jobs, storedNameOf(job)))
   );
-  if (shared !== undefined && (one.type ?? other.type) !== undefined) {
-    return `${both} both have the workflow "${shared.member}". Rename one of them`;
+  if (sharedWorkflow !== undefined && (definition.type ?? other.type) !== undefined) {
+    return `${bothHandlers} both have the workflow "${sharedWorkflow.member}". Rename one of them`;
   }
-  // A client that has only the type of a class finds endpoints by member. Clients of a .proto have its definition.
-  const key = one.type === undefined || other.type === undefined ? "member" : "name";
-  const clash = one.endpoints.find((a) =>
+  // Compare method names (`member`) unless both definitions come from a `.proto` file. A client that has only the type
+  // of a class finds endpoints by method name, while a `.proto` client has the definition.
+  const key = definition.type === undefined || other.type === undefined ? "member" : "name";
+  const clash = definition.endpoints.find((a) =>
     other.endpoints.some((b) => a[key] === b[key] || a.name === b.name)
   );
-  return clash && `${both} both have "${clash.member}". Rename one of them`;
+  return clash && `${bothHandlers} both have "${clash.member}". Rename one of them`;
 }
 
 /**
- * Returns one definition for each name, for records and descriptions. If two handlers have a member of the same name,
- * the handler's name is added to both: `shopGet` and `cartGet`.
+ * Returns one merged definition for each service name, for use in records and descriptions. If two handlers have a
+ * method of the same name, the handler's name is added to both: `shopGet` and `cartGet`.
  *
  * Do not serve the result: each handler has its own interceptors and implementation.
  */
@@ -61,19 +65,19 @@ export function mergeDefinitions(definitions: readonly ServiceDefinition[]): Ser
   return [...Map.groupBy(definitions, ({ name }) => name).values()].map(merge);
 }
 
-function merge(parts: readonly ServiceDefinition[]): ServiceDefinition {
-  if (parts.length === 1) return parts[0]!;
-  const { name, version, edition, handler } = parts[0]!;
-  const byMember = Map.groupBy(parts.flatMap(({ endpoints }) => endpoints), ({ member }) => member);
-  const uses = [...new Set(parts.flatMap((part) => part.uses ?? []))];
+function merge(definitions: readonly ServiceDefinition[]): ServiceDefinition {
+  if (definitions.length === 1) return definitions[0]!;
+  const { name, version, edition, handler } = definitions[0]!;
+  const byMember = Map.groupBy(definitions.flatMap(({ endpoints }) => endpoints), ({ member }) => member);
+  const uses = [...new Set(definitions.flatMap((definition) => definition.uses ?? []))];
   return {
     name,
     version,
     ...(edition === undefined ? {} : { edition }),
     handler,
-    metadata: Object.fromEntries(parts.flatMap(({ metadata }) => Object.entries(metadata))),
+    metadata: Object.fromEntries(definitions.flatMap(({ metadata }) => Object.entries(metadata))),
     forward: [],
-    endpoints: parts.flatMap(({ handler, endpoints }) =>
+    endpoints: definitions.flatMap(({ handler, endpoints }) =>
       endpoints.map((endpoint) =>
         byMember.get(endpoint.member)!.length === 1 ? endpoint : {
           ...endpoint,
@@ -81,7 +85,7 @@ function merge(parts: readonly ServiceDefinition[]): ServiceDefinition {
         }
       )
     ),
-    subscriptions: parts.flatMap(({ subscriptions }) => subscriptions),
+    subscriptions: definitions.flatMap(({ subscriptions }) => subscriptions),
     ...(uses.length === 0 ? {} : { uses }),
   };
 }

@@ -41,7 +41,10 @@ export function endpointOf(service: string, member: string): string {
   return `${handlerOf(service)}.${pascalCase(member)}`;
 }
 
-/** Returns the name of a member that two handlers have: `cartGet`. */
+/**
+ * Prefixes a method's name with its handler's name, such as `cartGet`. This is used if two handlers have a method of
+ * the same name.
+ */
 export function qualifiedMember(handler: string, member: string): string {
   return handler.charAt(0).toLowerCase() + handler.slice(1) + pascalCase(member);
 }

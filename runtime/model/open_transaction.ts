@@ -1,6 +1,6 @@
 /**
- * Notices an effect that escapes the function of a transaction. The async context tells the function's code from other work
- * that its handler does meanwhile.
+ * Detects side effects that the function of a transaction causes outside the transaction. The async context
+ * distinguishes the function's code from other work that the same handler does concurrently.
  *
  * @module
  */
@@ -11,16 +11,16 @@ import type { Logger } from "../system/log.ts";
 export interface AsyncVariable {
   /** Returns the value of the current async context. */
   getStore(): OpenTransaction | undefined;
-  /** Runs a function with a value. */
+  /** Runs a function in an async context that has the given value. */
   run<R>(value: OpenTransaction, work: () => R): R;
 }
 
 /** What transactions need of the runtime. */
 export interface TransactionSupport {
-  /** Returns `undefined` if the runtime has no async contexts. */
+  /** Creates the async context variable. Returns `undefined` if the runtime has no async contexts. */
   readonly createVariable: () => AsyncVariable | undefined;
   /**
-   * Keeps unhandled rejections with an error from ending the process, until the returned function is called.
+   * Prevents unhandled rejections with the given error from ending the process, until the returned function is called.
    *
    * @default {they have their usual effect}
    */
@@ -29,55 +29,74 @@ export interface TransactionSupport {
 
 /** A transaction, as the code of its function sees it. */
 export interface OpenTransaction {
-  /** Whether the function has ended. A timer that the function has set keeps its async context. */
+  /**
+   * Whether the transaction's function has ended. Code may still see the transaction after that, because a timer that
+   * the function has set keeps its async context.
+   */
   readonly hasEnded: boolean;
 }
 
-/** What escapes a transaction. */
+/** A side effect that the function of a transaction causes outside the transaction. */
 export interface EscapedEffect {
-  /** Names the effect: `a write to orders`. */
+  /** Describes the effect for the warning, such as `a write to orders`. */
   readonly effect: string;
-  /** Shows how to make the effect a part of the transaction. */
+  /** Advice on how to make the effect part of the transaction. */
   readonly cure: string;
   /** The context of the handler, whose log names the method and the trace. */
   readonly context: { readonly log: Logger } | undefined;
 }
 
-/** Number of stacks after which a log may get the same warning again. */
+/**
+ * The maximum number of stacks that are remembered for each logger. After that many, the same warning may be logged
+ * again.
+ */
 const MAX_STACKS = 1_000;
 
-/** Created by the first transaction, because Bun and Node 22 run every promise slower from then on. */
-let current: AsyncVariable | undefined;
+/**
+ * The async context variable that holds the open transaction. The first transaction creates it, because Bun and Node 22
+ * run every promise more slowly once it exists.
+ */
+let transactionVariable: AsyncVariable | undefined;
 let support: TransactionSupport | undefined;
 const loggedStacks = /* @__PURE__ */ new WeakMap<Logger, Set<unknown>>();
 
-/** Each adapter calls this, because a transaction learns its platform only when its function uses a bucket. */
-export function supportTransactions(given: TransactionSupport): void {
-  support = { ...support, ...given };
+/**
+ * Registers what transactions need of the runtime. Each platform adapter calls this in advance, because a transaction
+ * finds out its platform only when its function uses a bucket.
+ */
+export function supportTransactions(runtimeSupport: TransactionSupport): void {
+  support = { ...support, ...runtimeSupport };
 }
 
 /**
- * Takes the error of an operation whose transaction fails anyway, and so tells its caller. Nobody awaits the async callback
- * of a `forEach`, so that error would end the process.
+ * Prevents an unhandled rejection with this error from ending the process. It is for the error of an operation whose
+ * transaction fails anyway, and so reports the failure to its caller. Such an error may be unhandled, because nobody
+ * awaits the async callback of a `forEach`.
  *
- * @returns A function after which the error has its usual effect again.
+ * @returns A function that restores the usual handling of the error.
  */
 export function ignoreAfterFailure(error: unknown): (() => void) | undefined {
   return support?.ignoreRejection?.(error);
 }
 
-/** Runs the function of a transaction. A Worker without `nodejs_compat` has no async contexts, and notices nothing. */
+/**
+ * Runs the function of a transaction in an async context that holds the transaction. A Worker without `nodejs_compat`
+ * has no async contexts, so it cannot detect effects outside the transaction.
+ */
 export function withinTransaction<R>(transaction: OpenTransaction, work: () => R): R {
-  current ??= support?.createVariable();
-  return current === undefined ? work() : current.run(transaction, work);
+  transactionVariable ??= support?.createVariable();
+  return transactionVariable === undefined ? work() : transactionVariable.run(transaction, work);
 }
 
-/** Returns the transaction whose function runs the current code. */
+/** Returns the transaction whose function is running the current code, if there is one. */
 export function openTransaction(): OpenTransaction | undefined {
-  return current?.getStore();
+  return transactionVariable?.getStore();
 }
 
-/** Warns of an effect, once for each place in the program. Call it before any `await`, so that the stack shows that place. */
+/**
+ * Warns that a side effect happens outside its transaction, once for each location in the program. Call this function
+ * before any `await`, so that the stack shows that location.
+ */
 export function warnOfEscape(
   transaction: OpenTransaction,
   { effect, cure, context }: EscapedEffect,
@@ -86,11 +105,12 @@ export function warnOfEscape(
   if (transaction.hasEnded) return;
   const error = new Error(`The function of a transaction has begun ${effect} without tx`);
   const logged = loggedStacks.get(log) ?? new Set();
-  // The frames of the event loop differ from run to run.
-  const place = error.stack?.replaceAll(/\n.*\b(?:node|native|ext):.*/g, "");
-  if (logged.has(place)) return;
+  // Remove the runtime's own frames before comparing stacks, because the frames of the event loop differ from run to
+  // run.
+  const callSite = error.stack?.replaceAll(/\n.*\b(?:node|native|ext):.*/g, "");
+  if (logged.has(callSite)) return;
   if (logged.size === MAX_STACKS) logged.clear();
-  loggedStacks.set(log, logged.add(place));
+  loggedStacks.set(log, logged.add(callSite));
   (context?.log ?? log).warn(
     `${effect} escapes its transaction: a conflict repeats it, and a failure does not undo it. ${cure}`,
     {

@@ -1,8 +1,9 @@
 /**
- * Tells the errors that muon raises from those that users' code throws. A workflow undoes its steps only for the latter.
+ * Distinguishes the errors that muon raises from the errors that users' code throws. A workflow undoes its steps only
+ * for errors of users' code.
  *
- * An error of muon says so in one of two ways: its `id` names a part of muon, such as `muon.auth`, or it has a reason. Both
- * reach the caller over every transport.
+ * An error of muon is marked in one of two ways: its `id` names a part of muon, such as `muon.auth`, or it has a
+ * reason. Both marks reach the caller over every transport.
  *
  * @module
  */
@@ -17,13 +18,19 @@ import {
   withReason,
 } from "./errors.ts";
 
-/** A client gives these ids to the error with which a server of another framework has responded. */
-const FOREIGN_IDS: readonly string[] = ["muon.grpc", "muon.http"];
+/**
+ * The ids that muon's client gives to error responses from servers of other frameworks. They begin with `muon.`, but
+ * the errors are not muon's.
+ */
+const FOREIGN_ERROR_IDS: readonly string[] = ["muon.grpc", "muon.http"];
 
-/** The statuses with which a handler refuses a call that is no mistake of its caller. */
-const REFUSING: readonly Status[] = ["failed_precondition", "resource_exhausted", "aborted"];
+/** The statuses with which a handler refuses a call although the caller has made no mistake. */
+const REFUSAL_STATUSES: readonly Status[] = ["failed_precondition", "resource_exhausted", "aborted"];
 
-/** Creates an error of muon that has the `id` of the service, so that callers from outside see its text. */
+/**
+ * Creates an error that is marked as raised by muon, but has the `id` of the service, so that callers from outside see
+ * its message.
+ */
 export function ownError(status: Status, detail: string, options?: MuonErrorOptions): MuonError {
   return withReason(new MuonError(status, detail, options), "refused");
 }
@@ -32,25 +39,27 @@ export function ownError(status: Status, detail: string, options?: MuonErrorOpti
 export function isOwnError(error: MuonError): boolean {
   const { id, answered, notProcessed } = error;
   if (givenReason(error) !== undefined || (notProcessed && isOfCall(error))) return true;
-  return id.startsWith("muon.") && !(answered && FOREIGN_IDS.includes(id));
+  return id.startsWith("muon.") && !(answered && FOREIGN_ERROR_IDS.includes(id));
 }
 
 /**
- * Whether a call has failed although its service works: the handler has refused it, as with "sold out", or one customer has
- * reached a limit. Overload, a full disk and a refused login at a database have the same statuses, but muon raises them.
+ * Whether a call has failed although its service works correctly: the handler has refused the call, as with "sold out",
+ * or one customer has reached a limit. Overload, a full disk and a failed database login have the same statuses, but do
+ * not count, because muon raises those errors.
  */
 export function isDeliberateRefusal(error: MuonError): boolean {
-  return REFUSING.includes(error.status) && (givenReason(error) === "limit_of_key" || !isOwnError(error));
+  return REFUSAL_STATUSES.includes(error.status) &&
+    (givenReason(error) === "limit_of_key" || !isOwnError(error));
 }
 
-/** Lets a new error that stands for another error count as muon's own if the original does. */
+/** Marks an error that replaces `original` as raised by muon, if muon has raised `original`. The reason is copied, too. */
 export function standingFor(original: MuonError, error: MuonError): MuonError {
   return withReason(error, givenReason(original) ?? (isOwnError(original) ? "refused" : undefined));
 }
 
 /**
- * Whether `once` has refused the repeat of a call that may have taken effect, or such a refusal is a `cause` of the error. After
- * its `ttl`, the repeat would run.
+ * Whether the error, or any error in its chain of causes, means that `once` has refused to repeat a call that may have
+ * taken effect. After the `ttl` of `once`, the repeated call would run.
  */
 export function hasUnknownOutcome(thrown: unknown): boolean {
   const chain = new Set<Error>();
@@ -61,12 +70,12 @@ export function hasUnknownOutcome(thrown: unknown): boolean {
 function isRefusedRepeat(thrown: Error): boolean {
   const reason = givenReason(thrown);
   if (reason !== undefined) return reason === "outcome_unknown" || reason === "inner_outcome_unknown";
-  // Earlier releases send no reason.
+  // Fall back to the id and the status, because earlier releases send no reason.
   return thrown instanceof MuonError && thrown.id === "muon.once" && thrown.status === "aborted";
 }
 
 /**
- * The errors with which a bucket has refused a value, or an outbox has refused an event. The program has computed that value,
- * so a log needs their stack.
+ * The errors with which a bucket has rejected a value, or an outbox has rejected an event. They are logged with their
+ * stack, because the program itself has computed the rejected value.
  */
 export const REFUSED_VALUES: WeakSet<object> = new WeakSet();

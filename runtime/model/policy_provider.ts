@@ -8,7 +8,7 @@ import type { Caller } from "./context.ts";
 import { MuonError } from "./errors.ts";
 import { type CallPolicy, callPolicyOf } from "./policy.ts";
 
-/** Provides the policy of each call. It is asked at every call, so that the policy can change at runtime. */
+/** Provides the policy of each call. muon queries the provider for every call, so that the policy can change at runtime. */
 export interface PolicyProvider {
   /**
    * Returns the policy of an endpoint. Fields that are `undefined` have the default of `CALL_POLICY`.
@@ -58,10 +58,10 @@ export function checkedPolicy(provider: PolicyProvider, mesh?: Pick<Caller, "use
   if (hasDefaultTimeout(provider)) return provider;
   return {
     call(service, endpoint) {
-      const given = provider.call(service, endpoint, mesh);
-      if (isWhole(given)) return given;
+      const policy = provider.call(service, endpoint, mesh);
+      if (isCompletePolicy(policy)) return policy;
       try {
-        return callPolicyOf(given);
+        return callPolicyOf(policy);
       } catch (cause) {
         throw new MuonError(
           "failed_precondition",
@@ -73,8 +73,8 @@ export function checkedPolicy(provider: PolicyProvider, mesh?: Pick<Caller, "use
   };
 }
 
-function isWhole(given: CallPolicy | null | undefined): given is CallPolicy {
-  return given !== undefined && given !== null && given.timeout > 0 && Number.isInteger(given.retries) &&
-    given.retries >= 0 && given.backoff >= 0 && given.backoff < Infinity && given.maxBackoff >= 0 &&
-    given.maxBackoff < Infinity;
+function isCompletePolicy(policy: CallPolicy | null | undefined): policy is CallPolicy {
+  return policy !== undefined && policy !== null && policy.timeout > 0 && Number.isInteger(policy.retries) &&
+    policy.retries >= 0 && policy.backoff >= 0 && policy.backoff < Infinity && policy.maxBackoff >= 0 &&
+    policy.maxBackoff < Infinity;
 }

@@ -6,16 +6,17 @@
 
 /** A compiled `.proto` file, as gRPC reflection sends it. */
 export interface ProtoFile {
-  /** Its path in `import` statements: `acme/shop.proto`. */
+  /** The path of the file in `import` statements, such as `acme/shop.proto`. */
   readonly name: string;
   /** The encoded `google.protobuf.FileDescriptorProto`. */
   readonly descriptor: Uint8Array;
-  /** The files that it imports. */
+  /** The files that this file imports. */
   readonly imports: readonly ProtoFile[];
 }
 
 /**
- * Returns the protobuf package of a service: the one of its `.proto` file, otherwise its name as a protobuf identifier.
+ * Returns the protobuf package of a service: the package of its `.proto` file, or else the service's name converted to
+ * protobuf identifiers.
  *
  * @example
  * ```ts

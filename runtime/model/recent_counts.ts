@@ -1,44 +1,47 @@
 /**
- * Counts what has happened in the last minute, so that a tool that asks once learns what fails now.
+ * Counts the calls and deliveries of the last minute, so that a tool can see what is failing now with a single query.
  *
  * @module
  */
 
 import { isCallersMistake } from "./call_stats.ts";
 
-/** How far back the counts reach, and the steps in which they are forgotten, in ms. */
+/** The length of the sliding window, and the size of the steps in which old counts expire, in ms. */
 const WINDOW = { length: 60_000, step: 10_000 } as const;
-/** A call that takes this long counts as slow, in ms. */
+/** The duration from which a call counts as slow, in ms. */
 export const SLOW_CALL = 1_000;
 
-/** The calls or deliveries that have ended in about the last minute. */
+/** Counts of the calls or deliveries that have ended in about the last minute. */
 export interface RecentTotals {
-  /** All of them. */
+  /** The number of all calls or deliveries. */
   requests: number;
-  /** Those that failed or timed out, without the mistakes of callers. */
+  /** The number that failed or timed out, not counting mistakes of callers. */
   errors: number;
-  /** The part of the errors that are timeouts. */
+  /** The number of timeouts. They are included in `errors`. */
   timeouts: number;
-  /** Those that were refused for a mistake of the caller, as for a wrong input or a missing token. */
+  /** The number that were rejected because of a mistake of the caller, such as invalid input or a missing token. */
   refused: number;
-  /** Those that succeeded after {@link SLOW_CALL} or more. */
+  /** The number that succeeded, but took {@link SLOW_CALL} or longer. */
   slow: number;
 }
 
-/** Counts in steps of ten seconds. It needs no timer, so an idle process stays idle. */
+/**
+ * Counts calls or deliveries in a sliding window with steps of ten seconds. It needs no timer, so an idle process stays
+ * idle.
+ */
 export class RecentCounts {
   #steps: (RecentTotals & { readonly until: number })[] = [];
 
   /**
    * Counts a call or a delivery that has ended.
    *
-   * @param now The time on the steady clock, in ms.
-   * @param ms How long it took.
+   * @param now The time on the monotonic clock, in ms.
+   * @param ms How long the call or delivery took.
    */
   add(now: number, status: string, ms: number = 0): void {
     let step = this.#steps[0];
     if (step === undefined || step.until <= now) {
-      step = { ...noTotals(), until: now + WINDOW.step };
+      step = { ...emptyTotals(), until: now + WINDOW.step };
       this.#steps = [step, ...this.#stepsAt(now)];
     }
     step.requests++;
@@ -48,7 +51,7 @@ export class RecentCounts {
     if (status === "deadline_exceeded") step.timeouts++;
   }
 
-  /** Returns the totals at a time on the steady clock; `undefined` if nothing has ended lately. */
+  /** Returns the totals at a time on the monotonic clock, or `undefined` if nothing has ended in the last minute. */
   totals(now: number): RecentTotals | undefined {
     const steps = this.#stepsAt(now);
     return steps.length === 0 ? undefined : sumOfTotals(steps);
@@ -60,14 +63,14 @@ export class RecentCounts {
 }
 
 /** Adds up totals. */
-export function sumOfTotals(all: readonly RecentTotals[]): RecentTotals {
-  const sum = noTotals();
-  for (const totals of all) {
+export function sumOfTotals(totalsList: readonly RecentTotals[]): RecentTotals {
+  const sum = emptyTotals();
+  for (const totals of totalsList) {
     for (const key of Object.keys(sum) as (keyof RecentTotals)[]) sum[key] += totals[key];
   }
   return sum;
 }
 
-function noTotals(): RecentTotals {
+function emptyTotals(): RecentTotals {
   return { requests: 0, errors: 0, timeouts: 0, refused: 0, slow: 0 };
 }

@@ -1,5 +1,6 @@
 /**
- * Checks of resources: databases, stores and other things that a process uses besides services.
+ * Validation and internal markers of resources: databases, stores and other things that a process uses besides
+ * services.
  *
  * @module
  */
@@ -20,9 +21,9 @@ export type {
 export interface ResourceReport {
   /** Name of the resource. */
   readonly name: string;
-  /** Why it is not ready, or could not report. @default {it is ready} */
+  /** Why the resource is not ready, or why it could not report its state. @default {it is ready} */
   readonly problem?: string;
-  /** What it reports. */
+  /** The details that the resource reports about itself. */
   readonly facts: readonly ResourceFact[];
 }
 
@@ -30,7 +31,10 @@ export interface ResourceReport {
 // deno-lint-ignore no-explicit-any
 export type AnyResource = Resource<any>;
 
-/** Marks a resource of muon that has `ready`. The start warns of a `ready` that is never asked only if it is the program's. */
+/**
+ * Marks a resource with a `ready` check as one of muon's own. At the start, muon warns about a `ready` check that is
+ * never called, but only for the program's resources.
+ */
 export interface BuiltIn {
   /** Always `true`. */
   readonly isBuiltIn: true;
@@ -39,16 +43,20 @@ export interface BuiltIn {
 /** Marks a resource that has nothing to open: its `bind` builds the whole value. */
 export const ONLY_BOUND: unique symbol = Symbol.for("muon.resource.onlyBound");
 
-/** The key under which an entry of `uses` has the resource that it replaces. */
+/** The key under which an entry of `uses` refers to the resource that it replaces. */
 export const REPLACES: unique symbol = Symbol.for("muon.resource.replaces");
 
 /**
- * The key under which an SQL outbox has a function that publishes what is due. The function gets the opened value, which
- * can be anything: a program may copy a resource and replace its `open`.
+ * The key under which the resource of an SQL outbox has a function that publishes the due events. The function receives
+ * the opened value of the resource, which can be anything, because a program may copy a resource and replace its
+ * `open`.
  */
 export const RELAY_DUE: unique symbol = Symbol.for("muon.resource.relayDue");
 
-/** As {@link RELAY_DUE}, for the function of a config that counts its sources with an ignored change. */
+/**
+ * The key under which a config resource has a function that counts its sources with an ignored change. Like the
+ * function under {@link RELAY_DUE}, it receives the opened value.
+ */
 export const IGNORED_CHANGES: unique symbol = /* @__PURE__ */ Symbol.for("muon.resource.ignoredChanges");
 
 /** Whether a resource has the mark {@link ONLY_BOUND}. */
@@ -72,9 +80,12 @@ export function usesProblem(holder: object): string | undefined {
     return `uses must be an array of resources: current value is ${textOf(uses)}; leave it out for none`;
   }
   const problems = uses.map(resourceProblem);
-  const wrong = problems.findIndex((problem) => problem !== undefined);
-  return wrong < 0 ? undefined : `uses[${wrong}]: ${problems[wrong]}`;
+  const invalidIndex = problems.findIndex((problem) => problem !== undefined);
+  return invalidIndex < 0 ? undefined : `uses[${invalidIndex}]: ${problems[invalidIndex]}`;
 }
 
-/** The key under which a table of built-in stores has the store of the option `worker`, which no other process can choose. */
+/**
+ * The key under which a table of built-in store plugins has the plugin for the option `worker`. A process without that
+ * option cannot choose this store.
+ */
 export const WORKER_STORE: unique symbol = /* @__PURE__ */ Symbol.for("muon.workerStore");

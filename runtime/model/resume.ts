@@ -5,29 +5,33 @@
  * @module
  */
 
-/** Key of an endpoint's metadata that has the option `resumeBy`. */
+/** The key in an endpoint's metadata that holds the option `resumeBy`. */
 export const RESUME_BY = "muon_resume_by";
 
-/** The header of a request, and the key of a call's metadata, that has the reader's last id. */
+/**
+ * The name of the request header, and of the key in a call's metadata, that holds the last id that the reader has
+ * received.
+ */
 export const LAST_EVENT_ID = "last-event-id";
 
-/** Whether the field of an item has a value that can be its id. */
+/** Whether a value can be the id of a stream item: a string, a number or a bigint. */
 export function isEventId(value: unknown): value is string | number | bigint {
   return typeof value === "string" || typeof value === "number" || typeof value === "bigint";
 }
 
 /**
- * Returns an id as it travels in an event and in a header: all but printable ASCII is percent-encoded. So is what has
- * another meaning there: `end` marks the last event, a leading `=` may begin an encoded word, and an empty id would reset
- * the reader's id.
+ * Encodes an id for a server-sent event or a header. Everything except printable ASCII is percent-encoded. Three ids
+ * with a special meaning are escaped, too: `end` marks the last event, a leading `=` may begin an encoded word, and an
+ * empty id would reset the reader's id.
  */
 export function encodeEventId(id: string | number | bigint): string {
   return id === "end" ? "%65nd" : `${id}`.replace(/^=|[^!-$&-~]/gu, encodeURIComponent) || "%";
 }
 
 /**
- * Returns the id of the last item that the reader has received, as a text; `undefined` if the reader starts from the
- * beginning. It is for a method with the option `resumeBy`. A caller can send any text, so check it like an input.
+ * Returns the id of the last item that the reader has received, as a string, or `undefined` if the reader starts from
+ * the beginning. Use it in a method with the option `resumeBy`. A caller can send any string, so validate the id like
+ * an input.
  *
  * @param context The context of the method.
  *
@@ -39,12 +43,12 @@ export function encodeEventId(id: string | number | bigint): string {
 export function lastEventIdOf(
   context: { readonly metadata: { get(key: string): string | undefined } },
 ): string | undefined {
-  const sent = context.metadata.get(LAST_EVENT_ID) || undefined;
-  if (sent === "%") return "";
+  const encodedId = context.metadata.get(LAST_EVENT_ID) || undefined;
+  if (encodedId === "%") return "";
   try {
-    return sent && decodeURIComponent(sent);
+    return encodedId && decodeURIComponent(encodedId);
   } catch {
-    // A client without muon may send an id such as `50%` unencoded.
-    return sent;
+    // Use the id as it is, because a client without muon may send an id such as `50%` unencoded.
+    return encodedId;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Says which services of a process have made its calls and published its events.
+ * Counts which of a process's services have made its calls and published its events.
  *
  * @module
  */
@@ -7,13 +7,13 @@
 import { isCallersMistake } from "./call_stats.ts";
 import type { Status } from "./errors.ts";
 
-/** The calls or events that the handlers of a service have sent. */
+/** The counts of the calls or events that the handlers of one service have sent. */
 export interface Share {
   /** Name of the service. */
   readonly from: string;
-  /** Their number. */
+  /** The number of calls or events. */
   readonly requests: number;
-  /** Those that failed, and not by a mistake of the sender. */
+  /** The number of calls or events that failed, not counting mistakes of the sender. */
   readonly errors: number;
 }
 
@@ -21,12 +21,12 @@ export interface Share {
 export class Senders {
   readonly #shares = new Map<string, { from: string; requests: number; errors: number }>();
 
-  /** The share of each service. What was sent outside of a handler belongs to no share. */
+  /** The counts for each sending service. Calls and events that were sent outside of a handler are not counted. */
   get shares(): readonly Share[] {
     return Array.from(this.#shares.values(), (share) => ({ ...share }));
   }
 
-  /** @param from The handler's service, if there is a handler. */
+  /** @param from The service whose handler has sent the call or event, or `undefined` outside of a handler. */
   count(from: string | undefined, failure?: Status): void {
     if (!from) return;
     let share = this.#shares.get(from);

@@ -14,31 +14,46 @@ export type SpanKind = "client" | "server" | "producer" | "consumer";
 
 /** A call or an event, as one process saw it. Metadata is never recorded. */
 export interface Span {
-  /** Its side. A call has two spans: `client` where it was made, and `server` where it was handled. */
+  /**
+   * The side that recorded the span. A call has two spans: `client` where it was made, and `server` where it was
+   * handled.
+   */
   readonly kind: SpanKind;
   /** Id of the trace. */
   readonly trace: string;
-  /** Id of the span. Missing if the trace is not sampled: the call was recorded because it failed or was slow. */
+  /**
+   * Id of the span. It is missing if the trace is not sampled, and the call was recorded only because it failed or was
+   * slow.
+   */
   readonly id?: string;
-  /** Id of the span that made this call or event. The first span of a trace has one that was never recorded. */
+  /**
+   * Id of the span that made this call or event. The first span of a trace also has a parent id, but that parent was
+   * never recorded.
+   */
   readonly parent?: string;
-  /** Service that was called. For an event: the service that published or handled it, empty if it was none. */
+  /**
+   * The service that was called. For an event, this is the service that published or handled it, or an empty string if
+   * that was not a service.
+   */
   readonly service: string;
   /** Endpoint, or the topic of an event. */
   readonly endpoint: string;
-  /** Set if a handler used a store: `service` is then the kind of store, and `endpoint` the operation. */
+  /**
+   * Set if the span is a handler's use of a store. `service` is then the kind of store, and `endpoint` is the
+   * operation.
+   */
   readonly store?: true;
   /** Service whose handler made the call. */
   readonly from?: string;
   /** Caller's address, for a call that was handled. */
   readonly peer?: string;
-  /** When it began, in ms since the epoch. */
+  /** When the span began, in ms since the epoch. */
   readonly start: number;
-  /** How long it took, in ms; a stream until its end. */
+  /** The duration of the span, in ms. For a stream, this is the time until the stream ended. */
   readonly ms: number;
-  /** `ok`, or the status of its error. */
+  /** `ok`, or the status of the error if the call or event failed. */
   readonly status: Status | "ok";
-  /** Text of its error. */
+  /** The message of the error, if the call or event failed. */
   readonly detail?: string;
   /** Id of the node that was called. */
   readonly node?: string;
@@ -48,31 +63,34 @@ export interface Span {
   readonly decision?: Decision;
   /** Input and output of a handler, if the process records them and the reader asks for them. */
   readonly payload?: Readonly<Record<"input" | "output", RecordedValues>>;
-  /** Id of the account that a guard has found. It is there under the same conditions as the payload. */
+  /**
+   * Id of the account that a guard has verified. Like the payload, it is present only if the process records payloads
+   * and the reader asks for them.
+   */
   readonly account?: string;
 }
 
 /** An HTTP request to a site. Its query, its headers and its body are never recorded. */
 export interface RecordedRequest {
-  /** Tells it apart from all other requests. */
+  /** The unique id of the request. */
   readonly id: string;
-  /** When it arrived, in ms since the epoch. */
+  /** When the request arrived, in ms since the epoch. */
   readonly start: number;
-  /** Time until its response began, in ms. */
+  /** The time until the response began, in ms. */
   readonly ms: number;
-  /** Its HTTP method. */
+  /** The HTTP method of the request. */
   readonly verb: string;
-  /** Its path. */
+  /** The path of the request. */
   readonly path: string;
-  /** HTTP status of its response. */
+  /** The HTTP status of the response. */
   readonly status: number;
-  /** The service that it was for. @default {it has reached no method} */
+  /** The service whose method handled the request. @default {it has reached no method} */
   readonly service?: string | undefined;
-  /** The method of that service, as on a typed client. */
+  /** The name of the method that handled the request, as on a typed client. */
   readonly member?: string | undefined;
-  /** Who has sent it, as far as the gateway knows. @default {not known} */
+  /** The account that sent the request, as far as the gateway knows. @default {not known} */
   readonly account?: string | undefined;
-  /** Id of the trace of its call. @default {not known} */
+  /** Id of the trace of the call that the request caused. @default {not known} */
   readonly trace?: string | undefined;
 }
 
@@ -81,9 +99,9 @@ export const TRACE_PAYLOADS = "MUON_TRACE_PAYLOADS";
 
 /** An input or output, with its credentials redacted. */
 export interface RecordedValues {
-  /** JSON; a line for each item of a stream. Empty if there was no value. */
+  /** The value as JSON, with one line for each item of a stream. It is empty if there was no value. */
   readonly text: string;
-  /** Whether a part is missing, because it was too large or was bytes. */
+  /** Whether part of the value was left out, because it was too large or was binary. */
   readonly isCut: boolean;
 }
 
@@ -95,31 +113,37 @@ export interface ValueCodec {
   encode(value: unknown): Uint8Array;
 }
 
-/** A codec that notes the values of one call. */
+/** A codec that also records the inputs and outputs of one call. */
 export interface PayloadTap extends ValueCodec {
-  /** Keeps the values, also later ones, as the payload of a span. */
+  /** Attaches the recorded values to a span as its payload, including values that are recorded later. */
   keepFor(span: OpenSpan): void;
 }
 
 /** Records inputs and outputs. */
 export interface PayloadRecorder {
-  /** Wraps the codec of a call. */
+  /** Wraps the codec of a call so that it records the values that it decodes and encodes. */
   tap(codec: ValueCodec, endpoint: string): PayloadTap;
-  /** Adds a value that passes no such codec to the payload of a span. */
+  /** Adds a value to the payload of a span. This is for values that do not pass through a wrapped codec. */
   add(span: OpenSpan, side: "input" | "output", value: unknown): void;
-  /** Notes the account of a call. */
+  /** Records the account that made a call. */
   addAccount(span: OpenSpan, id: string): void;
 }
 
-/** What only OpenTelemetry gets of a span. */
+/** The gRPC details of a span, which are passed only to OpenTelemetry. */
 export interface OverGrpc {
-  /** Set for a call over gRPC, with the edition: gRPC's name of the method, and the `host:port` that the caller has named. */
+  /**
+   * gRPC's name of the method, and the `host:port` that the caller has named. It is set only for a call over gRPC, and
+   * only if the service has the edition.
+   */
   readonly grpc?: { readonly method: string; readonly address?: string };
 }
 
 /** What is known of a span when it begins. */
 export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer" | "store"> & OverGrpc & {
-  /** Whether it begins in the async context of an HTTP request, which may have a span in OpenTelemetry. @default {false} */
+  /**
+   * Whether the span begins in the async context of an HTTP request, which may have its own span in OpenTelemetry.
+   * @default {false}
+   */
   readonly isInRequest?: boolean;
 };
 
@@ -130,35 +154,44 @@ export type SpanEnd = Partial<Pick<Span, "status" | "detail" | "node" | "attempt
 export interface OpenSpan {
   /** The `traceparent` of everything that is called or published within the span. */
   readonly traceparent: string;
-  /** What else a call or event must carry to continue the trace, such as B3's headers. @default {nothing} */
+  /** Further metadata that a call or event must carry to continue the trace, such as B3's headers. @default {nothing} */
   readonly propagated?: Readonly<Record<string, string>> | undefined;
   /** The keys of the call's metadata that a tracer has read, and whose values it may give to the handler. @default {none} */
   readonly extracted?: readonly string[];
   /**
-   * Runs a handler within the span, so that other instrumentation adds its spans below. @default {nothing else records
-   * spans}
+   * Runs a handler with this span as the active span, so that the spans of other instrumentation become its children.
+   * @default {nothing else records spans}
    */
   within?<T>(work: () => T): T;
-  /** Opens a span below this one. */
+  /** Opens a child span of this span. */
   child?(start: SpanStart): OpenSpan;
   /**
-   * Ends it; `status` is `ok` unless given. Only the first end counts.
+   * Ends the span. `status` is `ok` by default. Only the first call has an effect.
    *
    * @param thrown What the handler has thrown. Only OpenTelemetry gets its stack.
    */
   end(how?: SpanEnd, thrown?: unknown): void;
 }
 
-/** Returns the metadata of a call or event that is made within a span. Its own `baggage` wins. */
+/**
+ * Returns the metadata of a call or event with the trace context of a span added. If the metadata already has
+ * `baggage`, that value is kept.
+ */
 export function withinSpan(metadata: Metadata, { traceparent, propagated }: OpenSpan): Metadata {
   const baggage = metadata.get("baggage");
-  const all = propagated === undefined
+  const withPropagated = propagated === undefined
     ? metadata
     : withoutOldB3(metadata, propagated).with(propagated).with(baggage ? { baggage } : {});
-  return all.has(TRACEPARENT) ? all.with({ [TRACEPARENT]: traceparent }) : all.traced({ traceparent });
+  return withPropagated.has(TRACEPARENT)
+    ? withPropagated.with({ [TRACEPARENT]: traceparent })
+    : withPropagated.traced({ traceparent });
 }
 
-/** B3 has two forms. What came in the other one, as through a gateway, would name a wrong parent, and could win. */
+/**
+ * Removes incoming B3 headers if the span propagates B3 itself. B3 has a single-header and a multi-header format.
+ * Headers that arrived in the other format, for example through a gateway, would name a wrong parent, and could take
+ * precedence.
+ */
 function withoutOldB3(metadata: Metadata, propagated: Readonly<Record<string, string>>): Metadata {
   if (!("b3" in propagated || "x-b3-traceid" in propagated)) return metadata;
   return [...metadata].reduce(
@@ -169,52 +202,54 @@ function withoutOldB3(metadata: Metadata, propagated: Readonly<Record<string, st
 
 /** Records spans. */
 export interface SpanRecorder {
-  /** Calls that take longer are kept even if their trace is not sampled, in ms. */
+  /** The duration in ms above which a call is recorded even if its trace is not sampled. */
   readonly slow: number;
   /** Records inputs and outputs. @default {they are not recorded} */
   readonly payloads?: PayloadRecorder | undefined;
   /**
-   * Whether a call or event gets a span. With OpenTelemetry each does, as its sampler is asked when the span opens.
+   * Whether a call or event gets a span. With OpenTelemetry the result is always true, because its sampler decides when
+   * the span opens.
    *
-   * @param sampled Whether its trace is sampled so far. @default {the trace begins now}
+   * @param sampled Whether the trace has been sampled so far. @default {the trace begins now}
    */
   samples(sampled?: boolean): boolean;
   /**
    * Opens a span.
    *
-   * @param traceparent That of the caller, which must be valid; `undefined`: the trace begins here.
-   * @param metadata May have more of the trace: `tracestate`, `baggage`, or the headers of another format.
+   * @param traceparent The caller's `traceparent`, which must be valid, or `undefined` if the trace begins here.
+   * @param metadata The call's metadata, which may carry more trace context: `tracestate`, `baggage`, or the headers of
+   *   another format.
    */
   open(start: SpanStart, traceparent: string | undefined, metadata?: Metadata): OpenSpan;
-  /** Records a call that failed or was slow, if its trace is not sampled. A sampled one has a span already. */
+  /** Records a call that failed or was slow, if its trace is not sampled. A call in a sampled trace already has a span. */
   keep(call: SpanStart & SpanEnd & { readonly ms: number }, traceparent: string | undefined): void;
 }
 
 /** A log line. */
 export interface RecordedLine {
-  /** When it was written: ISO 8601, in UTC. */
+  /** When the line was written, in ISO 8601 and UTC. */
   readonly time: string;
   /** Severity. */
   readonly level: "debug" | "info" | "warn" | "error";
   /** Message. */
   readonly message: string;
-  /** Its fields: `service`, `trace` and others. Secrets are redacted. */
+  /** The fields of the line, such as `service` and `trace`. Secrets are redacted. */
   readonly [field: string]: unknown;
 }
 
 /** Input of `Debug.Recent`. */
 export interface RecentRequest {
-  /** What to return. @default {all three} */
+  /** The kinds of record to return. @default {all three} */
   readonly what?: readonly ("calls" | "spans" | "lines")[];
-  /** Only what belongs to the trace with this id. @default {all traces} */
+  /** Returns only the records that belong to the trace with this id. @default {all traces} */
   readonly trace?: string;
-  /** How many of each kind to return of what was recorded before. @default {all} */
+  /** How many of the already recorded entries of each kind to return. @default {all} */
   readonly latest?: number;
-  /** Whether the stream continues with what happens from now on. @default {false: it ends} */
+  /** Whether the stream stays open and delivers new records as they are made. @default {false: it ends} */
   readonly follow?: boolean;
-  /** How long a stream that continues collects before each item, in ms. @default {100} */
+  /** With `follow`, how long new records are collected before each item is sent, in ms. @default {100} */
   readonly interval?: number;
-  /** Whether `spans` have their {@link Span.payload}, and items their {@link Recent.requests}. @default {false} */
+  /** Whether to include {@link Span.payload} in the spans, and {@link Recent.requests} in the items. @default {false} */
   readonly payloads?: boolean;
 }
 
@@ -226,7 +261,10 @@ export interface ExplainRequest {
   readonly endpoint: string;
 }
 
-/** One item of the stream that `Debug.Recent` returns: what is new since the item before it, the oldest first. */
+/**
+ * One item of the stream that `Debug.Recent` returns. It has the records that are new since the previous item, oldest
+ * first.
+ */
 export interface Recent {
   /** The latest 256 calls and events that failed or took longer than 500 ms. */
   readonly calls: readonly Span[];

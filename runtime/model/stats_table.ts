@@ -4,15 +4,15 @@
  * @module
  */
 
-/** Maximum number of unconfirmed names that have their own counters. */
-const GUESSES = 100;
-/** Maximum number of names. */
-const MOST = 10_000;
+/** The maximum number of names that get their own counters although they are not known to exist. */
+const MAX_UNKNOWN_NAMES = 100;
+/** The maximum number of names that get their own counters. */
+const MAX_NAMES = 10_000;
 
 /**
- * Counters by name. Names that are known to exist have their own counters. So do the first unknown names, such as those
- * of a service that is down. All others share one set of counters, so that callers cannot create new ones without
- * limit.
+ * Counters by name. Names that are known to exist have their own counters. So do the first unknown names, such as the
+ * endpoints of a service that is down. All other names share one set of counters, so that callers cannot create
+ * counters without limit.
  *
  * @example
  * ```ts
@@ -21,36 +21,38 @@ const MOST = 10_000;
  * ```
  */
 export class StatsTable<T> {
-  readonly #make: (name: string) => T;
-  readonly #all = new Map<string, T>();
-  #guesses = 0;
+  readonly #createCounters: (name: string) => T;
+  readonly #countersByName = new Map<string, T>();
+  #unknownNameCount = 0;
 
-  /** @param make Creates the counters for a name. `other` is the name of the shared counters. */
-  constructor(make: (name: string) => T) {
-    this.#make = make;
+  /** @param createCounters Creates the counters for a name. The shared counters have the name `other`. */
+  constructor(createCounters: (name: string) => T) {
+    this.#createCounters = createCounters;
   }
 
   /**
    * Returns the counters of a name.
    *
-   * @param known Whether the name is known to exist.
+   * @param isKnown Whether the name is known to exist.
    */
-  of(name: string, known: boolean): T {
-    const counters = this.#all.get(name);
+  of(name: string, isKnown: boolean): T {
+    const counters = this.#countersByName.get(name);
     if (counters !== undefined) return counters;
-    if (this.#all.size >= MOST || (!known && this.#guesses >= GUESSES)) return this.#add("other");
-    if (!known) this.#guesses++;
+    if (this.#countersByName.size >= MAX_NAMES || (!isKnown && this.#unknownNameCount >= MAX_UNKNOWN_NAMES)) {
+      return this.#add("other");
+    }
+    if (!isKnown) this.#unknownNameCount++;
     return this.#add(name);
   }
 
   /** Returns all counters. */
   values(): Iterable<T> {
-    return this.#all.values();
+    return this.#countersByName.values();
   }
 
   #add(name: string): T {
-    let counters = this.#all.get(name);
-    if (counters === undefined) this.#all.set(name, counters = this.#make(name));
+    let counters = this.#countersByName.get(name);
+    if (counters === undefined) this.#countersByName.set(name, counters = this.#createCounters(name));
     return counters;
   }
 }

@@ -1,39 +1,44 @@
 /**
- * The versions of what muon stores. `contributing/stored_formats.md` says where each marker is.
+ * Checks the format version of the data that muon stores. `contributing/stored_formats.md` says where each version
+ * marker is stored.
  *
  * @module
  */
 
 import { MuonError } from "./errors.ts";
 
-const ID = "muon.format";
+const ERROR_ID = "muon.format";
 
 /**
- * Checks the marker of stored data. Data without one has version 1.
+ * Checks the version marker of stored data. Data without a marker has version 1.
  *
- * @param what Names the data and its place, without secrets: `the events in "events.db"`.
- * @param known The newest version that the caller reads.
- * @throws {MuonError} `failed_precondition`, if the version is newer, or is no version at all.
+ * @param dataLabel Describes the data and its location, without secrets: `the events in "events.db"`.
+ * @param newestSupported The newest version that the caller can read.
+ * @throws {MuonError} `failed_precondition`, if the version is newer, or the marker is not a version.
  */
-export function checkFormat(what: string, marker: string | number | null | undefined, known = 1): void {
+export function checkFormat(
+  dataLabel: string,
+  marker: string | number | null | undefined,
+  newestSupported = 1,
+): void {
   if (marker === undefined || marker === null) return;
   const version = /^\s*([1-9]\d{0,8})\s*$/.exec(String(marker))?.[1];
-  if (Number(version) <= known) return;
-  const found = version === undefined ? "an unknown format" : `format ${version}`;
+  if (Number(version) <= newestSupported) return;
+  const foundFormat = version === undefined ? "an unknown format" : `format ${version}`;
   throw new MuonError(
     "failed_precondition",
-    `Cannot use ${what}: written by a later version of muon, in ${found}. This version reads format ${known}, and ` +
+    `Cannot use ${dataLabel}: written by a later version of muon, in ${foundFormat}. This version reads format ${newestSupported}, and ` +
       "leaves the data as it is: update this program",
-    { id: ID },
+    { id: ERROR_ID },
   );
 }
 
-/** Returns the marker of a name or text that begins like `muon_format_2`. */
+/** Returns the version marker of a name or text that begins with `muon_format_`, such as `2` for `muon_format_2`. */
 export function markerIn(text: string): string | undefined {
   return /^muon_format_(\S+)/.exec(text)?.[1];
 }
 
-/** Whether {@link checkFormat} has thrown an error, in this process or in another. */
+/** Whether an error was thrown by {@link checkFormat}, in this process or in another. */
 export function isNewerFormat(error: unknown): error is MuonError {
-  return error instanceof MuonError && error.id === ID;
+  return error instanceof MuonError && error.id === ERROR_ID;
 }

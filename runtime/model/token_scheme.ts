@@ -1,5 +1,6 @@
 /**
- * The word before a token in `authorization`. muon always reads `Bearer`, and `--auth_scheme` names a second scheme.
+ * The scheme of a token, which is the word before the token in the `authorization` header. muon always accepts
+ * `Bearer`, and `--auth_scheme` names a second scheme.
  *
  * @module
  */
@@ -12,25 +13,30 @@ import type { Resource } from "./context.ts";
 export const BEARER = "Bearer";
 
 /**
- * Returns the scheme that the setting `auth_scheme` names. A value that is no scheme of tokens counts as `Bearer`, because
- * a program may have a setting of that name.
+ * Returns the scheme that the setting `auth_scheme` names. An invalid value gives a warning and `Bearer` instead of an
+ * error, because a program may have its own setting of that name.
  */
 export function schemeOf(setting: string | undefined, log: Pick<Logger, "warn">): string {
   if (setting === undefined || isTokenScheme(setting)) return setting ?? BEARER;
-  // The value is not shown, as it may be a whole header with its token.
+  // Do not log the value, because it may be a whole header with its token.
   log.warn(`tokens need the scheme Bearer: for muon, the setting auth_scheme must be ${SCHEME_RULE}`);
   return BEARER;
 }
 
-/** The scheme of `--auth_scheme`. */
+/** The resource that provides the token scheme which `--auth_scheme` names. */
 export const tokenScheme: Resource<string> = {
   name: "auth scheme",
   lasting: true,
   open: ({ setting, log }) => schemeOf(setting("--auth_scheme", BEARER), log),
 };
 
-/** Returns the token in a value of `authorization` with `Bearer` or with this scheme; `undefined` if it has none. */
+/**
+ * Extracts the token from the value of an `authorization` header whose scheme is `Bearer` or `scheme`. Returns
+ * `undefined` for any other value.
+ */
 export function tokenIn(authorization: string | null | undefined, scheme: string): string | undefined {
-  const [, sent = "", token] = /^(\S+) +(\S+)$/.exec(authorization ?? "") ?? [];
-  return [BEARER, scheme].some((known) => known.toLowerCase() === sent.toLowerCase()) ? token : undefined;
+  const [, sentScheme = "", token] = /^(\S+) +(\S+)$/.exec(authorization ?? "") ?? [];
+  return [BEARER, scheme].some((accepted) => accepted.toLowerCase() === sentScheme.toLowerCase())
+    ? token
+    : undefined;
 }

@@ -10,23 +10,30 @@ import type { Entropy } from "../system/entropy.ts";
 
 /** Something that has a trace, or starts one. */
 export interface Traced {
-  /** Its `traceparent`. */
+  /** The trace context, as the value of a `traceparent` header. */
   readonly traceparent: string;
-  /** Writes the trace in binary, as {@link TRACE_BYTES} bytes. Returns `false` if it has no binary form. */
+  /**
+   * Writes the trace context in binary, as {@link TRACE_BYTES} bytes. Returns `false` if it cannot be represented in
+   * binary.
+   */
   writeTrace?(into: Uint8Array): boolean;
 }
 
 /** Metadata key of the trace. */
 export const TRACEPARENT = "traceparent";
 
-/** Version, trace id, parent id and flags. Versions after 00 may have more fields at the end. */
-const FORM = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})[\da-f]{16}-[\da-f]{2}(|-.*)$/;
+/** Matches a `traceparent`: version, trace id, parent id and flags. Versions after 00 may have more fields at the end. */
+const TRACEPARENT_PATTERN =
+  /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})[\da-f]{16}-[\da-f]{2}(|-.*)$/;
 const UUID = /^[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-[\da-f]{4}-[\da-f]{12}$/i;
 
-const NO_TRACE = "0".repeat(32);
-const NO_PARENT = "0".repeat(16);
+const ZERO_TRACE_ID = "0".repeat(32);
+const ZERO_PARENT_ID = "0".repeat(16);
 
-/** The last `traceparent` that was found valid. A traced call asks about the same one several times. */
+/**
+ * The last `traceparent` that was found valid. It is cached because a traced call validates the same value several
+ * times.
+ */
 let lastValid: string | undefined;
 
 /**
@@ -40,9 +47,9 @@ let lastValid: string | undefined;
 export function traceIdOf(traceparent: string | undefined): string | undefined {
   if (traceparent === undefined) return undefined;
   if (traceparent === lastValid) return traceparent.slice(3, 35);
-  const [, version, id, more] = FORM.exec(traceparent) ?? [];
-  if (more === "") lastValid = traceparent;
-  return more === "" || version !== "00" ? id : undefined;
+  const [, version, id, extraFields] = TRACEPARENT_PATTERN.exec(traceparent) ?? [];
+  if (extraFields === "") lastValid = traceparent;
+  return extraFields === "" || version !== "00" ? id : undefined;
 }
 
 /** Returns a `traceparent` if it is valid. */
@@ -51,17 +58,17 @@ export function validTraceparent(traceparent: string | undefined): string | unde
 }
 
 /** Length of a `traceparent` of version 00. */
-const LENGTH = 55;
+const TRACEPARENT_LENGTH = 55;
 
 /** Size of a binary `traceparent` in bytes: trace id, parent id and flags. */
 export const TRACE_BYTES = 25;
 
-/** Whether the binary form can hold everything in a `traceparent`. */
+/** Whether a `traceparent` can be written in the binary format without losing anything. */
 export function fitsBinary(traceparent: string): boolean {
-  return traceparent.length === LENGTH && traceparent.startsWith("00");
+  return traceparent.length === TRACEPARENT_LENGTH && traceparent.startsWith("00");
 }
 
-/** Writes a trace in binary. Its `traceparent` must pass {@link fitsBinary}. */
+/** Writes a trace context in binary. Its `traceparent` must pass {@link fitsBinary}. */
 export function writeTrace(trace: Traced, into: Uint8Array): void {
   if (trace.writeTrace?.(into) === true) return;
   const { traceparent } = trace;
@@ -70,7 +77,7 @@ export function writeTrace(trace: Traced, into: Uint8Array): void {
   fromHexInto(traceparent.slice(53), into, 24);
 }
 
-/** Copies a binary trace. Returns whether it is valid. */
+/** Copies a binary trace context. Returns whether it is valid, which means that neither of its ids is all zeros. */
 export function copyTrace(from: Uint8Array, at: number, into: Uint8Array): boolean {
   let trace = 0;
   let parent = 0;
@@ -82,44 +89,54 @@ export function copyTrace(from: Uint8Array, at: number, into: Uint8Array): boole
   return trace !== 0 && parent !== 0;
 }
 
-/** Reads a binary trace. Returns `undefined` if one of its ids is all zeros. */
+/** Reads a binary trace context as a `traceparent`. Returns `undefined` if one of its ids is all zeros. */
 export function readTrace(bytes: Uint8Array, at: number): string | undefined {
   const hex = toHex(bytes.subarray(at, at + TRACE_BYTES));
   const trace = hex.slice(0, 32);
   const parent = hex.slice(32, 48);
-  if (trace === NO_TRACE || parent === NO_PARENT) return undefined;
+  if (trace === ZERO_TRACE_ID || parent === ZERO_PARENT_ID) return undefined;
   return lastValid = `00-${trace}-${parent}-${hex.slice(48)}`;
 }
 
-/** Whether a metadata entry is a `traceparent` as muon adds it to calls. It does not count towards their limits. */
+/**
+ * Whether a metadata entry is a `traceparent` as muon adds it to calls. Such an entry does not count towards the limits
+ * on metadata.
+ */
 export function isTrace(key: string, value: string | undefined): boolean {
-  return key === TRACEPARENT && value?.length === LENGTH;
+  return key === TRACEPARENT && value?.length === TRACEPARENT_LENGTH;
 }
 
-/** Whether the flags of a `traceparent` say that its trace is sampled: spans of its calls are recorded. */
+/**
+ * Whether the flags of a `traceparent` say that its trace is sampled, which means that the spans of its calls are
+ * recorded.
+ */
 export function isSampled(traceparent: string): boolean {
   return (hexDigit(traceparent, 54) & 1) === 1;
 }
 
-/** How the parent id of a trace begins that muon has made up: "muon" in ASCII. No span has that id. */
-const INVENTED = "6d756f6e";
-const INVENTED_WORD = 0x6d756f6e;
+/**
+ * The prefix of the parent id in a synthetic trace, which muon generates for work that has no trace. It is "muon" in
+ * ASCII. No span has such an id.
+ */
+const SYNTHETIC_PARENT_PREFIX = "6d756f6e";
+const SYNTHETIC_PARENT_WORD = 0x6d756f6e;
 
 /**
- * Whether muon has made a trace up, only to give log lines an id. That it is not sampled is then no decision of a tracer.
- * The mark is in the `traceparent`, as every process and transport passes that on.
+ * Whether a trace is synthetic: muon has generated it only to give log lines a trace id. Such a trace is not sampled,
+ * but that was not a tracer's decision. The mark is in the `traceparent` itself, because every process and transport
+ * passes that value on.
  */
 export function isInvented(traceparent: string): boolean {
   const parent = traceparent.slice(36, 52);
-  const isCounted = parent.startsWith("00000000") && parent === traceparent.slice(19, 35);
-  return (parent.startsWith(INVENTED) || isCounted) && !isSampled(traceparent);
+  const isFromStreamId = parent.startsWith("00000000") && parent === traceparent.slice(19, 35);
+  return (parent.startsWith(SYNTHETIC_PARENT_PREFIX) || isFromStreamId) && !isSampled(traceparent);
 }
 
-function invented(trace: string): string {
-  return `00-${trace}-${INVENTED}${trace.slice(24)}-00`;
+function syntheticTraceparent(trace: string): string {
+  return `00-${trace}-${SYNTHETIC_PARENT_PREFIX}${trace.slice(24)}-00`;
 }
 
-/** Starts a new trace each time `traceparent` is read. It is not sampled. */
+/** Returns an object that starts a new, unsampled trace each time its `traceparent` is read. */
 export function traces(entropy: Entropy): Traced {
   return {
     get traceparent() {
@@ -128,25 +145,26 @@ export function traces(entropy: Entropy): Traced {
   };
 }
 
-/** Returns the `traceparent` of a new trace. It is not sampled. */
+/** Returns the `traceparent` of a new trace that is not sampled. */
 export function newTraceparent(entropy: Entropy): string {
   const bytes = entropy.fill(new Uint8Array(16));
   // The id may not be all zeros.
   bytes[0]! |= 1;
-  return invented(toHex(bytes));
+  return syntheticTraceparent(toHex(bytes));
 }
 
 /**
- * Ends the seed of a connection whose peers both mix it with the id of a stream. Earlier releases append that id, but
- * samplers need a trace id whose right half is evenly spread.
+ * The suffix of a connection's trace seed if both peers derive trace ids by hashing the seed with the stream id.
+ * Earlier releases only append the stream id, but samplers need a trace id whose right half is evenly distributed.
  */
 export const MIXED = "m";
 
 /**
- * Returns the `traceparent` of a call that was sent without one. Client and server compute the same value, and
- * only when it is needed, so that it need not be sent. The trace is not sampled: the `traceparent` of a sampled one is sent.
+ * Derives the `traceparent` of a call that was sent without one. Client and server compute the same value, and only
+ * when they need it, so it does not have to be sent. The trace is not sampled, because a sampled trace always sends its
+ * `traceparent`.
  *
- * @param seed The connection's 8 bytes in hex, with or without {@link MIXED}.
+ * @param seed The connection's trace seed: 8 bytes in hex, with or without the suffix {@link MIXED}.
  * @param stream Id of the call's stream.
  */
 export function callTraceparent(seed: string, stream: number): string {
@@ -155,7 +173,10 @@ export function callTraceparent(seed: string, stream: number): string {
   return `00-${toHex(bytes.subarray(0, 16))}-${toHex(bytes.subarray(16, 24))}-00`;
 }
 
-/** Returns the trace id of an event from its header, else from its id; `undefined` if it has none. */
+/**
+ * Returns the trace id of an event from its `traceparent` header, or else derives it from the event's id. Returns
+ * `undefined` if neither is possible.
+ */
 export function traceOfEvent(
   { id, header }: { readonly id: string; readonly header: Readonly<Record<string, string>> },
 ): string | undefined {
@@ -174,19 +195,19 @@ export function writeCallTrace(seed: string, stream: number, into: Uint8Array): 
   writeWord(second, into, 4);
   writeWord(high, into, 8);
   writeWord(low, into, 12);
-  writeWord(mixed ? INVENTED_WORD : high, into, 16);
+  writeWord(mixed ? SYNTHETIC_PARENT_WORD : high, into, 16);
   writeWord(low, into, 20);
   into[24] = 0;
 }
 
-/** MurmurHash3's finalizer. It maps 32 bits one to one, so no two calls of a connection get the same trace. */
+/** MurmurHash3's finalizer. It maps 32-bit values one to one, so no two calls of a connection get the same trace id. */
 function mix(word: number): number {
   word = Math.imul(word ^ word >>> 16, 0x85ebca6b);
   word = Math.imul(word ^ word >>> 13, 0xc2b2ae35);
   return word ^ word >>> 16;
 }
 
-/** Reads 8 hex digits. */
+/** Parses 8 hex digits as a 32-bit word. */
 function wordOf(hex: string, at: number): number {
   let word = 0;
   for (let i = at; i < at + 8; i++) word = word << 4 | hexDigit(hex, i);
@@ -199,10 +220,10 @@ function writeWord(word: number, into: Uint8Array, at: number): void {
 
 /**
  * Returns the `traceparent` of an event that was published without one. It is derived from the event's id, so that it
- * is the same for each delivery. `undefined`: the id is not a UUID.
+ * is the same for each delivery. Returns `undefined` if the id is not a UUID.
  */
 export function eventTraceparent(id: string): string | undefined {
   if (!UUID.test(id)) return undefined;
-  const traceparent = invented(id.replaceAll("-", "").toLowerCase());
+  const traceparent = syntheticTraceparent(id.replaceAll("-", "").toLowerCase());
   return traceIdOf(traceparent) === undefined ? undefined : traceparent;
 }

@@ -8,17 +8,17 @@ import type { Context } from "./context.ts";
 import type { ErrorDeclarations } from "./declared_errors.ts";
 import type { AnySchema } from "./schema/schema.ts";
 
-/** In the metadata of an endpoint: the stored name of the workflow that it belongs to. */
+/** The key in an endpoint's metadata that holds the stored name of the workflow which the endpoint belongs to. */
 export const WORKFLOW = "muon_workflow";
-/** In the metadata of such an endpoint: its operation, such as `start`. */
+/** The key in the metadata of a workflow's endpoint that holds its operation, such as `start`. */
 export const WORKFLOW_OPERATION = "muon_operation";
-/** In the metadata of an endpoint: `true` if no gateway may expose it. */
+/** The key in an endpoint's metadata whose value is `true` if no gateway may expose the endpoint. */
 export const MESH_ONLY = "muon_mesh_only";
 
-/** One of the things that callers can do with a run. */
+/** An operation that callers can perform on a workflow run. */
 export type WorkflowOperation = "start" | "send" | "cancel" | "resume" | "status" | "result";
 
-/** A workflow of a contract: the options of `@Workflow` that concern its callers. */
+/** A workflow as a contract declares it: the options of `@Workflow` that concern its callers. */
 export interface WorkflowContract {
   /** Schema of the input. @default {none} */
   readonly input?: AnySchema | undefined;
@@ -32,7 +32,10 @@ export interface WorkflowContract {
   readonly description?: string;
   /** The route that starts a run, or a route for each operation that should have one. @default {none} */
   readonly http?: string | { readonly [K in WorkflowOperation]?: string };
-  /** The operations that a gateway may expose, besides `start` and those with a route. @default {none} */
+  /**
+   * The operations that a gateway may expose, in addition to `start` and the operations that have a route.
+   * @default {none}
+   */
   readonly expose?: readonly WorkflowOperation[];
 }
 
@@ -64,7 +67,7 @@ export interface ExportedJournal {
   readonly version: number;
   /** When a node first worked on the run, in ms since the epoch. @default {at its start} */
   readonly begun?: number | undefined;
-  /** The facts in their order. A `value` is CBOR in base64. */
+  /** The entries of the journal, in order. Each `value` is CBOR in base64. */
   readonly facts: readonly {
     readonly kind: string;
     readonly time: number;
@@ -72,9 +75,12 @@ export interface ExportedJournal {
   }[];
 }
 
-/** A workflow in the response of `Debug.Describe`. Its schemas describe what a journal keeps: the schemas' outputs. */
+/**
+ * A workflow in the response of `Debug.Describe`. Its schemas describe the values that a journal stores, which are the
+ * outputs of the workflow's schemas.
+ */
 export interface WorkflowDescription {
-  /** Its stored name. */
+  /** The stored name of the workflow. */
   readonly name: string;
   /** The version that new runs get. */
   readonly version: number;
@@ -82,11 +88,11 @@ export interface WorkflowDescription {
   readonly input: Record<string, unknown> | null;
   /** JSON Schema of a stored output. @default {the workflow has no schema, or an earlier release responds} */
   readonly output?: Record<string, unknown>;
-  /** JSON Schemas of the stored data of its signals, by name. */
+  /** JSON Schemas of the stored data of the workflow's signals, by signal name. */
   readonly signals: Readonly<Record<string, Record<string, unknown>>>;
 }
 
-/** The runs in the store that do not get on. */
+/** The workflow runs in the store that are not making progress. */
 export interface WorkflowBacklog {
   /** Number of blocked runs, up to 1,000. */
   readonly blocked: number;
@@ -94,23 +100,24 @@ export interface WorkflowBacklog {
   readonly overdue: number;
 }
 
-/** What operators and metrics can ask of a workflow on one node. It checks no permission. */
+/** The interface through which operators and metrics inspect a workflow on one node. It checks no permissions. */
 export interface WorkflowInspector {
   /** Number of runs that this node has ended, by their last state. */
   readonly ended: ReadonlyMap<string, number>;
-  /** Reads the store. */
+  /** Reads the blocked and overdue runs from the store. */
   backlog(): Promise<WorkflowBacklog>;
   /** Yields the messages of the response to an operator's request. */
   respond(request: unknown): AsyncIterable<unknown>;
 }
 
 /**
- * The action of `Debug.Workflows` with which a node asks another node to read the head of a run again. It changes and reveals
- * nothing, so it needs no proof of the owner, which nodes on different hosts could not give each other.
+ * The action of `Debug.Workflows` with which a node asks another node to read a run record again. The action changes
+ * and reveals nothing, so the caller need not prove that it is the user who runs the node. Nodes on different hosts
+ * could not prove that to each other.
  */
 export const REREAD = "reread";
 
-/** What a job has if its method is a workflow. */
+/** The part of a job's definition that is present if its method is a workflow. */
 export interface WorkflowDefinition {
   /** The version that new runs get. */
   readonly version: number;
@@ -120,9 +127,12 @@ export interface WorkflowDefinition {
   readonly output?: AnySchema | undefined;
   /** Schemas of the signals, by name. */
   readonly signals: Readonly<Record<string, AnySchema>>;
-  /** Returns the inspector of the workflow in a service of a process. */
+  /** Returns the inspector for this workflow in the named service of a process. */
   inspect(process: Pick<Context, "use">, service: string): Promise<WorkflowInspector>;
-  /** Replays a journal without running a step. Returns the names that are open, and rejects if the run would be blocked. */
+  /**
+   * Replays a journal without running any step. Returns the names of the tasks that would come next, and rejects if the
+   * run would be blocked.
+   */
   replay(
     journal: ExportedJournal,
     how: { readonly method: WorkflowMethod; readonly nextTurn: () => Promise<void> },

@@ -1,14 +1,15 @@
 /**
- * Reads the errors of the releases up to 793fbd99, which sent and stored only a text.
+ * Interprets the errors of the releases up to commit 793fbd99, which sent and stored only a message text.
  *
- * This file is frozen. Its texts are those of these releases, and do not follow a change of today's wording.
+ * This file is frozen. Its patterns match the messages of those releases, and must not be updated when the current
+ * messages change.
  *
  * @module
  */
 
 import type { ErrorReason } from "../error_reason.ts";
 
-const REASONS: readonly (readonly [RegExp, ErrorReason])[] = [
+const REASONS_BY_PATTERN: readonly (readonly [RegExp, ErrorReason])[] = [
   [/^the input has \d+ bytes/, "input_too_large"],
   [/^the output has .*limit maxMessage\)$/s, "output_too_large"],
   [/^a message has .*limit maxMessage\)$/s, "envelope_too_large"],
@@ -23,34 +24,42 @@ const REASONS: readonly (readonly [RegExp, ErrorReason])[] = [
   [/maxMessage/, "body_too_large"],
 ];
 
-/** Returns the reason that the text of a `MuonError` stands for. */
+/** Derives the reason of a `MuonError` of an old release from its message text. */
 export function reasonInOldText(
   { id, status, detail }: Readonly<Record<string, unknown>>,
 ): ErrorReason | undefined {
   if (typeof detail !== "string") return undefined;
-  // The text of `muon.redis` began with "Redis at ".
-  const engine = `${String(id).slice("muon.".length)} at `;
-  if (status === "resource_exhausted" && detail.toLowerCase().startsWith(engine)) return "engine_full";
-  return REASONS.find(([text]) => text.test(detail))?.[1];
+  // An engine's message began with the engine's name. For example, a message with the id `muon.redis` began with "Redis
+  // at ".
+  const enginePrefix = `${String(id).slice("muon.".length)} at `;
+  if (status === "resource_exhausted" && detail.toLowerCase().startsWith(enginePrefix)) return "engine_full";
+  return REASONS_BY_PATTERN.find(([text]) => text.test(detail))?.[1];
 }
 
-/** Returns the step that the stored reason of a workflow's run names, and the index at which its error begins. */
+/**
+ * Parses the failure reason that an old release has stored for a workflow run. Returns the step that the text names,
+ * and the index in the text at which the step's error begins.
+ */
 export function leadOfOldRun(
   reason: string,
 ): { readonly step: string | undefined; readonly errorAt: number } {
   const task = String.raw`the (?:undo of|\w+) ("(?:[^"\\]|\\.)*")`;
   const pattern = `^(?:The run has failed(?: in ${task})?|(?:An|The last) attempt of ${task} has failed): `;
-  const [lead = "", failedIn, blockedIn] = new RegExp(pattern).exec(reason) ?? [];
+  const [prefix = "", failedIn, blockedIn] = new RegExp(pattern).exec(reason) ?? [];
   const quoted = failedIn ?? blockedIn;
   try {
-    return { step: quoted && JSON.parse(quoted), errorAt: lead.length };
+    return { step: quoted && JSON.parse(quoted), errorAt: prefix.length };
   } catch {
-    // The reason may be the bare error of a step, which only looks like muon's text.
-    return { step: quoted, errorAt: lead.length };
+    // Return the name unparsed if it is not valid JSON: the reason may be a step's own error message that only looks
+    // like muon's text.
+    return { step: quoted, errorAt: prefix.length };
   }
 }
 
-/** Returns the status with which the error in the stored reason of a run begins. */
+/**
+ * Returns the status at the beginning of the error text in an old run's stored failure reason, such as `not_found` for
+ * `[not_found] …`.
+ */
 export function statusInOldText(error: string): string | undefined {
   return /^\[(\w+)\]/.exec(error)?.[1];
 }

@@ -1,6 +1,6 @@
 /**
- * Which endpoints of a record a node has. Nodes of one name and version may differ: each may serve one service of a
- * `.proto` package, or a deployment may add a method and keep the version.
+ * Finds out which of a record's endpoints a node has. Nodes with the same service name and version may differ: each may
+ * serve one service of a `.proto` package, or a deployment may add a method and keep the version.
  *
  * @module
  */
@@ -8,16 +8,19 @@
 import { endpointOf } from "../names.ts";
 import type { EndpointRecord, Node, ServiceRecord } from "./record.ts";
 
-/** Key of a node's metadata in a merged record: the endpoints that only other nodes have, separated by commas. */
+/**
+ * The key in a node's metadata, in a merged record, that lists the endpoints which only other nodes have, separated by
+ * commas.
+ */
 export const LACKS = "muon.lacks";
 
-/** Whether a record lists an endpoint only because other nodes than this one have it. */
+/** Whether this node lacks an endpoint that the merged record lists because other nodes have it. */
 export function lacks({ metadata }: Node, endpoint: string): boolean {
   const names = metadata[LACKS];
   return names !== undefined && `,${names},`.includes(`,${endpoint},`);
 }
 
-/** Returns a node that lacks these endpoints, and no others. */
+/** Returns the node with metadata that lists exactly these endpoints as missing. `endpoints` is a comma-separated list. */
 export function withLacking(node: Node, endpoints: string): Node {
   const { [LACKS]: before = "", ...metadata } = node.metadata;
   if (before === endpoints) return node;
@@ -25,22 +28,22 @@ export function withLacking(node: Node, endpoints: string): Node {
 }
 
 /**
- * Returns the endpoints of a record by the names that calls pick a node with. A client without a definition knows only
- * the member, and derives a name from it.
+ * Maps each name by which a call may refer to an endpoint of a record to the endpoint's real name. There can be two
+ * such names, because a client without a definition knows only the method's name, and derives an endpoint name from it.
  */
 export function calledNames({ name: service, endpoints }: ServiceRecord): ReadonlyMap<string, string> {
-  let names = CALLED.get(endpoints);
+  let names = CALLED_NAMES_CACHE.get(endpoints);
   if (names?.service !== service) {
     const derived = endpoints.flatMap(({ name, metadata: { member } }) =>
       member === undefined ? [] : [[endpointOf(service, member), name] as const]
     );
     names = { service, all: new Map([...derived, ...endpoints.map(({ name }) => [name, name] as const)]) };
-    CALLED.set(endpoints, names);
+    CALLED_NAMES_CACHE.set(endpoints, names);
   }
   return names.all;
 }
 
-const CALLED = new WeakMap<
+const CALLED_NAMES_CACHE = new WeakMap<
   readonly EndpointRecord[],
   { readonly service: string; readonly all: ReadonlyMap<string, string> }
 >();
@@ -48,13 +51,13 @@ const CALLED = new WeakMap<
 /** Whether a node has the endpoint that a call names. */
 export function hasEndpoint(
   { service, node }: { readonly service: ServiceRecord; readonly node: Node },
-  called: string,
+  calledName: string,
 ): boolean {
-  const name = calledNames(service).get(called);
+  const name = calledNames(service).get(calledName);
   return name !== undefined && !lacks(node, name);
 }
 
-/** Groups the nodes of a record by their endpoints. Mostly there is one group. */
+/** Groups the nodes of a record by the set of endpoints that they have. Usually there is only one group. */
 export function nodesByEndpoints({ nodes }: ServiceRecord): readonly (readonly Node[])[] {
   return [...Map.groupBy(nodes, ({ metadata }) => metadata[LACKS]).values()];
 }

@@ -1,5 +1,5 @@
 /**
- * How a node tells its callers that it is not ready.
+ * The mark in a node's record that shows callers that the node is not ready.
  *
  * @module
  */
@@ -7,12 +7,12 @@
 import type { Node, ServiceRecord } from "./record.ts";
 
 /**
- * Key of a node's metadata while the node is not ready: the names of its failing checks. The errors of the checks are
- * never in a record, because they may hold secrets.
+ * The key in a node's metadata that is set while the node is not ready. Its value is the names of the failing checks.
+ * The errors of the checks are never put in a record, because they may contain secrets.
  */
 export const UNREADY = "muon_unready";
 
-/** Whether the record of a node lacks the mark {@link UNREADY}. */
+/** Whether a node is ready, which means that its metadata does not have the key {@link UNREADY}. */
 export function isReady({ metadata }: Node): boolean {
   return metadata[UNREADY] === undefined;
 }
@@ -23,14 +23,23 @@ export function preferReady(nodes: readonly Node[]): readonly Node[] {
   return ready.length > 0 ? ready : nodes;
 }
 
-/** Returns a record whose nodes are marked with the names of failing checks, if there are any. */
-export function withUnready(record: ServiceRecord, unready: string | undefined): ServiceRecord {
-  if (unready === undefined) return record;
-  const nodes = record.nodes.map((node) => ({ ...node, metadata: { ...node.metadata, [UNREADY]: unready } }));
+/**
+ * Returns a record whose nodes are marked as not ready, with the names of the failing checks. If `failingChecks` is
+ * `undefined`, the record is returned unchanged.
+ */
+export function withUnready(record: ServiceRecord, failingChecks: string | undefined): ServiceRecord {
+  if (failingChecks === undefined) return record;
+  const nodes = record.nodes.map((node) => ({
+    ...node,
+    metadata: { ...node.metadata, [UNREADY]: failingChecks },
+  }));
   return { ...record, nodes };
 }
 
-/** The reason of a check that has returned `false`. Programs read this value from `/readyz`, so it cannot change. */
+/**
+ * The failure reason of a check that has returned `false`. Programs read this value from `/readyz`, so it cannot
+ * change.
+ */
 export const RETURNED_FALSE = "not well";
 
 /** Returns the reason of a failing check as logs and tools show it to people. */

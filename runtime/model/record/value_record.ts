@@ -12,7 +12,7 @@ export const VALUE_LEVELS = 3;
 
 /** Maximum number of fields per object; more are left out. A schema may come from code that muon does not control. */
 const MAX_FIELDS = 256;
-/** Maximum number of references to follow in a row. */
+/** The maximum number of consecutive `$ref` references to follow. */
 const MAX_REFERENCES = 8;
 
 /** Names of the types in Go, as Go Micro's tools show them. */
@@ -47,28 +47,31 @@ export function valueRecordOf(
   return record.type === "object" ? { ...record, type: name } : record;
 }
 
-/** The document in which references are resolved, and the number of levels that are left. */
-interface Within {
+/**
+ * The state of a conversion: the schema document in which references are resolved, and the number of levels that are
+ * left to describe.
+ */
+interface DescribeState {
   readonly root: unknown;
   readonly levels: number;
 }
 
-function describe(name: string, given: unknown, { root, levels }: Within): ValueRecord {
-  const schema = resolve(given, root);
+function describe(name: string, unresolved: unknown, { root, levels }: DescribeState): ValueRecord {
+  const schema = resolve(unresolved, root);
   const fields = Object.entries(propertiesOf(schema, root)).slice(0, MAX_FIELDS);
   const values = levels <= 1
     ? []
-    : fields.map(([field, inner]) => describe(field, inner, { root, levels: levels - 1 }));
+    : fields.map(([field, fieldSchema]) => describe(field, fieldSchema, { root, levels: levels - 1 }));
   return { name, type: typeOf(schema, root), values: values.length === 0 ? null : values };
 }
 
 function typeOf(schema: Readonly<Record<string, unknown>>, root: unknown, depth = 0): string {
-  const inner = (value: unknown) => depth > 4 ? "any" : typeOf(resolve(value, root), root, depth + 1);
+  const innerTypeOf = (value: unknown) => depth > 4 ? "any" : typeOf(resolve(value, root), root, depth + 1);
   const { type, items, additionalProperties } = schema;
-  if (type === "array") return `[]${inner(items)}`;
+  if (type === "array") return `[]${innerTypeOf(items)}`;
   if (type === "object" || schema.allOf !== undefined) {
     if (Object.keys(propertiesOf(schema, root)).length === 0 && isObject(additionalProperties)) {
-      return `map[string]${inner(additionalProperties)}`;
+      return `map[string]${innerTypeOf(additionalProperties)}`;
     }
     return typeof schema.title === "string" ? schema.title : "object";
   }
@@ -76,7 +79,7 @@ function typeOf(schema: Readonly<Record<string, unknown>>, root: unknown, depth 
   const values = Array.isArray(schema.enum) ? schema.enum : "const" in schema ? [schema.const] : [];
   if (values.length > 0 && values.every((value) => typeof value === "string")) return "string";
   const choices = choicesOf(schema);
-  const types = new Set(choices.map(inner));
+  const types = new Set(choices.map(innerTypeOf));
   return types.size === 1 ? [...types][0]! : "any";
 }
 
@@ -89,13 +92,13 @@ function propertiesOf(schema: Readonly<Record<string, unknown>>, root: unknown):
 }
 
 /** Resolves references, and removes `null` from a union. */
-function resolve(given: unknown, root: unknown): Readonly<Record<string, unknown>> {
-  let schema = given;
+function resolve(unresolved: unknown, root: unknown): Readonly<Record<string, unknown>> {
+  let schema = unresolved;
   for (let n = 0; n < MAX_REFERENCES && isObject(schema); n++) {
     const { $ref, type } = schema;
     if (typeof $ref === "string") schema = pointed($ref, root);
     else if (Array.isArray(type)) {
-      const types = type.filter((one) => one !== "null");
+      const types = type.filter((item) => item !== "null");
       return { ...schema, type: types.length === 1 ? types[0] : undefined };
     } else {
       const choices = choicesOf(schema);
@@ -115,10 +118,10 @@ function choicesOf(schema: Readonly<Record<string, unknown>>): readonly unknown[
 /** Returns the target of a reference such as `#/$defs/User`. */
 export function pointed(reference: string, root: unknown): unknown {
   if (!reference.startsWith("#")) return undefined;
-  let found = root;
-  for (const part of reference.slice(1).split("/").filter((one) => one !== "")) {
+  let target = root;
+  for (const part of reference.slice(1).split("/").filter((item) => item !== "")) {
     const key = part.replaceAll("~1", "/").replaceAll("~0", "~");
-    found = isObject(found) && Object.hasOwn(found, key) ? found[key] : undefined;
+    target = isObject(target) && Object.hasOwn(target, key) ? target[key] : undefined;
   }
-  return found;
+  return target;
 }

@@ -28,18 +28,19 @@ const PRERELEASE = String
   .raw`(?:-((?:0|[1-9]\d*|\d*[A-Za-z-][\dA-Za-z-]*)(?:\.(?:0|[1-9]\d*|\d*[A-Za-z-][\dA-Za-z-]*))*))?`;
 const BUILD = String.raw`\+[\dA-Za-z-]+(?:\.[\dA-Za-z-]+)*`;
 const NUMBER = String.raw`(0|[1-9]\d*)`;
-const PART = String.raw`(0|[1-9]\d*|[xX*])`;
-const PARTIAL = String.raw`v?${PART}(?:\.${PART}(?:\.${PART}${PRERELEASE})?)?`;
+const NUMBER_OR_WILDCARD = String.raw`(0|[1-9]\d*|[xX*])`;
+const PARTIAL = String
+  .raw`v?${NUMBER_OR_WILDCARD}(?:\.${NUMBER_OR_WILDCARD}(?:\.${NUMBER_OR_WILDCARD}${PRERELEASE})?)?`;
 
 const VERSION = new RegExp(`^v?${NUMBER}(?:\\.${NUMBER}(?:\\.${NUMBER}${PRERELEASE}(?:${BUILD})?)?)?$`);
-const HYPHEN = new RegExp(`^(${PARTIAL})\\s+-\\s+(${PARTIAL})$`);
+const HYPHEN_RANGE = new RegExp(`^(${PARTIAL})\\s+-\\s+(${PARTIAL})$`);
 const COMPARATOR = new RegExp(`^(\\^|~>?|[<>]=?|=)?\\s*${PARTIAL}(?=\\s|$)\\s*`);
 /** A number after an `x`, which has no meaning: `1.x.3`. */
 const NUMBER_AFTER_X = /^v?(?:[xX*]\.\d|[\dxX*]+\.[xX*]\.\d)/;
 /** Build metadata, which comparisons ignore. */
-const BUILDS = new RegExp(BUILD, "g");
+const BUILD_METADATA = new RegExp(BUILD, "g");
 /** A version that is a name, such as `latest`. */
-const NAME = /^[\dA-Za-z][\w.+-]*$/;
+const VERSION_NAME = /^[\dA-Za-z][\w.+-]*$/;
 
 /**
  * Parses a range as npm's `semver` does: `^1.2`, `~1.2.3`, `1.x`, `>=1.2 <3`, `1.2 - 2.3`, `1 || 3`. A version that is
@@ -57,98 +58,119 @@ const NAME = /^[\dA-Za-z][\w.+-]*$/;
  * ```
  */
 export function parseVersionRange(range: string): VersionRange {
-  if (typeof range !== "string" || range.length > MAX_LENGTH) throw notARange(range);
-  const alternatives = range.split("||").map((part) => alternative(part.trim(), range));
+  if (typeof range !== "string" || range.length > MAX_LENGTH) throw invalidRangeError(range);
+  const alternatives = range.split("||").map((part) => parseAlternative(part.trim(), range));
   return (version) => {
     const parsed = parseVersion(version);
-    return alternatives.some((one) =>
-      typeof one === "string" ? one === version : parsed !== undefined && isWithin(parsed, one)
+    return alternatives.some((alternative) =>
+      typeof alternative === "string"
+        ? alternative === version
+        : parsed !== undefined && isWithin(parsed, alternative)
     );
   };
 }
 
-/** Parses one side of `||`. Returns the comparators that a version must fulfil, or the name that it must have. */
-function alternative(text: string, range: string): readonly Comparator[] | string {
-  let rest = text.replaceAll(BUILDS, "");
-  const hyphen = HYPHEN.exec(rest);
+/**
+ * Parses one side of `||`. Returns the comparators that a version must satisfy, or the name that the version must
+ * equal.
+ */
+function parseAlternative(text: string, range: string): readonly Comparator[] | string {
+  let rest = text.replaceAll(BUILD_METADATA, "");
+  const hyphen = HYPHEN_RANGE.exec(rest);
   if (hyphen !== null) {
     return [
-      ...bounds(">=", partial(hyphen.slice(2, 6), range)),
-      ...bounds("<=", partial(hyphen.slice(7), range)),
+      ...comparatorsOf(">=", parsePartial(hyphen.slice(2, 6), range)),
+      ...comparatorsOf("<=", parsePartial(hyphen.slice(7), range)),
     ];
   }
   const comparators: Comparator[] = [];
   while (rest !== "") {
     const match = COMPARATOR.exec(rest);
     if (match === null) {
-      if (NAME.test(text)) return text;
-      throw notARange(range);
+      if (VERSION_NAME.test(text)) return text;
+      throw invalidRangeError(range);
     }
-    if (!/^[\^~]/.test(rest) && NUMBER_AFTER_X.test(rest.replace(/^[<>=\s]+/, ""))) throw notARange(range);
-    comparators.push(...bounds(match[1] ?? "", partial(match.slice(2), range)));
+    if (!/^[\^~]/.test(rest) && NUMBER_AFTER_X.test(rest.replace(/^[<>=\s]+/, ""))) {
+      throw invalidRangeError(range);
+    }
+    comparators.push(...comparatorsOf(match[1] ?? "", parsePartial(match.slice(2), range)));
     rest = rest.slice(match[0].length);
   }
   return comparators;
 }
 
-/** A version that may be incomplete: `given` is `[1]` for `1.x`. */
-interface Partial {
+/** A version that may be incomplete, such as `1.x`, for which `given` is `[1]`. */
+interface PartialVersion {
   readonly given: readonly number[];
   readonly prerelease: Version["prerelease"];
 }
 
-function partial([major, minor, patch, prerelease]: readonly (string | undefined)[], range: string): Partial {
+function parsePartial(
+  [major, minor, patch, prerelease]: readonly (string | undefined)[],
+  range: string,
+): PartialVersion {
   const given: number[] = [];
   for (const part of [major, minor, patch]) {
     if (part === undefined || /[xX*]/.test(part)) break;
-    if (!Number.isSafeInteger(Number(part))) throw notARange(range);
+    if (!Number.isSafeInteger(Number(part))) throw invalidRangeError(range);
     given.push(Number(part));
   }
-  return { given, prerelease: given.length === 3 ? identifiers(prerelease) : [] };
+  return { given, prerelease: given.length === 3 ? parsePrerelease(prerelease) : [] };
 }
 
-/** Converts an operator and a version to comparators. A version must fulfil all of them. */
-function bounds(operator: string, { given, prerelease }: Partial): readonly Comparator[] {
+/** Converts an operator and a version to comparators. A version must satisfy all of them. */
+function comparatorsOf(operator: string, { given, prerelease }: PartialVersion): readonly Comparator[] {
   const [major = 0, minor = 0, patch = 0] = given;
   const version: Version = { numbers: [major, minor, patch], prerelease };
-  const whole = given.length === 3;
-  /** Upper bound: below the next major (`place` 0), minor (1) or patch (2) version and its prereleases. */
-  const below = (place: number): Comparator => ({ operator: "<", version: next(version, place) });
-  const from: Comparator = { operator: ">=", version };
+  const isComplete = given.length === 3;
+  /**
+   * Returns the upper bound that excludes the next major (`position` 0), minor (1) or patch (2) version and its
+   * prereleases.
+   */
+  const upperBound = (position: number): Comparator => ({
+    operator: "<",
+    version: nextVersion(version, position),
+  });
+  const lowerBound: Comparator = { operator: ">=", version };
 
-  if (given.length === 0) return operator === "<" || operator === ">" ? [NOTHING] : [];
+  if (given.length === 0) return operator === "<" || operator === ">" ? [MATCHES_NOTHING] : [];
   switch (operator) {
     case "^": {
       const first = given.findIndex((number) => number > 0);
-      return [from, below(first === -1 ? given.length - 1 : first)];
+      return [lowerBound, upperBound(first === -1 ? given.length - 1 : first)];
     }
     case "~":
     case "~>":
-      return [from, below(Math.min(given.length - 1, 1))];
+      return [lowerBound, upperBound(Math.min(given.length - 1, 1))];
     case ">":
-      return whole
+      return isComplete
         ? [{ operator, version }]
-        : [{ operator: ">=", version: { ...next(version, given.length - 1), prerelease: [] } }];
+        : [{ operator: ">=", version: { ...nextVersion(version, given.length - 1), prerelease: [] } }];
     case ">=":
-      return [from];
+      return [lowerBound];
     case "<":
-      return [{ operator, version: whole ? version : { ...version, prerelease: [0] } }];
+      return [{ operator, version: isComplete ? version : { ...version, prerelease: [0] } }];
     case "<=":
-      return whole ? [{ operator, version }] : [below(given.length - 1)];
+      return isComplete ? [{ operator, version }] : [upperBound(given.length - 1)];
     default:
-      return whole ? [{ operator: "=", version }] : [from, below(given.length - 1)];
+      return isComplete ? [{ operator: "=", version }] : [lowerBound, upperBound(given.length - 1)];
   }
 }
 
-const NOTHING: Comparator = { operator: "<", version: { numbers: [0, 0, 0], prerelease: [0] } };
+const MATCHES_NOTHING: Comparator = { operator: "<", version: { numbers: [0, 0, 0], prerelease: [0] } };
 
-/** Returns the lowest prerelease of the next major (`place` 0), minor (1) or patch (2) version. */
-function next({ numbers }: Version, place: number): Version {
-  const [major, minor, patch] = numbers.map((number, i) => i < place ? number : i === place ? number + 1 : 0);
+/** Returns the lowest prerelease of the next major (`position` 0), minor (1) or patch (2) version. */
+function nextVersion({ numbers }: Version, position: number): Version {
+  const [major, minor, patch] = numbers.map((number, i) =>
+    i < position ? number : i === position ? number + 1 : 0
+  );
   return { numbers: [major!, minor!, patch!], prerelease: [0] };
 }
 
-/** A prerelease matches only if the range names a prerelease of the same version: `^1.2` never matches a beta. */
+/**
+ * Whether a version satisfies all comparators. A prerelease matches only if the range names a prerelease of the same
+ * version, so `^1.2` never matches a beta.
+ */
 function isWithin(version: Version, comparators: readonly Comparator[]): boolean {
   if (!comparators.every((comparator) => fulfils(version, comparator))) return false;
   return version.prerelease.length === 0 ||
@@ -190,17 +212,17 @@ function parseVersion(text: string): Version | undefined {
   if (match === null) return undefined;
   const [major, minor, patch] = [match[1], match[2], match[3]].map((number = "0") => Number(number));
   if (![major, minor, patch].every(Number.isSafeInteger)) return undefined;
-  return { numbers: [major!, minor!, patch!], prerelease: identifiers(match[4]) };
+  return { numbers: [major!, minor!, patch!], prerelease: parsePrerelease(match[4]) };
 }
 
-function identifiers(prerelease: string | undefined): Version["prerelease"] {
+function parsePrerelease(prerelease: string | undefined): Version["prerelease"] {
   if (prerelease === undefined) return [];
   return prerelease.split(".").map((part) =>
     /^\d+$/.test(part) && Number.isSafeInteger(Number(part)) ? Number(part) : part
   );
 }
 
-function notARange(range: unknown): TypeError {
+function invalidRangeError(range: unknown): TypeError {
   return new TypeError(
     `Version must be a range as npm takes it ("^1.2", "1.x", ">=1.2 <3", "1 || 2"), or a name as "latest": ` +
       `current value is ${

@@ -1,23 +1,26 @@
 /**
- * The type of a value after the codec. `docs/reference/values.md` has the rules.
+ * The type that a value has after it was encoded and decoded by a codec. `docs/reference/values.md` has the rules.
  *
  * @module
  */
 
-type Kept = string | number | bigint | boolean | null | undefined | void | Date | {
-  readonly [key: string]: Kept;
-} | readonly Kept[];
+type PlainData = string | number | bigint | boolean | null | undefined | void | Date | {
+  readonly [key: string]: PlainData;
+} | readonly PlainData[];
 
-/** What arrives if a `T` is sent: plain data as it is, else what `toJSON` returns, else the fields without the methods. */
+/**
+ * The type that the receiver gets if a `T` is sent. Plain data keeps its type. An object with `toJSON` arrives as the
+ * result of `toJSON`, and any other object arrives as its fields without its methods.
+ */
 export type Arrived<T> = unknown extends T ? T
-  : T extends Kept ? T
+  : T extends PlainData ? T
   : T extends ArrayBufferView ? ArrivedParts<T>
   : T extends { toJSON(...key: never): infer Json } ? ArrivedParts<Json>
   : ArrivedParts<T>;
 
-/** The same without a call of `toJSON` on the value itself. */
+/** Like {@link Arrived}, but without calling `toJSON` on the outermost value. */
 export type ArrivedParts<T> = unknown extends T ? T
-  : T extends Kept ? T
+  : T extends PlainData ? T
   : T extends Uint8Array | ArrayBuffer | DataView ? Uint8Array<ArrayBuffer>
   : T extends ArrayBufferView ? T
   : T extends ReadonlyMap<infer K, infer V> ? Map<Arrived<K>, Arrived<V>>

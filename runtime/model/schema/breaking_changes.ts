@@ -19,7 +19,7 @@ export interface DescribedService {
 
 /** An endpoint and its schemas. */
 export interface DescribedEndpoint {
-  /** Its name: `Catalog.Find`. */
+  /** The name of the endpoint, such as `Catalog.Find`. */
   readonly name: string;
   /** Which side streams, if that is known. */
   readonly kind?: string | undefined;
@@ -29,11 +29,11 @@ export interface DescribedEndpoint {
   readonly output: JsonSchemaObject | null;
   /** Whether the input is optional. @default {false} */
   readonly inputOptional?: boolean | undefined;
-  /** Whether it honours an idempotency key. @default {false} */
+  /** Whether the endpoint honours idempotency keys. @default {false} */
   readonly once?: boolean | undefined;
-  /** Whether it refuses calls without such a key. @default {false} */
+  /** Whether the endpoint rejects calls without an idempotency key. @default {false} */
   readonly requiresKey?: boolean | undefined;
-  /** The errors that it declares, by name. @default {none} */
+  /** The errors that the endpoint declares, by name. @default {none} */
   readonly errors?: Readonly<Record<string, ErrorDescription>> | undefined;
 }
 
@@ -57,8 +57,8 @@ export interface BreakingChange {
  * - Output: a field that was removed, may be missing or `null` now, or has another type. A new enum value or union
  *   member also counts, because callers do not know it. New fields and changed ranges, lengths and patterns break
  *   nothing.
- * - Declared errors: one that was removed or has another status. Its data counts as output. A new one breaks nothing:
- *   any call may fail.
+ * - Declared errors: an error that was removed or has another status. Its data is checked like an output. A new error
+ *   breaks nothing, because any call may fail.
  * - A method that has lost `once`: it would run again for a repeated call.
  * - Values without a JSON Schema are not checked.
  *
@@ -73,21 +73,23 @@ export function breakingChanges(old: DescribedService, now: DescribedService): B
   for (const before of old.endpoints) {
     const endpoint = before.name;
     const after = now.endpoints.find(({ name }) => name === endpoint);
-    const found = after === undefined ? [{ path: "", reason: "is gone" }] : ofEndpoint(before, after);
-    for (const { path, reason } of found) changes.push({ endpoint, path, reason });
+    const differences = after === undefined
+      ? [{ path: "", reason: "is gone" }]
+      : endpointDifferences(before, after);
+    for (const { path, reason } of differences) changes.push({ endpoint, path, reason });
   }
   return changes;
 }
 
-function ofEndpoint(before: DescribedEndpoint, after: DescribedEndpoint): Difference[] {
-  const streamed = streamsOutput(before);
-  if (streamed !== streamsOutput(after)) {
-    return [{ path: "", reason: streamed ? "no longer returns a stream" : "returns a stream now" }];
+function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint): Difference[] {
+  const wasStreamed = streamsOutput(before);
+  if (wasStreamed !== streamsOutput(after)) {
+    return [{ path: "", reason: wasStreamed ? "no longer returns a stream" : "returns a stream now" }];
   }
   if (before.kind !== undefined && after.kind !== undefined && before.kind !== after.kind) {
     return [{ path: "", reason: `takes ${takesStream(after) ? "a stream" : "one input"} now` }];
   }
-  const differences = ofErrors(before, after);
+  const differences = errorDifferences(before, after);
   if (!before.requiresKey && after.requiresKey) {
     differences.push({ path: "", reason: "now requires an idempotency key" });
   }
@@ -97,8 +99,8 @@ function ofEndpoint(before: DescribedEndpoint, after: DescribedEndpoint): Differ
   if (after.input !== null) {
     const input = new Comparison({ side: "input", from: before.input ?? {}, to: after.input });
     differences.push(...below("input", input.run()));
-    const mayLack = before.input === null || before.inputOptional === true;
-    if (mayLack && after.inputOptional !== true && isDescribed(after.input)) {
+    const mayOmitInput = before.input === null || before.inputOptional === true;
+    if (mayOmitInput && after.inputOptional !== true && isDescribed(after.input)) {
       differences.push({ path: "input", reason: "is required now" });
     }
   }
@@ -108,7 +110,10 @@ function ofEndpoint(before: DescribedEndpoint, after: DescribedEndpoint): Differ
   return [...differences, ...below("output", output.run())];
 }
 
-function ofErrors({ errors: old = {} }: DescribedEndpoint, { errors = {} }: DescribedEndpoint): Difference[] {
+function errorDifferences(
+  { errors: old = {} }: DescribedEndpoint,
+  { errors = {} }: DescribedEndpoint,
+): Difference[] {
   return Object.entries(old).flatMap(([name, before]): Difference[] => {
     const path = `errors.${name}`;
     if (!Object.hasOwn(errors, name)) return [{ path, reason: "is gone" }];
@@ -120,12 +125,15 @@ function ofErrors({ errors: old = {} }: DescribedEndpoint, { errors = {} }: Desc
   });
 }
 
-/** Whether a schema describes anything. */
+/** Whether a JSON Schema has any keyword besides `$schema`. An empty schema means that the type is unknown. */
 export function isDescribed(schema: JsonSchemaObject): boolean {
   return Object.keys(schema).some((name) => name !== "$schema");
 }
 
-/** An endpoint without a `kind` returns a single response: the `kind` of an async generator is always detected. */
+/**
+ * Whether an endpoint returns a stream. An endpoint without a `kind` returns a single response, because the `kind` of
+ * an async generator is always detected.
+ */
 function streamsOutput({ kind }: DescribedEndpoint): boolean {
   return kind === "server" || kind === "bidi";
 }

@@ -1,6 +1,7 @@
 /**
- * Validates a stored value or an event whose dates, bytes or bigints JSON has turned into texts. If the schema may take such a
- * text itself, it first gets the value as it is. It may also change its input, so a second run gets a new copy.
+ * Validates a stored value or an event whose dates, bytes or bigints JSON has turned into strings. If the schema might
+ * accept such a string, the schema first runs on the unconverted value. A schema may modify its input, so a second run
+ * gets a new copy.
  *
  * @module
  */
@@ -22,99 +23,115 @@ import { type AnySchema, expectsDate, type StandardResult, valueOfResult } from 
 
 type Result = StandardResult<unknown> | Promise<StandardResult<unknown>>;
 
-/** A decoded value. */
+/** A decoded JSON value that can be decoded again for a second validation. */
 export interface Decoded {
-  /** What the schema gets first. */
+  /** The value for the first run of the schema. */
   readonly value: unknown;
-  /** Returns the same value as new objects. */
+  /** Returns a fresh copy of the same value. */
   readonly again: () => unknown;
 }
 
 interface Conversion {
   readonly replacements: readonly Replacement[];
   readonly run: (schema: AnySchema, value: unknown) => Result;
-  /** Whether a value is refused if it fits only without its dates. What is stored or published already must stay readable. */
+  /**
+   * Whether the value is about to be written. A write is rejected if it fits the schema only with its dates left as
+   * strings. A read is not, because values that are already stored or published must stay readable.
+   */
   readonly isWrite?: boolean;
 }
 
-const READ: Conversion = {
+const READ_CONVERSION: Conversion = {
   replacements: [DATES],
   run: runSchema,
 };
-const EVENT: Conversion = { replacements: [NATIVE_TYPES, LARGE_NUMBERS], run: runBounded };
+const EVENT_CONVERSION: Conversion = { replacements: [NATIVE_TYPES, LARGE_NUMBERS], run: runBounded };
 
-/** Returns the value of a JSON text. */
+/** Parses JSON text into a {@link Decoded} value. */
 export function decodedJson(json: string): Decoded {
   return { value: JSON.parse(json), again: () => JSON.parse(json) };
 }
 
 /** Runs the schema of a bucket on a stored value. */
 export function parseStored(schema: AnySchema, stored: Decoded): Result {
-  return rowResult(schema, stored, READ);
+  return validateStoredValue(schema, stored, READ_CONVERSION);
 }
 
 /**
- * Validates a value that a bucket is about to store, and then the other forms that the bucket could store for it. Releases up to
- * e686ddfc convert no dates, so a value that they can read gets a form that needs a conversion only to keep a default.
+ * Validates a value that a bucket is about to store, and then the alternative representations that the bucket could
+ * store instead. Releases up to commit e686ddfc convert no dates. So if they can read the original value, an
+ * alternative that needs a date conversion is accepted only if it adds a date as a default.
  */
 export class StoredForms {
-  #given: Decoded | undefined;
-  /** Whether a form has needed a conversion. */
+  #original: Decoded | undefined;
+  /** Whether the original value needed a date conversion. */
   #hasDates = false;
   readonly #schema: AnySchema;
-  readonly #what: string;
+  readonly #valueLabel: string;
 
-  /** @param what Names the value, for errors. */
-  constructor(schema: AnySchema, what: string) {
+  /** @param valueLabel Describes the value in error messages. */
+  constructor(schema: AnySchema, valueLabel: string) {
     this.#schema = schema;
-    this.#what = what;
+    this.#valueLabel = valueLabel;
   }
 
-  /** Returns what a read would return, or throws as `validate` does. */
-  validate(form: Decoded): unknown {
-    const given = this.#given ??= form;
+  /**
+   * Validates one representation of the value. Returns what a read would return, or throws as the function `validate`
+   * does.
+   */
+  validate(candidate: Decoded): unknown {
+    const original = this.#original ??= candidate;
     const run = (schema: AnySchema, value: unknown): Result => {
-      this.#hasDates ||= form === given && value !== form.value;
+      this.#hasDates ||= candidate === original && value !== candidate.value;
       return runBounded(schema, value);
     };
     const converted = (value: unknown): Result =>
-      rowResult(this.#schema, { value, again: form.again }, { ...READ, run, isWrite: true });
-    // 1fa12b9b converts only a value that the schema refuses. It would lose a date in a union or a `catch`, and what is beside it.
-    const result = form === given || this.#hasDates ? converted(form.value) : after(
-      run(this.#schema, form.value),
-      (first) => isValid(first) || !this.#addsDate(given, form) ? first : converted(form.again()),
+      validateStoredValue(this.#schema, { value, again: candidate.again }, {
+        ...READ_CONVERSION,
+        run,
+        isWrite: true,
+      });
+    // Convert an alternative only if the schema rejects it unconverted, as the release 1fa12b9b does when it reads.
+    // Otherwise that release would lose a date in a union or a `catch`, and the fields next to that date.
+    const result = candidate === original || this.#hasDates ? converted(candidate.value) : andThen(
+      run(this.#schema, candidate.value),
+      (first) =>
+        isValid(first) || !this.#addsDate(original, candidate) ? first : converted(candidate.again()),
     );
-    return valueOfResult(result, this.#what, "invalid_argument");
+    return valueOfResult(result, this.#valueLabel, "invalid_argument");
   }
 
-  #addsDate(given: Decoded, form: Decoded): boolean {
+  #addsDate(original: Decoded, candidate: Decoded): boolean {
     if (!dateUseOf(this.#schema).needsDates) return false;
-    const before = given.again();
-    return hasNew(before, form.again(), (part) => typeof part === "string" && isStoredDate(part)) &&
-      hasNew(
+    const before = original.again();
+    return hasNewPart(before, candidate.again(), (part) => typeof part === "string" && isStoredDate(part)) &&
+      hasNewPart(
         before,
-        replaceScalars(inputShapeOf(this.#schema), form.again(), DATES),
+        replaceScalars(inputShapeOf(this.#schema), candidate.again(), DATES),
         (part) => part instanceof Date,
       );
   }
 }
 
-/** Whether a value has a certain part at a place where an earlier form of it has nothing. */
-function hasNew(before: unknown, now: unknown, isWanted: (part: unknown) => boolean): boolean {
-  if (isWanted(now)) return before === undefined;
-  return typeof now === "object" && now !== null &&
-    Object.entries(now).some(([key, part]) => hasNew(Object(before)[key], part, isWanted));
+/** Whether `current` has a part that passes `isWanted` at a position where `before` has no value. */
+function hasNewPart(before: unknown, current: unknown, isWanted: (part: unknown) => boolean): boolean {
+  if (isWanted(current)) return before === undefined;
+  return typeof current === "object" && current !== null &&
+    Object.entries(current).some(([key, part]) => hasNewPart(Object(before)[key], part, isWanted));
 }
 
-/** As `validate`, with the conversions that the JSON of a call's input gets. */
-export function validateEvent(schema: AnySchema, event: Decoded, what: string): unknown {
-  return valueOfResult(resultOf(schema, event, EVENT), what, "invalid_argument");
+/** Like `validate`, but with the conversions that the JSON input of a call gets, such as strings to dates. */
+export function validateEvent(schema: AnySchema, event: Decoded, valueLabel: string): unknown {
+  return valueOfResult(validateThenConvert(schema, event, EVENT_CONVERSION), valueLabel, "invalid_argument");
 }
 
-/** The same for the input of a subscription. Interceptors may have changed it, so it cannot be decoded again. */
-export function validateDelivered(schema: AnySchema, value: unknown, what: string): unknown {
-  const spare = inputShapeOf(schema).contains(NATIVE_TYPES.where) ? copyOf(value) : undefined;
-  return validateEvent(schema, { value, again: () => spare ?? copyOf(value) }, what);
+/**
+ * Like {@link validateEvent}, for the input of a subscription. The input is copied instead of decoded again, because
+ * interceptors may have changed it.
+ */
+export function validateDelivered(schema: AnySchema, value: unknown, valueLabel: string): unknown {
+  const savedCopy = inputShapeOf(schema).contains(NATIVE_TYPES.where) ? copyOf(value) : undefined;
+  return validateEvent(schema, { value, again: () => savedCopy ?? copyOf(value) }, valueLabel);
 }
 
 function copyOf(value: unknown, copies: Map<unknown, unknown> = new Map()): unknown {
@@ -126,26 +143,32 @@ function copyOf(value: unknown, copies: Map<unknown, unknown> = new Map()): unkn
   return copy;
 }
 
-/** Runs the schema once if it can take each text at the place of a date only as a date. */
-function rowResult(schema: AnySchema, row: Decoded, conversion: Conversion): Result {
+/**
+ * Validates a stored value. If the schema can accept each date string only as a date, the strings are converted first,
+ * so that one run is enough.
+ */
+function validateStoredValue(schema: AnySchema, row: Decoded, conversion: Conversion): Result {
   const { run, isWrite } = conversion;
   const { convertsFirst, hasPreprocess } = dateUseOf(schema);
-  const dated = convertsFirst && !hasPreprocess ? withDates(schema, row.value) : undefined;
-  if (dated === undefined || dated.hasDoubts) return resultOf(schema, row, conversion);
-  const result = run(schema, dated.value);
-  if (isWrite || dated.value === row.value) return result;
-  return after(result, (first) => isValid(first) ? first : validOr(run(schema, row.again()), first));
+  const withConvertedDates = convertsFirst && !hasPreprocess ? withDates(schema, row.value) : undefined;
+  if (withConvertedDates === undefined || withConvertedDates.hasDoubts) {
+    return validateThenConvert(schema, row, conversion);
+  }
+  const result = run(schema, withConvertedDates.value);
+  if (isWrite || withConvertedDates.value === row.value) return result;
+  return andThen(result, (first) => isValid(first) ? first : validOr(run(schema, row.again()), first));
 }
 
-/** Runs the schema on the value as it is, and then with the conversions that may change the result. */
-function resultOf(schema: AnySchema, { value, again }: Decoded, conversion: Conversion): Result {
+/** Runs the schema on the unconverted value, and then on the converted value if a conversion may change the result. */
+function validateThenConvert(schema: AnySchema, { value, again }: Decoded, conversion: Conversion): Result {
   const { replacements, run, isWrite } = conversion;
   const { convertsFirst, hasPreprocess } = dateUseOf(schema);
   const hasDates = convertsFirst && withDates(schema, value).value !== value;
-  return after(run(schema, value), (first) => {
+  return andThen(run(schema, value), (first) => {
     if (isValid(first)) {
       if (!hasDates) return first;
-      // The schema cannot take these texts, so a union or a `catch` has dropped them.
+      // Run the schema again with dates: it cannot accept these strings, so the first run succeeded only because a
+      // union or a `catch` dropped them.
       const second = run(schema, withDates(schema, again()).value);
       return isWrite ? second : validOr(second, first);
     }
@@ -162,9 +185,11 @@ function resultOf(schema: AnySchema, { value, again }: Decoded, conversion: Conv
     }
     if (!hasChanged) return first;
     const second = run(schema, converted);
-    // An event that is reported as invalid gets no further attempt.
-    if (!isPromise(second) || !hasPreprocess || conversion === EVENT) return second;
-    // A `preprocess` that is written for texts throws for a date. zod returns what a function throws as a rejection.
+    // Let a rejection through for an event, so that it is retried: an event that is reported as invalid gets no further
+    // attempt.
+    if (!isPromise(second) || !hasPreprocess || conversion === EVENT_CONVERSION) return second;
+    // If the second run rejects, fall back to the first result: a `preprocess` that expects a string throws when it
+    // gets a date, and zod turns that into a rejection.
     return Promise.resolve(second).catch((error) => {
       if (error instanceof TypeError || !first.issues!.every(expectsDate)) return first;
       throw error;
@@ -172,15 +197,18 @@ function resultOf(schema: AnySchema, { value, again }: Decoded, conversion: Conv
   });
 }
 
-function after(result: Result, next: (settled: StandardResult<unknown>) => Result): Result {
+function andThen(result: Result, next: (settled: StandardResult<unknown>) => Result): Result {
   return isPromise(result) ? Promise.resolve(result).then(next) : next(result);
 }
 
-function validOr(result: Result, other: StandardResult<unknown>): Result {
-  return after(result, (settled) => isValid(settled) ? settled : other);
+function validOr(result: Result, fallback: StandardResult<unknown>): Result {
+  return andThen(result, (settled) => isValid(settled) ? settled : fallback);
 }
 
-/** A result that is no object counts, too: `valueOfResult` reports it. */
+/**
+ * Whether a result has no issues. A result that is not an object counts as valid here, because `valueOfResult` reports
+ * it later.
+ */
 function isValid(result: StandardResult<unknown>): boolean {
   return result?.issues === undefined;
 }

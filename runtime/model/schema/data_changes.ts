@@ -1,7 +1,7 @@
 /**
- * Compares two versions of a service for the data that outlives a deploy: events that wait in a queue or for later, and
- * values in buckets and tables. Such data fits the old schema, and the new version parses it as an input. The values
- * in the journals of workflows are not parsed again.
+ * Compares two versions of a service with regard to the data that outlives a deployment: events that wait in a queue or
+ * are delayed, and values in buckets and tables. Such data fits the old schema, and the new version parses it as an
+ * input. The values in the journals of workflows are not parsed again.
  *
  * @module
  */
@@ -20,19 +20,22 @@ export interface DescribedData {
     readonly queue?: string | undefined;
     readonly event: JsonSchemaObject;
   }[];
-  /** Its buckets and tables. @default {they are unknown} */
+  /** The buckets and tables of the service. @default {they are unknown} */
   readonly buckets?: readonly BucketDescription[] | undefined;
-  /** Its workflows. @default {none} */
+  /** The workflows of the service. @default {none} */
   readonly workflows?: readonly WorkflowDescription[] | undefined;
 }
 
 /** A change after which the new version cannot read stored data, or no longer looks for it. */
 export interface DataChange {
-  /** What holds the data. */
+  /** The kind of thing that holds the data. */
   readonly kind: "topic" | "bucket" | "table" | "workflow";
   /** Name of the topic, bucket, table or workflow. */
   readonly name: string;
-  /** `unreadable`: the data may not fit the new schema. `abandoned`: the new version no longer reads its queue or name. */
+  /**
+   * What happens to the data. `unreadable`: the data may not fit the new schema. `abandoned`: the new version no longer
+   * reads the queue or the name under which the data is stored.
+   */
   readonly effect: "unreadable" | "abandoned";
   /** Description of the change: `event.currency is a new required field`. */
   readonly reason: string;
@@ -49,7 +52,8 @@ export interface DataChanges {
 type Subscriptions = DescribedData["subscriptions"];
 
 /**
- * Returns what a new version does to waiting events, stored values and runs. It compares descriptions, and reads no data.
+ * Returns how a new version of a service affects waiting events, stored values and workflow runs. It compares the
+ * descriptions of the two versions, and reads no data.
  *
  * @example
  * ```ts
@@ -66,8 +70,8 @@ export function dataChanges(old: DescribedData, now: DescribedData): DataChanges
     compareBuckets(old.buckets, now.buckets, changes);
   } else {
     const side = old.buckets === undefined ? "old" : "new";
-    const known = (old.buckets ?? now.buckets)?.map(({ kind, name }) => `${kind} ${name} is`);
-    for (const subject of known ?? ["buckets and tables are"]) {
+    const subjects = (old.buckets ?? now.buckets)?.map(({ kind, name }) => `${kind} ${name} is`);
+    for (const subject of subjects ?? ["buckets and tables are"]) {
       changes.warnings.push(
         `${subject} not compared: the muon of the ${side} version does not describe stored values`,
       );
@@ -76,7 +80,7 @@ export function dataChanges(old: DescribedData, now: DescribedData): DataChanges
   for (const before of old.workflows ?? []) {
     compareWorkflow(before, now.workflows?.find(({ name }) => name === before.name), changes);
   }
-  return { breaking: withoutRepeats(changes.breaking), warnings: withoutRepeats(changes.warnings) };
+  return { breaking: withoutDuplicates(changes.breaking), warnings: withoutDuplicates(changes.warnings) };
 }
 
 function compareTopic(
@@ -98,17 +102,22 @@ function compareTopic(
       `topic ${name}: the subscription is gone. It had no queue, but events for later may still wait`,
     );
   }
-  const written = before.map(({ event }) => event).filter(isDescribed);
+  const oldSchemas = before.map(({ event }) => event).filter(isDescribed);
   for (const { event } of after) {
-    if (written.length === 0 || !isDescribed(event)) {
+    if (oldSchemas.length === 0 || !isDescribed(event)) {
       warnings.push(`topic ${name} is not compared: it has no JSON Schema`);
       continue;
     }
-    // Each old handler got every event of the topic, so an event that was handled fits all old schemas.
-    report({ kind: "topic", name }, shortest(written.map((from) => misfits("event", from, event))), {
-      breaking,
-      warnings,
-    });
+    // Compare with the old schema that has the fewest differences: each old handler got every event of the topic, so an
+    // event that was handled fits all old schemas.
+    report(
+      { kind: "topic", name },
+      shortest(oldSchemas.map((from) => incompatibilities("event", from, event))),
+      {
+        breaking,
+        warnings,
+      },
+    );
   }
 }
 
@@ -119,7 +128,8 @@ function compareBuckets(
 ): void {
   const added = after.map(({ name }) => name).filter((name) => !before.some((old) => old.name === name));
   for (const { kind, name, value } of before) {
-    // During a migration, a program declares one name with several schemas.
+    // There may be several buckets with this name, because during a migration a program declares one name with several
+    // schemas.
     const readers = after.filter((bucket) => bucket.name === name);
     if (readers.length === 0) {
       if (added.length === 0) {
@@ -142,11 +152,11 @@ function compareBuckets(
       warnings.push(`${kind} ${name} is not compared: it has no JSON Schema`);
       continue;
     }
-    const reasons = shortest(schemas.map((to) => misfits("value", value, to)));
+    const reasons = shortest(schemas.map((to) => incompatibilities("value", value, to)));
     report({ kind, name }, reasons, { breaking, warnings });
-    const due = shortest(schemas.map((to) => dueRewrites(value, to, readers[0]!.kind)));
-    for (const warning of due) warnings.push(`${kind} ${name}: ${warning}`);
-    if (reasons.length === 0 && schemas.every((from) => misfits("value", from, value).length > 0)) {
+    const rewriteWarnings = shortest(schemas.map((to) => dueRewrites(value, to, readers[0]!.kind)));
+    for (const warning of rewriteWarnings) warnings.push(`${kind} ${name}: ${warning}`);
+    if (reasons.length === 0 && schemas.every((from) => incompatibilities("value", from, value).length > 0)) {
       warnings.push(
         `${kind} ${name}: old nodes may not read what the new version writes, during the deploy or after a rollback`,
       );
@@ -160,17 +170,20 @@ function compareWorkflow(
   changes: DataChanges,
 ): void {
   const subject = { kind: "workflow", name: before.name } as const;
-  const abandons = (reason: string): void =>
+  const reportAbandoned = (reason: string): void =>
     void changes.breaking.push({ ...subject, effect: "abandoned", reason });
   const compare = (root: string, from: JsonSchemaObject, to: JsonSchemaObject): void => {
-    if (isDescribed(from) && isDescribed(to)) report(subject, misfits(root, from, unparsed(to)), changes);
-    else {changes.warnings.push(
+    if (isDescribed(from) && isDescribed(to)) {
+      report(subject, incompatibilities(root, from, forUnparsedValues(to)), changes);
+    } else {changes.warnings.push(
         `workflow ${before.name}: ${root} is not compared: its result has no JSON Schema`,
       );}
   };
-  if (after === undefined) return abandons("is gone or renamed, so no node continues its runs");
+  if (after === undefined) return reportAbandoned("is gone or renamed, so no node continues its runs");
   if (after.version < before.version) {
-    abandons(`has version ${after.version} now, so no node continues the runs of version ${before.version}`);
+    reportAbandoned(
+      `has version ${after.version} now, so no node continues the runs of version ${before.version}`,
+    );
   }
   if (after.input !== null) compare("input", before.input ?? {}, after.input);
   if (after.output !== undefined && isDescribed(after.output)) {
@@ -179,12 +192,12 @@ function compareWorkflow(
   for (const [signal, schema] of Object.entries(before.signals)) {
     if (after.voidSignals?.includes(signal) && !isDescribed(schema)) continue;
     if (Object.hasOwn(after.signals, signal)) compare(`signals.${signal}`, schema, after.signals[signal]!);
-    else abandons(`the signal ${signal} is gone, but runs may wait for it or have taken it`);
+    else reportAbandoned(`the signal ${signal} is gone, but runs may wait for it or have taken it`);
   }
 }
 
-/** Returns a schema for values that are not parsed: further fields do no harm, and nothing is converted. */
-function unparsed(schema: JsonSchemaObject): JsonSchemaObject {
+/** Adapts a schema for values that are not parsed again: additional fields are allowed, and no value is coerced. */
+function forUnparsedValues(schema: JsonSchemaObject): JsonSchemaObject {
   return JSON.parse(
     JSON.stringify(schema),
     (key, value) =>
@@ -193,11 +206,15 @@ function unparsed(schema: JsonSchemaObject): JsonSchemaObject {
 }
 
 function queuesOf(subscriptions: Subscriptions): readonly string[] {
-  return withoutRepeats(subscriptions.map(({ queue }) => queue).filter((queue) => queue !== undefined));
+  return withoutDuplicates(subscriptions.map(({ queue }) => queue).filter((queue) => queue !== undefined));
 }
 
 /** Returns why data that was written with the schema `from` may not fit the schema `to`. */
-function misfits(root: string, from: JsonSchemaObject, to: JsonSchemaObject): readonly Difference[] {
+function incompatibilities(
+  root: string,
+  from: JsonSchemaObject,
+  to: JsonSchemaObject,
+): readonly Difference[] {
   return below(root, new Comparison({ side: "stored", from, to }).run());
 }
 
@@ -216,6 +233,6 @@ function shortest<T>(lists: readonly (readonly T[])[]): readonly T[] {
   return lists.reduce((best, list) => list.length < best.length ? list : best);
 }
 
-function withoutRepeats<T>(items: readonly T[]): T[] {
+function withoutDuplicates<T>(items: readonly T[]): T[] {
   return [...new Map(items.map((item) => [JSON.stringify(item), item])).values()];
 }

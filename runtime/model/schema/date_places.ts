@@ -1,5 +1,6 @@
 /**
- * Finds the texts in a JSON value that a schema can only take as dates. Any other text must reach the schema as it is.
+ * Finds the strings in a JSON value that a schema can accept only as dates, and converts them. Any other string must
+ * reach the schema unchanged.
  *
  * @module
  */
@@ -11,65 +12,84 @@ import { ENDLESS, innerOf, isZod, type ZodSchema } from "./zod_parts.ts";
 
 type Definition = ZodSchema["_zod"]["def"];
 
-/** What is known of a schema without its JSON Schema. */
+/** How a schema uses dates, as far as that is known without converting it to JSON Schema. */
 export interface DateUse {
-  /** Whether it may have any date. */
+  /** Whether the schema may contain a date. */
   readonly hasDates: boolean;
-  /** Whether it may have a date that refuses a text. */
+  /** Whether the schema may contain a date that does not accept a string. */
   readonly needsDates: boolean;
-  /** Whether a conversion before its first run may save a run or a date. */
+  /**
+   * Whether date strings should be converted before the schema first runs, because that may save a second run, or
+   * prevent the loss of a date.
+   */
   readonly convertsFirst: boolean;
-  /** Whether it has a `preprocess`. */
+  /** Whether the schema contains a `preprocess`. */
   readonly hasPreprocess: boolean;
-  /** Whether its JSON Schema shows all texts that it takes. */
+  /** Whether the JSON Schema shows all strings that the schema accepts. */
   readonly isExact: boolean;
 }
 
-/** Where a schema has dates. */
-interface DatePlaces {
-  /** What the schema declares. */
+/** The shapes that show where a schema has dates. */
+interface DateShapes {
+  /** The shape that the schema declares. */
   readonly declared: Shape;
-  /** The same, but a part that takes more than it declares says so. */
+  /**
+   * The shape of what the schema really accepts. It differs from `declared` where a part, such as a `preprocess` or a
+   * `catch`, accepts more than it declares.
+   */
   readonly accepted: Shape;
 }
 
-const uses = new WeakMap<AnySchema, DateUse>();
-const places = new WeakMap<AnySchema, DatePlaces>();
+const dateUseCache = new WeakMap<AnySchema, DateUse>();
+const dateShapesCache = new WeakMap<AnySchema, DateShapes>();
 
-/** Ask this before you convert a schema to JSON Schema: that calls the functions of its defaults, which may count their calls. */
+/**
+ * Returns how a schema uses dates. Check this before converting the schema to JSON Schema, because that conversion
+ * calls the functions of the schema's defaults, which may count their calls.
+ */
 export function dateUseOf(schema: AnySchema): DateUse {
-  let use = uses.get(schema);
-  if (use === undefined) uses.set(schema, use = findUse(schema));
+  let use = dateUseCache.get(schema);
+  if (use === undefined) dateUseCache.set(schema, use = findDateUse(schema));
   return use;
 }
 
-function findUse(schema: AnySchema): DateUse {
-  const may = schema["~standard"].jsonSchema !== undefined;
-  if (!may || !isZod(schema)) {
-    return { hasDates: may, needsDates: may, convertsFirst: may, hasPreprocess: false, isExact: false };
+function findDateUse(schema: AnySchema): DateUse {
+  const hasJsonSchema = schema["~standard"].jsonSchema !== undefined;
+  if (!hasJsonSchema || !isZod(schema)) {
+    return {
+      hasDates: hasJsonSchema,
+      needsDates: hasJsonSchema,
+      convertsFirst: hasJsonSchema,
+      hasPreprocess: false,
+      isExact: false,
+    };
   }
-  const all = definitionsIn(schema, () => true);
-  const has = (wanted: string): boolean => all.some(({ type }) => type === wanted);
-  const isStrict = ({ type, coerce }: Definition): boolean => type === "date" && coerce !== true;
-  const hasPreprocess = all.some(isPreprocess);
-  const outside = hasPreprocess ? definitionsIn(schema, (def) => !isPreprocess(def)) : all;
+  const definitions = definitionsIn(schema, () => true);
+  const hasType = (wantedType: string): boolean => definitions.some(({ type }) => type === wantedType);
+  const isStrictDate = ({ type, coerce }: Definition): boolean => type === "date" && coerce !== true;
+  const hasPreprocess = definitions.some(isPreprocess);
+  const outsidePreprocess = hasPreprocess ? definitionsIn(schema, (def) => !isPreprocess(def)) : definitions;
   return {
-    hasDates: has("date"),
-    needsDates: all.some(isStrict),
-    convertsFirst: outside.some(isStrict) && (!hasPreprocess || has("union") || has("catch")),
+    hasDates: hasType("date"),
+    needsDates: definitions.some(isStrictDate),
+    convertsFirst: outsidePreprocess.some(isStrictDate) &&
+      (!hasPreprocess || hasType("union") || hasType("catch")),
     hasPreprocess,
-    isExact: !hasPreprocess && !has("catch"),
+    isExact: !hasPreprocess && !hasType("catch"),
   };
 }
 
-/** Returns `undefined` if a value needs no conversion before the first run. */
-function placesFor(schema: AnySchema, value: unknown): DatePlaces | undefined {
-  const known = places.get(schema);
-  if (known !== undefined || !dateUseOf(schema).convertsFirst || !hasDateText(value)) return known;
+/**
+ * Returns the shapes that show where a schema has dates, or `undefined` if the value needs no conversion before the
+ * first run.
+ */
+function dateShapesFor(schema: AnySchema, value: unknown): DateShapes | undefined {
+  const cached = dateShapesCache.get(schema);
+  if (cached !== undefined || !dateUseOf(schema).convertsFirst || !hasDateText(value)) return cached;
   const declared = inputShapeOf(schema);
   const isExact = dateUseOf(schema).isExact || !declared.contains(DATES.where);
-  places.set(schema, { declared, accepted: isExact ? declared : acceptedShapeOf(schema) });
-  return places.get(schema);
+  dateShapesCache.set(schema, { declared, accepted: isExact ? declared : acceptedShapeOf(schema) });
+  return dateShapesCache.get(schema);
 }
 
 function hasDateText(value: unknown): boolean {
@@ -84,17 +104,20 @@ function hasDateText(value: unknown): boolean {
 }
 
 function acceptedShapeOf(schema: AnySchema): Shape {
-  const options = ACCEPTED[schema["~standard"].vendor];
+  const options = ACCEPTED_SHAPE_OPTIONS[schema["~standard"].vendor];
   return options === undefined ? Shape.ANY : Shape.of(jsonSchema(schema, "input", options).schema);
 }
 
-/** Returns none if the schema is endless, or if a lazy part throws. Such a schema has no JSON Schema either. */
-function definitionsIn(schema: ZodSchema, enters: (def: Definition) => boolean): Definition[] {
+/**
+ * Returns the definitions of all parts of a zod schema. Returns an empty list if the schema is infinite, or if a lazy
+ * part throws. Such a schema has no JSON Schema either.
+ */
+function definitionsIn(schema: ZodSchema, shouldEnter: (def: Definition) => boolean): Definition[] {
   const parts = new Map([[schema, 0]]);
   try {
     for (const [part, depth] of parts) {
       if (parts.size > ENDLESS.parts || depth > ENDLESS.depth) return [];
-      if (!enters(part._zod.def)) continue;
+      if (!shouldEnter(part._zod.def)) continue;
       for (const inner of innerOf(part)) if (!parts.has(inner)) parts.set(inner, depth + 1);
     }
   } catch {
@@ -107,8 +130,11 @@ function isPreprocess({ in: first }: Definition): boolean {
   return isZod(first) && first._zod.def.type === "transform";
 }
 
-/** The options with which each library's JSON Schema shows the parts that take more than they declare. */
-const ACCEPTED: Readonly<Record<string, typeof LENIENT | typeof LENIENT_VALIBOT>> = {
+/**
+ * For each schema library, the converter options with which its JSON Schema shows the parts that accept more than they
+ * declare.
+ */
+const ACCEPTED_SHAPE_OPTIONS: Readonly<Record<string, typeof LENIENT | typeof LENIENT_VALIBOT>> = {
   zod: {
     ...LENIENT,
     override(context) {
@@ -122,7 +148,7 @@ const ACCEPTED: Readonly<Record<string, typeof LENIENT | typeof LENIENT_VALIBOT>
     ...LENIENT_VALIBOT,
     overrideSchema: (context) => ({
       ...LENIENT_VALIBOT.overrideSchema(context) ?? context.jsonSchema,
-      // valibot takes an array for an object.
+      // Allow arrays, too, because valibot accepts an array where it expects an object.
       ...context.valibotSchema.type === "loose_object" &&
         { type: ["object", "array"], additionalProperties: {} },
       ..."fallback" in context.valibotSchema && { "x-caught": true },
@@ -132,18 +158,24 @@ const ACCEPTED: Readonly<Record<string, typeof LENIENT | typeof LENIENT_VALIBOT>
 
 /** The result of {@link withDates}. */
 export interface WithDates {
-  /** A copy of the value, or the value itself if no text has become a date. */
+  /** A copy of the value with dates, or the value itself if no string was converted. */
   readonly value: unknown;
-  /** Whether a text at the place of a date has stayed, because a `preprocess` or another option of a union may take it. */
+  /**
+   * Whether a date string was left unconverted, because a `preprocess` or another member of a union may accept it as a
+   * string.
+   */
   readonly hasDoubts: boolean;
 }
 
-/** Turns the texts into dates that no part of the schema could take as texts. Does not change the given value. */
-export function withDates(schema: AnySchema, whole: unknown): WithDates {
-  const root = placesFor(schema, whole);
-  if (root?.declared.contains(DATES.where) !== true) return { value: whole, hasDoubts: false };
+/**
+ * Converts date strings to dates wherever no part of the schema could accept them as strings. Does not change the given
+ * value.
+ */
+export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
+  const root = dateShapesFor(schema, rootValue);
+  if (root?.declared.contains(DATES.where) !== true) return { value: rootValue, hasDoubts: false };
   let hasDoubts = false;
-  const around: unknown[] = [];
+  const ancestors: unknown[] = [];
   const visit = (value: unknown, declared: Shape, accepted: Shape): unknown => {
     if (typeof value === "string") {
       const date = dateAt(declared, value);
@@ -152,23 +184,26 @@ export function withDates(schema: AnySchema, whole: unknown): WithDates {
       return value;
     }
     const isList = Array.isArray(value);
-    // An interceptor may have put any object into an event, also one that contains itself.
-    if (!isList && !isPlainObject(value) || around.includes(value)) return value;
-    around.push(value);
+    // Stop at objects that are not plain, and at cycles: an interceptor may have put any object into an event, even an
+    // object that contains itself.
+    if (!isList && !isPlainObject(value) || ancestors.includes(value)) return value;
+    ancestors.push(value);
     let parts = value as Record<string | number, unknown>;
-    const [own, all] = [declared.narrowed(value), accepted.narrowed(value)];
+    const [declaredHere, acceptedHere] = [declared.narrowed(value), accepted.narrowed(value)];
     for (const key of isList ? value.keys() : Object.keys(parts)) {
-      const inner = typeof key === "number" ? own.item(key) : own.field(key) ?? own.others;
+      const inner = typeof key === "number"
+        ? declaredHere.item(key)
+        : declaredHere.field(key) ?? declaredHere.others;
       if (inner === undefined || !inner.contains(DATES.where)) continue;
-      const part = visit(parts[key], inner, all.part(key));
+      const part = visit(parts[key], inner, acceptedHere.part(key));
       if (part === parts[key]) continue;
       if (parts === value) parts = Object(isList ? [...value] : { ...parts });
       parts[key] = part;
     }
-    around.pop();
+    ancestors.pop();
     return parts;
   };
-  const value = visit(whole, root.declared, root.accepted);
+  const value = visit(rootValue, root.declared, root.accepted);
   return { value, hasDoubts };
 }
 

@@ -10,11 +10,11 @@ import type { AnySchema } from "./schema.ts";
 
 /** A bucket or table, as a program declares it. */
 export interface DeclaredBucket {
-  /** Whether `kv` or `table` has declared it. */
+  /** Whether it is a bucket, declared with `kv`, or a table, declared with `table`. */
   readonly kind: "bucket" | "table";
-  /** Its name in the store. */
+  /** The name of the bucket or table in the store. */
   readonly name: string;
-  /** Schema of its values. */
+  /** The schema of the stored values. */
   readonly schema: AnySchema;
 }
 
@@ -24,22 +24,28 @@ export interface BucketDescription extends Omit<DeclaredBucket, "schema"> {
   readonly value: Record<string, unknown>;
 }
 
-/** Most declarations that are collected. A handler may declare a bucket in each call. */
-const MOST_DECLARATIONS = 1_000;
+/**
+ * The maximum number of declarations that are collected. A limit is needed because a handler may declare a bucket in
+ * each call.
+ */
+const MAX_DECLARATIONS = 1_000;
 
-const ofProcess: DeclaredBucket[] = [];
+const processBuckets: DeclaredBucket[] = [];
 const byResource = new WeakMap<AnyResource, DeclaredBucket>();
 
-/** Notes the declaration of a bucket or table. muon's own buckets are left out: muon migrates their values itself. */
+/**
+ * Records the declaration of a bucket or table. muon's own buckets are left out, because muon migrates their values
+ * itself.
+ */
 export function declareBucket(resource: AnyResource, bucket: DeclaredBucket): void {
   if (bucket.name.startsWith("muon.")) return;
   byResource.set(resource, bucket);
-  if (ofProcess.length < MOST_DECLARATIONS) ofProcess.push(bucket);
+  if (processBuckets.length < MAX_DECLARATIONS) processBuckets.push(bucket);
 }
 
 /** Returns the buckets and tables in `uses`, and those with other names that the process has declared so far. */
 export function declaredBuckets(uses: readonly AnyResource[] = []): readonly DeclaredBucket[] {
   const listed = uses.map((resource) => byResource.get(resource)).filter((bucket) => bucket !== undefined);
   const names = new Set(listed.map(({ name }) => name));
-  return [...listed, ...ofProcess.filter(({ name }) => !names.has(name))];
+  return [...listed, ...processBuckets.filter(({ name }) => !names.has(name))];
 }

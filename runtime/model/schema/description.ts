@@ -23,27 +23,30 @@ export interface EndpointDescription {
   readonly member: string;
   /** Which side streams, if that is known. */
   readonly kind?: string;
-  /** Whether running it twice has the same effect as running it once. */
+  /** Whether running the method twice has the same effect as running it once. */
   readonly idempotent: boolean;
-  /** Whether it honours an idempotency key. @default {false} */
+  /** Whether the endpoint honours idempotency keys. @default {false} */
   readonly once?: boolean;
-  /** Whether it refuses calls without such a key. @default {false} */
+  /** Whether the endpoint rejects calls without an idempotency key. @default {false} */
   readonly requiresKey?: boolean;
-  /** Whether its stream never ends by itself. @default {false} */
+  /** Whether the endpoint's stream never ends by itself. @default {false} */
   readonly endless?: boolean;
-  /** The field of an item that is its id, by which the stream resumes. @default {none} */
+  /**
+   * The field that holds the id of each stream item. A reader resumes the stream after the last id that it has
+   * received. @default {none}
+   */
   readonly resumeBy?: string;
-  /** Whether it changes nothing. @default {false} */
+  /** Whether the method changes no state. @default {false} */
   readonly readOnly?: boolean;
-  /** Whether it takes calls whose token is not valid. @default {false} */
+  /** Whether the endpoint accepts calls with an invalid token. @default {false} */
   readonly ignoresToken?: boolean;
-  /** What its guards ask of callers. A caller must pass all of them. @default {no guard describes itself} */
+  /** What the endpoint's guards require of callers. A caller must pass all guards. @default {no guard describes itself} */
   readonly guards?: readonly GuardDescription[];
-  /** Whether no gateway may expose it. @default {false} */
+  /** Whether the endpoint may be called only within the mesh, so that no gateway may expose it. @default {false} */
   readonly meshOnly?: boolean;
   /** Route for callers over plain HTTP: `GET /users/:id`. */
   readonly http?: string;
-  /** The field that gets the whole body of a request to that route. */
+  /** The field of the input that receives the whole body of a request to the HTTP route. */
   readonly body?: string;
   /** Whether the route responds with the output's bytes. @default {false} */
   readonly download?: boolean;
@@ -59,27 +62,27 @@ export interface EndpointDescription {
   readonly input: Record<string, unknown> | null;
   /** Whether the input is optional although it has a schema. @default {false} */
   readonly inputOptional?: boolean;
-  /** JSON Schema of the output, in the same way. */
+  /** JSON Schema of the output; `null` if it has no schema; `{}` if the schema cannot be converted. */
   readonly output: Record<string, unknown> | null;
   /** Whether the output may be `undefined` although its schema does not say so. @default {false} */
   readonly outputOptional?: boolean;
-  /** The errors that it declares, by name. @default {none} */
+  /** The errors that the endpoint declares, by name. @default {none} */
   readonly errors?: Readonly<Record<string, ErrorDescription>>;
-  /** Reasons why a schema is `{}`. */
+  /** The reasons why a schema could not be converted, and is therefore `{}`. */
   readonly notes?: readonly string[];
 }
 
 /** Description of a declared error. */
 export interface ErrorDescription {
-  /** Its status. */
+  /** The status of the error. */
   readonly status: string;
-  /** Its text for people. @default {its name} */
+  /** The human-readable message of the error. @default {its name} */
   readonly message?: string;
-  /** JSON Schema of its data; `null` if it has none. */
+  /** JSON Schema of the error's data, or `null` if the error has no data. */
   readonly data: Record<string, unknown> | null;
 }
 
-/** Key of the metadata of a call of `Debug.Describe`: the caller needs only the {@link MethodOptions} of each endpoint. */
+/** A metadata key with which a caller of `Debug.Describe` asks for only the {@link MethodOptions} of each endpoint. */
 export const ONLY_OPTIONS = "muon-only-options";
 
 /** What a client must know to call an endpoint. */
@@ -88,7 +91,10 @@ export interface MethodOptions extends
     EndpointDescription,
     "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey" | "endless" | "resumeBy"
   > {
-  /** Timeout of a call in ms, as in a record. Only a response to {@link ONLY_OPTIONS} has it. @default {none} */
+  /**
+   * The timeout of a call in ms, as a string, like in a registry record. It is set only in the response to a call with
+   * {@link ONLY_OPTIONS}. @default {none}
+   */
   readonly timeout?: string;
 }
 
@@ -165,14 +171,15 @@ function schemasOf(
 const sharedInputs = new WeakMap<AnySchema, JsonSchema>();
 
 /**
- * Converts an input to JSON Schema, if possible only once: the warnings of a start and the record both need it. The
- * caller must not change the result.
+ * Converts an input schema to JSON Schema, and caches the result where that is safe, because both the warnings at the
+ * start and the record need it. The caller must not change the result.
  */
 export function sharedInputSchema(input: AnySchema | undefined): JsonSchema {
-  const known = input && sharedInputs.get(input);
-  if (known !== undefined) return known;
+  const cached = input && sharedInputs.get(input);
+  if (cached !== undefined) return cached;
   const converted = jsonSchema(input, "input");
-  // zod's schemas are immutable, but the function of a default may fail or differ until the hooks of the start have run.
+  // Cache only zod schemas without defaults. They are immutable, but the function of a default may fail or return
+  // another value until the start hooks have run.
   const isConstant = input?.["~standard"].vendor === "zod" && converted.note === undefined &&
     !hasKey(converted.schema, "default");
   if (isConstant) sharedInputs.set(input, converted);
@@ -193,7 +200,7 @@ export function hasKey(schema: object, key: string): boolean {
 
 function mayReturnNothing(schema: AnySchema | undefined, converted: Record<string, unknown>): boolean {
   const allowsAnything = Object.keys(converted).every((keyword) => keyword === "$schema");
-  // A schema with a default accepts `undefined`, too, and returns something else.
+  // Check the result, too: a schema with a default also accepts `undefined`, but returns another value.
   return schema !== undefined && !allowsAnything && accepts(schema, undefined) &&
     validate(schema, undefined, "output") === undefined;
 }
@@ -202,8 +209,8 @@ function mayReturnNothing(schema: AnySchema | undefined, converted: Record<strin
  * Returns a hash of the schemas of input, output and errors, to detect that two versions of an endpoint differ.
  */
 export function schemaHash({ input, output, inputOptional, errors }: Partial<EndpointDescription>): string {
-  const more = [...inputOptional === true ? ["optional"] : [], ...errors === undefined ? [] : [errors]];
-  return jsonHash([input ?? {}, output ?? {}, ...more]);
+  const extraParts = [...inputOptional === true ? ["optional"] : [], ...errors === undefined ? [] : [errors]];
+  return jsonHash([input ?? {}, output ?? {}, ...extraParts]);
 }
 
 /** Returns a hash of a value's JSON. Algorithm: 64-bit FNV-1a (Fowler, Noll and Vo). It is not suitable for security. */

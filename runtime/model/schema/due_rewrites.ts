@@ -1,6 +1,6 @@
 /**
- * Finds the changes of a schema after which old values are still readable, but need `rewrite`. Queries search the stored JSON,
- * and `update` writes back only what the schema has kept.
+ * Finds the schema changes after which old values are still readable, but need `rewrite`. This happens because queries
+ * search the stored JSON, and `update` writes back only the fields that the schema has kept.
  *
  * @module
  */
@@ -13,7 +13,10 @@ interface SchemaPair {
   readonly to: unknown;
 }
 
-/** Most pairs that are looked at, because schemas may come from other processes. */
+/**
+ * The maximum number of schema pairs that are examined. The work is limited because schemas may come from other
+ * processes.
+ */
 const MAX_PAIRS = 2_000;
 
 /** Returns a warning for each field that needs a rewrite. */
@@ -23,48 +26,55 @@ export function dueRewrites(
   kind: "bucket" | "table",
 ): string[] {
   if (JSON.stringify(from) === JSON.stringify(to)) return [];
-  const schemas = new Comparison({ side: "stored", from, to });
-  const missed = kind === "table" ? missedFields(schemas, { from, to }) : [];
+  const comparison = new Comparison({ side: "stored", from, to });
+  const missed = kind === "table" ? fieldsMissedByQueries(comparison, { from, to }) : [];
   return [
     ...missed.map((field) =>
       `queries by ${field} may miss or missort old rows. Run rewrite after the deploy`
     ),
-    ...lostFields(schemas, { from, to }),
+    ...lostFields(comparison, { from, to }),
   ];
 }
 
-/** Returns each kind of old object, with the new objects of the same tag, and the first of those that accepts it. */
-function* objectsOf(schemas: Comparison, pair: SchemaPair): Generator<{
+/**
+ * Yields each object type of the old schema, together with the new object types that have the same tag (`forms`), and
+ * the first of these that accepts the old type (`reader`).
+ */
+function* matchObjectTypes(comparison: Comparison, pair: SchemaPair): Generator<{
   readonly old: JsonSchemaObject;
   readonly forms: readonly JsonSchemaObject[];
   readonly reader: JsonSchemaObject;
 }> {
   const objects = (side: keyof SchemaPair): JsonSchemaObject[] =>
-    schemas.membersOf(pair[side], side).filter((member) => kindOf(member) === "object");
+    comparison.membersOf(pair[side], side).filter((member) => kindOf(member) === "object");
   for (const old of objects("from")) {
-    const forms = objects("to").filter((form) => !hasOtherTag(old, form));
-    const reader = forms.find((form) => schemas.run(old, form).every(({ isDoubt }) => isDoubt)) ?? forms[0];
+    const forms = objects("to").filter((newType) => !hasOtherTag(old, newType));
+    const reader = forms.find((newType) => comparison.run(old, newType).every(({ isDoubt }) => isDoubt)) ??
+      forms[0];
     if (reader !== undefined) yield { old, forms, reader };
   }
 }
 
-function missedFields(schemas: Comparison, root: SchemaPair): string[] {
+function fieldsMissedByQueries(comparison: Comparison, root: SchemaPair): string[] {
   const fields: string[] = [];
-  for (const { old, forms, reader } of objectsOf(schemas, root)) {
+  for (const { old, forms, reader } of matchObjectTypes(comparison, root)) {
     const { properties, required } = propertiesOf(old);
-    for (const form of forms) {
-      if (schemas.membersOf(root.from, "from").some((known) => isUnchanged({ from: known, to: form }))) {
+    for (const newType of forms) {
+      if (
+        comparison.membersOf(root.from, "from").some((oldType) => isUnchanged({ from: oldType, to: newType }))
+      ) {
         continue;
       }
-      // JSON Schema shows no transform, but a union of an old and a new form usually has one.
-      const convertsRow = form !== reader || mayConvert(reader);
-      for (const [name, to] of Object.entries(propertiesOf(form).properties)) {
+      // Assume that the row is converted if it is read by another member of the union. JSON Schema does not show
+      // transforms, but a union of an old and a new format usually has one.
+      const convertsRow = newType !== reader || mayConvert(reader);
+      for (const [name, to] of Object.entries(propertiesOf(newType).properties)) {
         const from = Object.hasOwn(properties, name) ? properties[name] : undefined;
         const getsDefault = from === undefined && "x-default" in Object(to) ||
           hasSearchableDefault(to) && !required.has(name) && !("default" in Object(from));
         const isConverted = from === undefined
-          ? convertsRow || mayConvert(to) && propertiesOf(form).required.has(name)
-          : isRetyped(schemas, { from, to }, convertsRow);
+          ? convertsRow || mayConvert(to) && propertiesOf(newType).required.has(name)
+          : isRetyped(comparison, { from, to }, convertsRow);
         if (getsDefault || isConverted) fields.push(name);
       }
     }
@@ -72,31 +82,31 @@ function missedFields(schemas: Comparison, root: SchemaPair): string[] {
   return fields;
 }
 
-/** Whether the old values of a field may read as other values. */
-function isRetyped(schemas: Comparison, field: SchemaPair, convertsRow: boolean): boolean {
+/** Whether the new schema may convert the old values of a field, so that a read returns another value than is stored. */
+function isRetyped(comparison: Comparison, field: SchemaPair, convertsRow: boolean): boolean {
   if (isUnchanged(field)) return false;
-  const members = schemas.membersOf(field.to, "to");
+  const members = comparison.membersOf(field.to, "to");
   if (mayConvert(field.to) || members.some(mayConvert)) return true;
-  if (schemas.run(field.from, field.to).length > 0) return convertsRow;
-  const known = [...schemas.membersOf(field.from, "from").map(kindOf), "null", undefined];
-  return members.some((member) => !known.includes(kindOf(member)));
+  if (comparison.run(field.from, field.to).length > 0) return convertsRow;
+  const oldKinds = [...comparison.membersOf(field.from, "from").map(kindOf), "null", undefined];
+  return members.some((member) => !oldKinds.includes(kindOf(member)));
 }
 
-/** Returns a warning for each field whose data the new schema erases, or may seek under another name. */
-function lostFields(schemas: Comparison, root: SchemaPair): string[] {
+/** Returns a warning for each field whose data the new schema erases, or may look for under another name. */
+function lostFields(comparison: Comparison, root: SchemaPair): string[] {
   const losses: string[] = [];
   const pairs = [{ ...root, path: "value" }];
   const visit = (path: string, from: unknown, to: unknown): void => {
-    const isKnown = pairs.some((pair) => pair.from === from && pair.to === to);
-    if (!isKnown && pairs.length < MAX_PAIRS && Object.keys(Object(from)).length > 0) {
+    const isVisited = pairs.some((pair) => pair.from === from && pair.to === to);
+    if (!isVisited && pairs.length < MAX_PAIRS && Object.keys(Object(from)).length > 0) {
       pairs.push({ path, from, to });
     }
   };
   for (const { path, from, to } of pairs) {
     const items = (schema: unknown, side: keyof SchemaPair): unknown =>
-      schemas.membersOf(schema, side).find((member) => kindOf(member) === "array")?.items;
+      comparison.membersOf(schema, side).find((member) => kindOf(member) === "array")?.items;
     visit(`${path}[]`, items(from, "from"), items(to, "to"));
-    for (const { old, reader } of objectsOf(schemas, { from, to })) {
+    for (const { old, reader } of matchObjectTypes(comparison, { from, to })) {
       const [before, after] = [propertiesOf(old), propertiesOf(reader)];
       const dropsOthers = after.additional !== false && !after.keepsOthers;
       const added = Object.keys(after.properties).filter((name) => !Object.hasOwn(before.properties, name));
@@ -119,7 +129,10 @@ function lostFields(schemas: Comparison, root: SchemaPair): string[] {
   );
 }
 
-/** A query takes a missing field for `null`, and finds nothing in an object or an empty list. */
+/**
+ * Whether a query would notice the default of a field. A query treats a missing field as `null`, and cannot match an
+ * object or an empty list.
+ */
 function hasSearchableDefault(schema: unknown): boolean {
   const { default: value = null } = Object(schema);
   return typeof value !== "object" || Array.isArray(value) && value.length > 0;

@@ -26,46 +26,54 @@ import type { AnySchema, StandardSchemaV1 } from "./schema.ts";
  * ```
  */
 export type Input<S extends AnySchema> = S extends StandardSchemaV1<infer I, infer O>
-  ? (Same<I, O> extends true ? O : Marked<O, I>)
+  ? (IsSameType<I, O> extends true ? O : Marked<O, I>)
   : never;
 
 /**
- * Adds to a type what callers send for it. Some types stay unchanged: `undefined` and `null`, because their
- * intersections are `never`; `unknown`, because an intersection would hide it; and literals, because a `switch` over
- * them would no longer be exhaustive.
+ * Marks the type `O` with the type `I` that callers send for it. Some types stay unchanged: `undefined` and `null`,
+ * because their intersections are `never`; `unknown`, because an intersection would hide it; and literals, because a
+ * `switch` over them would no longer be exhaustive.
  */
 type Marked<O, I> = O extends undefined | null ? O
   : unknown extends O ? O
   : O extends string | number ? (Record<never, never> extends Record<O, unknown> ? O & SentAs<I> : O)
   : O & SentAs<I>;
 
-/** The first test only saves time. It ends at the first field with a default. */
-type Same<A, B> = [A] extends [B]
+/**
+ * Whether two types are identical. The first condition only saves compile time, because it fails early, at the first
+ * field with a default.
+ */
+type IsSameType<A, B> = [A] extends [B]
   ? (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false
   : false;
 
 /**
- * A symbol, so that `Object.values(input)` and records of strings ignore it. A built-in symbol, so that the declaration
- * files of every project can name it. `Symbol.species` exists on classes only, not on instances.
+ * The key of the marker. It is a symbol, so that `Object.values(input)` and records of strings ignore it. It is a
+ * built-in symbol, so that the declaration files of every project can name it. `Symbol.species` exists on classes only,
+ * not on instances.
  */
-type Mark = typeof Symbol.species;
+type MarkerKey = typeof Symbol.species;
 
 /** Marks the type of an {@link Input} with what callers send for it. No value has this member. */
 export type SentAs<I> = {
-  /** For the compiler only. */
+  /** Exists only for the type checker. */
   [Symbol.species]?(input: I): void;
 };
 
 /** What callers send for a parameter of type `P`: `P` itself, unless it is an {@link Input} or a stream of them. */
-export type Sendable<P> = P extends SentAs<infer I> ? (Mark extends keyof P ? I : P)
+export type Sendable<P> = P extends SentAs<infer I> ? (MarkerKey extends keyof P ? I : P)
   : P extends AsyncIterable<infer X> ? AsyncIterable<Sendable<X>>
   : P;
 
-/** The same as `Awaited<R>`. That type looks into the method `then`, which costs the compiler far more than a `Promise` does. */
+/**
+ * A cheaper equivalent of `Awaited<R>`. `Awaited` inspects the method `then`, which costs the compiler far more than
+ * matching a `Promise` does.
+ */
 export type Settled<R> = R extends Promise<infer X> ? Awaited<X> : Awaited<R>;
 
 /** What callers receive if a method returns `T`, which may contain an {@link Input}: `{ ...input, id }`. */
 export type Returned<T> = T extends object
-  ? (Mark extends keyof T ? (T extends readonly unknown[] ? T : { [K in keyof T as Exclude<K, Mark>]: T[K] })
+  ? (MarkerKey extends keyof T
+    ? (T extends readonly unknown[] ? T : { [K in keyof T as Exclude<K, MarkerKey>]: T[K] })
     : T)
   : T;

@@ -1,5 +1,6 @@
 /**
- * Gives a value that was read from JSON the types that JSON lacks, where its schema takes nothing else.
+ * Restores the types that JSON lacks, such as dates, bytes and bigints, in a value that was parsed from JSON. A part is
+ * converted only where its schema accepts nothing else.
  *
  * @module
  */
@@ -17,19 +18,25 @@ export function inputShapeOf(schema: AnySchema): Shape {
   return inputShapes.get(schema)!;
 }
 
-/** What {@link replaceScalars} does. */
+/** A conversion that {@link replaceScalars} applies to the strings and numbers of a value. */
 export interface Replacement {
-  /** Selects the places. */
+  /** Returns whether to convert the values at a position with this shape. */
   readonly where: (shape: Shape) => boolean;
-  /** Returns the value for a text or a number. `path` returns its place, such as `items[2].data`. */
+  /**
+   * Returns the replacement for a string or a number. `path` returns its position in the whole value, such as
+   * `items[2].data`.
+   */
   readonly replace: (
     value: string | number | bigint,
     at: { readonly shape: Shape; readonly path: () => string },
   ) => unknown;
 }
 
-/** Replaces the texts and numbers at some places of a value that was read from JSON. Changes the value itself, and returns it. */
-export function replaceScalars(root: Shape, whole: unknown, { where, replace }: Replacement): unknown {
+/**
+ * Replaces the strings and numbers at the selected positions of a value that was parsed from JSON. Changes the value in
+ * place, and returns it.
+ */
+export function replaceScalars(root: Shape, rootValue: unknown, { where, replace }: Replacement): unknown {
   const keys: (string | number)[] = [];
   const path = () =>
     keys.map((key, at) => typeof key === "number" ? `[${key}]` : at === 0 ? key : `.${key}`).join("")
@@ -41,29 +48,33 @@ export function replaceScalars(root: Shape, whole: unknown, { where, replace }: 
     }
     if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
     const parts = value as Record<string | number, unknown>;
-    const own = shape.narrowed(value);
+    const narrowed = shape.narrowed(value);
     for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
       keys.push(key);
-      const inner = typeof key === "number" ? own.item(key) : own.field(key) ?? own.others;
+      const inner = typeof key === "number" ? narrowed.item(key) : narrowed.field(key) ?? narrowed.others;
       const replaced = visit(inner, parts[key]);
       if (replaced !== parts[key]) parts[key] = replaced;
       keys.pop();
     }
     return value;
   };
-  return visit(root, whole);
+  return visit(root, rootValue);
 }
 
-const NATIVE = ["Uint8Array", "Date", "bigint"];
-/** Databases and Python write a space for the `T`, and offsets as `+00` or `+0000`. */
+const NATIVE_TYPE_NAMES = ["Uint8Array", "Date", "bigint"];
+/**
+ * Matches an ISO date or time. It also accepts a space instead of the `T`, and offsets such as `+00` or `+0000`, which
+ * databases and Python write.
+ */
 const ISO_TIME =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(?:Z|([+-]\d\d)(?::?(\d\d))?))?$/i;
 
-/** Reads bytes, dates and bigints. */
+/** Converts strings and numbers to bytes, dates and bigints where the schema expects those types. */
 export const NATIVE_TYPES: Replacement = {
-  // A schema that coerces has rules of its own.
+  // Skip schemas that coerce, because they convert values by their own rules.
   where: ({ types, isAny, members }) =>
-    !isAny && NATIVE.some((type) => types.has(type)) && !members.some((one) => one["x-coerce"] === true),
+    !isAny && NATIVE_TYPE_NAMES.some((type) => types.has(type)) &&
+    !members.some((member) => member["x-coerce"] === true),
   replace(value, { shape: { types }, path }) {
     if (typeof value === "bigint") return value;
     if (types.has(typeof value) || typeof value === "number" && types.has("integer")) return value;
@@ -82,23 +93,29 @@ export const NATIVE_TYPES: Replacement = {
   },
 };
 
-/** Reads only dates. */
+/** Converts strings to dates where the schema expects a date, and changes nothing else. */
 export const DATES: Replacement = {
   where: (shape) => shape.types.has("Date") && NATIVE_TYPES.where(shape),
   replace: (value, { shape }) => typeof value === "string" ? dateOrText(shape, value) : value,
 };
 
-/** Returns the date of a text, unless the text is none, or a place takes it as it is. */
+/**
+ * Converts a string to a date. Returns the string unchanged if it is not a date, or if the shape accepts it as a
+ * string.
+ */
 export function dateOrText({ members }: Shape, text: string): Date | string {
-  const isTaken = members.some((one) => {
-    const takesOnlyDays = one.format === "date" && one.pattern !== undefined;
-    return valuesOf(one)?.includes(text) ??
-      (typesOf(one).includes("string") && !(takesOnlyDays && isStoredDate(text)));
+  const acceptsString = members.some((member) => {
+    const takesOnlyDays = member.format === "date" && member.pattern !== undefined;
+    return valuesOf(member)?.includes(text) ??
+      (typesOf(member).includes("string") && !(takesOnlyDays && isStoredDate(text)));
   });
-  return isTaken ? text : dateOf(text) ?? text;
+  return acceptsString ? text : dateOf(text) ?? text;
 }
 
-/** `JSON.stringify(1e20)` writes 21 digits, which are read as a bigint. Digits that a number would change stay one. */
+/**
+ * Converts a bigint back to a number where the schema expects a number: `JSON.stringify(1e20)` writes 21 digits, which
+ * are parsed as a bigint. A bigint stays a bigint if the conversion would change its digits.
+ */
 export const LARGE_NUMBERS: Replacement = {
   where: ({ types, isAny }) => !isAny && types.has("number") && !types.has("bigint"),
   replace: (value) =>
@@ -106,8 +123,8 @@ export const LARGE_NUMBERS: Replacement = {
 };
 
 /**
- * Reads an ISO text. Returns `undefined` for a time without an offset, which would depend on the server's zone, and for
- * February 30, which `Date` reads as a day in March.
+ * Parses an ISO date or time. Returns `undefined` for a time without an offset, which would depend on the server's time
+ * zone, and for an impossible day such as February 30, which `Date` would read as a day in March.
  */
 export function dateOf(text: string): Date | undefined {
   const stored = isStoredDate(text) ? new Date(text) : undefined;
@@ -118,12 +135,12 @@ export function dateOf(text: string): Date | undefined {
   return Number.isNaN(date.getTime()) ? undefined : date;
 }
 
-/** Whether a text has the form in which JSON writes a date. */
+/** Whether a string has exactly the format in which `JSON.stringify` writes a date. */
 export function isStoredDate(text: string): boolean {
   return /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/.test(text);
 }
 
-/** Whether a value has a date or a bigint at a place where a schema takes a text or a number instead. */
+/** Whether a value has a date or a bigint at a position where the schema expects a string or a number instead. */
 export function asksForText(shape: Shape, value: unknown): boolean {
   if (shape.isAny) return false;
   const type = value instanceof Date ? "Date" : typeof value;
@@ -145,10 +162,10 @@ export function needsNativeTypes(shape: Shape): boolean {
 }
 
 /**
- * Turns base64 into a `Uint8Array`, an ISO text into a `Date`, a whole number into a `bigint`, and a `bigint` into an
- * equal number, where the schema needs it. Changes the value itself, and returns it.
+ * Converts base64 to a `Uint8Array`, an ISO string to a `Date`, a whole number to a `bigint`, and a `bigint` to an
+ * equal number, where the schema needs it. Changes the value in place, and returns it.
  *
- * @param mayHaveBigints `false` saves the search for them.
+ * @param mayHaveBigints Pass `false` if the value has no bigints, to skip the search for them.
  * @throws {MuonError} `invalid_argument` if a text for bytes is not base64.
  */
 export function withNativeTypes(shape: Shape, value: unknown, mayHaveBigints = true): unknown {

@@ -1,6 +1,6 @@
 /**
- * Says what a JSON Schema allows at each place of a value, for formats that have fewer types than the method: a query
- * has only texts, and JSON has no bytes.
+ * Describes what a JSON Schema allows at each position in a value. This is needed for formats that have fewer types
+ * than the method: a URL query has only strings, and JSON has no bytes.
  *
  * @module
  */
@@ -12,69 +12,76 @@ export type Schema = Readonly<Record<string, unknown>>;
 
 /** Names of the fields of an object that stands for a file. */
 export interface FileFields {
-  /** Its content. */
+  /** The name of the field with the file's content. */
   readonly data: string;
-  /** Its name, if the object has one. */
+  /** The name of the field with the file's name, if the object has such a field. */
   readonly name: string | undefined;
-  /** Its media type, if the object has one. */
+  /** The name of the field with the file's media type, if the object has such a field. */
   readonly type: string | undefined;
 }
 
-/** One JSON Schema. Equal places share a shape, so a recursive schema has only so many. */
-interface Document {
+/**
+ * A whole JSON Schema, and the shapes that were created for it. Positions with the same subschemas share a shape, so a
+ * recursive schema has a finite number of shapes.
+ */
+interface SchemaDocument {
   readonly root: Schema;
   readonly ids: Map<Schema, number>;
   readonly shapes: Map<string, Shape>;
 }
 
 const ANYTHING: Schema = {};
-const CHOICES = ["anyOf", "oneOf", "allOf"];
-const roots = new WeakMap<Schema, Shape>();
+const COMBINATOR_KEYWORDS = ["anyOf", "oneOf", "allOf"];
+const rootShapes = new WeakMap<Schema, Shape>();
 
-/** What a schema allows at one place. */
+/** What a schema allows at one position in a value, such as a field or an item. */
 export class Shape {
-  /** The members of its unions and intersections, with references resolved. */
+  /** The subschemas that apply at this position: unions and intersections are flattened, and references are resolved. */
   readonly members: readonly Schema[];
-  /** The JSON types of the members, and `Date`, `bigint` and `Uint8Array`. */
+  /** The types that the members allow: JSON types, and `Date`, `bigint` and `Uint8Array`. */
   readonly types: ReadonlySet<string>;
-  /** Whether a member says nothing about the type. */
+  /** Whether any type is possible, because a member does not restrict the type. */
   readonly isAny: boolean;
-  readonly #document: Document;
+  readonly #document: SchemaDocument;
   #fields: ReadonlyMap<string, Shape> | undefined;
-  #inner: { readonly others: Shape | undefined; readonly items: Shape | undefined } | undefined;
+  #nested: { readonly others: Shape | undefined; readonly items: Shape | undefined } | undefined;
   #tags: readonly string[] | undefined;
-  readonly #found = new Map<unknown, boolean>();
-  readonly #parts = new Map<string | number, Shape>();
+  readonly #containsCache = new Map<unknown, boolean>();
+  readonly #partCache = new Map<string | number, Shape>();
 
-  private constructor(members: readonly Schema[], document: Document) {
+  private constructor(members: readonly Schema[], document: SchemaDocument) {
     this.members = members;
     this.#document = document;
     this.types = new Set(members.flatMap(typesOf));
     this.isAny = members.length === 0 || members.some((member) => typesOf(member).length === 0);
   }
 
-  /** A place about which nothing is known. Not a field: in the build, that would be set before the class is complete. */
+  /**
+   * The shape that allows any value. It is a getter, because in the built package a static field would be set before
+   * the class is complete.
+   */
   static get ANY(): Shape {
     return Shape.of(ANYTHING);
   }
 
   /** Returns the shape of a whole schema. */
   static of(root: Schema): Shape {
-    let shape = roots.get(root);
+    let shape = rootShapes.get(root);
     if (shape === undefined) {
-      shape = Shape.#at([root], { root, ids: new Map(), shapes: new Map() });
-      roots.set(root, shape);
+      shape = Shape.#fromSchemas([root], { root, ids: new Map(), shapes: new Map() });
+      rootShapes.set(root, shape);
     }
     return shape;
   }
 
-  static #at(schemas: readonly unknown[], document: Document): Shape {
-    return Shape.#with(membersOf(schemas, document.root), document);
+  static #fromSchemas(schemas: readonly unknown[], document: SchemaDocument): Shape {
+    return Shape.#fromMembers(membersOf(schemas, document.root), document);
   }
 
-  static #with(members: readonly Schema[], document: Document): Shape {
+  static #fromMembers(members: readonly Schema[], document: SchemaDocument): Shape {
     const { ids, shapes } = document;
-    const key = members.map((one) => ids.get(one) ?? ids.set(one, ids.size).get(one)).join();
+    const key = members.map((subschema) => ids.get(subschema) ?? ids.set(subschema, ids.size).get(subschema))
+      .join();
     if (!shapes.has(key)) shapes.set(key, new Shape(members, document));
     return shapes.get(key)!;
   }
@@ -84,21 +91,21 @@ export class Shape {
     return this.#document.root.$schema === undefined;
   }
 
-  /** The fields that its objects declare. */
+  /** The shapes of the fields that the object members declare, by name. */
   get fields(): ReadonlyMap<string, Shape> {
     if (this.#fields === undefined) {
-      const all = this.members.flatMap(({ properties }) =>
+      const entriesOfMembers = this.members.flatMap(({ properties }) =>
         isObject(properties) ? Object.entries(properties) : []
       );
       this.#fields = new Map(Array.from(
-        Map.groupBy(all, ([name]) => name),
-        ([name, some]) => [name, Shape.#at(some.map(([, schema]) => schema), this.#document)],
+        Map.groupBy(entriesOfMembers, ([name]) => name),
+        ([name, entries]) => [name, Shape.#fromSchemas(entries.map(([, schema]) => schema), this.#document)],
       ));
     }
     return this.#fields;
   }
 
-  /** The fields that tell members apart: several members list their values. */
+  /** The names of the discriminator fields of a union: the fields for which several members list literal values. */
   get tags(): readonly string[] {
     return this.#tags ??= this.members.length < 2
       ? []
@@ -107,24 +114,27 @@ export class Shape {
       );
   }
 
-  /** Returns the shape without the members that the tags of an object rule out. A tag that fits none rules out none. */
+  /**
+   * Returns the shape without the union members that an object's discriminator fields rule out. A discriminator value
+   * that matches no member is ignored.
+   */
   narrowed(object: unknown): Shape {
     if (this.tags.length === 0 || !isObject(object)) return this;
     let { members } = this;
     for (const name of this.tags) {
-      const given = object[name];
-      if (given === undefined || typeof given === "object" && given !== null) continue;
-      const having = (test: (value: unknown) => boolean) =>
+      const tagValue = object[name];
+      if (tagValue === undefined || typeof tagValue === "object" && tagValue !== null) continue;
+      const membersWithTag = (test: (value: unknown) => boolean) =>
         members.filter((member) => constantsOf(member, name)?.some(test));
-      let fitting = having((value) => value === given);
-      // In a query, `1` may be the number or the text.
-      if (fitting.length === 0) fitting = having((value) => String(value) === String(given));
-      if (fitting.length === 0) continue;
+      let matching = membersWithTag((value) => value === tagValue);
+      // Compare as strings, too, because in a URL query `1` may stand for the number or the string.
+      if (matching.length === 0) matching = membersWithTag((value) => String(value) === String(tagValue));
+      if (matching.length === 0) continue;
       members = members.filter((member) =>
-        fitting.includes(member) || constantsOf(member, name) === undefined
+        matching.includes(member) || constantsOf(member, name) === undefined
       );
     }
-    return Shape.#with(members, this.#document);
+    return Shape.#fromMembers(members, this.#document);
   }
 
   /** Returns the declared name of a field: protobuf also reads `user_id` for `userId`. */
@@ -134,89 +144,110 @@ export class Shape {
     return this.fields.has(camel) ? camel : name;
   }
 
-  /** Returns a declared field. */
+  /** Returns the shape of a declared field. */
   field(name: string): Shape | undefined {
     return this.fields.get(this.nameOf(name));
   }
 
-  /** The fields that are not declared, as those of a record. */
+  /** The shape of the fields that are not declared by name, such as the values of a record. */
   get others(): Shape | undefined {
-    return this.#below().others;
+    return this.#nestedShapes().others;
   }
 
-  /** The items of its lists. */
+  /** The shape of the items, if this is an array. */
   get items(): Shape | undefined {
-    return this.#below().items;
+    return this.#nestedShapes().items;
   }
 
-  /** Returns the item at a position, which matters in a tuple. */
+  /** Returns the shape of the item at an index. The index matters only in a tuple. */
   item(at: number): Shape {
     const tuple = this.members.find(({ prefixItems }) => Array.isArray(prefixItems));
-    const own = (tuple?.prefixItems as readonly unknown[] | undefined)?.[at];
-    return own === undefined ? this.items ?? Shape.ANY : Shape.#at([own], this.#document);
+    const itemSchema = (tuple?.prefixItems as readonly unknown[] | undefined)?.[at];
+    return itemSchema === undefined
+      ? this.items ?? Shape.ANY
+      : Shape.#fromSchemas([itemSchema], this.#document);
   }
 
-  /** Returns all that any member allows in a field or an item, also a member that does not declare it. */
+  /**
+   * Returns the shape of everything that any member allows in a field or an item, including members that do not declare
+   * the field.
+   */
   part(key: string | number): Shape {
-    let shape = this.#parts.get(key);
+    let shape = this.#partCache.get(key);
     if (shape !== undefined) return shape;
     const parts = this.members.map((member) => partOf(member, key));
-    shape = Shape.#at(this.members.length === 0 ? [ANYTHING] : parts, this.#document);
-    // Other keys come from values, so they have no bound.
-    if (typeof key === "string" && this.fields.has(key)) this.#parts.set(key, shape);
+    shape = Shape.#fromSchemas(this.members.length === 0 ? [ANYTHING] : parts, this.#document);
+    // Cache only declared fields: other keys come from values, so their number is unlimited.
+    if (typeof key === "string" && this.fields.has(key)) this.#partCache.set(key, shape);
     return shape;
   }
 
-  /** Whether it holds bytes, which are base64 in JSON. */
+  /** Whether this position holds bytes, which are base64 in JSON. */
   get isBytes(): boolean {
-    return this.types.has("Uint8Array") || this.members.some((one) => one.contentEncoding === "base64");
+    return this.types.has("Uint8Array") ||
+      this.members.some((subschema) => subschema.contentEncoding === "base64");
   }
 
-  /** Whether it or a place inside of it holds bytes. */
+  /** Whether this position, or any position nested in it, holds bytes. */
   get hasBytes(): boolean {
     return this.contains(isBytes);
   }
 
-  /** Its fields, if it is a file: an object with one field of bytes, or with a text as `data`. */
+  /**
+   * The names of the file's fields, if this shape is a file. A file is an object with exactly one field of bytes, or
+   * with a string field `data`.
+   */
   get file(): FileFields | undefined {
     const { fields } = this;
     const bytes = [...fields].filter(([, field]) => field.isBytes).map(([name]) => name);
     const data = bytes.length === 0 && fields.get("data")?.types.has("string") ? "data" : bytes[0];
     if (data === undefined || bytes.length > 1) return undefined;
-    const first = (...names: readonly string[]) => names.find((name) => fields.has(name));
-    return { data, name: first("filename", "fileName", "name"), type: first("contentType", "type") };
+    const firstDeclared = (...names: readonly string[]) => names.find((name) => fields.has(name));
+    return {
+      data,
+      name: firstDeclared("filename", "fileName", "name"),
+      type: firstDeclared("contentType", "type"),
+    };
   }
 
-  /** Whether it or a place inside of it passes a test. The result is kept for each test. */
+  /** Whether this shape, or any shape nested in it, passes a test. The result is cached for each test function. */
   contains(test: (shape: Shape) => boolean): boolean {
-    let found = this.#found.get(test);
+    let found = this.#containsCache.get(test);
     if (found === undefined) {
-      const all = new Set<Shape>([this]);
-      for (const shape of all) {
-        const tuple = shape.#all("prefixItems").flat().map((one) => Shape.#at([one], this.#document));
-        const alone = shape.tags.length === 0
+      const reachable = new Set<Shape>([this]);
+      for (const shape of reachable) {
+        const tuple = shape.#subschemasAt("prefixItems").flat().map((subschema) =>
+          Shape.#fromSchemas([subschema], this.#document)
+        );
+        const memberShapes = shape.tags.length === 0
           ? []
-          : shape.members.map((one) => Shape.#with([one], this.#document));
-        for (const inner of [...shape.fields.values(), ...tuple, ...alone, shape.others, shape.items]) {
-          if (inner !== undefined) all.add(inner);
+          : shape.members.map((subschema) => Shape.#fromMembers([subschema], this.#document));
+        for (
+          const inner of [...shape.fields.values(), ...tuple, ...memberShapes, shape.others, shape.items]
+        ) {
+          if (inner !== undefined) reachable.add(inner);
         }
       }
-      this.#found.set(test, found = [...all].some(test));
+      this.#containsCache.set(test, found = [...reachable].some(test));
     }
     return found;
   }
 
-  #all(keyword: string): readonly unknown[] {
-    return this.members.map((member) => member[keyword]).filter((one) => typeof one === "object");
+  #subschemasAt(keyword: string): readonly unknown[] {
+    return this.members.map((member) => member[keyword]).filter((subschema) => typeof subschema === "object");
   }
 
-  #below(): { readonly others: Shape | undefined; readonly items: Shape | undefined } {
-    const at = (all: readonly unknown[]) => all.length === 0 ? undefined : Shape.#at(all, this.#document);
-    return this.#inner ??= { others: at(this.#all("additionalProperties")), items: at(this.#all("items")) };
+  #nestedShapes(): { readonly others: Shape | undefined; readonly items: Shape | undefined } {
+    const shapeOf = (schemas: readonly unknown[]) =>
+      schemas.length === 0 ? undefined : Shape.#fromSchemas(schemas, this.#document);
+    return this.#nested ??= {
+      others: shapeOf(this.#subschemasAt("additionalProperties")),
+      items: shapeOf(this.#subschemasAt("items")),
+    };
   }
 }
 
-/** Returns the types that one member allows; none if it does not say. */
+/** Returns the types that a subschema allows, or an empty list if it does not restrict the type. */
 export function typesOf(member: Schema): readonly string[] {
   const declared = member.type ?? member["x-type"] ??
     (member.properties === undefined ? undefined : "object");
@@ -224,18 +255,21 @@ export function typesOf(member: Schema): readonly string[] {
   return valuesOf(member)?.map((value) => value === null ? "null" : typeof value) ?? [];
 }
 
-/** Returns the values that one member allows, if it lists them. */
+/** Returns the values that a subschema lists with `const` or `enum`, if it has either. */
 export function valuesOf(member: Schema): readonly unknown[] | undefined {
   return "const" in member ? [member.const] : Array.isArray(member.enum) ? member.enum : undefined;
 }
 
 function constantsOf({ properties }: Schema, name: string): readonly unknown[] | undefined {
   const field = isObject(properties) ? properties[name] : undefined;
-  // A field with a fallback takes any value.
+  // Ignore a field with a fallback, because it accepts any value.
   return isObject(field) && field["x-caught"] !== true ? valuesOf(field) : undefined;
 }
 
-/** Returns `false` if the member refuses or removes that part. An object with fields keeps others only if it says so. */
+/**
+ * Returns the schema of a field or an item of a member, or `false` if the member rejects or removes that part. An
+ * object with declared fields keeps other fields only if its schema says so.
+ */
 function partOf(member: Schema, key: string | number): unknown {
   const types = typesOf(member);
   if (types.length === 0) return ANYTHING;
@@ -256,14 +290,14 @@ function membersOf(schemas: readonly unknown[], root: Schema): readonly Schema[]
     if (!isObject(schema)) return schema === false ? [] : [ANYTHING];
     if (seen.has(schema)) return [];
     seen.add(schema);
-    const parts = CHOICES.flatMap((name) => Array.isArray(schema[name]) ? schema[name] : []);
-    if (typeof schema.$ref === "string") parts.push(referred(schema.$ref, root));
+    const parts = COMBINATOR_KEYWORDS.flatMap((name) => Array.isArray(schema[name]) ? schema[name] : []);
+    if (typeof schema.$ref === "string") parts.push(resolveReference(schema.$ref, root));
     return [...parts.length === 0 || typesOf(schema).length > 0 ? [schema] : [], ...parts.flatMap(members)];
   };
   return schemas.flatMap(members);
 }
 
-function referred(reference: string, root: Schema): unknown {
+function resolveReference(reference: string, root: Schema): unknown {
   let found: unknown = root;
   for (const part of reference.split("/").slice(1)) {
     const key = part.replaceAll("~1", "/").replaceAll("~0", "~");

@@ -1,7 +1,7 @@
 /**
- * Validates large values within bounded memory. Schema libraries keep an issue of some hundred bytes for each wrong
- * item, so a few megabytes of wrong items fill the heap before the library returns. Standard Schema cannot ask for
- * fewer issues. A value that is valid stays valid here, whatever its size.
+ * Validates large values within bounded memory. Schema libraries create an issue of some hundred bytes for each invalid
+ * item, so a few megabytes of invalid items fill the heap before the library returns. Standard Schema has no option to
+ * limit the number of issues. A valid value is always accepted here, whatever its size.
  *
  * @module
  */
@@ -18,7 +18,10 @@ import {
   type ZodSchema,
 } from "./zod_parts.ts";
 
-/** What is used of Standard Schema, whose own file imports this one. */
+/**
+ * The part of the Standard Schema interface that is used here. It is declared again, because the file that declares the
+ * full interface imports this file.
+ */
 interface Validator {
   readonly "~standard": { readonly vendor: string; readonly validate: (value: unknown) => Result };
 }
@@ -28,58 +31,64 @@ interface Issue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-type Settled = { readonly value: unknown; readonly issues?: undefined } | {
+type SettledResult = { readonly value: unknown; readonly issues?: undefined } | {
   readonly issues: readonly Issue[];
 };
-type Result = Settled | Promise<Settled>;
+type Result = SettledResult | Promise<SettledResult>;
 
-/** Items and fields, at any depth, above which a value counts as large. */
-const LARGE = 1_000;
-/** Characters or bytes that weigh as much as an item: a transformation may make a list of them. */
-const PER_ITEM = 16;
-/** Issues of a large value after which zod checks no more of it. */
+/** The number of items and fields, at any depth, above which a value counts as large. */
+const LARGE_VALUE_SIZE = 1_000;
+/**
+ * The number of characters or bytes that count as one item. They count because a transformation may turn them into a
+ * list.
+ */
+const CHARACTERS_PER_ITEM = 16;
+/** The number of issues after which zod stops checking a large value. */
 export const MAX_ISSUES = 100;
-/** Items and fields that other libraries check at a time. */
-const PIECE = 10_000;
-/** Issues of all pieces that refuse a value. A piece may have false ones, such as a reference to another piece. */
-const PIECE_ISSUES = 100_000;
-/** Levels below which a value is not split. Only a value that contains itself is that deep. */
-const DEEPEST = 1_000;
+/** The number of items and fields in one piece. Libraries other than zod and valibot check a large value piece by piece. */
+const PIECE_SIZE = 10_000;
+/**
+ * The total number of issues in all pieces above which a value is rejected. It is high because a piece may have false
+ * issues, such as a reference to an item in another piece.
+ */
+const MAX_PIECE_ISSUES = 100_000;
+/** The depth beyond which a value is not split into pieces. Only a value that contains itself is that deep. */
+const MAX_SPLIT_DEPTH = 1_000;
 
-/** Runs a schema on a value from outside. */
+/** Runs a schema on an untrusted value, and limits the memory that its issues can use. */
 export function runBounded(schema: Validator, value: unknown): Result {
-  if (weightOf(value) <= LARGE) return runSchema(schema, value);
+  if (weightOf(value) <= LARGE_VALUE_SIZE) return runSchema(schema, value);
   if (isZod(schema)) return runZod(schema, value);
   if (isValibot(schema)) return schema["~run"]({ value }, { abortEarly: true });
-  if (sizeOf(value, PIECE) <= PIECE) return runSchema(schema, value);
+  if (sizeOf(value, PIECE_SIZE) <= PIECE_SIZE) return runSchema(schema, value);
   return runInPieces(schema, { value, pieces: piecesOf(value, 0), found: 0 });
 }
 
 /**
- * Counts the items and fields of a value. Stops soon after `most`.
+ * Counts the items and fields of a value, at any depth. Stops soon after the count exceeds `limit`.
  *
- * @param perItem Characters or bytes that count as one more item.
+ * @param perItem The number of characters or bytes that count as one more item.
  */
-export function sizeOf(value: unknown, most: number, perItem = Infinity): number {
+export function sizeOf(value: unknown, limit: number, perItem = Infinity): number {
   let size = lengthOf(value) / perItem;
-  let open: object[] | undefined;
-  for (let next = value; isContainer(next); next = open?.pop()) {
+  let pending: object[] | undefined;
+  for (let next = value; isContainer(next); next = pending?.pop()) {
     const parts = Array.isArray(next) ? next : partsOf(next);
     size += parts.length;
-    if (size > most) break;
+    if (size > limit) break;
     for (let i = 0; i < parts.length; i++) {
       const part = parts[i];
       if (typeof part === "string") size += part.length / perItem;
-      else if (isContainer(part)) (open ??= []).push(part);
+      else if (isContainer(part)) (pending ??= []).push(part);
       else size += lengthOf(part) / perItem;
     }
   }
   return size;
 }
 
-/** The size up to `LARGE`, with long texts and bytes. */
+/** Returns the size of a value, in which long strings and bytes count as several items. Stops counting above `LARGE_VALUE_SIZE`. */
 function weightOf(value: unknown): number {
-  return sizeOf(value, LARGE, PER_ITEM);
+  return sizeOf(value, LARGE_VALUE_SIZE, CHARACTERS_PER_ITEM);
 }
 
 function lengthOf(value: unknown): number {
@@ -111,55 +120,65 @@ interface ZodCheck {
   };
 }
 
-const ENOUGH = Symbol("enough issues");
-const AWAITS = Symbol("the schema is asynchronous");
-/** Marks the context of a large value. In other validations, a watched schema does what it did before. */
+const TOO_MANY_ISSUES = Symbol("enough issues");
+const NEEDS_ASYNC = Symbol("the schema is asynchronous");
+/**
+ * The key that marks the zod context of a large value. In validations without this mark, a patched schema behaves as
+ * before.
+ */
 const BOUNDED = Symbol("bounded");
-const watched = new WeakSet<ZodSchema>();
-/** The schema that is being started on a large value. */
-let starting: ZodSchema | undefined;
+const patchedSchemas = new WeakSet<ZodSchema>();
+/** The root schema whose validation of a large value is just starting. */
+let startingSchema: ZodSchema | undefined;
 
-/** zod's own `abortEarly` does not stop at failed checks such as `min`, nor in records. */
+/**
+ * Runs a zod schema with a limit on its issues. zod's own `abortEarly` is not enough: it does not stop at failed checks
+ * such as `min`, nor in records.
+ */
 function runZod(schema: Validator & ZodSchema, value: unknown): Result {
-  watch(schema);
-  const before = starting;
-  starting = schema;
+  patchToLimitIssues(schema);
+  const before = startingSchema;
+  startingSchema = schema;
   try {
     return runSchema(schema, value);
   } finally {
-    starting = before;
+    startingSchema = before;
   }
 }
 
-/** Makes a schema give up on a value with too many issues. It fails as it would have, so a union tries its next member. */
-function watch(schema: ZodSchema): void {
+/**
+ * Patches a schema so that it stops checking a value that has too many issues. The schema still fails in the normal
+ * way, so a union goes on to its next member.
+ */
+function patchToLimitIssues(schema: ZodSchema): void {
   const { _zod: zod } = schema;
   const { def, run } = zod;
-  if (watched.has(schema) || !hasInner(schema)) return;
-  watched.add(schema);
-  const loops = ["element", "valueType", "catchall", "rest"].some((key) => isZod(def[key]));
-  let entered = false;
+  if (patchedSchemas.has(schema) || !hasInner(schema)) return;
+  patchedSchemas.add(schema);
+  const hasItemLoop = ["element", "valueType", "catchall", "rest"].some((key) => isZod(def[key]));
+  let isInnerPatched = false;
   zod.run = (payload, context) => {
-    if (starting === schema) context[BOUNDED] = true;
+    if (startingSchema === schema) context[BOUNDED] = true;
     else if (context[BOUNDED] !== true) return run(payload, context);
-    // Not before: a function may create a new schema for each level.
-    if (!entered) {
-      for (const one of innerOf(schema)) watch(one);
-      entered = true;
+    // Patch the inner schemas only on the first run, because a function may create a new schema for each level.
+    if (!isInnerPatched) {
+      for (const innerSchema of innerOf(schema)) patchToLimitIssues(innerSchema);
+      isInnerPatched = true;
     }
     const collection = context.async === true ? collectionOf(schema, payload.value) : undefined;
     if (collection !== undefined) return runInSlices(schema, { collection, run, payload, context });
-    const issues = loops ? payload.issues = limited(payload.issues) : undefined;
+    const issues = hasItemLoop ? payload.issues = withLimitedPush(payload.issues) : undefined;
     try {
       const result = run(payload, context);
-      if (!isPromise(result)) return withFewIssues(result);
-      if (context.async !== false) return result.then(withFewIssues);
-      // zod tries without awaiting first, and starts again after a throw. That try must not start every item.
+      if (!isPromise(result)) return withLimitedIssues(result);
+      if (context.async !== false) return result.then(withLimitedIssues);
+      // Throw at the first promise. zod first tries a synchronous run, and starts again asynchronously after a throw.
+      // The synchronous run must not start the checks of every item.
       result.catch(() => {});
-      throw AWAITS;
+      throw NEEDS_ASYNC;
     } catch (error) {
-      if (error !== ENOUGH) throw error;
-      return givenUp(payload);
+      if (error !== TOO_MANY_ISSUES) throw error;
+      return stopChecking(payload);
     } finally {
       if (issues !== undefined) issues.push = Array.prototype.push;
     }
@@ -168,23 +187,25 @@ function watch(schema: ZodSchema): void {
 
 /** A large list, set, map or record. */
 interface Collection {
-  /** Its items or entries. */
+  /** The items or entries of the collection. */
   readonly parts: readonly unknown[];
-  /** Makes a value of its type from some of them. */
+  /** Builds a collection of the same type from some of the items or entries. */
   readonly of: (parts: unknown[]) => unknown;
 }
 
 function collectionOf({ _zod: { def } }: ZodSchema, value: unknown): Collection | undefined {
   type Entries = [string, unknown][];
-  const large = (of: Collection["of"]) =>
-    weightOf(value) > LARGE ? { parts: entriesOf(value as object), of } : undefined;
-  if (def.type === "array" && Array.isArray(value)) return large((parts) => parts);
-  if (def.type === "set" && value instanceof Set) return large((parts) => new Set(parts));
-  if (def.type === "map" && value instanceof Map) return large((parts) => new Map(parts as Entries));
-  // A record with a fixed set of keys needs all of them at once.
+  const collectionIfLarge = (of: Collection["of"]) =>
+    weightOf(value) > LARGE_VALUE_SIZE ? { parts: entriesOf(value as object), of } : undefined;
+  if (def.type === "array" && Array.isArray(value)) return collectionIfLarge((parts) => parts);
+  if (def.type === "set" && value instanceof Set) return collectionIfLarge((parts) => new Set(parts));
+  if (def.type === "map" && value instanceof Map) {
+    return collectionIfLarge((parts) => new Map(parts as Entries));
+  }
+  // Do not slice a record with a fixed set of keys, because its schema needs all keys at once.
   const isRecord = def.type === "record" && (def.keyType as ZodSchema)._zod.values === undefined &&
     isContainer(value) && Object.getPrototypeOf(value) === Object.prototype;
-  return isRecord ? large((parts) => Object.fromEntries(parts as Entries)) : undefined;
+  return isRecord ? collectionIfLarge((parts) => Object.fromEntries(parts as Entries)) : undefined;
 }
 
 function entriesOf(value: object): readonly unknown[] {
@@ -192,7 +213,10 @@ function entriesOf(value: object): readonly unknown[] {
   return value instanceof Map || value instanceof Set ? [...value] : Object.entries(value);
 }
 
-/** zod starts all asynchronous items at once, and their promises alone can fill the heap. */
+/**
+ * Validates a large collection asynchronously, one slice at a time. zod would start all asynchronous items at once, and
+ * their promises alone can fill the heap.
+ */
 async function runInSlices(
   { _zod: zod }: ZodSchema,
   { collection: { parts, of }, run, payload, context }: {
@@ -203,7 +227,7 @@ async function runInSlices(
   },
 ): Promise<ZodPayload> {
   const checks = (zod.def.checks ?? []) as readonly ZodCheck[];
-  // As in zod, no item of a collection that is too long is checked.
+  // If the collection is too long, fail without checking any item, as zod does.
   const exceeded = checks.find(({ _zod: { def } }) =>
     parts.length > (def.maximum ?? def.length ?? def.size ?? Infinity)
   );
@@ -214,102 +238,117 @@ async function runInSlices(
   }
   const parsed: unknown[] = [];
   for (let from = 0, to = 0; from < parts.length; from = to) {
-    for (let weight = 0; to < parts.length && weight < LARGE; to++) weight += 1 + weightOf(parts[to]);
+    for (let weight = 0; to < parts.length && weight < LARGE_VALUE_SIZE; to++) {
+      weight += 1 + weightOf(parts[to]);
+    }
     const slice = await zod.parse({ value: of(parts.slice(from, to)), issues: [] }, context);
     for (const issue of slice.issues as { path?: unknown[] }[]) {
       if (zod.def.type === "array" && typeof issue.path?.[0] === "number") issue.path[0] += from;
-      if (payload.issues.push(issue) > MAX_ISSUES + 1) return givenUp(payload);
+      if (payload.issues.push(issue) > MAX_ISSUES + 1) return stopChecking(payload);
     }
     for (const part of entriesOf(slice.value as object)) parsed.push(part);
   }
   payload.value = of(parsed);
   if (checks.length === 0) return payload;
-  // Only `run` reaches the checks of the whole, and it must not parse the parts again.
+  // Call `run` for the checks of the whole collection, which cannot be reached in any other way. Replace `parse` for
+  // that one call, so that the items are not parsed again.
   const { parse } = zod;
   zod.parse = (same) => (zod.parse = parse, same);
   return run(payload, context);
 }
 
-function withFewIssues(payload: ZodPayload): ZodPayload {
-  return payload.issues.length <= MAX_ISSUES + 1 ? payload : givenUp(payload);
+function withLimitedIssues(payload: ZodPayload): ZodPayload {
+  return payload.issues.length <= MAX_ISSUES + 1 ? payload : stopChecking(payload);
 }
 
-/** Makes a list of issues end the loop that fills it. */
-function limited(issues: unknown[]): unknown[] {
-  issues.push = pushFew;
+/** Patches a list of issues so that `push` throws when there are too many. That ends zod's loop over the items. */
+function withLimitedPush(issues: unknown[]): unknown[] {
+  issues.push = pushOrThrow;
   return issues;
 }
 
-function pushFew(this: unknown[], ...issues: readonly unknown[]): number {
-  if (Array.prototype.push.apply(this, issues as unknown[]) > MAX_ISSUES + 1) throw ENOUGH;
+function pushOrThrow(this: unknown[], ...issues: readonly unknown[]): number {
+  if (Array.prototype.push.apply(this, issues as unknown[]) > MAX_ISSUES + 1) throw TOO_MANY_ISSUES;
   return this.length;
 }
 
-/** The last issue keeps refinements from running on what was not checked. */
-function givenUp(payload: ZodPayload): ZodPayload {
+/**
+ * Ends the validation of a value with a final issue that says that the rest was not checked. That issue also keeps
+ * refinements from running on unchecked data.
+ */
+function stopChecking(payload: ZodPayload): ZodPayload {
   const last = { code: "custom", message: "the rest was not checked", continue: false };
   payload.issues = [...payload.issues.slice(0, MAX_ISSUES), last];
   return payload;
 }
 
-/** Checks the pieces of a value. Only if they have few issues does the library get the whole, which decides. */
+/**
+ * Checks a value piece by piece. If the pieces have few issues, the library then checks the whole value, and that
+ * result is returned.
+ */
 function runInPieces(
   schema: Validator,
   state: { readonly value: unknown; readonly pieces: Iterator<unknown>; found: number },
 ): Result {
-  const refusal = (result: Settled | undefined) =>
-    (state.found += result?.issues?.length ?? 0) > PIECE_ISSUES
-      ? { issues: result!.issues!.slice(0, MAX_ISSUES).map(withoutPositions) }
+  const failureIfTooManyIssues = (result: SettledResult | undefined) =>
+    (state.found += result?.issues?.length ?? 0) > MAX_PIECE_ISSUES
+      ? { issues: result!.issues!.slice(0, MAX_ISSUES).map(withoutIndexes) }
       : undefined;
   for (let piece = state.pieces.next(); piece.done !== true; piece = state.pieces.next()) {
     let result: Result | undefined;
     try {
       result = runSchema(schema, piece.value);
     } catch {
-      // A refinement may need what is in another piece.
+      // Ignore an error that is thrown for a piece, because a refinement may need data from another piece.
     }
     if (isPromise(result)) {
-      return Promise.resolve(result).then(refusal, (): undefined => undefined)
-        .then((refused) => refused ?? runInPieces(schema, state));
+      return Promise.resolve(result).then(failureIfTooManyIssues, (): undefined => undefined)
+        .then((failure) => failure ?? runInPieces(schema, state));
     }
-    const refused = refusal(result);
-    if (refused !== undefined) return refused;
+    const failure = failureIfTooManyIssues(result);
+    if (failure !== undefined) return failure;
   }
   return runSchema(schema, state.value);
 }
 
-/** Positions in a piece are not those in the whole. */
-function withoutPositions({ message, path = [] }: Issue): Issue {
+/**
+ * Replaces the indexes in the path of an issue with `*`, because the indexes in a piece differ from those in the whole
+ * value.
+ */
+function withoutIndexes({ message, path = [] }: Issue): Issue {
   const keys = Array.from(path, (part) => typeof part === "object" ? part.key : part);
   return { message, path: keys.map((key) => typeof key === "number" ? "*" : key) };
 }
 
-/** Yields values of the same form that together have everything of a value. */
+/** Splits a value into pieces that have the same structure, and together contain all of the value. */
 function* piecesOf(value: unknown, depth: number): Generator<unknown, void> {
-  if (!isContainer(value) || depth > DEEPEST) return yield value;
+  if (!isContainer(value) || depth > MAX_SPLIT_DEPTH) return yield value;
   const isList = Array.isArray(value) || value instanceof Set;
   const keys = isList ? [] : value instanceof Map ? [...value.keys()] : Object.keys(value);
   const parts = Array.isArray(value) ? value : value instanceof Map ? [...value.values()] : partsOf(value);
-  // Each piece of an object has its plain fields: one of them may select the member of a union.
-  const plain = keys.length > LARGE ? [] : keys.map((key, at) => [key, parts[at]] as const)
-    .filter(([, part]) => !isContainer(part));
-  const piece = (from: number, some: readonly unknown[]): unknown => {
-    if (isList) return Array.isArray(value) ? some : new Set(some);
-    const entries = [...plain, ...some.map((part, at) => [keys[from + at], part] as const)];
+  // Put the primitive fields of an object into each of its pieces, because one of them may select the member of a
+  // union.
+  const primitiveFields = keys.length > LARGE_VALUE_SIZE
+    ? []
+    : keys.map((key, index) => [key, parts[index]] as const)
+      .filter(([, part]) => !isContainer(part));
+  const piece = (from: number, slice: readonly unknown[]): unknown => {
+    if (isList) return Array.isArray(value) ? slice : new Set(slice);
+    const entries = [...primitiveFields, ...slice.map((part, index) => [keys[from + index], part] as const)];
     return value instanceof Map ? new Map(entries) : Object.fromEntries(entries);
   };
   let from = 0;
   let size = 0;
-  for (let at = 0; at < parts.length; at++) {
-    const own = 1 + sizeOf(parts[at], PIECE);
-    if (size + own > PIECE) {
-      if (at > from) yield piece(from, parts.slice(from, at));
-      [from, size] = [at, 0];
+  for (let index = 0; index < parts.length; index++) {
+    const partSize = 1 + sizeOf(parts[index], PIECE_SIZE);
+    if (size + partSize > PIECE_SIZE) {
+      if (index > from) yield piece(from, parts.slice(from, index));
+      [from, size] = [index, 0];
     }
-    size += own;
-    if (own <= PIECE) continue;
-    for (const inner of piecesOf(parts[at], depth + 1)) yield piece(at, [inner]);
-    [from, size] = [at + 1, 0];
+    size += partSize;
+    if (partSize <= PIECE_SIZE) continue;
+    for (const inner of piecesOf(parts[index], depth + 1)) yield piece(index, [inner]);
+    [from, size] = [index + 1, 0];
   }
   if (from < parts.length) yield piece(from, parts.slice(from));
 }

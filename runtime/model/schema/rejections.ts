@@ -1,8 +1,9 @@
 /**
- * Runs a schema so that a function in it that rejects fails only this validation. zod drops promises: it first tries a run
- * without awaiting, a union ignores its earlier options once a later one fits, and checks are awaited one by one. A dropped
- * promise that rejects ends the process. So the parts that call a program's functions hand zod only promises that never reject,
- * and their errors go straight to the validation.
+ * Runs a schema so that a rejected promise from one of its functions fails only this validation. zod drops promises: it
+ * first tries a run without awaiting, a union ignores its earlier options once a later option matches, and checks are
+ * awaited one by one. A dropped promise that rejects ends the process. So the schema parts that call a program's
+ * functions are patched: they give zod only promises that never reject, and send their errors straight to the
+ * validation.
  *
  * @module
  */
@@ -18,12 +19,15 @@ import {
   type ZodSchema,
 } from "./zod_parts.ts";
 
-/** What is used of Standard Schema, whose own file imports this one. */
+/**
+ * The part of the Standard Schema interface that is used here. It is declared again, because the file that declares the
+ * full interface imports this file.
+ */
 interface Validator<Result> {
   readonly "~standard": { readonly vendor: string; readonly validate: (value: unknown) => Result };
 }
 
-/** What is used of the definition of a part of zod 3. */
+/** The fields of a zod 3 schema's definition that are used here. */
 interface Zod3Definition {
   readonly typeName: string;
   readonly effect?: object;
@@ -31,59 +35,68 @@ interface Zod3Definition {
   getter?: (() => unknown) | undefined;
 }
 
-/** One validation by muon. */
+/** The state of one validation that muon has started. */
 interface Validation {
-  /** Rejects with the first error. It exists once zod has begun the run that awaits. */
+  /** A promise that rejects with the first error of the validation. It is created when zod begins its asynchronous run. */
   failure?: PromiseWithResolvers<never>;
 }
 
-/** The key of {@link Validation.failure} in zod's context. A program's own `parseAsync` has none, and works as before. */
+/**
+ * The key of {@link Validation.failure} in zod's context. A program's own call of `parseAsync` does not have this key,
+ * so the patches do not affect it.
+ */
 const FAILURE = Symbol("failure");
 
 const prepared = new WeakSet<object>();
 const visited = new WeakSet<object>();
 const guarded = new WeakSet<object>();
-/** The validation that has called zod, until zod calls the schema. */
-let starting: Validation | undefined;
+/** The validation that is just starting. It is set from the call of zod's `validate` until zod runs the schema. */
+let startingValidation: Validation | undefined;
 
-/** As the `validate` of a schema, which muon must not call directly. */
+/**
+ * Runs the `validate` function of a schema safely. muon must always use this function instead of calling `validate`
+ * directly.
+ */
 export function runSchema<Result>(schema: Validator<Result>, value: unknown): Result {
   const standard = schema["~standard"];
   if (standard.vendor !== "zod") return standard.validate(value);
   if (!prepared.has(schema)) prepare(schema);
   if (!isZod(schema)) return standard.validate(value);
-  const outer = starting;
-  const validation: Validation = starting = {};
+  const outer = startingValidation;
+  const validation: Validation = startingValidation = {};
   try {
     const result = standard.validate(value);
     const { failure } = validation;
     return failure === undefined ? result : Promise.race([failure.promise, result]) as Result;
   } finally {
-    starting = outer;
+    startingValidation = outer;
   }
 }
 
 function prepare(schema: object): void {
   prepared.add(schema);
-  if (!isZod(schema)) return void visitZod3(schema);
-  guard(schema);
-  visit(schema);
+  if (!isZod(schema)) return void patchZod3(schema);
+  redirectErrors(schema);
+  patchPart(schema);
 }
 
-/** Guards a part if it calls functions, and the parts inside of it at its first run. A function may create endless levels. */
-function visit(schema: ZodSchema): void {
+/**
+ * Patches a schema part if it calls the program's functions. Its inner parts are patched only on its first run, because
+ * a function may create an endless number of levels.
+ */
+function patchPart(schema: ZodSchema): void {
   if (visited.has(schema)) return;
   visited.add(schema);
   const { _zod: zod } = schema;
   const checks = [schema, ...(zod.def.checks ?? []) as readonly ZodSchema[]].filter(mayAwait);
   for (const check of checks) markHandled(check._zod, "check");
   markHandled(zod.def, "transform");
-  if (checks.length > 0 || "transform" in zod.def || zod.def.type === "promise") guard(schema);
+  if (checks.length > 0 || "transform" in zod.def || zod.def.type === "promise") redirectErrors(schema);
   if (!hasInner(schema)) return;
   const { run } = zod;
   let isEntered = false;
   const enter: ZodRun = (payload, context) => {
-    if (!isEntered) { for (const inner of innerOf(schema)) visit(inner); }
+    if (!isEntered) { for (const inner of innerOf(schema)) patchPart(inner); }
     isEntered = true;
     if (zod.run === enter) zod.run = run;
     return run(payload, context);
@@ -95,13 +108,14 @@ function mayAwait({ _zod: { def } }: ZodSchema): boolean {
   return def.check === "custom" || def.check === "property" || def.check === "properties";
 }
 
-/** Makes a part pass its errors to the validation. */
-function guard(schema: ZodSchema): void {
+/** Patches a schema part so that it sends its errors to the validation instead of rejecting. */
+function redirectErrors(schema: ZodSchema): void {
   if (guarded.has(schema)) return;
   guarded.add(schema);
   const { _zod: zod } = schema;
   const original = zod.run;
-  // At its first run that does not await, zod may replace `run` by a faster one, and must find its own function there.
+  // Restore the original `run` during the first synchronous run: zod may then replace `run` with a faster function, and
+  // expects to find its own function there.
   let run: ZodRun = (payload, context) => {
     if (context.async === true || zod.run !== guardedRun) return original(payload, context);
     zod.run = original;
@@ -112,43 +126,46 @@ function guard(schema: ZodSchema): void {
     }
   };
   const guardedRun: ZodRun = (payload, context) => {
-    const validation = starting;
+    const validation = startingValidation;
     if (validation === undefined) return runGuarded(run, payload, context);
     if (context.async === true) context[FAILURE] = validation.failure ??= Promise.withResolvers<never>();
-    starting = undefined;
+    startingValidation = undefined;
     try {
       return runGuarded(run, payload, context);
     } finally {
-      starting = validation;
+      startingValidation = validation;
     }
   };
   zod.run = guardedRun;
 }
 
-/** After an error, zod waits forever, and so calls no further function for that part. */
+/**
+ * Runs a schema part, and replaces a rejection with a promise that never settles. zod then waits forever, and so calls
+ * no further function for that part.
+ */
 function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): ReturnType<ZodRun> {
   if (context.async === false) {
     const result = run(payload, context);
-    return isAwaited(result) ? (result.catch(ignore), never()) : result;
+    return isNativePromise(result) ? (result.catch(ignore), neverSettles()) : result;
   }
   const failure = context[FAILURE] as Validation["failure"];
   if (failure === undefined) return run(payload, context);
-  const fail = (error: unknown): Promise<never> => (failure.reject(error), never());
+  const fail = (error: unknown): Promise<never> => (failure.reject(error), neverSettles());
   try {
     const result = run(payload, context);
-    return isAwaited(result) ? result.catch(fail) : result;
+    return isNativePromise(result) ? result.catch(fail) : result;
   } catch (error) {
-    // `runBounded` ends a loop by throwing a symbol.
+    // Rethrow symbols, because `runBounded` throws a symbol to end a loop.
     if (typeof error === "symbol") throw error;
     return fail(error);
   }
 }
 
 /**
- * Guards the effects of a schema, because zod 3 drops only what their functions return. Returns `false` if the schema is
- * endless: then only its upper levels are guarded.
+ * Patches the refinements and transforms of a zod 3 schema, because zod 3 drops only the promises that these functions
+ * return. Returns `false` if the schema is infinite: then only its upper levels are patched.
  */
-function visitZod3(schema: unknown): boolean {
+function patchZod3(schema: unknown): boolean {
   const depths = new Map([[schema, 0]]);
   for (const [part, depth] of depths) {
     if (depths.size > ENDLESS.parts || depth > ENDLESS.depth) return false;
@@ -160,8 +177,9 @@ function visitZod3(schema: unknown): boolean {
     if (def.typeName === "ZodLazy") {
       def.getter = (): unknown => {
         const inner = getter!();
-        // Otherwise each validation would create thousands of parts.
-        if (!visitZod3(inner)) def.getter = getter;
+        // Remove the patch from the getter of an infinite schema. Otherwise each validation would create thousands of
+        // parts.
+        if (!patchZod3(inner)) def.getter = getter;
         return inner;
       };
     }
@@ -179,31 +197,40 @@ function innerOfZod3(def: Zod3Definition): unknown[] {
   try {
     return [...Object.values(def), ...Object.values(def.shape?.() ?? {})].flat().filter(definitionOfZod3);
   } catch {
-    return []; // zod throws the same error if a value reaches this part.
+    return []; // Ignoring the error is safe: zod throws the same error if a value reaches this part.
   }
 }
 
-/** Keeps a function's promises from counting as unhandled. Code that awaits such a promise gets its error. */
+/**
+ * Wraps the function `holder[name]` so that its rejected promises do not count as unhandled. Code that awaits such a
+ * promise still gets its error.
+ */
 function markHandled(holder: object, name: string): void {
   const original = Reflect.get(holder, name);
   if (typeof original !== "function" || guarded.has(original)) return;
   function handled(this: unknown, value: unknown, context: unknown): unknown {
     const result = original.call(this, value, context);
-    if (isAwaited(result)) result.catch(ignore);
+    if (isNativePromise(result)) result.catch(ignore);
     return result;
   }
   guarded.add(handled);
   Reflect.set(holder, name, handled);
 }
 
-/** Tells promises as zod does. A call of another object's `then` may start work, as that of a query builder does. */
-function isAwaited(result: unknown): result is Promise<ZodPayload> {
+/**
+ * Detects a promise with `instanceof`, as zod does. Calling `then` on any other object may start work, as it does on a
+ * query builder.
+ */
+function isNativePromise(result: unknown): result is Promise<ZodPayload> {
   // deno-lint-ignore muon/realms
   return result instanceof Promise;
 }
 
-/** A new promise each time: a shared one would keep all that waits for it. */
-function never(): Promise<never> {
+/**
+ * Returns a promise that never settles. It is a new promise each time, because a shared promise would keep everything
+ * that waits for it in memory.
+ */
+function neverSettles(): Promise<never> {
   return new Promise(ignore);
 }
 

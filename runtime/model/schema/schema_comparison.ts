@@ -15,7 +15,10 @@ export interface Difference {
   readonly path: string;
   /** What is wrong, such as `is required now`. */
   readonly reason: string;
-  /** Whether JSON Schema cannot tell if the values fit. Only for stored data. @default {false} */
+  /**
+   * Whether this is only a possible difference, because JSON Schema cannot show whether the values fit. It is used only
+   * for stored data. @default {false}
+   */
   readonly isDoubt?: boolean;
 }
 
@@ -27,11 +30,14 @@ export function below(path: string, differences: readonly Difference[]): Differe
   }));
 }
 
-/** Limits the work, because schemas may come from other processes. Beyond the limit, no differences are reported. */
+/**
+ * The maximum number of comparisons, because schemas may come from other processes. Beyond this limit, no differences
+ * are reported.
+ */
 const MAX_COMPARISONS = 20_000;
 const MAX_DEPTH = 100;
-const NONE: readonly Difference[] = [];
-const DOUBT: Difference = {
+const NO_DIFFERENCES: readonly Difference[] = [];
+const UNCERTAIN_DIFFERENCE: Difference = {
   path: "",
   reason: "is not fully compared: it has catch, coerce, preprocess or pipe",
   isDoubt: true,
@@ -48,21 +54,21 @@ interface Properties {
 
 /** Checks whether the values that are sent fit the schema of their receiver. */
 export class Comparison {
-  readonly #input: boolean;
-  readonly #stored: boolean;
+  readonly #isInput: boolean;
+  readonly #isStored: boolean;
   readonly #from: JsonSchemaObject;
   readonly #to: JsonSchemaObject;
   /**
    * Results by pair of schemas. A pair that is still being compared counts as compatible, so that recursive types end.
    */
-  readonly #known = new Map<unknown, Map<unknown, readonly Difference[]>>();
+  readonly #results = new Map<unknown, Map<unknown, readonly Difference[]>>();
   readonly #resolved = new Map<unknown, JsonSchemaObject>();
-  #left = MAX_COMPARISONS;
+  #comparisonsLeft = MAX_COMPARISONS;
   #depth = 0;
 
   /**
-   * @param options `from` is the schema of the sender, `to` that of the receiver. `stored` is an input that exists
-   * already, so whatever `from` allows is taken to occur.
+   * @param options `from` is the schema of the sender, and `to` is the schema of the receiver. The side `stored` is
+   *   like `input`, but for data that already exists, so every value that `from` allows is assumed to occur.
    */
   constructor(
     { side, from, to }: {
@@ -71,8 +77,8 @@ export class Comparison {
       readonly to: JsonSchemaObject;
     },
   ) {
-    this.#input = side !== "output";
-    this.#stored = side === "stored";
+    this.#isInput = side !== "output";
+    this.#isStored = side === "stored";
     this.#from = from;
     this.#to = to;
   }
@@ -82,138 +88,161 @@ export class Comparison {
     return this.#compare(from, to);
   }
 
-  /** Returns the members of a union within one of the two schemas, or else that part itself. */
+  /**
+   * Returns the members of a union that is part of one of the two schemas. For a part that is not a union, returns that
+   * part alone.
+   */
   membersOf(part: unknown, side: "from" | "to"): readonly JsonSchemaObject[] {
     return this.#members(part, side === "from" ? this.#from : this.#to);
   }
 
-  #compare(sent: unknown, taken: unknown): readonly Difference[] {
+  #compare(sent: unknown, accepted: unknown): readonly Difference[] {
     const from = this.#resolve(sent, this.#from);
-    const to = this.#resolve(taken, this.#to);
-    let known = this.#known.get(from);
-    if (known === undefined) this.#known.set(from, known = new Map());
-    let differences = known.get(to);
+    const to = this.#resolve(accepted, this.#to);
+    let resultsForSender = this.#results.get(from);
+    if (resultsForSender === undefined) this.#results.set(from, resultsForSender = new Map());
+    let differences = resultsForSender.get(to);
     if (differences !== undefined) return differences;
-    known.set(to, NONE);
-    if (this.#left-- <= 0 || this.#depth >= MAX_DEPTH) return NONE;
+    resultsForSender.set(to, NO_DIFFERENCES);
+    if (this.#comparisonsLeft-- <= 0 || this.#depth >= MAX_DEPTH) return NO_DIFFERENCES;
     this.#depth++;
-    differences = this.#types(this.#members(from, this.#from), this.#members(to, this.#to));
-    if (this.#stored && to["x-accepts"] !== undefined && JSON.stringify(from) !== JSON.stringify(to)) {
-      differences = to["x-accepts"] === "more" ? [DOUBT] : [...differences, DOUBT];
+    differences = this.#compareTypes(this.#members(from, this.#from), this.#members(to, this.#to));
+    if (this.#isStored && to["x-accepts"] !== undefined && JSON.stringify(from) !== JSON.stringify(to)) {
+      differences = to["x-accepts"] === "more"
+        ? [UNCERTAIN_DIFFERENCE]
+        : [...differences, UNCERTAIN_DIFFERENCE];
     }
     this.#depth--;
-    known.set(to, differences);
+    resultsForSender.set(to, differences);
     return differences;
   }
 
   /** Checks that the receiver accepts each type that is sent. */
-  #types(from: readonly JsonSchemaObject[], to: readonly JsonSchemaObject[]): readonly Difference[] {
-    if (to.some(isUnknown)) return NONE;
-    if (from.some(isUnknown)) return this.#stored ? [this.#other("every value")] : NONE;
-    if (this.#input && to.some((taken) => taken["x-coerce"] === true)) return NONE;
+  #compareTypes(from: readonly JsonSchemaObject[], to: readonly JsonSchemaObject[]): readonly Difference[] {
+    if (to.some(isUnknown)) return NO_DIFFERENCES;
+    if (from.some(isUnknown)) return this.#isStored ? [this.#unexpectedValue("every value")] : NO_DIFFERENCES;
+    if (this.#isInput && to.some((accepted) => accepted["x-coerce"] === true)) return NO_DIFFERENCES;
     const differences: Difference[] = [];
     for (const sent of from) {
       if (kindOf(sent) === "never") continue;
-      const ofType = to.filter((taken) => kindOf(taken) === kindOf(sent));
+      const ofType = to.filter((accepted) => kindOf(accepted) === kindOf(sent));
       const literals = literalsOf(sent);
       if (literals !== undefined) {
-        const strange = literals.filter((literal) => !ofType.some((taken) => includes(taken, literal)));
-        if (strange.length === 0) continue;
-        if (ofType.length === 0 && sent.type !== "null") differences.push(this.#otherType(sent, from, to));
-        else differences.push(this.#other(strange.map((literal) => JSON.stringify(literal)).join(" or ")));
+        const unaccepted = literals.filter((literal) =>
+          !ofType.some((accepted) => includes(accepted, literal))
+        );
+        if (unaccepted.length === 0) continue;
+        if (ofType.length === 0 && sent.type !== "null") {
+          differences.push(this.#unexpectedType(sent, from, to));
+        } else {differences.push(this.#unexpectedValue(
+            unaccepted.map((literal) => JSON.stringify(literal)).join(" or "),
+          ));}
         continue;
       }
-      const similar = ofType.filter((taken) => literalsOf(taken) === undefined);
-      const reasons = similar.map((taken) => this.#sameType(sent, taken));
+      const candidates = ofType.filter((accepted) => literalsOf(accepted) === undefined);
+      const reasons = candidates.map((accepted) => this.#compareSameType(sent, accepted));
       if (reasons.some((found) => found.length === 0)) continue;
-      // In a union of tagged objects, compare only with those that have the same tag.
-      const meant = reasons.filter((_, i) => !hasOtherTag(sent, similar[i]!));
-      if (meant.length === 0) differences.push(this.#otherType(sent, from, to));
-      else differences.push(...meant.reduce((least, one) => one.length < least.length ? one : least));
+      // In a union of tagged objects, report only differences from the members that have the same tag.
+      const withSameTag = reasons.filter((_, i) => !hasOtherTag(sent, candidates[i]!));
+      if (withSameTag.length === 0) differences.push(this.#unexpectedType(sent, from, to));
+      else {differences.push(...withSameTag.reduce((shortest, candidate) =>
+          candidate.length < shortest.length ? candidate : shortest
+        ));}
     }
     return differences;
   }
 
-  #other(what: string): Difference {
-    return { path: "", reason: this.#input ? `no longer takes ${what}` : `may be ${what} now` };
+  #unexpectedValue(description: string): Difference {
+    return {
+      path: "",
+      reason: this.#isInput ? `no longer takes ${description}` : `may be ${description} now`,
+    };
   }
 
-  #otherType(
+  #unexpectedType(
     sent: JsonSchemaObject,
     from: readonly JsonSchemaObject[],
     to: readonly JsonSchemaObject[],
   ): Difference {
     const names = [...new Set(to.map(nameOf))];
     const name = nameOf(sent);
-    if (from.length > 1 || to.length > 1) return this.#other(names.includes(name) ? `this ${name}` : name);
+    if (from.length > 1 || to.length > 1) {
+      return this.#unexpectedValue(names.includes(name) ? `this ${name}` : name);
+    }
     return {
       path: "",
-      reason: this.#input ? `is ${names[0]} now, not ${name}` : `is ${name} now, not ${names[0]}`,
+      reason: this.#isInput ? `is ${names[0]} now, not ${name}` : `is ${name} now, not ${names[0]}`,
     };
   }
 
-  #sameType(from: JsonSchemaObject, to: JsonSchemaObject): readonly Difference[] {
-    const differences = this.#input ? limits(from, to) : [];
+  #compareSameType(from: JsonSchemaObject, to: JsonSchemaObject): readonly Difference[] {
+    const differences = this.#isInput ? narrowedLimits(from, to) : [];
     if (from.type === "number" && to.type === "integer") {
       differences.push({
         path: "",
-        reason: this.#input ? "is integer now, not number" : "is number now, not integer",
+        reason: this.#isInput ? "is integer now, not number" : "is number now, not integer",
       });
     }
-    if (kindOf(from) === "object") differences.push(...this.#objects(propertiesOf(from), propertiesOf(to)));
-    if (kindOf(from) === "array") differences.push(...this.#arrays(from, to));
+    if (kindOf(from) === "object") {
+      differences.push(...this.#compareObjects(propertiesOf(from), propertiesOf(to)));
+    }
+    if (kindOf(from) === "array") differences.push(...this.#compareArrays(from, to));
     return differences;
   }
 
-  #objects(sent: Properties, taken: Properties): Difference[] {
+  #compareObjects(sent: Properties, accepted: Properties): Difference[] {
     const differences: Difference[] = [];
-    for (const name of taken.required) {
+    for (const name of accepted.required) {
       if (sent.required.has(name)) continue;
-      // zod lists a field with `catch` as required, although its default also replaces a missing value.
-      const field = this.#resolve(taken.properties[name], this.#to);
-      if (this.#stored && field["x-accepts"] === "more" && "default" in field) continue;
+      // Do not treat a field with `catch` as required: zod lists it as required, although its default also replaces a
+      // missing value.
+      const field = this.#resolve(accepted.properties[name], this.#to);
+      if (this.#isStored && field["x-accepts"] === "more" && "default" in field) continue;
       const reason = Object.hasOwn(sent.properties, name)
-        ? this.#input ? "is required now" : "may be missing now"
-        : this.#input
+        ? this.#isInput ? "is required now" : "may be missing now"
+        : this.#isInput
         ? "is a new required field"
         : "is gone";
       differences.push({ path: name, reason });
     }
     for (const [name, schema] of Object.entries(sent.properties)) {
-      const other = Object.hasOwn(taken.properties, name) ? taken.properties[name] : taken.additional;
-      if (other !== false) differences.push(...below(name, this.#compare(schema, other)));
-      else if (this.#input) differences.push({ path: name, reason: "is no longer accepted" });
+      const acceptedField = Object.hasOwn(accepted.properties, name)
+        ? accepted.properties[name]
+        : accepted.additional;
+      if (acceptedField !== false) differences.push(...below(name, this.#compare(schema, acceptedField)));
+      else if (this.#isInput) differences.push({ path: name, reason: "is no longer accepted" });
     }
     const { additional } = sent;
     if (additional === false) return differences;
     const isLoose = Object.keys(additional).length === 0;
-    if (isLoose && !(this.#stored && sent.keepsOthers)) return differences;
-    // An object is loose so that a later version can add fields.
-    for (const [name, schema] of isLoose ? [] : Object.entries(taken.properties)) {
+    if (isLoose && !(this.#isStored && sent.keepsOthers)) return differences;
+    // Do not compare newly declared fields with a loose object, which allows any other field: it is loose precisely so
+    // that a later version can add fields.
+    for (const [name, schema] of isLoose ? [] : Object.entries(accepted.properties)) {
       if (Object.hasOwn(sent.properties, name) || differences.some(({ path }) => path === name)) continue;
       differences.push(...below(name, this.#compare(additional, schema)));
     }
-    if (taken.additional !== false) {
-      differences.push(...below("*", this.#compare(additional, taken.additional)));
-    } else if (this.#input) {
+    if (accepted.additional !== false) {
+      differences.push(...below("*", this.#compare(additional, accepted.additional)));
+    } else if (this.#isInput) {
       differences.push({ path: "*", reason: "is no longer accepted: only named fields are" });
     }
     return differences;
   }
 
-  #arrays(from: JsonSchemaObject, to: JsonSchemaObject): Difference[] {
-    const sent = list(from.prefixItems);
-    const taken = list(to.prefixItems);
+  #compareArrays(from: JsonSchemaObject, to: JsonSchemaObject): Difference[] {
+    const sent = asArray(from.prefixItems);
+    const accepted = asArray(to.prefixItems);
     const differences: Difference[] = [];
-    for (let i = 0; i < Math.max(sent.length, taken.length); i++) {
+    for (let i = 0; i < Math.max(sent.length, accepted.length); i++) {
       const path = `[${i}]`;
-      const one = i < sent.length ? sent[i] : from.items;
-      const other = i < taken.length ? taken[i] : to.items;
-      if (one === false) {
-        differences.push({ path, reason: this.#input ? "is a new required item" : "is gone" });
-      } else if (other !== false) {
-        differences.push(...below(path, this.#compare(one, other)));
-      } else if (this.#input) {
+      const sentItem = i < sent.length ? sent[i] : from.items;
+      const acceptedItem = i < accepted.length ? accepted[i] : to.items;
+      if (sentItem === false) {
+        differences.push({ path, reason: this.#isInput ? "is a new required item" : "is gone" });
+      } else if (acceptedItem !== false) {
+        differences.push(...below(path, this.#compare(sentItem, acceptedItem)));
+      } else if (this.#isInput) {
         differences.push({ path, reason: "is no longer accepted" });
       }
     }
@@ -225,17 +254,17 @@ export class Comparison {
 
   /** Returns the members of a union, or the schema itself. Literals of the same type are merged into one `enum`. */
   #members(schema: unknown, root: JsonSchemaObject, depth = 0): readonly JsonSchemaObject[] {
-    const whole = this.#resolve(schema, root);
-    const union = whole.anyOf ?? whole.oneOf;
+    const resolved = this.#resolve(schema, root);
+    const union = resolved.anyOf ?? resolved.oneOf;
     const members = Array.isArray(union)
-      ? depth > MAX_DEPTH ? [{}] : union.flatMap((one) => this.#members(one, root, depth + 1))
-      : Array.isArray(whole.type)
-      ? whole.type.map((type) => ({ ...whole, type }))
-      // Older nodes describe bytes as any value.
+      ? depth > MAX_DEPTH ? [{}] : union.flatMap((candidate) => this.#members(candidate, root, depth + 1))
+      : Array.isArray(resolved.type)
+      ? resolved.type.map((type) => ({ ...resolved, type }))
+      // Do not use the `x-type` of bytes, because older nodes describe bytes as any value.
       : [
-        typeof whole["x-type"] === "string" && whole["x-type"] !== "Uint8Array"
-          ? { ...whole, type: whole["x-type"] }
-          : whole,
+        typeof resolved["x-type"] === "string" && resolved["x-type"] !== "Uint8Array"
+          ? { ...resolved, type: resolved["x-type"] }
+          : resolved,
       ];
     if (members.length === 1) return members;
     const literals = new Map<string, Map<string, unknown>>();
@@ -253,30 +282,30 @@ export class Comparison {
   #resolve(schema: unknown, root: JsonSchemaObject): JsonSchemaObject {
     if (schema === false) return NEVER;
     if (!isObject(schema)) return {};
-    const known = this.#resolved.get(schema);
-    if (known !== undefined) return known;
+    const cached = this.#resolved.get(schema);
+    if (cached !== undefined) return cached;
     this.#resolved.set(schema, {});
     const { $ref, allOf, ...rest } = schema;
     const parts = [
-      ...typeof $ref === "string" ? [this.#resolve(find(root, $ref), root)] : [],
-      ...list(allOf).map((one) => this.#resolve(one, root)),
+      ...typeof $ref === "string" ? [this.#resolve(resolveReference(root, $ref), root)] : [],
+      ...asArray(allOf).map((candidate) => this.#resolve(candidate, root)),
     ];
     if (Object.keys(rest).length > 0) parts.unshift(rest);
     // Keep the same object for the same schema: recursive types are recognized by object identity.
-    const whole = $ref === undefined && allOf === undefined
+    const resolved = $ref === undefined && allOf === undefined
       ? schema
       : parts.length === 0
       ? {}
-      : parts.reduce(both);
-    this.#resolved.set(schema, whole);
-    return whole;
+      : parts.reduce(mergeAllOf);
+    this.#resolved.set(schema, resolved);
+    return resolved;
   }
 }
 
 const NEVER: JsonSchemaObject = { not: {} };
 
-/** Returns the target of a `$ref`; `undefined` (nothing is known) if it is not in this document. */
-function find(root: JsonSchemaObject, reference: string): unknown {
+/** Returns the target of a `$ref`, or `undefined`, which allows any value, if the target is not in this document. */
+function resolveReference(root: JsonSchemaObject, reference: string): unknown {
   if (!reference.startsWith("#")) return undefined;
   let found: unknown = root;
   for (const part of reference.split("/").slice(1)) {
@@ -288,7 +317,7 @@ function find(root: JsonSchemaObject, reference: string): unknown {
 }
 
 /** Merges two schemas of an `allOf`. */
-function both(a: JsonSchemaObject, b: JsonSchemaObject): JsonSchemaObject {
+function mergeAllOf(a: JsonSchemaObject, b: JsonSchemaObject): JsonSchemaObject {
   const merged: Record<string, unknown> = { ...a, ...b };
   if (a.properties !== undefined && b.properties !== undefined) {
     const properties: Record<string, unknown> = { ...a.properties as object };
@@ -296,25 +325,26 @@ function both(a: JsonSchemaObject, b: JsonSchemaObject): JsonSchemaObject {
       properties[name] = Object.hasOwn(properties, name) ? { allOf: [properties[name], schema] } : schema;
     }
     merged.properties = properties;
-    // Each schema lists only its own fields, so this keyword would forbid the fields of the other.
+    // Remove `additionalProperties`: each schema lists only its own fields, so this keyword would forbid the fields of
+    // the other schema.
     delete merged.additionalProperties;
   }
   if (a.required !== undefined && b.required !== undefined) {
-    merged.required = [...list(a.required), ...list(b.required)];
+    merged.required = [...asArray(a.required), ...asArray(b.required)];
   }
   return merged;
 }
 
 /** Returns the fields of an object's schema. */
 export function propertiesOf(schema: JsonSchemaObject): Properties {
-  const required = new Set(list(schema.required) as string[]);
+  const required = new Set(asArray(schema.required) as string[]);
   const properties = isObject(schema.properties) ? schema.properties : {};
   const additional = schema.additionalProperties === false
     ? false
     : isObject(schema.additionalProperties)
     ? schema.additionalProperties
     : {};
-  const keys = isObject(schema.propertyNames) ? list(schema.propertyNames.enum) as string[] : [];
+  const keys = isObject(schema.propertyNames) ? asArray(schema.propertyNames.enum) as string[] : [];
   if (keys.length === 0) {
     return { properties, required, additional, keepsOthers: Boolean(schema.additionalProperties) };
   }
@@ -328,23 +358,28 @@ export function hasOtherTag(a: JsonSchemaObject, b: JsonSchemaObject): boolean {
   const { properties } = propertiesOf(b);
   return Object.entries(propertiesOf(a).properties).some(([name, schema]) => {
     const other = Object.hasOwn(properties, name) ? properties[name] : undefined;
-    const [mine, theirs] = [schema, other].map((one) => isObject(one) ? literalsOf(one) : undefined);
-    return mine !== undefined && theirs !== undefined && isObject(other) &&
-      !mine.some((literal) => includes(other, literal));
+    const [literalsOfA, literalsOfB] = [schema, other].map((candidate) =>
+      isObject(candidate) ? literalsOf(candidate) : undefined
+    );
+    return literalsOfA !== undefined && literalsOfB !== undefined && isObject(other) &&
+      !literalsOfA.some((literal) => includes(other, literal));
   });
 }
 
-/** Finds ranges, lengths and patterns that became narrower. Only inputs need this: an output keeps its type. */
-function limits(from: JsonSchemaObject, to: JsonSchemaObject): Difference[] {
+/**
+ * Finds ranges, lengths and patterns that became narrower. This is checked only for inputs, because such a change does
+ * not alter the type of an output.
+ */
+function narrowedLimits(from: JsonSchemaObject, to: JsonSchemaObject): Difference[] {
   const reasons: string[] = [];
   for (const range of RANGES) {
     for (const sign of [1, -1] as const) {
-      const before = endOf(from, range, sign);
-      const after = endOf(to, range, sign);
+      const before = boundOf(from, range, sign);
+      const after = boundOf(to, range, sign);
       const narrower = after.at > before.at || after.at === before.at && after.excluded && !before.excluded;
       if (!narrower) continue;
-      const least = after.excluded ? (sign > 0 ? "above" : "below") : sign > 0 ? "at least" : "at most";
-      reasons.push(`must ${range.verb} ${least} ${sign * after.at}${range.unit}`);
+      const boundPhrase = after.excluded ? (sign > 0 ? "above" : "below") : sign > 0 ? "at least" : "at most";
+      reasons.push(`must ${range.verb} ${boundPhrase} ${sign * after.at}${range.unit}`);
     }
   }
   if (typeof to.format === "string") {
@@ -359,7 +394,7 @@ function limits(from: JsonSchemaObject, to: JsonSchemaObject): Difference[] {
 }
 
 interface Range {
-  /** The keywords without `min` and `max`: `Length` for `minLength`. */
+  /** The suffix of the keywords after `min` and `max`, such as `Length` for `minLength`. */
   readonly of: string;
   readonly verb: string;
   readonly unit: string;
@@ -375,16 +410,16 @@ const RANGES: readonly Range[] = [
  * Returns one end of a range, and whether that value itself is excluded. `sign` is 1 for the minimum and -1 for the
  * maximum. `at` is multiplied by `sign`, so that a higher `at` is always narrower.
  */
-function endOf(schema: JsonSchemaObject, { of }: Range, sign: 1 | -1): { at: number; excluded: boolean } {
+function boundOf(schema: JsonSchemaObject, { of }: Range, sign: 1 | -1): { at: number; excluded: boolean } {
   const name = `${sign > 0 ? "min" : "max"}${of}`;
   const included = schema[name];
   const excluded = schema[`exclusive${name[0]!.toUpperCase()}${name.slice(1)}`];
   // Ignore what zod always adds: the limits of safe integers, and the length of a tuple.
-  const useful = (end: unknown): end is number =>
+  const isRealBound = (end: unknown): end is number =>
     typeof end === "number" && Math.abs(end) < Number.MAX_SAFE_INTEGER &&
     !(of === "Items" && schema.prefixItems);
-  const at = useful(included) ? sign * included : -Infinity;
-  if (!useful(excluded) || sign * excluded < at) return { at, excluded: false };
+  const at = isRealBound(included) ? sign * included : -Infinity;
+  if (!isRealBound(excluded) || sign * excluded < at) return { at, excluded: false };
   // For integers, above 0 means at least 1.
   return schema.type === "integer"
     ? { at: Math.max(at, sign * excluded + 1), excluded: false }
@@ -401,10 +436,10 @@ function literalsOf(schema: JsonSchemaObject): readonly unknown[] | undefined {
 function includes(schema: JsonSchemaObject, literal: unknown): boolean {
   const literals = literalsOf(schema);
   if (literals === undefined) return kindOf(schema) === typeOfValue(literal);
-  return literals.some((one) => JSON.stringify(one) === JSON.stringify(literal));
+  return literals.some((candidate) => JSON.stringify(candidate) === JSON.stringify(literal));
 }
 
-/** The type of a schema's values; `undefined`: any type. Integers count as numbers. */
+/** Returns the type of a schema's values, or `undefined` if any type is allowed. Integers count as numbers. */
 export function kindOf(schema: JsonSchemaObject): string | undefined {
   if (schema.type === "integer") return "number";
   if (typeof schema.type === "string") return schema.type;
@@ -428,6 +463,6 @@ function nameOf(schema: JsonSchemaObject): string {
   return typeof schema.type === "string" ? schema.type : kindOf(schema) ?? "unknown";
 }
 
-function list(value: unknown): readonly unknown[] {
+function asArray(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }

@@ -14,13 +14,13 @@ interface Definition {
   readonly out?: Definition["in"];
 }
 
-const ANNOTATING: typeof LENIENT = {
+const ANNOTATING_OPTIONS: typeof LENIENT = {
   ...LENIENT,
   override(context) {
     LENIENT.override(context);
     const accepts = acceptedBy(context.zodSchema._zod.def);
     if (accepts !== undefined) context.jsonSchema["x-accepts"] = accepts;
-    // zod leaves out the default of a transform.
+    // Mark a default that is missing from the JSON Schema: zod leaves out the default of a transform.
     if (context.zodSchema._zod.def.type === "default" && !("default" in context.jsonSchema)) {
       context.jsonSchema["x-default"] = true;
     }
@@ -32,10 +32,14 @@ const ANNOTATING: typeof LENIENT = {
  * shows has that word as its annotation `x-accepts`.
  */
 export function storedSchema(schema: AnySchema | undefined): Record<string, unknown> {
-  return jsonSchema(schema, "input", schema?.["~standard"].vendor === "zod" ? ANNOTATING : undefined).schema;
+  return jsonSchema(schema, "input", schema?.["~standard"].vendor === "zod" ? ANNOTATING_OPTIONS : undefined)
+    .schema;
 }
 
-/** `preprocess` is a pipe that begins with a transform, and `transform` is a pipe that ends with a transform. */
+/**
+ * Returns whether a zod part may accept more or less than its JSON Schema shows. In zod, `preprocess` is a pipe that
+ * begins with a transform, and `transform` is a pipe that ends with a transform.
+ */
 function acceptedBy({ type, coerce, in: first, out: last }: Definition): "more" | "less" | undefined {
   if (coerce || type === "catch" || first?._zod.def.type === "transform") return "more";
   return type === "pipe" && last?._zod.def.type !== "transform" ? "less" : undefined;

@@ -1,6 +1,7 @@
 /**
- * Gives the annotation `x-checked` to a text in a union with numbers, if the text has a check that JSON Schema does not show. A
- * door cannot know whether such a member takes the `1.50` of a query.
+ * Adds the annotation `x-checked` to a string in a union with numbers, if the string has a check that JSON Schema does
+ * not show. An HTTP entry point needs this annotation, because it cannot know whether such a member accepts a query
+ * value like `1.50`.
  *
  * @module
  */
@@ -25,33 +26,36 @@ interface ValibotPart {
   readonly options?: readonly ValibotPart[];
 }
 
-/** What a converter passes to its hook, for each part of a schema. */
-interface Converted {
+/** What a library's JSON Schema converter passes to its hook, for each part of a schema. */
+interface HookContext {
   readonly zodSchema?: ZodPart;
   readonly valibotSchema?: ValibotPart;
   readonly jsonSchema: Json;
 }
 
-const HOOKS: Readonly<Record<string, string>> = { zod: "override", valibot: "overrideSchema" };
-const SHOWN_ACTION = /^(?:string|(?:min_|max_)?length|non_empty|regex)$/;
+const HOOK_NAME_BY_VENDOR: Readonly<Record<string, string>> = { zod: "override", valibot: "overrideSchema" };
+const ACTIONS_SHOWN_IN_JSON_SCHEMA = /^(?:string|(?:min_|max_)?length|non_empty|regex)$/;
 
-/** Returns the options of a library's converter with the hook that marks the checks. The hook of `options` runs, too. */
+/**
+ * Returns the options for a library's JSON Schema converter, with a hook that adds `x-checked`. If `options` has its
+ * own hook, that hook runs, too.
+ */
 export function markingChecks(vendor: string, options?: Json): Json | undefined {
-  const name = HOOKS[vendor];
+  const name = HOOK_NAME_BY_VENDOR[vendor];
   if (name === undefined) return options;
-  const hook = (part: Converted): unknown => {
+  const hook = (part: HookContext): unknown => {
     markChecks(part);
-    return (options?.[name] as ((part: Converted) => unknown) | undefined)?.(part);
+    return (options?.[name] as ((part: HookContext) => unknown) | undefined)?.(part);
   };
   return { ...options, [name]: hook };
 }
 
-function markChecks({ zodSchema, valibotSchema, jsonSchema: { anyOf } }: Converted): void {
+function markChecks({ zodSchema, valibotSchema, jsonSchema: { anyOf } }: HookContext): void {
   if (!Array.isArray(anyOf) || !anyOf.some(({ type }) => type === "number" || type === "integer")) return;
   const checked = zodSchema?._zod.def.options?.map(hasZodCheck) ??
     valibotSchema?.options?.map(hasValibotCheck);
-  for (const [at, member] of anyOf.entries()) {
-    if (checked?.[at] && member.type === "string") anyOf[at] = { ...member, "x-checked": true };
+  for (const [index, member] of anyOf.entries()) {
+    if (checked?.[index] && member.type === "string") anyOf[index] = { ...member, "x-checked": true };
   }
 }
 
@@ -60,5 +64,5 @@ function hasZodCheck({ _zod: { def } }: ZodPart): boolean {
 }
 
 function hasValibotCheck({ kind, type, pipe }: ValibotPart): boolean {
-  return pipe?.some(hasValibotCheck) ?? (kind !== "metadata" && !SHOWN_ACTION.test(type));
+  return pipe?.some(hasValibotCheck) ?? (kind !== "metadata" && !ACTIONS_SHOWN_IN_JSON_SCHEMA.test(type));
 }

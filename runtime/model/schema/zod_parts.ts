@@ -4,36 +4,36 @@
  * @module
  */
 
-/** A value on its way through a schema. */
+/** A value that zod is validating, with the issues found so far. */
 export interface ZodPayload {
-  /** The value so far. */
+  /** The value as it has been parsed so far. */
   value: unknown;
-  /** What is wrong with it. */
+  /** The issues that have been found in the value. */
   issues: unknown[];
 }
 
-/** What all schemas of one validation share. muon keeps its own state there, under symbols. */
+/** The context that all schemas of one validation share. muon stores its own state there, under symbols. */
 export interface ZodContext {
   /** Whether the caller awaits the result. */
   readonly async?: boolean;
   [state: symbol]: unknown;
 }
 
-/** Runs a schema, or a step of it. */
+/** A function that runs a schema, or one step of a schema. */
 export type ZodRun = (payload: ZodPayload, context: ZodContext) => ZodPayload | Promise<ZodPayload>;
 
 /** A schema of zod 4. */
 export interface ZodSchema {
-  /** The members for library authors. */
+  /** zod's internal members, which are meant for library authors. */
   readonly _zod: {
     readonly def: Readonly<Record<string, unknown>>;
-    /** What a lazy schema stands for. */
+    /** The schema that a lazy schema resolves to. */
     readonly innerType?: unknown;
-    /** The values that it allows, if it lists them. */
+    /** The values that the schema allows, if it lists them. */
     readonly values?: unknown;
-    /** Checks the type and the parts. */
+    /** Checks the type of the value, and its fields or items. */
     parse: ZodRun;
-    /** Calls `parse`, and then the checks of the whole, such as `min`. */
+    /** Calls `parse`, and then runs the checks of the whole value, such as `min`. */
     run: ZodRun;
   };
 }
@@ -43,21 +43,23 @@ export function isZod(schema: unknown): schema is ZodSchema {
   return typeof (schema as Partial<ZodSchema> | null | undefined)?._zod?.run === "function";
 }
 
-/** The members of a definition that hold other schemas. */
-const INNER = "element keyType valueType catchall rest items options left right innerType in out".split(" ");
+/** The keys of a zod definition that hold other schemas. */
+const INNER_SCHEMA_KEYS = "element keyType valueType catchall rest items options left right innerType in out"
+  .split(" ");
 
-/** Whether a schema contains others. Unlike {@link innerOf}, this calls no function of the program. */
+/** Whether a schema contains other schemas. Unlike {@link innerOf}, this calls no function of the program. */
 export function hasInner({ _zod: { def } }: ZodSchema): boolean {
-  return def.type === "lazy" || "shape" in def || INNER.some((key) => key in def);
+  return def.type === "lazy" || "shape" in def || INNER_SCHEMA_KEYS.some((key) => key in def);
 }
 
-/** Returns the schemas directly inside of a schema. A lazy schema or a getter may create a new one for each level. */
+/** Returns the schemas directly inside a schema. A lazy schema or a getter may create a new schema for each level. */
 export function innerOf({ _zod: { def, innerType } }: ZodSchema): ZodSchema[] {
-  return [innerType, Object.values(def.shape ?? {}), ...INNER.map((key) => def[key])].flat().filter(isZod);
+  return [innerType, Object.values(def.shape ?? {}), ...INNER_SCHEMA_KEYS.map((key) => def[key])].flat()
+    .filter(isZod);
 }
 
 /**
- * The size above which a schema counts as endless: a function may create a new schema for each level. zod later recurses through
- * all levels that a search has created.
+ * The number of parts and the depth above which a schema counts as infinite, which happens if a function creates a new
+ * schema for each level. The depth matters because zod later recurses through all levels that a search has created.
  */
 export const ENDLESS = { parts: 10_000, depth: 100 } as const;
