@@ -15,14 +15,16 @@ import type { PluginDefinition } from "../plugin/plugin.ts";
 import { type Intercepted, postponesEvents } from "../server/interceptor_needs.ts";
 
 /**
- * Checks the subscriptions of a service.
+ * Checks that the broker has the abilities that the subscriptions of a service need.
  *
- * @param using The broker, the plugins that could be used instead, who chose the broker, and the options of the process.
- * @throws {TypeError} If the broker lacks an ability. The message names the subscription and the brokers that have it.
+ * @param setup The broker, the plugins that could be used instead, where the broker was chosen, and the options of the
+ *   process.
+ * @throws {TypeError} If the broker lacks an ability. The message names the subscription, and the brokers that have the
+ *   ability.
  */
 export function checkAbilities(
   definition: ServiceDefinition,
-  using: {
+  setup: {
     readonly broker: Broker;
     readonly plugins: readonly PluginDefinition[];
     readonly origins: Origins;
@@ -30,37 +32,38 @@ export function checkAbilities(
   },
 ): void {
   const { name, subscriptions } = definition;
-  const { plugins, origins } = using;
-  const refuse = (why: string, ability: keyof BrokerAbilities) => {
-    const able = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
-    const instead = brokersThat(ability, able.map((plugin) => plugin.name), using.broker);
-    // The registry chooses the default broker.
+  const { plugins, origins } = setup;
+  const refuse = (reason: string, ability: keyof BrokerAbilities) => {
+    const capablePlugins = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
+    const alternatives = brokersThat(ability, capablePlugins.map((plugin) => plugin.name), setup.broker);
+    // Name the setting of the registry, too, because the registry determines the default broker.
     throw origins.wrong(
       ["broker", "registry"],
-      `Cannot subscribe "${name}": ${why}. All processes need the same broker, also those that only publish${instead}`,
+      `Cannot subscribe "${name}": ${reason}. All processes need the same broker, also those that only publish${alternatives}`,
     );
   };
-  for (const written of subscriptions) {
-    const { topic, durable, retry, from, interceptors } = withDefaults(written, definition);
-    const broker = brokerOf(using.broker, topic);
-    // A broker in plain JavaScript may lack `can`. That is fine here: it throws itself, and no event is lost.
+  for (const subscription of subscriptions) {
+    const { topic, durable, retry, from, interceptors } = withDefaults(subscription, definition);
+    const broker = brokerOf(setup.broker, topic);
+    // Check only for an explicit `false`. A broker in plain JavaScript may have no `can`, which is harmless here: it
+    // throws its own error, and no event is lost.
     if (isPattern(topic) && broker.can?.wildcard === false && !mayAcceptPattern(broker)) {
       refuse(patternRefusal(topic, broker.name), "wildcard");
     }
     if (durable === true && broker.can?.durable !== true && !broker.can?.simulatesDurable) {
-      const [cause, otherwise] = written.durable
+      const [cause, remedy] = subscription.durable
         ? ["has durable: true", "leave it out"]
         : ["has a queue, which the edition makes durable", "write durable: false"];
       refuse(
         `"${topic}" ${cause}, and the ${broker.name} broker does not keep events for subscribers that are not running. ` +
-          `Choose a broker that does, or ${otherwise}`,
+          `Choose a broker that does, or ${remedy}`,
         "durable",
       );
     }
     if (from !== undefined && from !== "new" && broker.can?.replay !== true) {
       refuse(`"${topic}" has the option from, and the ${broker.name} broker does not keep events`, "replay");
     }
-    if ([using.process, { interceptors }].some(postponesEvents) && broker.can?.postpone !== true) {
+    if ([setup.process, { interceptors }].some(postponesEvents) && broker.can?.postpone !== true) {
       refuse(postponeRefusal(topic, broker.name), "postpone");
     }
     if ((retry?.attempts ?? 1) > 1 && broker.can?.ack === false) {

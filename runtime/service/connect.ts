@@ -1,5 +1,6 @@
 /**
- * Creates the mesh of a process that only makes calls. It is not in `runtime/mesh/`, because the edge does not read settings.
+ * Creates the mesh of a process that only makes calls. This file is not in `runtime/mesh/`, because it reads settings,
+ * and the edge must use that folder without them.
  *
  * @module
  */
@@ -25,12 +26,12 @@ import { warnOfMisspelt } from "./variable_reports.ts";
  * Connects a process that only makes calls. Reads environment variables such as `MICRO_REGISTRY`, but not the command
  * line.
  *
- * @param assembler Creates the parts, and knows the defaults.
- * @param given The program's options.
+ * @param assembler Creates the registry, the broker and the other components, and knows their defaults.
+ * @param connectOptions The program's options.
  * @throws {TypeError} If an option is unknown, or an implementation lacks a method.
  */
-export async function connectMesh(assembler: Assembler, given: ConnectOptions): Promise<Mesh> {
-  const options = withoutNull(given);
+export async function connectMesh(assembler: Assembler, connectOptions: ConnectOptions): Promise<Mesh> {
+  const options = withoutNull(connectOptions);
   checkOptions(options, { of: "connect", names: { ...MESH_OPTIONS, worker: true } });
   checkMeshOptions(options);
   checkWaiting(options);
@@ -52,21 +53,21 @@ export async function connectMesh(assembler: Assembler, given: ConnectOptions): 
 /**
  * Creates a mesh, and waits for the services that the option `waitFor` names.
  *
- * @param assembler Creates the parts.
- * @param how `options` already include the `settings` from variables and files.
+ * @param assembler Creates the registry, the broker and the other components.
+ * @param setup Its `options` already include the values from `settings`, which come from variables and files.
  * @throws {TypeError} If an implementation's name is unknown.
  * @throws {MuonError} `unavailable`, if one of these services does not respond in time.
  * @throws {StartError} If a key or a certificate cannot be used.
  */
 export async function openMesh(
   assembler: Assembler,
-  how: Pick<PartOptions, "system" | "openedRegistry"> & {
+  setup: Pick<PartOptions, "system" | "openedRegistry"> & {
     readonly options: MeshOptions;
     readonly settings: Settings;
   },
 ): Promise<MeshCore> {
-  const { system, openedRegistry, options, settings: { notes, origins, resources } } = how;
-  const readTls = tlsReader(how.settings.readTls, options);
+  const { system, openedRegistry, options, settings: { notes, origins, resources } } = setup;
+  const readTls = tlsReader(setup.settings.readTls, options);
   const warnings = checkTls(system, { tls: options.tls, origins });
   const components = await assembler.assemble(options, {
     system,
@@ -75,8 +76,8 @@ export async function openMesh(
   }).catch(failedStart);
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);
-  warnOfMisspelt(how.settings.variables, components.log);
-  await warnOfProject(system.platform, { options, settings: how.settings, log: components.log });
+  warnOfMisspelt(setup.settings.variables, components.log);
+  await warnOfProject(system.platform, { options, settings: setup.settings, log: components.log });
   const renewal = options.tls === undefined || readTls === undefined
     ? []
     : [renewTls({ system, log: components.log, origins, tls: options.tls, read: readTls })];

@@ -1,5 +1,6 @@
 /**
- * The `Debug` endpoints that only some callers may use: those that show or change records, resources and kept events.
+ * The restricted `Debug` endpoints, which show or change recorded calls and log lines, resources, dead letters and
+ * delayed events.
  *
  * @module
  */
@@ -26,13 +27,13 @@ import type { Recorder } from "../tracing/recorder.ts";
 
 /** Options of {@link Records}. */
 export interface RecordsOptions {
-  /** Clock and files. */
+  /** The clock and access to files. */
   readonly system: System;
-  /** Logs if the key file cannot be used. */
+  /** The logger, which gets a warning if the key file cannot be used. */
   readonly log: Logger;
-  /** What `Debug.Recent` returns. */
+  /** The recorder whose calls, spans and log lines `Debug.Recent` returns. */
   readonly recorder: Recorder;
-  /** Its selector responds to `Debug.Explain`. */
+  /** The mesh of the process. Its selector responds to `Debug.Explain`. */
   readonly mesh: MeshCore;
   /** Returns the address in the node's record. */
   readonly address: () => string;
@@ -44,29 +45,29 @@ export interface RecordsOptions {
   readonly checkTimeout?: number | undefined;
 }
 
-/** The records of a service's process. */
+/** Implements the restricted `Debug` endpoints for a service's process. */
 export class Records implements DebugRecords {
   readonly #options: RecordsOptions;
-  #letterKeeper: string | undefined;
+  #cachedDeadLetterStoreId: string | undefined;
 
   constructor(options: RecordsOptions) {
     this.#options = options;
   }
 
   /**
-   * Lets in callers with a verified client certificate, and those that can read the key file of the user who runs this
-   * node. The address says nothing: behind a proxy, every caller comes from the proxy's.
+   * Admits callers with a verified client certificate, and callers that can read the key file of the user who runs this
+   * node. The caller's address is not used, because behind a proxy every caller has the proxy's address.
    */
   async allow({ peer, metadata }: Pick<Context, "peer" | "metadata">, node: string): Promise<void> {
     if (peer.identity !== undefined) return;
-    // Loaded when somebody asks: most services are never asked.
+    // Import this module on demand, because most services never get such a call.
     const { system, system: { clock }, log, address } = this.#options;
     const { PROOF, subjectOf, UserKey } = await importApart(() => import("../system/user_key.ts"), clock);
     const proof = metadata.get(PROOF);
     const problem = proof === undefined
       ? "the call proves neither"
       : await new UserKey(system).problemOf(proof, subjectOf(node, address())).catch((error) => {
-        // The error names a path, which is not for strangers.
+        // Log the error instead of returning it: it contains a path, which unauthenticated callers must not see.
         log.warn("callers cannot prove who they are", { error: MuonError.from(error).detail });
         return "this node cannot read its key file, and its log says why";
       });
@@ -90,15 +91,15 @@ export class Records implements DebugRecords {
   }
 
   letters(query?: LetterQuery): Promise<LetterList> {
-    return listLetters(this.#ownLetters(), undefined, { ...query, keeper: this.#keeper });
+    return listLetters(this.#localDeadLetters(), undefined, { ...query, keeper: this.#deadLetterStoreId });
   }
 
   redrive(query: LetterQuery): Promise<Redriven> {
-    return redriveLetters(this.#ownLetters(), { ...query, keeper: this.#keeper });
+    return redriveLetters(this.#localDeadLetters(), { ...query, keeper: this.#deadLetterStoreId });
   }
 
   discard(query: LetterQuery): Promise<number> {
-    return removeLetters(this.#ownLetters(), { ...query, keeper: this.#keeper });
+    return removeLetters(this.#localDeadLetters(), { ...query, keeper: this.#deadLetterStoreId });
   }
 
   backlog(): Promise<NodeBacklog> {
@@ -110,15 +111,18 @@ export class Records implements DebugRecords {
   }
 
   later(input: unknown): Promise<LaterList> {
-    return listLater(this.#keepers(), scheduledQueryOf(input));
+    return listLater(this.#delayedEventStores(), scheduledQueryOf(input));
   }
 
   deliverNow(input: unknown): Promise<boolean> {
-    return deliverNow(this.#keepers(), input);
+    return deliverNow(this.#delayedEventStores(), input);
   }
 
-  /** Tools ask a durable broker themselves. */
-  #keepers(): readonly Keeper[] {
+  /**
+   * Returns the stores of delayed events: the outboxes, and the broker unless it is durable. Tools query a durable
+   * broker directly.
+   */
+  #delayedEventStores(): readonly Keeper[] {
     const { mesh } = this.#options;
     const { schedule, durable } = mesh.broker.can;
     return [
@@ -127,12 +131,15 @@ export class Records implements DebugRecords {
     ];
   }
 
-  get #keeper(): string {
-    return this.#letterKeeper ??= uuid(this.#options.system.entropy);
+  get #deadLetterStoreId(): string {
+    return this.#cachedDeadLetterStoreId ??= uuid(this.#options.system.entropy);
   }
 
-  /** With a durable broker, every node would report the same dead letters. */
-  #ownLetters(): DeadLetters | undefined {
+  /**
+   * Returns the dead letters in this process's memory. Throws if all brokers are durable, because then every node would
+   * report the same dead letters.
+   */
+  #localDeadLetters(): DeadLetters | undefined {
     const { broker } = this.#options.mesh;
     const inMemory = brokersIn(broker).filter(({ can }) => !can.durable);
     if (inMemory.length > 0) return lettersOf(broker, inMemory);

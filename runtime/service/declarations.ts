@@ -35,7 +35,8 @@ const SUBSCRIBE_OPTIONS: Readonly<Record<keyof (SubscribeToOptions & RecordOptio
 };
 
 /**
- * Returns the arguments of `handle`: a decorated class or instance, or a definition and its implementation.
+ * Validates the arguments of `handle`, and returns the service's definition and implementation. The arguments are a
+ * decorated class or instance, or a definition and its implementation.
  *
  * @param scan Returns the definition of a decorated class.
  * @throws {TypeError} If the definition is invalid.
@@ -61,19 +62,27 @@ export function handledOf(
 /** @throws {TypeError} If a schema in the definition is invalid. */
 function checkSchemas({ name, endpoints, subscriptions }: ServiceDefinition): void {
   const problems = [
-    ...endpoints.flatMap((one) =>
-      ["input", "output"].map((field) => ({ at: one.name, problem: schemaProblem(one, field) }))
+    ...endpoints.flatMap((declaration) =>
+      ["input", "output"].map((field) => ({
+        at: declaration.name,
+        problem: schemaProblem(declaration, field),
+      }))
     ),
-    ...subscriptions.map((one) => ({ at: one.topic, problem: schemaProblem(one, "input") })),
+    ...subscriptions.map((declaration) => ({
+      at: declaration.topic,
+      problem: schemaProblem(declaration, "input"),
+    })),
   ];
-  const found = problems.find(({ problem }) => problem !== undefined);
-  if (found !== undefined) throw new TypeError(`Cannot serve "${name}": ${found.at}: ${found.problem}`);
+  const firstInvalid = problems.find(({ problem }) => problem !== undefined);
+  if (firstInvalid !== undefined) {
+    throw new TypeError(`Cannot serve "${name}": ${firstInvalid.at}: ${firstInvalid.problem}`);
+  }
 }
 
 /**
- * Returns the arguments of `subscribe`.
+ * Validates the arguments of `subscribe`, and returns them as one subscription.
  *
- * @throws {TypeError} If one of them is invalid.
+ * @throws {TypeError} If an argument is invalid.
  */
 export function subscribedOf(
   topic: string | Topic,

@@ -23,11 +23,14 @@ import type { FetchOptions } from "./service.ts";
 
 /** Options of {@link FetchDoor}. */
 export interface FetchDoorOptions {
-  /** The door of the option `web`, or else the protocols that serve routes. */
+  /** What serves the requests: the entry point of the option `web`, or else the protocols that serve routes. */
   readonly served: LocalDoor | readonly Protocol[];
-  /** Log. */
+  /** The logger. */
   readonly log: Logger;
-  /** Keeps what a request enters with `enterWith` from the other server. */
+  /**
+   * The platform's async contexts. They prevent values that a request sets with `enterWith` from leaking into the other
+   * server.
+   */
   readonly platform: ContextPlatform;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
@@ -35,7 +38,7 @@ export interface FetchDoorOptions {
   readonly inScope: RunInContext | undefined;
 }
 
-/** Responds to web requests, without a port. */
+/** An entry point without a port: it responds to the web requests that another server passes to it. */
 export class FetchDoor {
   readonly #options: FetchDoorOptions;
   readonly #router: ProtocolRouter;
@@ -60,7 +63,8 @@ export class FetchDoor {
   async fetch(request: Request, options: FetchOptions | undefined): Promise<Response> {
     if (this.#options.stopping.aborted) return unavailable(request, "this node stops");
     const peer = { address: this.#addressIn(options) };
-    // A middleware of the other server may tell tenants apart by the host, so a cache must know it.
+    // Record the host, because a cache must include it in its keys: a middleware of the other server may distinguish
+    // tenants by host.
     setDestination(peer, { url: request.url, host: request.headers.get("host") });
     const { method, url, headers } = request;
     const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
@@ -77,7 +81,10 @@ export class FetchDoor {
     }
   }
 
-  /** Resolves when each request has its response, or at the signal. The door takes no request after `stopping`. */
+  /**
+   * Resolves when every pending request has its response, or when the signal is aborted. No new request is accepted
+   * after `stopping` is aborted.
+   */
   async drain(signal: AbortSignal): Promise<void> {
     if (this.#pending > 0) {
       await until(signal, (this.#idle ??= Promise.withResolvers()).promise).catch(() => {});
@@ -98,9 +105,12 @@ export class FetchDoor {
   }
 }
 
-/** Returns the response of a service that does not run. The other server does, so an `EventSource` would take 503 as final. */
-export function unavailable(request: Request, why: string): Response {
-  const error = new MuonError("unavailable", why, { id: "muon.service", notProcessed: true });
-  const answer = refuse(request, error, { headers: { "retry-after": "1" } });
-  return responseOf(isEventSource(request) ? withRetry(answer) : answer);
+/**
+ * Returns the response for a service that is not running. An `EventSource` gets a response that tells it to retry: the
+ * other server is still up, and the `EventSource` would treat its 503 as final.
+ */
+export function unavailable(request: Request, reason: string): Response {
+  const error = new MuonError("unavailable", reason, { id: "muon.service", notProcessed: true });
+  const response = refuse(request, error, { headers: { "retry-after": "1" } });
+  return responseOf(isEventSource(request) ? withRetry(response) : response);
 }

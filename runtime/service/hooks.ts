@@ -12,24 +12,24 @@ import type { Service } from "./service.ts";
 type HookOf<S> = (service: S) => unknown;
 type Hooks<S> = HookOf<S> | readonly HookOf<S>[] | undefined;
 
-/** Runs the hooks of a start in order, until the signal cancels the start. The first error ends it. */
+/** Runs the start hooks in order. Stops at the first error, or when the signal cancels the start. */
 export async function runStartHooks(
-  which: "beforeStart" | "afterStart",
+  hookName: "beforeStart" | "afterStart",
   { service, options, signal }: {
     readonly service: Service;
     readonly options: ServiceOptions;
     readonly signal: AbortSignal;
   },
 ): Promise<void> {
-  for (const hook of listOf(options[which])) {
+  for (const hook of listOf(options[hookName])) {
     signal.throwIfAborted();
     await hook(service);
   }
 }
 
-/** Runs the hooks of a stop in order. Collects their errors, and does not wait for them after the deadline. */
+/** Runs the stop hooks in order, and collects their errors. After the deadline, it no longer waits for a hook. */
 export async function runStopHooks<S>(
-  which: "beforeStop" | "afterStop",
+  hookName: "beforeStop" | "afterStop",
   { service, options, deadline, errors }: {
     readonly service: S;
     readonly options: { readonly beforeStop?: Hooks<S>; readonly afterStop?: Hooks<S> };
@@ -37,13 +37,13 @@ export async function runStopHooks<S>(
     readonly errors: unknown[];
   },
 ): Promise<void> {
-  for (const hook of listOf(options[which])) {
+  for (const hook of listOf(options[hookName])) {
     try {
       await until(deadline.signal, Promise.resolve(hook(service)));
     } catch (error) {
       errors.push(
         error === deadline.signal.reason
-          ? new MuonError("deadline_exceeded", `A hook of ${which} was not done in time`, {
+          ? new MuonError("deadline_exceeded", `A hook of ${hookName} was not done in time`, {
             id: "muon.service",
           })
           : error,

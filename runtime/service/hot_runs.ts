@@ -1,6 +1,6 @@
 /**
- * Under `bun --hot`, a saved file evaluates all modules again in the same process. A `run` then replaces the runs of the same
- * service that earlier evaluations have begun.
+ * Support for `bun --hot`, where saving a file evaluates all modules again in the same process. A new call of `run`
+ * then stops and replaces the runs of the same service from earlier evaluations.
  *
  * @module
  */
@@ -11,19 +11,25 @@ import { sharedBy } from "../util/shared.ts";
 
 /** A call of `run` or `runGateway`. */
 export interface HotRun {
-  /** The same for the runs of one evaluation, which may start a service twice on purpose. */
+  /**
+   * Identifies the evaluation of the modules that made this call. Runs of the same evaluation do not replace each
+   * other, because a program may start a service twice on purpose.
+   */
   readonly evaluation: object;
-  /** The names of its services. */
+  /** The names of the services of this run. */
   readonly services: readonly (string | undefined)[];
-  /** Set before it is stopped for a later run. */
+  /** Set before this run is stopped because a later run replaces it. */
   isReplaced?: boolean;
-  /** Whether a signal has asked it to stop. */
+  /** Whether a process signal has asked this run to stop. */
   isInterrupted(): boolean;
-  /** Stops it. Never rejects. */
+  /** Stops this run. Never rejects. */
   stop(): Promise<unknown>;
 }
 
-/** Warns once in a process. A `run` cannot see whether its caller awaits it. */
+/**
+ * Warns, once per process, that a top-level `await run(…)` keeps Bun from loading changes. The warning is
+ * unconditional, because `run` cannot see whether its caller awaits it.
+ */
 export function warnOfHeldChanges({ clock }: System, log: Logger): void {
   sharedBy(clock, "hot warning", () => {
     log.warn(
@@ -42,9 +48,10 @@ export async function replaceEarlierRuns({ clock, platform }: System, run: HotRu
   );
   runs.add(run);
   for (const replaced of earlier) replaced.isReplaced = true;
-  // They stay listed meanwhile, so that the run of a further save waits for their ports, too.
+  // Leave the earlier runs in the set while they stop, so that the run of yet another save also waits for their ports.
   await Promise.all(earlier.map(({ stop }) => stop()));
-  // Bun holds a save back until a top-level `await run` has ended.
+  // Exit if a signal has stopped the earlier run. Bun delays a reload until a top-level `await run` has ended, so this
+  // run may be starting only because of that signal.
   if (earlier.some(({ isInterrupted }) => isInterrupted())) platform.exit();
   for (const replaced of earlier) runs.delete(replaced);
 }

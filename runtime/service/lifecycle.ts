@@ -30,25 +30,25 @@ export type State = "idle" | "starting" | "running" | "stopping" | "stopped";
 
 /** Options of {@link Lifecycle}. */
 export interface LifecycleOptions {
-  /** Creates the parts. */
+  /** Creates the registry, the broker and the other components. */
   readonly assembler: Assembler;
-  /** What the program has declared. It may add to it until the start. */
+  /** What the program has declared. The program may add declarations until the service starts. */
   readonly declared: Declared;
-  /** The service, for hooks. */
+  /** The service object that is passed to hooks. */
   readonly service: Service;
-  /** Settings that a command has read already. @default {the start reads them} */
+  /** Settings that a command has already read from flags and variables. @default {the start reads them} */
   readonly settings?: Settings | undefined;
 }
 
 /** Starts a service once, and stops it once. */
 export class Lifecycle {
   readonly #options: LifecycleOptions;
-  readonly #halt = new AbortController();
+  readonly #cancelStart = new AbortController();
   readonly #ended = Promise.withResolvers<void>();
   #state: State = "idle";
   #parts: ServiceRuntime | undefined;
-  /** Options with the settings of flags and variables applied. */
-  #settled: ServiceOptions = {};
+  /** The options with the settings of flags and variables applied. */
+  #effectiveOptions: ServiceOptions = {};
   #starting: Promise<void> | undefined;
   /** Set while the `afterStart` hooks run. The service is registered by then, and can be stopped. */
   #afterStart: Promise<void> | undefined;
@@ -57,7 +57,7 @@ export class Lifecycle {
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
-    this.#ended.promise.catch(() => {}); // No unhandled rejection: `stop` and `run` throw the error.
+    this.#ended.promise.catch(() => {}); // Prevent an unhandled rejection: `stop` and `run` throw the same error.
   }
 
   /** State of the service. */
@@ -65,7 +65,10 @@ export class Lifecycle {
     return this.#state;
   }
 
-  /** The parts of the service; `undefined` until a start has created them. They remain after a stop. */
+  /**
+   * The runtime parts of the service, or `undefined` until a start has created them. They remain available after a
+   * stop.
+   */
   get parts(): ServiceRuntime | undefined {
     return this.#parts;
   }
@@ -77,7 +80,7 @@ export class Lifecycle {
 
   /** Whether a stop has canceled the start. */
   get isHalted(): boolean {
-    return this.#halt.signal.aborted;
+    return this.#cancelStart.signal.aborted;
   }
 
   /** Resolves when the service has stopped. Rejects with the errors of the stop. */
@@ -94,17 +97,18 @@ export class Lifecycle {
   /**
    * Starts the service.
    *
-   * @param line Settings that `run` has read; `undefined`: reads them, without the command line.
-   * @throws {MuonError} `failed_precondition` if it was started before.
+   * @param commandLineSettings The settings that `run` has read, including the command line. If they are `undefined`,
+   *   this method reads the settings, without the command line.
+   * @throws {MuonError} `failed_precondition` if the service was started before.
    */
-  start(line?: Settings): Promise<void> {
+  start(commandLineSettings?: Settings): Promise<void> {
     if (this.#state !== "idle") {
       throw new MuonError("failed_precondition", `The service is ${this.#state}; a service is started once`, {
         id: "muon.service",
       });
     }
     this.#state = "starting";
-    return this.#starting = this.#start(line).catch((error) => {
+    return this.#starting = this.#start(commandLineSettings).catch((error) => {
       if (this.#state === "starting") this.#state = "stopped";
       failedStart(error);
     });
@@ -121,10 +125,10 @@ export class Lifecycle {
     );
   }
 
-  async #start(line: Settings | undefined): Promise<void> {
+  async #start(commandLineSettings: Settings | undefined): Promise<void> {
     const { assembler, declared, service } = this.#options;
     const system = inSandbox(declared.options.system ?? await assembler.system(), declared.options);
-    const settings = line ?? this.#options.settings ?? await readSettings(system.platform, {
+    const settings = commandLineSettings ?? this.#options.settings ?? await readSettings(system.platform, {
       args: false,
       scope: "service",
       catalog: this.catalog(system.platform),
@@ -133,7 +137,7 @@ export class Lifecycle {
     const { parts: partsOptions, warnings } = startOptions(declared, { system, settings });
     const { options, origins, tls, handled } = partsOptions;
 
-    const halted = this.#halt.signal;
+    const cancelSignal = this.#cancelStart.signal;
     const components = await assembler.assemble(options, {
       system,
       service: handled[0]?.definition.name,
@@ -144,7 +148,7 @@ export class Lifecycle {
       },
       listensOn: partsOptions.listen.hostname,
       origins,
-      signal: halted,
+      signal: cancelSignal,
       withScope: options.withScope,
     });
     let parts: ServiceRuntime;
@@ -157,64 +161,68 @@ export class Lifecycle {
       });
     } catch (error) {
       warnOfMisspelt(settings.variables, components.log);
-      for (const further of await closeAll(components.owned.toReversed())) {
-        components.log.warn("failed while closing", { error: further });
+      for (const cleanupError of await closeAll(components.owned.toReversed())) {
+        components.log.warn("failed while closing", { error: cleanupError });
       }
       throw error;
     }
     this.#parts = parts;
-    this.#settled = options;
+    this.#effectiveOptions = options;
     const { log } = parts.components;
     for (const note of settings.notes) log.info(note);
     for (const warning of warnings) log.warn(warning);
-    const given = new Set(declared.handled.map(({ implementation }) => implementation));
+    const declaredImplementations = new Set(declared.handled.map(({ implementation }) => implementation));
     for (const { definition, implementation } of handled) {
       warnAboutInputs(definition, log);
       warnOfMistakes(definition, log);
-      // A service without a class may have only routes: no warning.
-      if (!given.has(implementation) || !servesNothing(definition)) continue;
+      // Warn of an empty service only if the program has passed a class for it. A service without a class may have only
+      // routes.
+      if (!declaredImplementations.has(implementation) || !servesNothing(definition)) continue;
       log.warn(NOTHING_SERVED, { service: definition.name });
     }
     const phases = new Phases({ clock: system.clock, log });
     try {
       const { mesh, components: { log } } = parts;
       await warnOfProject(system.platform, { options, settings, log });
-      await waitForServices(options, { mesh, clock: system.clock, log, signal: halted });
-      await parts.open(halted);
+      await waitForServices(options, { mesh, clock: system.clock, log, signal: cancelSignal });
+      await parts.open(cancelSignal);
       await phases.do(
         "beforeStart",
-        () => until(halted, runStartHooks("beforeStart", { service, options, signal: halted })),
+        () => until(cancelSignal, runStartHooks("beforeStart", { service, options, signal: cancelSignal })),
       );
-      await parts.start(halted);
-      halted.throwIfAborted();
+      await parts.start(cancelSignal);
+      cancelSignal.throwIfAborted();
     } catch (error) {
-      for (const further of await parts.close()) log.warn("failed while closing", { error: further });
+      for (const cleanupError of await parts.close()) {
+        log.warn("failed while closing", { error: cleanupError });
+      }
       throw error;
     } finally {
-      // By now, the resources in `uses` have read their settings.
+      // Look for misspelt variables only now, because the resources in `uses` have read their settings by this point.
       warnOfMisspelt(settings.variables, log);
     }
     this.#unreadVariables = listUnreadLater(settings.variables, { log, clock: system.clock });
     this.#state = "running";
     try {
-      // The hooks start in a microtask: #afterStart must be set if a hook stops the service.
+      // Start the hooks in a microtask, so that `#afterStart` is already set if a hook stops the service.
       const hooks = this.#afterStart = Promise.resolve().then(() =>
-        runStartHooks("afterStart", { service, options, signal: halted })
+        runStartHooks("afterStart", { service, options, signal: cancelSignal })
       );
-      await phases.do("afterStart", () => until(halted, hooks));
-      halted.throwIfAborted();
+      await phases.do("afterStart", () => until(cancelSignal, hooks));
+      cancelSignal.throwIfAborted();
       this.#afterStart = undefined;
     } catch (error) {
-      if (halted.aborted) throw error; // `#stop` waits for the hooks.
+      if (cancelSignal.aborted) throw error; // Leave `#afterStart` set, because `#stop` waits for the hooks.
       this.#afterStart = undefined;
-      await this.stop().catch((further) => log.warn("failed while stopping", { error: further }));
+      await this.stop().catch((cleanupError) => log.warn("failed while stopping", { error: cleanupError }));
       throw error;
     }
-    // A check may have waited for what `afterStart` opens.
+    // Run the failing readiness checks again at once: a check may depend on something that `afterStart` has opened.
     if (options.afterStart !== undefined && parts.readiness.failing !== undefined) {
       void parts.readiness.check();
     }
-    const hasBanner = line !== undefined && formatFor(system.platform, options.logFormat) === "text";
+    const hasBanner = commandLineSettings !== undefined &&
+      formatFor(system.platform, options.logFormat) === "text";
     phases.done("started", {
       services: [...new Set(handled.map(({ definition: { name, version } }) => `${name} ${version}`))],
       address: parts.address,
@@ -222,13 +230,14 @@ export class Lifecycle {
       ...(parts.publicAddress === undefined ? {} : { public: parts.publicAddress }),
       ...(parts.publicAddress === undefined || hasBanner ? {} : { paths: parts.publicPaths }),
     });
-    // Only for people: with JSON logs, the line above has the same facts.
+    // The banner is only for people. With JSON logs it is left out, because the log line above has the same
+    // information.
     if (hasBanner) system.platform.writeError(bannerOf(parts, options));
   }
 
   async #stop(): Promise<void> {
     if (this.#state === "starting" || this.#afterStart !== undefined) {
-      this.#halt.abort(
+      this.#cancelStart.abort(
         new MuonError("canceled", "The service was stopped while it started", { id: "muon.service" }),
       );
       await this.#starting?.catch(() => {});
@@ -239,34 +248,36 @@ export class Lifecycle {
     }
     this.#state = "stopping";
     const parts = this.#parts!;
-    const options = this.#settled;
+    const options = this.#effectiveOptions;
     const { service } = this.#options;
     const { log, system } = parts.components;
     this.#unreadVariables?.[Symbol.dispose]();
     parts.beginStop();
     const stopTimeout = options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
-    // The node has accepted these calls. They need what `beforeStop` closes, and their wait is no part of `stopTimeout`.
+    // Let queued calls start before `beforeStop` runs: the node has already accepted them, and they need what
+    // `beforeStop` closes. This wait does not count towards `stopTimeout`.
     await parts.caughtUp(stopTimeout);
     const phases = new Phases({ clock: system.clock, log });
     const errors: unknown[] = [];
-    const hooks = (which: "beforeStop" | "afterStop", deadline: Deadline) =>
-      phases.do(which, () => runStopHooks(which, { service, options, deadline, errors }));
+    const hooks = (hookName: "beforeStop" | "afterStop", deadline: Deadline) =>
+      phases.do(hookName, () => runStopHooks(hookName, { service, options, deadline, errors }));
 
     using deadline = deadlineIn(system.clock, stopTimeout);
     if (this.#afterStart !== undefined) {
-      // Let `afterStart` finish opening things before `beforeStop` closes them. It gets half of the time.
-      using half = deadlineIn(system.clock, stopTimeout / 2);
-      await until(half.signal, this.#afterStart).catch((error) => {
-        if (error === half.signal.reason) log.warn("stopping while a hook of afterStart is not done");
-        else if (error !== this.#halt.signal.reason) errors.push(error);
+      // Let `afterStart` finish opening things before `beforeStop` closes them. `afterStart` gets half of
+      // `stopTimeout`.
+      using halfDeadline = deadlineIn(system.clock, stopTimeout / 2);
+      await until(halfDeadline.signal, this.#afterStart).catch((error) => {
+        if (error === halfDeadline.signal.reason) log.warn("stopping while a hook of afterStart is not done");
+        else if (error !== this.#cancelStart.signal.reason) errors.push(error);
       });
     }
     await hooks("beforeStop", deadline);
     errors.push(...await parts.stop(deadline.signal));
     this.#state = "stopped";
     // `afterStop` has its own timeout, so that slow calls do not keep it from closing a database.
-    using last = deadlineIn(system.clock, stopTimeout);
-    await hooks("afterStop", last);
+    using afterStopDeadline = deadlineIn(system.clock, stopTimeout);
+    await hooks("afterStop", afterStopDeadline);
     if (deadline.signal.aborted) {
       log.warn("stopped before everything was finished", { after: `${stopTimeout} ms` });
     }

@@ -1,11 +1,14 @@
 /**
- * Loads the code of calls. At the first call, `npm ci` may just have removed the files, and the runtime would remember that
- * failure for good.
+ * Imports the code for outgoing calls in advance. If it were imported at the first call, `npm ci` might just have
+ * removed the files, and the runtime would cache that failed import permanently.
  *
  * @module
  */
 
-/** Never rejects: the call that needs a module reports its failure. */
+/**
+ * Imports the modules that outgoing calls need. Never rejects: if an import fails, the call that needs that module
+ * reports the failure.
+ */
 export function loadClients(): Promise<unknown> {
   return Promise.allSettled([
     import("../mesh/resolved_name.ts"),

@@ -13,8 +13,8 @@ import { losesEvents, SEPARATE_STORES, UNSTORED_QUEUES, withSeparateStores } fro
 /**
  * Reads the registry once, and logs a warning for each problem.
  *
- * @param registry Lists the services.
- * @param process `own`: its records. `broker`: the name of its broker. `signal`: cancels the check.
+ * @param registry The registry in which the other services are looked up.
+ * @param process `own`: the records of this process. `broker`: the name of its broker. `signal`: cancels the check.
  */
 export async function warnOfMesh(
   registry: Registry,
@@ -26,12 +26,12 @@ export async function warnOfMesh(
   },
 ): Promise<void> {
   for (const { name } of own.filter(losesEvents)) log.warn(UNSTORED_QUEUES, { service: name });
-  // The parts that need the registry log its failure.
-  const all = await servicesOf(registry, signal).catch((): ServiceRecord[] => []);
-  for (const service of withSeparateStores([...own, ...all])) {
+  // Ignore a failure of the registry here, because the components that need the registry log it.
+  const registered = await servicesOf(registry, signal).catch((): ServiceRecord[] => []);
+  for (const service of withSeparateStores([...own, ...registered])) {
     if (own.some(({ name }) => name === service)) log.warn(SEPARATE_STORES, { service });
   }
-  for (const [other, services] of withOtherBrokers(all, broker)) {
+  for (const [other, services] of withOtherBrokers(registered, broker)) {
     log.warn(
       "other services use another broker: events do not pass between them and this one; start all with the same --broker",
       {
@@ -48,15 +48,15 @@ export function withOtherBrokers(
   records: readonly ServiceRecord[],
   broker: string,
 ): ReadonlyMap<string, ReadonlySet<string>> {
-  const others = new Map<string, Set<string>>();
+  const servicesByBroker = new Map<string, Set<string>>();
   for (const { name, nodes } of records) {
     for (const { metadata } of nodes) {
-      // Subscriptions of the http broker are in the registry, too, but are not services.
+      // Look only at muon's servers: subscriptions of the http broker are in the registry, too, but are not services.
       const other = metadata?.server === "muon" ? metadata.broker : undefined;
       if (other !== undefined && other !== broker) {
-        others.set(other, (others.get(other) ?? new Set()).add(name));
+        servicesByBroker.set(other, (servicesByBroker.get(other) ?? new Set()).add(name));
       }
     }
   }
-  return others;
+  return servicesByBroker;
 }

@@ -9,7 +9,7 @@ import type { TlsOptions } from "../system/host.ts";
 import { checkNativeServer, type NativeOptions } from "../system/native_server.ts";
 import type { Platform } from "../system/platform.ts";
 
-/** @throws {StartError} If only muon's server can follow a setting. */
+/** @throws {StartError} If a setting is supported only by muon's own server, and not by the runtime's native server. */
 export function checkNativePort(
   native: NativeOptions,
   { platform, options, tls }: {
@@ -18,11 +18,11 @@ export function checkNativePort(
     readonly tls: TlsOptions | undefined;
   },
 ): void {
-  const others = {
+  const muonOnlySettings = {
     "publicReusePort (--public_reuse_port)": options.publicReusePort,
     "maxConnectionAge (--max_connection_age)": options.maxConnectionAge !== undefined,
     "certificates that are renewed (renewTls, without --insecure)": tls?.renewable &&
       options.renewTls !== undefined,
   };
-  checkNativeServer(native, { runtime: platform.runtime, limits: options.limits, others });
+  checkNativeServer(native, { runtime: platform.runtime, limits: options.limits, others: muonOnlySettings });
 }

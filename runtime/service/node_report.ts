@@ -14,21 +14,24 @@ import { addressCheck } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
 import { jobWork } from "./shared_work.ts";
 
-/** Returns the source of the `Debug` endpoints. Its functions read the parts of the service, which need not exist yet. */
+/**
+ * Returns the data source of the `Debug` endpoints. Its functions read the parts of the service only when they are
+ * called, so those parts need not exist yet.
+ */
 export function debugInfoOf(parts: ServiceParts): DebugInfo {
-  const { how, mesh, components: { log, recorder } } = parts;
-  const { system, options, handled } = how;
+  const { how: runtimeOptions, mesh, components: { log, recorder } } = parts;
+  const { system, options, handled } = runtimeOptions;
   const { clock } = system;
   return {
     node: parts.id,
     started: clock.wall(),
     now: () => clock.wall(),
-    health: how.health,
-    // Any caller may ask, so it shows no more than `/readyz`.
+    health: runtimeOptions.health,
+    // Show no more than `/readyz` does, because any caller may query this.
     failing: () =>
       unready(options.ops === false ? { ...readinessOf(parts), checks: {} } : readinessOf(parts)),
     unready: () => parts.readiness.failing,
-    isReady: async () => await parts.readiness.probe() && deafnessOf(parts).length === 0,
+    isReady: async () => await parts.readiness.probe() && blockingSubscriptionProblems(parts).length === 0,
     work: (service) => workOf(parts, service),
     routes: () => parts.ports.appRoutes,
     interceptors: options.interceptors,
@@ -38,10 +41,10 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
     stalled: () => parts.backlog.stalled,
     memory: () => system.platform.memory?.(),
     cpuTime: () => system.platform.cpuTime?.(),
-    registryAway: () => registryAway(parts),
+    registryAway: () => registryOutageOf(parts),
     unregistered: () => parts.own.registration?.mayHaveExpired === true,
     traffic: () => ({
-      ...how.routes.length > 0 ? trafficWithGateways(mesh) : mesh.traffic,
+      ...runtimeOptions.routes.length > 0 ? trafficWithGateways(mesh) : mesh.traffic,
       handled: parts.subscriptions.stats.map((stats) => stats.row),
     }),
     site: (service) => service === parts.server.services[0] ? parts.ports.siteStats?.report() : undefined,
@@ -83,7 +86,7 @@ function recentStatsOf(parts: ServiceParts, { definition: { name }, endpoints }:
   };
 }
 
-/** Returns the checks that now decide whether the node is ready. */
+/** Returns the checks that currently decide whether the node is ready. */
 export function readinessOf(parts: ServiceParts): Omit<OpsOptions, "metrics"> {
   const { system: { clock }, options } = parts.how;
   return {
@@ -91,7 +94,9 @@ export function readinessOf(parts: ServiceParts): Omit<OpsOptions, "metrics"> {
     debug: parts.server.debug,
     checks: {
       ...Object.fromEntries(
-        deafnessOf(parts).map(([name, problem]) => [name, () => Promise.reject(new Error(problem))]),
+        blockingSubscriptionProblems(parts).map((
+          [name, problem],
+        ) => [name, () => Promise.reject(new Error(problem))]),
       ),
       ...addressCheck(parts.how, () => parts.ports.address),
       ...parts.mesh.resources.checks(parts.uses),
@@ -101,32 +106,42 @@ export function readinessOf(parts: ServiceParts): Omit<OpsOptions, "metrics"> {
   };
 }
 
-/** Whether the node is ready by the last result of its checks. It starts no check. */
+/** Whether the node is ready according to the last result of its checks. No check is started. */
 export function wasReady(parts: ServiceParts): boolean {
   return parts.how.health() === "ok" && parts.readiness.failing === undefined &&
-    deafnessOf(parts).length === 0;
+    blockingSubscriptionProblems(parts).length === 0;
 }
 
 /** Returns the subscriptions that keep the node from being ready, each with its problem. */
-function deafnessOf(
+function blockingSubscriptionProblems(
   { how: { handled, routes }, subscriptions }: ServiceParts,
 ): [name: string, problem: string][] {
-  // A broker that is away makes all nodes deaf at once. They must go on serving calls.
+  // Failed subscriptions make a node unready only if it serves no calls and no routes. An unreachable broker affects
+  // all nodes at once, and they must go on serving calls.
   const onlySubscribes = routes.length === 0 &&
     handled.every(({ definition }) => definition.endpoints.length === 0);
   return Object.entries(onlySubscribes ? subscriptions.deaf : {});
 }
 
-/** Returns the keys of the queues and jobs that other nodes may leave to this node. */
-function workOf({ how, readiness, subscriptions }: ServiceParts, service: string): readonly string[] {
-  if (how.health() !== "ok" || readiness.failing !== undefined) return [];
-  const jobs = how.handled.flatMap(({ definition }) =>
+/**
+ * Returns the keys of the queues and jobs that this node can take over from other nodes. The list is empty unless this
+ * node is ready.
+ */
+function workOf(
+  { how: runtimeOptions, readiness, subscriptions }: ServiceParts,
+  service: string,
+): readonly string[] {
+  if (runtimeOptions.health() !== "ok" || readiness.failing !== undefined) return [];
+  const jobs = runtimeOptions.handled.flatMap(({ definition }) =>
     (definition.jobs ?? []).map((job) => jobWork(definition, job))
   );
   return [...subscriptions.work, ...jobs].filter((work) => work.service === service).map(({ key }) => key);
 }
 
-/** How long the registry has been unreachable, in ms. Reads and renewals may notice it at different times. */
-function registryAway({ components: { registry, selector }, own }: ServiceParts): number {
-  return Math.max(registry.away ?? 0, selector.away, own.registration?.away ?? 0);
+/**
+ * Returns how long the registry has been unreachable, in ms. It is the maximum of several values, because reads and
+ * renewals may notice the outage at different times.
+ */
+function registryOutageOf({ components: { registry, selector }, own: ownRecords }: ServiceParts): number {
+  return Math.max(registry.away ?? 0, selector.away, ownRecords.registration?.away ?? 0);
 }

@@ -1,6 +1,7 @@
 /**
- * Defaults whose guarantee ends with a second host: the store in a local file, and the broker that stores events. A node
- * that is affected says so in its metadata, for other nodes and `muon doctor`.
+ * The defaults that work correctly only while all nodes run on one host: the store in a local file, and the default
+ * broker that stores events. A node that uses such a default says so in its metadata, for other nodes and for `muon
+ * doctor`.
  *
  * @module
  */
@@ -12,7 +13,7 @@ import { rankOf } from "../selector/rendezvous.ts";
 import type { Platform } from "../system/platform.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 
-/** Is open in a process that uses the store in the default file. */
+/** A marker resource that is open in a process that uses the store in the default local file. */
 export const localStore: Resource<void> = { name: "local store", open() {} };
 
 /** The warning for {@link losesEvents}. */
@@ -25,7 +26,7 @@ export const SEPARATE_STORES =
   "nodes of a service keep their data in separate files, so each runs every job, and has its own workflow runs, locks, buckets and " +
   "settings; start all with the same --kv, such as --kv redis://HOST";
 
-/** Returns the metadata of a node that says which of these defaults it has. */
+/** Returns the node metadata that says which single-host defaults the node relies on. */
 export function oneHostMetadata(
   { subscriptions }: ServiceDefinition,
   { how: { system: { platform }, components: { broker, registry }, options }, opened }: {
@@ -41,12 +42,12 @@ export function oneHostMetadata(
   };
 }
 
-/** Identifies the default file of the store, without revealing its path. */
+/** Returns a hash that identifies the default file of the store, without revealing its path. */
 export function localStoreId(platform: Platform): string {
   return rankOf(0, `${platform.hostname} ${platform.stateDirectory}`).toString(16);
 }
 
-/** Whether a service has queues, and a broker that stores no events although nobody chose that. */
+/** Whether a service has queues, but uses a default broker that stores no events. */
 export function losesEvents({ nodes }: ServiceRecord): boolean {
   return nodes.some(({ metadata }) => metadata?.muon_queues === "unstored");
 }

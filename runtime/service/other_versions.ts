@@ -1,5 +1,6 @@
 /**
- * Finds out whether another node of a service may read events that this one cannot, as during a deployment.
+ * Finds out whether another node of a service may be able to read events that this node cannot, as happens during a
+ * deployment.
  *
  * @module
  */
@@ -12,10 +13,13 @@ import type { Clock } from "../system/clock.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import type { Handled } from "../server/served.ts";
 
-/** How long an answer of the registry is used, and how long it may take, in ms. */
-const FRESH = 1_000;
+/** How long the result of a registry lookup is cached, in ms. It is also the timeout of the lookup. */
+const LOOKUP_TTL = 1_000;
 
-/** Returns the metadata by which nodes of one version tell that their queues have different schemas. */
+/**
+ * Returns node metadata with a hash of the event schemas of a service's queues. Nodes with the same version compare
+ * this hash to detect that their schemas differ.
+ */
 export function queueSchemas(
   service: string,
   handled: readonly Handled[],
@@ -23,13 +27,16 @@ export function queueSchemas(
   const subscriptions = handled.flatMap(({ definition }) =>
     definition.name === service ? definition.subscriptions : []
   );
-  const checked = subscriptions.filter(({ queue, input }) => queue !== undefined && input !== undefined);
-  if (checked.length === 0) return {};
-  const schemas = checked.map(({ topic, input }) => [topic, jsonSchema(input, "input").schema]);
+  const withSchemas = subscriptions.filter(({ queue, input }) => queue !== undefined && input !== undefined);
+  if (withSchemas.length === 0) return {};
+  const schemas = withSchemas.map(({ topic, input }) => [topic, jsonSchema(input, "input").schema]);
   return { muon_event_schemas: schemaHash({ input: { schemas } }) };
 }
 
-/** Returns a function that says whether a node with another version or other schemas runs. If in doubt, it says yes. */
+/**
+ * Returns a function that checks whether a node of the service with another version or other event schemas is running.
+ * If the registry cannot be read, the function returns `true`.
+ */
 export function otherVersionsOf(
   definition: ServiceDefinition,
   { registry, clock, handled }: {
@@ -38,19 +45,21 @@ export function otherVersionsOf(
     readonly handled: readonly Handled[];
   },
 ): () => Promise<boolean> {
-  let last: { readonly until: number; readonly answer: Promise<boolean> } | undefined;
-  const ask = async (): Promise<boolean> => {
-    using deadline = deadlineIn(clock, FRESH);
-    const own = queueSchemas(definition.name, handled).muon_event_schemas;
+  let cached: { readonly until: number; readonly answer: Promise<boolean> } | undefined;
+  const queryRegistry = async (): Promise<boolean> => {
+    using deadline = deadlineIn(clock, LOOKUP_TTL);
+    const ownSchemaHash = queueSchemas(definition.name, handled).muon_event_schemas;
     const records = await until(deadline.signal, registry.getService(definition.name, deadline));
     return records.some(({ version, nodes }) =>
-      nodes.some(({ metadata }) => version !== definition.version || metadata.muon_event_schemas !== own)
+      nodes.some(({ metadata }) =>
+        version !== definition.version || metadata.muon_event_schemas !== ownSchemaHash
+      )
     );
   };
   return () => {
-    if (last === undefined || last.until <= clock.now()) {
-      last = { until: clock.now() + FRESH, answer: ask().catch(() => true) };
+    if (cached === undefined || cached.until <= clock.now()) {
+      cached = { until: clock.now() + LOOKUP_TTL, answer: queryRegistry().catch(() => true) };
     }
-    return last.answer;
+    return cached.answer;
   };
 }

@@ -1,5 +1,5 @@
 /**
- * The records with which a node is in the registry.
+ * The records that a node writes to the registry for its own services.
  *
  * @module
  */
@@ -22,55 +22,61 @@ import type { Ports } from "./ports.ts";
 import { Registration, timesOf } from "./registration.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 
-/** Settings that go into a record. If a registry refuses the record, one of them may be the reason. */
-const IN_RECORD: readonly Setting[] = ["name", "version", "id", "address", "advertise", "metadata"];
+/** The settings that go into a record. If a registry rejects the record, one of them may be the reason. */
+const SETTINGS_IN_RECORD: readonly Setting[] = ["name", "version", "id", "address", "advertise", "metadata"];
 
 /** What is known of a node once it listens. */
 export interface ListeningNode {
-  /** Its id in the registry. */
+  /** The id of the node in the registry. */
   readonly id: string;
-  /** Its addresses and protocols. */
+  /** The addresses and protocols of the node. */
   readonly ports: Ports;
-  /** Has the definitions of its services. */
+  /** The server, which has the definitions of the node's services. */
   readonly server: Server;
-  /** The resources that it has opened. */
+  /** The resources that the node has opened. */
   readonly opened: readonly AnyResource[];
-  /** What it closes if its start fails. */
+  /** The things that the node closes if its start fails. */
   readonly closing: AsyncDisposable[];
 }
 
 /** Registers the services of a node, and marks their records while the node is not ready. */
 export class OwnRecords {
-  /** The records, without that mark. There are none before {@link OwnRecords.register}. */
+  /**
+   * The records, without the mark for a node that is not ready. The list is empty before {@link OwnRecords.register} is
+   * called.
+   */
   records: readonly ServiceRecord[] = [];
-  /** Renews the records, once the registry has taken them. */
+  /** Renews the records. It is set once the registry has accepted them. */
   registration: Registration | undefined;
-  readonly #how: ServiceRuntimeOptions;
-  readonly #unready: () => string | undefined;
+  readonly #runtimeOptions: ServiceRuntimeOptions;
+  readonly #failingChecks: () => string | undefined;
   /** The failing checks with which the registered records are marked. */
   #markedUnready: string | undefined;
-  #early: readonly ServiceRecord[] | undefined;
+  #inProcessRecords: readonly ServiceRecord[] | undefined;
 
-  /** @param unready Returns the checks that fail now. */
-  constructor(how: ServiceRuntimeOptions, unready: () => string | undefined) {
-    this.#how = how;
-    this.#unready = unready;
+  /** @param failingChecks Returns the names of the checks that currently fail. */
+  constructor(runtimeOptions: ServiceRuntimeOptions, failingChecks: () => string | undefined) {
+    this.#runtimeOptions = runtimeOptions;
+    this.#failingChecks = failingChecks;
   }
 
-  /** Returns the records for calls within the process, which need no address, and so need not wait for the registration. */
+  /**
+   * Returns the records for calls within the process. Such calls need no address, so they need not wait for the
+   * registration.
+   */
   recordsWithin(id: string, server: Server): readonly ServiceRecord[] {
     if (this.records.length > 0) return this.records;
-    const { interceptors, metadata = {} } = this.#how.options;
-    return this.#early ??= server.services.map(({ definition }) =>
+    const { interceptors, metadata = {} } = this.#runtimeOptions.options;
+    return this.#inProcessRecords ??= server.services.map(({ definition }) =>
       recordOf(definition, { id, address: "this process", interceptors, metadata })
     );
   }
 
-  /** Creates the records and registers them. `signal` cancels that. */
+  /** Creates the records and registers them. `signal` cancels the registration. */
   async register({ id, ports, server, opened, closing }: ListeningNode, signal: AbortSignal): Promise<void> {
-    const { system, options, origins, tls } = this.#how;
+    const { system, options, origins, tls } = this.#runtimeOptions;
     const { clock, random } = system;
-    const { registry, transports, broker, brokerName, log } = this.#how.components;
+    const { registry, transports, broker, brokerName, log } = this.#runtimeOptions.components;
     const { recordAddress: address, publicUrl } = ports;
     const metadata = {
       ...options.metadata,
@@ -82,18 +88,18 @@ export class OwnRecords {
       secure: String(tls !== undefined),
       ...(publicUrl === undefined ? {} : { public: publicUrl }),
     };
-    const process = { how: this.#how, opened };
+    const process = { how: this.#runtimeOptions, opened };
     this.records = server.services.map(({ definition }) =>
       recordOf(definition, {
         id,
         address,
-        interceptors: this.#how.options.interceptors,
+        interceptors: this.#runtimeOptions.options.interceptors,
         ofSubscription: ({ topic, queue, durable = queue !== undefined }): Record<string, string> =>
           durable && brokerOf(broker, topic).can?.durable && brokerName
             ? { [DURABLE_ON]: brokerNameOf(topic, { broker, brokerName }) }
             : {},
         metadata: {
-          ...queueSchemas(definition.name, this.#how.handled),
+          ...queueSchemas(definition.name, this.#runtimeOptions.handled),
           ...oneHostMetadata(definition, process),
           ...metadata,
         },
@@ -108,13 +114,13 @@ export class OwnRecords {
       log,
     });
     const registering = registration.start().catch((error) => {
-      const refused = error instanceof TypeError || error instanceof RangeError;
-      throw refused && IN_RECORD.some((setting) => origins.has(setting))
-        ? origins.wrong(IN_RECORD, error.message)
+      const isRejected = error instanceof TypeError || error instanceof RangeError;
+      throw isRejected && SETTINGS_IN_RECORD.some((setting) => origins.has(setting))
+        ? origins.wrong(SETTINGS_IN_RECORD, error.message)
         : error;
     });
-    // If the registry refuses a record, or the start is canceled, other records may already be registered. They are
-    // removed as soon as the registry has responded.
+    // If the registry rejects a record, or the start is canceled, other records may already be registered. Remove those
+    // as soon as the registry has responded.
     const undo = {
       [Symbol.asyncDispose]: async () => {
         using deadline = deadlineIn(clock, options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout);
@@ -128,20 +134,21 @@ export class OwnRecords {
     this.update();
   }
 
-  /** Tells the registry if the node's readiness has changed. */
+  /** Updates the records in the registry if the node's readiness has changed. */
   update(): void {
-    if (this.registration === undefined || this.#unready() === this.#markedUnready) return;
+    if (this.registration === undefined || this.#failingChecks() === this.#markedUnready) return;
     this.registration.update(this.#markRecords());
   }
 
   #markRecords(): readonly ServiceRecord[] {
-    this.#markedUnready = this.#unready();
+    this.#markedUnready = this.#failingChecks();
     return this.records.map((record) => withUnready(record, this.#markedUnready));
   }
 }
 
 /**
- * Returns the readiness check that the machine still has the node's address, if muon chooses that address.
+ * Returns a readiness check that fails if the machine no longer has the node's address. There is no check unless muon
+ * has chosen that address itself.
  *
  * @param address Returns the address, once the node listens.
  */
@@ -149,8 +156,8 @@ export function addressCheck(
   { listen: { hostname: listensOn }, options, system: { platform } }: ServiceRuntimeOptions,
   address: () => string | undefined,
 ): Readonly<Record<string, () => void>> {
-  const isChosen = options.advertise === undefined && (listensOn === "0.0.0.0" || listensOn === "::");
-  if (!isChosen || platform.ownAddress === undefined) return {};
+  const isChosenByMuon = options.advertise === undefined && (listensOn === "0.0.0.0" || listensOn === "::");
+  if (!isChosenByMuon || platform.ownAddress === undefined) return {};
   const check = (): void => {
     // A transport with an address of its own, such as NATS, has no IP address here.
     const chosen = /^(?:([\d.]+)|\[(.+)\]):\d+$/.exec(address() ?? "")?.slice(1).join("");

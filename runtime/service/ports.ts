@@ -41,7 +41,7 @@ import { scoped } from "../system/scopes.ts";
 import { RequestRecorder } from "../tracing/requests.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 
-const PUBLISHED_PORT =
+const EXPOSED_PORT_WARNING =
   "Deno gives DENO_SERVE_ADDRESS to the first server, and muon's first server is the service's own port, where anybody " +
   'can call every method; start with denoDeploy of "@muon/muon/deno", which serves only the site';
 
@@ -55,11 +55,11 @@ export interface PortsOptions {
   readonly ops: () => OpsOptions;
   /** Returns whether the node is ready, by the last result of its checks. */
   readonly isReady: () => boolean;
-  /** Takes the work that a request leaves behind. */
+  /** The mesh, whose `waitUntil` tracks work that continues after a request has ended. */
   readonly mesh: Pick<MeshCore, "waitUntil" | "use">;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
-  /** Called for everything that was opened. The caller closes it, also after a failed start. */
+  /** Is called with each listener and host that is opened. The caller must close them, even after a failed start. */
   readonly own: (part: AsyncDisposable) => void;
 }
 
@@ -69,18 +69,18 @@ export class Ports {
   appRoutes: readonly string[] = [];
   /** Serves the requests of `fetchHandler`. */
   fetchDoor: FetchDoor | undefined;
-  /** Counts the responses of the site and of `service.app`; `undefined` if the service has neither. */
+  /** Counts the responses of the site and of `service.app`. It is `undefined` if the service has neither. */
   siteStats: SiteStats | undefined;
   readonly #options: PortsOptions;
   readonly #listeners: Listener[] = [];
   readonly #protocols: ServedProtocol[] = [];
-  /** Call the methods for the public port and for `fetchHandler`. */
-  readonly #doors: ServedProtocol[] = [];
+  /** The entry points that turn the requests of the public port and of `fetchHandler` into method calls. */
+  readonly #entryPoints: ServedProtocol[] = [];
   #web: LocalDoor | undefined;
   #publicPaths: readonly string[] = [];
   readonly #started = Promise.withResolvers<void>();
   #host: Host | undefined;
-  #public: StoppingHost | undefined;
+  #publicHost: StoppingHost | undefined;
   #address: string | undefined;
 
   constructor(options: PortsOptions) {
@@ -95,30 +95,35 @@ export class Ports {
   /** Address for the node's record. */
   get recordAddress(): string {
     // With the transport "memory", the port serves only the broker and routes. Calls use the transport's own address.
-    const own = this.#protocols.length === 0 && this.#host !== undefined
+    const transportAddress = this.#protocols.length === 0 && this.#host !== undefined
       ? this.#listeners[0]?.address
       : undefined;
     const { system: { platform }, components: { log } } = this.#options.how;
-    return own === undefined ? this.#address! : advertisedAddress(own, { platform, log });
+    return transportAddress === undefined
+      ? this.#address!
+      : advertisedAddress(transportAddress, { platform, log });
   }
 
   /** Address of the port that serves only the user's routes. */
   get publicAddress(): string | undefined {
-    return this.#public?.addresses[0];
+    return this.#publicHost?.addresses[0];
   }
 
-  /** What that port serves, as `GET /orders/:id`. */
+  /** The routes that the public port serves, such as `GET /orders/:id`. */
   get publicPaths(): readonly string[] {
     return this.#publicPaths;
   }
 
-  /** URL of that port for gateways, for the node's record; `undefined` if it is not open. */
+  /**
+   * The URL at which gateways reach the public port, for the node's record. It is `undefined` if the public port is not
+   * open.
+   */
   get publicUrl(): string | undefined {
-    const listens = this.publicAddress;
-    if (listens === undefined) return undefined;
+    const listenAddress = this.publicAddress;
+    if (listenAddress === undefined) return undefined;
     const { open, system: { platform }, components: { log } } = this.#options.how;
     const scheme = open?.tls === undefined ? "http" : "https";
-    return `${scheme}://${advertisedAddress(listens, { platform, log })}`;
+    return `${scheme}://${advertisedAddress(listenAddress, { platform, log })}`;
   }
 
   /** Names of the protocols that the service speaks. */
@@ -129,16 +134,17 @@ export class Ports {
 
   /** The hosts that listen on a port. */
   get hosts(): readonly Host[] {
-    return [this.#host, this.#public].filter((host) => host !== undefined);
+    return [this.#host, this.#publicHost].filter((host) => host !== undefined);
   }
 
   /**
-   * Listens, on a port for all protocols and at the addresses of transports that have their own.
+   * Starts listening: on one port that all protocols share, and at the addresses of the transports that listen by
+   * themselves.
    *
    * @throws {MuonError} `failed_precondition` if no transport can be listened on.
    */
   async listen(signal: AbortSignal): Promise<void> {
-    const { accept, own, ops, stopping } = this.#options;
+    const { accept, own: closeLater, ops, stopping } = this.#options;
     const { system, components, options, listen, open, tls, routes, onlySite } = this.#options.how;
     const { platform } = system;
     const { transports, broker: { protocol: brokerProtocol }, log } = components;
@@ -151,7 +157,7 @@ export class Ports {
       } else if (protocol !== undefined) this.#protocols.push(protocol);
       else if (transport.listen !== undefined) {
         const listener = await until(signal, transport.listen(accept), dispose);
-        own(listener);
+        closeLater(listener);
         this.#listeners.push(listener);
       }
     }
@@ -162,7 +168,7 @@ export class Ports {
       brokerProtocol ?? [],
       switchedOff,
       http2,
-      this.#protocols.filter((one) => !needsHttp2(one)),
+      this.#protocols.filter((candidate) => !needsHttp2(candidate)),
     ].flat();
     let app: RoutesProtocol | undefined;
     if (onlySite !== undefined) {
@@ -174,11 +180,13 @@ export class Ports {
       }
     } else if (mounted.length > 0 || routes.length > 0 || open !== undefined) {
       if (options.ops !== false) mounted.push(createOps(ops()));
-      const declared = open === undefined ? undefined : await this.#declaredRoutes(isLoopback(open.hostname));
+      const declaredRoutes = open === undefined
+        ? undefined
+        : await this.#declaredRoutes(isLoopback(open.hostname));
       app = routes.length === 0 ? undefined : await createRoutes(routes, {
         log,
         stopping,
-        before: [mounted, declared ?? []].flat(),
+        before: [mounted, declaredRoutes ?? []].flat(),
         uncovered: routesOf(this.#services),
         stats: this.siteStats,
         inScope: this.#options.how.components.inScope?.here,
@@ -186,7 +194,7 @@ export class Ports {
       this.appRoutes = app?.paths ?? [];
       if (app !== undefined) mounted.push(app);
       if (open !== undefined) {
-        await this.listenPublic(signal, this.#publicProtocols(declared, app, { hasProbe: true }));
+        await this.listenPublic(signal, this.#publicProtocols(declaredRoutes, app, { hasProbe: true }));
       }
       const serve = platform.serve({
         ...listen,
@@ -200,14 +208,16 @@ export class Ports {
         ...(tls === undefined ? {} : { tls }),
       });
       this.#host = await until(signal, serve, dispose);
-      own(this.#host);
-      if ((this.#host as RuntimeHost).hasServeAddress) log.warn(PUBLISHED_PORT);
-      for (const protocol of mounted.flatMap((one) => routesFirst(one, app))) this.#host.mount(protocol);
+      closeLater(this.#host);
+      if ((this.#host as RuntimeHost).hasServeAddress) log.warn(EXPOSED_PORT_WARNING);
+      for (const protocol of mounted.flatMap((candidate) => routesFirst(candidate, app))) {
+        this.#host.mount(protocol);
+      }
     }
     if (this.#options.how.hasFetchHandler) this.fetchDoor = await this.#openFetchDoor(app);
-    const listens = this.#host?.addresses[0] ?? this.#listeners[0]?.address;
+    const listenAddress = this.#host?.addresses[0] ?? this.#listeners[0]?.address;
     this.#address = options.advertise ??
-      (listens === undefined ? undefined : advertisedAddress(listens, { platform, log }));
+      (listenAddress === undefined ? undefined : advertisedAddress(listenAddress, { platform, log }));
     if (this.#address === undefined) {
       throw new MuonError("failed_precondition", "No transport of this service can be listened on", {
         id: "muon.service",
@@ -220,19 +230,20 @@ export class Ports {
     signal: AbortSignal,
     routes: readonly Protocol[] = this.#publicProtocols(undefined, undefined),
   ): Promise<void> {
-    const { own, how: { open, options, system: { platform }, components: { log } } } = this.#options;
-    this.#public = await until(signal, servePublic(open!, { platform, log, routes, options }), dispose);
-    own(this.#public);
+    const { own: closeLater, how: { open, options, system: { platform }, components: { log } } } =
+      this.#options;
+    this.#publicHost = await until(signal, servePublic(open!, { platform, log, routes, options }), dispose);
+    closeLater(this.#publicHost);
   }
 
   get #services(): readonly ServiceDefinition[] {
     return this.#options.how.handled.map(({ definition }) => definition);
   }
 
-  get #doorOptions(): LocalDoorOptions {
-    const { accept, how } = this.#options;
-    const { system, components: { log, recorder } } = how;
-    const { cors = [], limits, reconnectStreams, interceptors } = how.options;
+  get #entryPointOptions(): LocalDoorOptions {
+    const { accept, how: runtimeOptions } = this.#options;
+    const { system, components: { log, recorder } } = runtimeOptions;
+    const { cors = [], limits, reconnectStreams, interceptors } = runtimeOptions.options;
     const advertised = (): string | undefined => this.#address;
     return {
       clock: system.clock,
@@ -250,16 +261,16 @@ export class Ports {
   async #declaredRoutes(local: boolean): Promise<DeclaredRoutes | undefined> {
     if (this.#options.how.options.web !== undefined || !declareRoutes(this.#services)) return undefined;
     const { serviceRoutes } = await import("../rest/service_routes.ts");
-    const declared = serviceRoutes(this.#services, { ...this.#doorOptions, local });
-    this.#doors.push(declared);
-    return declared;
+    const declaredRoutes = serviceRoutes(this.#services, { ...this.#entryPointOptions, local });
+    this.#entryPoints.push(declaredRoutes);
+    return declaredRoutes;
   }
 
   async #openFetchDoor(app: RoutesProtocol | undefined): Promise<FetchDoor> {
     const { stopping, how: { system: { platform }, components: { log, inScope } } } = this.#options;
     keepContextForImports(platform);
     const { FetchDoor } = await import("./fetch_door.ts");
-    // Only the other server knows who can reach it, and by which names.
+    // Do not treat the routes as local: only the other server knows who can reach it, and by which host names.
     const protocols = this.#web === undefined
       ? this.#publicProtocols(await this.#declaredRoutes(false), app)
       : [];
@@ -267,19 +278,22 @@ export class Ports {
   }
 
   #publicProtocols(
-    declared: DeclaredRoutes | undefined,
+    declaredRoutes: DeclaredRoutes | undefined,
     app: RoutesProtocol | undefined,
     { hasProbe = false } = {},
   ): readonly Protocol[] {
     const { mesh, stopping, how: { onlySite, options: { web }, components: { log, inScope } } } =
       this.#options;
-    // Another server has its own `/readyz`, and so has a platform on the edge.
+    // Serve `/readyz` only where `hasProbe` is set: another server has its own `/readyz`, and so has a platform on the
+    // edge.
     const isReady = hasProbe && this.#options.how.options.ops !== false ? this.#options.isReady : undefined;
     if (web === undefined) {
       this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
-      const rest = declared === undefined ? [app ?? []].flat() : routesOr(declared.otherMethods, app);
+      const rest = declaredRoutes === undefined
+        ? [app ?? []].flat()
+        : routesOr(declaredRoutes.otherMethods, app);
       const probe = isReady === undefined ? [] : routesOr(readinessProtocol(isReady), app).slice(0, 1);
-      return [declared ?? [], probe, rest].flat();
+      return [declaredRoutes ?? [], probe, rest].flat();
     }
     if (app !== undefined) {
       log.warn(
@@ -287,9 +301,9 @@ export class Ports {
       );
     }
     const options: SiteDoorOptions = {
-      ...this.#doorOptions,
+      ...this.#entryPointOptions,
       ...onlySite && { ...onlySite, server: "native" },
-      // Each request has a deadline, and each body a timeout.
+      // Share timers, because each request has a deadline and each body has a timeout.
       clock: withSharedTimers(this.#options.how.system.clock),
       stopping,
       stats: this.siteStats,
@@ -297,68 +311,83 @@ export class Ports {
       waitUntil: (work) => mesh.waitUntil(work),
       process: () => mesh.use(routeProcess),
     };
-    const door: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, options);
-    this.#doors.push(door);
-    this.#publicPaths = door.paths;
-    // A tracer of the server has begun the request's span in the current context.
-    const answer = door.hasApp ? { answer: scoped(inScope?.here, door.answer!) } : {};
+    const site: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, options);
+    this.#entryPoints.push(site);
+    this.#publicPaths = site.paths;
+    // Derive the scope from the current async context, because the server's tracer has started the request's span
+    // there.
+    const answer = site.hasApp ? { answer: scoped(inScope?.here, site.answer!) } : {};
     return [{
-      ...door,
+      ...site,
       ...answer,
-      fetch: scoped(inScope?.here, door.fetch!),
-      upgrade: scoped(inScope, door.upgrade!),
+      fetch: scoped(inScope?.here, site.fetch!),
+      upgrade: scoped(inScope, site.upgrade!),
     }];
   }
 
-  /** Call this once clients may know the address. */
+  /** Reports that the service has started. Call this method as soon as clients may know the address. */
   started(): void {
     this.#started.resolve();
     this.#host?.started?.();
   }
 
-  /** Sends the public port's clients to other processes. Call this while the service still accepts calls. */
+  /**
+   * Makes the clients of the public port move to other processes. Call this method while the service still accepts
+   * calls.
+   */
   async handOverPublic(signal: AbortSignal, isBrief: boolean): Promise<void> {
-    await this.#public?.handOver?.(signal, isBrief);
+    await this.#publicHost?.handOver?.(signal, isBrief);
   }
 
-  /** Refuses new calls. Resolves when all others are over, or at the signal. */
+  /** Refuses new calls. Resolves when all calls in progress have ended, or when the signal is aborted. */
   async drainCalls(signal: AbortSignal): Promise<void> {
-    // Calls that cross GOAWAY on the network are still served: not every gRPC client retries a refused one.
-    const told = until(signal, this.#host?.goAway?.() ?? Promise.resolve()).catch(() => {});
+    // Drain gRPC only after clients have received GOAWAY, so that calls which were already on their way are still
+    // served. Not every gRPC client retries a refused call.
+    const goAwaySent = until(signal, this.#host?.goAway?.() ?? Promise.resolve()).catch(() => {});
     const protocols = this.#protocols.map((protocol) =>
-      needsHttp2(protocol) ? { drain: () => told.then(() => protocol.drain(signal)) } : protocol
+      needsHttp2(protocol) ? { drain: () => goAwaySent.then(() => protocol.drain(signal)) } : protocol
     );
-    await drainAll([...protocols, ...this.#listeners, ...this.#doors], signal);
+    await drainAll([...protocols, ...this.#listeners, ...this.#entryPoints], signal);
   }
 
-  /** Stops accepting connections on the public port. Resolves when the existing ones are closed, or at the signal. */
+  /**
+   * Stops accepting connections on the public port. Resolves when the existing connections are closed, or when the
+   * signal is aborted.
+   */
   async drainPublic(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#public?.drain(signal), this.fetchDoor?.drain(signal)]);
-    // The last requests may have begun calls.
-    await drainAll(this.#doors, signal);
+    await Promise.all([this.#publicHost?.drain(signal), this.fetchDoor?.drain(signal)]);
+    // Drain the entry points again, because the last requests may have started calls.
+    await drainAll(this.#entryPoints, signal);
   }
 
-  /** The same for the service's own port. */
+  /**
+   * Stops accepting connections on the service's own port. Resolves when the existing connections are closed, or when
+   * the signal is aborted.
+   */
   async drainConnections(signal: AbortSignal): Promise<void> {
     await this.#host?.drain(signal);
   }
 }
 
-/** Whether a service serves gRPC. Only on Node does that cost nothing: Deno and Bun need another HTTP server for it. */
+/**
+ * Whether a service serves gRPC. It does so by default on Node, where that costs nothing. Deno and Bun need another
+ * HTTP server for gRPC, so there it is on by default only if gRPC is the first transport, or a service comes from a
+ * `.proto` file.
+ */
 export function servesGrpc(
   { options, system, components: { transports }, handled }: PortsOptions["how"],
 ): boolean {
-  const at = transports.findIndex(({ name }) => name === "grpc");
-  const wanted = at === 0 || system.platform.runtime === "node" ||
+  const grpcIndex = transports.findIndex(({ name }) => name === "grpc");
+  const isOnByDefault = grpcIndex === 0 || system.platform.runtime === "node" ||
     handled.some(({ definition }) => definition.type !== undefined);
-  return at >= 0 && (options.grpc ?? wanted);
+  return grpcIndex >= 0 && (options.grpc ?? isOnByDefault);
 }
 
 function needsHttp2(protocol: Protocol): boolean {
   return protocol.stream !== undefined;
 }
 
-/** Returns the part of gRPC that tells clients how to switch it on. */
+/** Returns a gRPC protocol that serves no calls, and only tells clients how to switch gRPC on. */
 function withoutStreams(protocol: Protocol): Protocol {
   return {
     name: protocol.name,

@@ -1,5 +1,5 @@
 /**
- * The public port, which serves only the routes that methods declare, and the user's own.
+ * The public port, which serves only the routes that methods declare, and the user's own routes.
  *
  * @module
  */
@@ -21,16 +21,16 @@ import { checkExposure } from "./tls.ts";
 
 /** Where and how the public port listens. */
 export interface PublicPort extends HostPort {
-  /** Key and certificate; `undefined`: plain HTTP. */
+  /** The key and the certificate, or `undefined` for plain HTTP. */
   readonly tls: TlsOptions | undefined;
   /** Whether other processes may listen on the port, too. */
   readonly reusePort?: boolean;
 }
 
 /**
- * Returns where to listen for the public port; `undefined`: it is not in use. It has TLS if the service has. With
- * `insecure` it uses plain HTTP, for a load balancer that terminates TLS. It never asks for client certificates: those
- * are for callers of the service.
+ * Returns where the public port listens, or `undefined` if it is not in use. The port has TLS if the service has TLS.
+ * With `insecure` it uses plain HTTP, for a load balancer that terminates TLS. It never asks for client certificates,
+ * which are only for callers of the service's own port.
  *
  * @throws {TypeError} If there are no routes.
  * @throws {MuonError | UsageError} If other machines can reach the port, and it has no TLS.
@@ -55,15 +55,15 @@ export function publicPort(
       } has nothing to serve: add http: "GET /users/:id" to a method, or routes with service.app(…)`,
     );
   }
-  const own = tls === undefined || insecure === true ? undefined : withoutClientCa(tls);
-  checkExposure(address.hostname, { tls: own, options, origins, setting: "publicAddress" });
-  return { ...address, tls: own, ...options.publicReusePort && { reusePort: true } };
+  const publicTls = tls === undefined || insecure === true ? undefined : withoutClientCa(tls);
+  checkExposure(address.hostname, { tls: publicTls, options, origins, setting: "publicAddress" });
+  return { ...address, tls: publicTls, ...options.publicReusePort && { reusePort: true } };
 }
 
 /**
  * Listens on the public port.
  *
- * @throws {StartError} If it cannot listen, or the site's server cannot follow a setting.
+ * @throws {StartError} If listening fails, or the site's server does not support a setting.
  */
 export async function servePublic(
   { tls, ...address }: PublicPort,
@@ -80,7 +80,7 @@ export async function servePublic(
     (await import("./native_port.ts")).checkNativePort(native, { platform, options, tls });
   }
   try {
-    const listening: SiteHostOptions = {
+    const hostOptions: SiteHostOptions = {
       ...address,
       native,
       keepsContext: options.withScope !== undefined && options.web !== undefined,
@@ -93,7 +93,7 @@ export async function servePublic(
       onUnserved: notFoundLogger(log),
       ...(tls === undefined ? {} : { tls }),
     };
-    const host = await platform.serve(listening);
+    const host = await platform.serve(hostOptions);
     if (native !== undefined && tls?.renewable && host.renew === undefined) {
       log.warn('with server: "native", the public port needs a restart to use a renewed certificate');
     }
@@ -101,10 +101,10 @@ export async function servePublic(
     return host;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
-    const sharing = errorReason(error) === "address_in_use" && !address.reusePort && native === undefined
+    const sharingHint = errorReason(error) === "address_in_use" && !address.reusePort && native === undefined
       ? "; if processes should share the port, as the workers of node:cluster, start each with --public_reuse_port"
       : "";
-    throw new StartError(error.message.replaceAll("--server_address", "--public_address") + sharing, {
+    throw new StartError(error.message.replaceAll("--server_address", "--public_address") + sharingHint, {
       cause: error,
     });
   }

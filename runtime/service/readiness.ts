@@ -15,18 +15,30 @@ import type { Timer } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { RunInContext, System } from "../system/platform.ts";
 
-/** Pause between two rounds of checks, in ms. */
-const PAUSE = { unready: 1_000, ready: 2_000, longest: 3_600_000 };
-/** The pause of a ready node whose database bills each statement, in ms. Its work does not shorten that pause. */
-const SAVING_PAUSE = 60_000;
-/** A ready node without work pauses for this share of its idle time, so that its database can be idle, too. */
-const IDLE_SHARE = 1 / 30;
-/** Rounds in a row that must pass before a node is ready again. A check that flaps thus keeps the node out. */
-const PASSES = 3;
-/** Most characters of the names of failing checks. Registries limit the size of a record. */
-const MAX_NAMES = 200;
+/**
+ * The pause between two rounds of checks, in ms: while the node is not ready, while it is ready, and at most while it
+ * is idle.
+ */
+const CHECK_INTERVAL = { unready: 1_000, ready: 2_000, longest: 3_600_000 };
+/**
+ * The pause between rounds on a ready node whose database bills each statement, in ms. Calls and events do not shorten
+ * this pause.
+ */
+const COST_SAVING_INTERVAL = 60_000;
+/**
+ * An idle, ready node pauses between rounds for this fraction of the time that it has been idle, so that its database
+ * can be idle, too.
+ */
+const IDLE_INTERVAL_FRACTION = 1 / 30;
+/**
+ * The number of consecutive rounds that must pass before a node is ready again. So a node with a flapping check stays
+ * unready.
+ */
+const PASSES_TO_RECOVER = 3;
+/** The maximum total length of the names of failing checks, in characters. Registries limit the size of a record. */
+const MAX_NAMES_LENGTH = 200;
 /** What a node with `ops: false` shows in place of its failing checks. */
-const HIDDEN = { check: "see the log of the node" };
+const HIDDEN_FAILURES = { check: "see the log of the node" };
 
 /** Options of {@link Readiness}. */
 export interface ReadinessOptions {
@@ -34,31 +46,34 @@ export interface ReadinessOptions {
   readonly checks: OpsOptions["checks"];
   /** How long each check may take, in ms. @default {1000} */
   readonly timeout?: number | undefined;
-  /** Whether only the log may name the checks and their errors. */
+  /** Whether the names and errors of failing checks are hidden from callers, and appear only in the log. */
   readonly hidden: boolean;
   /** Whether all work of the node is reported to {@link Readiness.noteWork}. If not, the node never counts as idle. */
   readonly seesAllWork: boolean;
-  /** Called after each round. It must not throw. */
+  /** Called after each round of checks. It must not throw. */
   readonly checked: () => void;
-  /** Has the clock for the pauses, and the async context for the checks. */
+  /** Provides the clock for the pauses, and the async context for the checks. */
   readonly system: Pick<System, "clock" | "platform">;
-  /** Gets a line for each change. */
+  /** The logger, which gets a line each time the readiness changes. */
   readonly log: Logger;
 }
 
-/** Whether a node is ready. Without checks, the node is always ready, and no timer runs. */
+/** Tracks whether a node is ready. Without checks, the node is always ready, and no timer runs. */
 export class Readiness {
   /** Whether the node has any check. */
   readonly hasChecks: boolean;
   readonly #options: ReadinessOptions;
   readonly #checks: OpsOptions["checks"];
-  /** A call may start a round, which must not run in the async context of that call. */
-  readonly #run: RunInContext;
+  /**
+   * Runs a function in the async context of the constructor. A call may trigger a round of checks, which must not run
+   * in the async context of that call.
+   */
+  readonly #runInOwnContext: RunInContext;
   #failing: Readonly<Record<string, string>> | undefined;
-  #missingPasses = 0;
+  #passesNeeded = 0;
   #wasReady = false;
   #hadWork = true;
-  #lastWork = 0;
+  #lastWorkAt = 0;
   #isIdle = false;
   #stopped = false;
   #round: Promise<void> | undefined;
@@ -68,22 +83,25 @@ export class Readiness {
     const checks = Object.entries(options.checks);
     const running = new RunningChecks<string, unknown>(options.system.clock);
     this.#options = options;
-    this.#run = captureContext(options.system.platform);
+    this.#runInOwnContext = captureContext(options.system.platform);
     this.hasChecks = checks.length > 0;
     this.#checks = Object.fromEntries(
       checks.map(([name, check]) => [name, () => running.run(name, async () => await check())]),
     );
   }
 
-  /** Why checks have failed, by their names; `undefined`: the node is ready. Anyone may see it. */
+  /**
+   * The reason for each failing check, by name, or `undefined` if the node is ready. The result may be shown to any
+   * caller.
+   */
   get failing(): Readonly<Record<string, string>> | undefined {
-    return this.#failing !== undefined && this.#options.hidden ? HIDDEN : this.#failing;
+    return this.#failing !== undefined && this.#options.hidden ? HIDDEN_FAILURES : this.#failing;
   }
 
-  /** The names of these checks as one text; `undefined`: the node is ready. */
+  /** The names of the failing checks as one string, or `undefined` if the node is ready. */
   get unready(): string | undefined {
     const { failing } = this;
-    return failing && Object.keys(failing).sort().join(", ").slice(0, MAX_NAMES).toWellFormed();
+    return failing && Object.keys(failing).sort().join(", ").slice(0, MAX_NAMES_LENGTH).toWellFormed();
   }
 
   /**
@@ -94,14 +112,15 @@ export class Readiness {
   async start(signal: AbortSignal): Promise<void> {
     const { clock, platform } = this.#options.system;
     const round = this.check();
-    const late = Promise.withResolvers<void>();
+    const timedOut = Promise.withResolvers<void>();
     // Unlike the timeout of a check, this timer keeps the process alive.
-    const timer = clock.after(2 * (this.#options.timeout ?? CHECK_TIMEOUT), late.resolve, {
+    const timer = clock.after(2 * (this.#options.timeout ?? CHECK_TIMEOUT), timedOut.resolve, {
       background: false,
     });
-    // A virtual clock stands still while a test awaits the start, so a check that hangs would never time out.
-    if (clock.virtual) platform.endOfTurn(late.resolve);
-    await until(signal, Promise.race([round, late.promise])).finally(() => timer.cancel());
+    // On a virtual clock, stop waiting at the end of this tick: the clock stands still while a test awaits the start,
+    // so a check that hangs would never time out.
+    if (clock.virtual) platform.endOfTurn(timedOut.resolve);
+    await until(signal, Promise.race([round, timedOut.promise])).finally(() => timer.cancel());
   }
 
   /** Runs the checks now, and from then on in the background. Never rejects. */
@@ -109,28 +128,31 @@ export class Readiness {
     if (!this.hasChecks || this.#stopped) return Promise.resolve();
     this.#timer?.cancel();
     this.#isIdle = false;
-    return this.#round ??= this.#run(() => this.#runRound());
+    return this.#round ??= this.#runInOwnContext(() => this.#runRound());
   }
 
-  /** Reports a call or an event. A node that was idle runs its checks at once. */
+  /** Records that the node has handled a call or an event. A node that was idle runs its checks at once. */
   noteWork(): void {
     this.#hadWork = true;
     if (this.#isIdle) void this.check();
   }
 
-  /** Resolves when the result is recent. Only a node that is idle runs its checks for that. */
+  /** Resolves when the result of the checks is recent. Only an idle node has to run its checks for that. */
   async refresh(): Promise<void> {
     if (this.#isIdle) await this.check();
   }
 
-  /** Resolves to whether the node is ready, for a probe. The probe counts as work, so the result is recent. */
+  /**
+   * Resolves to whether the node is ready, for a readiness probe. The probe counts as work, so an idle node runs its
+   * checks first.
+   */
   async probe(): Promise<boolean> {
     this.noteWork();
     if (this.#failing === undefined) await this.#round;
     return this.#failing === undefined;
   }
 
-  /** Ends the checks. */
+  /** Stops running the checks. */
   stop(): void {
     this.#stopped = true;
     this.#timer?.cancel();
@@ -144,17 +166,17 @@ export class Readiness {
     this.#round = undefined;
     if (this.#stopped) return;
     const hasFailed = Object.keys(failing).length > 0;
-    if (hasFailed) this.#failed(failing);
-    else this.#passed();
-    const isSaving = this.#failing === undefined && savesStatements(clock);
-    const pause = isSaving ? SAVING_PAUSE : this.#nextPause();
-    this.#isIdle = !isSaving && pause > PAUSE.ready;
+    if (hasFailed) this.#recordFailure(failing);
+    else this.#recordPass();
+    const isSavingCosts = this.#failing === undefined && savesStatements(clock);
+    const pause = isSavingCosts ? COST_SAVING_INTERVAL : this.#nextPause();
+    this.#isIdle = !isSavingCosts && pause > CHECK_INTERVAL.ready;
     const isRecovering = !hasFailed && this.#failing !== undefined;
     this.#timer = clock.after(pause, () => void this.check(), { routine: !isRecovering });
     checked();
   }
 
-  #failed(failing: Readonly<Record<string, string>>): void {
+  #recordFailure(failing: Readonly<Record<string, string>>): void {
     if (this.#failing === undefined) {
       const reasons = Object.entries(failing).map((
         [name, reason],
@@ -164,12 +186,12 @@ export class Readiness {
       });
     }
     this.#failing = failing;
-    this.#missingPasses = this.#wasReady ? PASSES : 1;
+    this.#passesNeeded = this.#wasReady ? PASSES_TO_RECOVER : 1;
   }
 
-  #passed(): void {
+  #recordPass(): void {
     if (this.#failing !== undefined) {
-      if (--this.#missingPasses > 0) return;
+      if (--this.#passesNeeded > 0) return;
       this.#options.log.info("this node is ready");
     }
     this.#failing = undefined;
@@ -178,10 +200,10 @@ export class Readiness {
 
   #nextPause(): number {
     const { system: { clock }, seesAllWork } = this.#options;
-    if (this.#hadWork || !seesAllWork || this.#failing !== undefined) this.#lastWork = clock.now();
+    if (this.#hadWork || !seesAllWork || this.#failing !== undefined) this.#lastWorkAt = clock.now();
     this.#hadWork = false;
-    if (this.#failing !== undefined) return PAUSE.unready;
-    const idlePause = Math.round((clock.now() - this.#lastWork) * IDLE_SHARE);
-    return Math.min(PAUSE.longest, Math.max(PAUSE.ready, idlePause));
+    if (this.#failing !== undefined) return CHECK_INTERVAL.unready;
+    const idlePause = Math.round((clock.now() - this.#lastWorkAt) * IDLE_INTERVAL_FRACTION);
+    return Math.min(CHECK_INTERVAL.longest, Math.max(CHECK_INTERVAL.ready, idlePause));
   }
 }

@@ -1,6 +1,7 @@
 /**
- * The async context of a request that another server hands over. That server must not get what a middleware enters with
- * `enterWith`. But it reads the body of the response, and a route's stream needs those values.
+ * Isolates the async context of a request that another server passes to muon. That server must not see the values that
+ * a middleware sets with `enterWith`. But that server reads the body of the response, and a route's stream needs those
+ * values.
  *
  * @module
  */
@@ -8,12 +9,13 @@
 import { captureContext, type RunInContext } from "../system/async_context.ts";
 import type { ContextValues, Platform } from "../system/platform.ts";
 
-/** What is needed of the platform. */
+/** The platform functions that this module needs. */
 export type ContextPlatform = Pick<Platform, "captureContext" | "endOfTurn"> & ContextValues;
 
 /**
- * Responds in a copy of the current context. If `respond` enters a value before it first awaits, the body is read in that
- * context, too. Any other response stays as it is, because servers send their own kinds of bodies faster.
+ * Runs `respond` in a copy of the current async context. If `respond` sets a context value before it first awaits, the
+ * response body is read in that context, too. Otherwise the response is returned unchanged, because servers send their
+ * own kinds of bodies faster.
  */
 export function respondInOwnContext(
   respond: () => Response | Promise<Response>,
@@ -24,37 +26,38 @@ export function respondInOwnContext(
     const pending = respond();
     const after = platform.contextValues?.() ?? [];
     const isUnchanged = before.length === after.length &&
-      before.every((value, at) => Object.is(value, after[at]));
+      before.every((value, index) => Object.is(value, after[index]));
     if (isUnchanged) return pending;
     const run = captureContext(platform);
-    return Promise.resolve(pending).then((response) => withBodyIn(run, response, platform));
+    return Promise.resolve(pending).then((response) => withBodyReadInContext(run, response, platform));
   });
 }
 
-async function withBodyIn(
+async function withBodyReadInContext(
   run: RunInContext,
   response: Response,
   platform: ContextPlatform,
 ): Promise<Response> {
-  // A response of `fetch` runs none of the program's code. On Deno, its copy would claim an encoding that the body has lost.
+  // Do not wrap a response from `fetch`: reading it runs none of the program's code, and on Deno a copy would declare a
+  // content encoding that the body no longer has.
   if (response.body === null || response.url) return response;
   const reader = response.body.getReader();
   const read = (): ReturnType<typeof reader.read> => run(() => reader.read());
-  // A body of text or bytes must keep its `Content-Length`. A `Response` does not tell what its body was, but such a body
-  // ends within this turn, after at most one chunk.
-  const turn = new Promise<undefined>((resolve) => platform.endOfTurn(resolve, undefined));
-  const ahead: ReturnType<typeof read>[] = [];
-  let whole: BodyInit = new Uint8Array(0);
-  while (ahead.length < 2) {
-    ahead.push(read());
-    const result = await Promise.race([ahead.at(-1), turn]).catch((): undefined => undefined);
+  // Read ahead to detect a body of text or bytes, which must keep its `Content-Length`. A `Response` does not reveal
+  // the type of its body, but such a body ends within this tick of the event loop, after at most one chunk.
+  const endOfTick = new Promise<undefined>((resolve) => platform.endOfTurn(resolve, undefined));
+  const prefetched: ReturnType<typeof read>[] = [];
+  let completeBody: BodyInit = new Uint8Array(0);
+  while (prefetched.length < 2) {
+    prefetched.push(read());
+    const result = await Promise.race([prefetched.at(-1), endOfTick]).catch((): undefined => undefined);
     if (result === undefined) break;
-    if (result.done) return new Response(whole, response);
-    whole = result.value;
+    if (result.done) return new Response(completeBody, response);
+    completeBody = result.value;
   }
   const body = new ReadableStream<Uint8Array>({
     async pull(controller): Promise<void> {
-      const { done, value } = await (ahead.shift() ?? read());
+      const { done, value } = await (prefetched.shift() ?? read());
       if (done) controller.close();
       else controller.enqueue(value);
     },

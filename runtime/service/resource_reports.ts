@@ -12,18 +12,21 @@ import { CHECK_TIMEOUT } from "../server/ops.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import { reasonOf, type Resources } from "../mesh/resources.ts";
 
-/** Limits of a response: resources, facts of each, and characters of a text. */
-const MOST = { resources: 100, facts: 200, characters: 500 };
+/**
+ * The limits of a response: the number of resources, the number of details for each resource, and the characters of
+ * each text.
+ */
+const REPORT_LIMITS = { resources: 100, facts: 200, characters: 500 };
 
 /**
- * Returns the state of the resources that a service lists, and of other open ones that have something to report. One that
- * fails or takes longer than `timeout` ms has a `problem`.
+ * Returns the state of the resources that a service lists, and of other open resources that have a `report` function. A
+ * resource that fails, or takes longer than `timeout` ms, gets a `problem`.
  */
 export async function reportResources(
   resources: Resources,
   { listed, only = [""], clock, timeout = CHECK_TIMEOUT }: {
     readonly listed: readonly AnyResource[];
-    /** The beginnings of the names that are wanted. Other resources are not asked. */
+    /** The name prefixes of the resources to report. Other resources are not queried. */
     readonly only?: readonly string[] | undefined;
     readonly clock: Clock;
     readonly timeout?: number | undefined;
@@ -31,11 +34,12 @@ export async function reportResources(
 ): Promise<readonly ResourceReport[]> {
   using deadline = deadlineIn(clock, timeout);
   const actual = listed.map((resource) => resources.actual(resource));
-  const all = [...new Set([...actual, ...resources.opened.filter(({ report }) => report !== undefined)])]
-    .filter(({ name }) => only.some((start) => name.startsWith(start)));
+  const selected = [...new Set([...actual, ...resources.opened.filter(({ report }) => report !== undefined)])]
+    .filter(({ name }) => only.some((prefix) => name.startsWith(prefix)));
   const reports = await Promise.all(
-    all.slice(0, MOST.resources).map(async (resource): Promise<ResourceReport> => {
-      // A resource that is not ready may still know why: its address, for example.
+    selected.slice(0, REPORT_LIMITS.resources).map(async (resource): Promise<ResourceReport> => {
+      // Collect the details even if the check fails, because they may explain the failure, for example by showing the
+      // resource's address.
       const [ready, facts] = await Promise.allSettled([
         until(deadline.signal, resources.check(resource)),
         until(deadline.signal, factsOf(resource, resources)),
@@ -43,30 +47,30 @@ export async function reportResources(
       const report = { name: resource.name, facts: facts.status === "fulfilled" ? facts.value : [] };
       const failed = [ready, facts].find((result) => result.status === "rejected");
       if (failed === undefined) return report;
-      const late = deadline.signal.aborted && failed.reason === deadline.signal.reason;
+      const isTimeout = deadline.signal.aborted && failed.reason === deadline.signal.reason;
       return {
         ...report,
-        problem: late ? `no response within ${timeout} ms` : shown(reasonOf(failed.reason)),
+        problem: isTimeout ? `no response within ${timeout} ms` : redactAndTruncate(reasonOf(failed.reason)),
       };
     }),
   );
-  const more = all.length - reports.length;
-  return more === 0 ? reports : [...reports, { name: `${more} more`, facts: [] }];
+  const omittedCount = selected.length - reports.length;
+  return omittedCount === 0 ? reports : [...reports, { name: `${omittedCount} more`, facts: [] }];
 }
 
 async function factsOf(resource: AnyResource, resources: Resources): Promise<readonly ResourceFact[]> {
-  const all = await resource.report?.(await resources.use(resource)) ?? [];
-  if (!Array.isArray(all)) throw new TypeError("report must return an array of { name, value }");
-  const facts = all.slice(0, MOST.facts).map(({ name, value, note }) => ({
-    name: shown(name),
-    value: isSecret(textOf(name)) ? REDACTED : shown(value),
-    ...(note === undefined ? {} : { note: shown(note) }),
+  const reported = await resource.report?.(await resources.use(resource)) ?? [];
+  if (!Array.isArray(reported)) throw new TypeError("report must return an array of { name, value }");
+  const facts = reported.slice(0, REPORT_LIMITS.facts).map(({ name, value, note }) => ({
+    name: redactAndTruncate(name),
+    value: isSecret(textOf(name)) ? REDACTED : redactAndTruncate(value),
+    ...(note === undefined ? {} : { note: redactAndTruncate(note) }),
   }));
-  const more = all.length - facts.length;
-  return more === 0 ? facts : [...facts, { name: "…", value: `${more} more` }];
+  const omittedCount = reported.length - facts.length;
+  return omittedCount === 0 ? facts : [...facts, { name: "…", value: `${omittedCount} more` }];
 }
 
-function shown(value: unknown): string {
+function redactAndTruncate(value: unknown): string {
   const text = redact(textOf(value));
-  return text.length <= MOST.characters ? text : `${text.slice(0, MOST.characters)}…`;
+  return text.length <= REPORT_LIMITS.characters ? text : `${text.slice(0, REPORT_LIMITS.characters)}…`;
 }

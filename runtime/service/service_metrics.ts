@@ -1,5 +1,5 @@
 /**
- * Puts together what `/metrics` of a service shows.
+ * Assembles the metrics that a service serves at `/metrics`.
  *
  * @module
  */
@@ -14,12 +14,12 @@ import { counter, gauge } from "../util/metrics_text.ts";
 import { Count } from "./backlog.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
-/** The parts of a service that count something. */
+/** The parts of a service that provide metrics. */
 export interface CountingParts
   extends Pick<ServiceParts, "server" | "mesh" | "subscriptions" | "backlog" | "ports"> {
-  /** Limits the wait for the counts of workflows. */
+  /** The clock for the timeouts of slow counts, such as those of workflows. */
   readonly clock: Clock;
-  /** Count the runs of jobs. */
+  /** The statistics of the runs of each job. */
   readonly jobs: readonly JobStats[];
 }
 
@@ -28,24 +28,24 @@ export function serviceMetrics(
   { clock, server, mesh, subscriptions, backlog, ports, jobs }: CountingParts,
 ): OpsOptions["metrics"] {
   let readWorkflows: (() => Promise<string>) | undefined;
-  const ofWorkflows = async (): Promise<string> => {
+  const workflowMetricsText = async (): Promise<string> => {
     const services = server.services.map(({ definition }) => definition);
     if (!services.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined))) return "";
     const { workflowMetrics } = await importApart(() => import("./workflow_metrics.ts"), clock);
     readWorkflows ??= await workflowMetrics(services, mesh, clock);
     return await readWorkflows();
   };
-  const letters = new Count(clock, async () => await mesh.broker.deadLetters?.refreshSize?.());
-  const ofSubscriptions = async (): Promise<string> => {
+  const deadLetterCount = new Count(clock, async () => await mesh.broker.deadLetters?.refreshSize?.());
+  const subscriptionMetricsText = async (): Promise<string> => {
     const { deadLetters } = mesh.broker;
-    if (subscriptions.stats.length > 0 && deadLetters?.refreshSize !== undefined) await letters.get();
+    if (subscriptions.stats.length > 0 && deadLetters?.refreshSize !== undefined) await deadLetterCount.get();
     return subscriptionMetrics(subscriptions.stats, deadLetters);
   };
   return async (ready) =>
     serverMetrics({ services: server.services, unknown: server.unknown, debug: server.debug, ready }) +
     counter(
       { name: "muon_site_responses_total", help: "Responses of the site and of service.app." },
-      // The services of a process share the site, which has the name of the first service.
+      // Label the site with the name of the first service, because all services of a process share one site.
       Object.entries(ports.siteStats?.results ?? {}).map(([result, value]) => ({
         labels: { service: server.services[0]?.definition.name ?? "", result },
         value,
@@ -70,11 +70,14 @@ export function serviceMetrics(
     ) +
     gauge(
       { name: "muon_config_ignored_changes", help: "Sources of a config whose last change is ignored." },
-      // Several parts of a program may declare the same config.
+      // Merge entries with the same name, because several parts of a program may declare the same config.
       Array.from(
         Map.groupBy(mesh.resources.ignoredChanges, ({ config }) => config),
-        ([config, all]) => ({ labels: { config }, value: Math.max(...all.map(({ count }) => count)) }),
+        ([config, entries]) => ({
+          labels: { config },
+          value: Math.max(...entries.map(({ count }) => count)),
+        }),
       ),
     ) + jobMetrics(jobs) + mesh.counted +
-    (await Promise.all([ofSubscriptions(), backlog.metrics(), ofWorkflows()])).join("");
+    (await Promise.all([subscriptionMetricsText(), backlog.metrics(), workflowMetricsText()])).join("");
 }

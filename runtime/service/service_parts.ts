@@ -1,5 +1,5 @@
 /**
- * The parts of one service, as its report and its stop use them.
+ * The parts of one running service, as the code that reports on the service and stops it sees them.
  *
  * @module
  */
@@ -33,7 +33,7 @@ export interface ServiceParts {
   readonly mesh: MeshCore;
   /** Handles incoming calls. */
   readonly server: Server;
-  /** Holds calls while the thread is busy; `undefined` if it is turned off. */
+  /** Queues incoming calls while the event loop is busy. It is `undefined` if queueing is turned off. */
   readonly queue: CallQueue | undefined;
   /** The streams that handlers send. */
   readonly streams: RunningStreams;
@@ -47,12 +47,15 @@ export interface ServiceParts {
   readonly readiness: Readiness;
   /** The node's records in the registry. */
   readonly own: OwnRecords;
-  /** This service, as the other services of its process see it. */
+  /** The handle through which this service coordinates with the other services of its process. */
   readonly neighbour: Neighbour | undefined;
-  /** Resolves when the last run of a job has ended, after the stop has begun. */
+  /** Resolves during a stop, when the last run of a job has ended. */
   readonly jobs: Promise<void>;
-  /** Count the runs of the jobs. */
+  /** The statistics of the runs of each job. */
   readonly jobStats: readonly JobStats[];
-  /** Aborts `ctx.stopping` of the handlers, and the signal at which the parts end their own work. */
+  /**
+   * Announces the stop: aborts `ctx.stopping` of the handlers, and the signal that tells the parts to end their
+   * background work.
+   */
   announceStop(): void;
 }

@@ -1,5 +1,6 @@
 /**
- * Queues and jobs, which the nodes of a service share. A node that is not ready leaves them to a ready node.
+ * The work that the nodes of a service share: queues and jobs. A node that is not ready leaves this work to a ready
+ * node.
  *
  * @module
  */
@@ -17,27 +18,30 @@ import { brokerNameOf } from "../events/broker_name.ts";
 import { rankOf } from "../selector/rendezvous.ts";
 import type { Description } from "../server/debug.ts";
 
-/** How long the registry has to list the other nodes, in ms. */
-const LOOKUP = 2_000;
-/** Nodes that are asked at the same time. Further nodes are asked only for the work that these do not take. */
-const BATCH = 4;
+/** The timeout for looking up the other nodes in the registry, in ms. */
+const LOOKUP_TIMEOUT = 2_000;
+/**
+ * The number of nodes that are queried at the same time. Further nodes are queried only if some work is still not
+ * taken.
+ */
+const CONCURRENT_PEER_QUERIES = 4;
 
-/** A queue or a job. */
+/** A queue or a job that any node of a service can take. */
 export interface SharedWork {
-  /** Name of its service. */
+  /** The name of the service that the work belongs to. */
   readonly service: string;
-  /** Its name in the response of `Debug.Work`. Processes of all releases must agree on it. */
+  /** The key that identifies the work in the response of `Debug.Work`. All releases must compute the same key. */
   readonly key: string;
-  /** Whether a node of a release without `Debug.Work` has it. */
+  /** Whether a node has this work according to its description. This is the fallback for releases without `Debug.Work`. */
   isIn(description: Description, node: Node): boolean;
 }
 
-/** Describes a queue. A queue of the same name at another broker is other work. */
+/** Describes a queue as shared work. A queue with the same name at another broker counts as different work. */
 export function queueWork(
   { service, topic, queue }: { readonly service: string; readonly topic: string; readonly queue: string },
   { broker, brokerName }: Pick<Components, "broker" | "brokerName">,
 ): SharedWork {
-  // Any caller may see the key, so it has only a hash of the broker's address.
+  // Put only a hash of the broker's address into the key, because any caller may see the key.
   const brokerHash = rankOf(0, brokerNameOf(topic, { broker, brokerName })).toString(16);
   return {
     service,
@@ -48,55 +52,62 @@ export function queueWork(
   };
 }
 
-/** Describes a job. */
-export function jobWork(definition: ServiceDefinition, own: JobDefinition): SharedWork {
-  const { scheduler } = own;
+/** Describes a job as shared work. */
+export function jobWork(definition: ServiceDefinition, ownJob: JobDefinition): SharedWork {
+  const { scheduler } = ownJob;
   return {
     service: definition.name,
-    key: `job ${storedNameOf(own)}`,
-    // A description names only the schedules of jobs. If a node has fewer of this schedule, it may lack this job.
+    key: `job ${storedNameOf(ownJob)}`,
+    // A description lists only the schedules of jobs, not their names. So count the jobs with this schedule: a node
+    // that has fewer of them may lack this job.
     isIn: ({ uses = [] }) =>
       uses.filter((name) => name === scheduler.name).length >=
         definition.jobs!.filter((job) => job.scheduler.name === scheduler.name).length,
   };
 }
 
-/** What {@link takenByOthers} finds and asks the other nodes with. */
+/** The dependencies with which {@link takenByOthers} finds and queries the other nodes. */
 export interface PeerAccess {
-  /** Calls a node. */
+  /** The mesh, which calls a given node. */
   readonly mesh: Pick<MeshCore, "askNode">;
-  /** The selector knows the nodes, also while the registry is away. */
+  /** The components. The selector is used because it knows the nodes even while the registry is unreachable. */
   readonly components: Pick<Components, "selector" | "system" | "log">;
 }
 
 /**
- * Returns the work that a ready node takes now. The nodes are asked, because a record may outlive its node, and some
- * registries have only addresses. Never rejects: if in doubt, no other node takes the work.
+ * Returns the work that another ready node currently takes. The nodes are queried directly, because a record may
+ * outlive its node, and some registries have only addresses. Never rejects: if in doubt, the work counts as not taken.
  */
 export async function takenByOthers(
   work: readonly SharedWork[],
   access: PeerAccess,
 ): Promise<ReadonlySet<SharedWork>> {
   const taken = new Set<SharedWork>();
-  await Promise.all([...Map.groupBy(work, ({ service }) => service)].map(async ([service, wanted]) => {
+  await Promise.all([...Map.groupBy(work, ({ service }) => service)].map(async ([service, serviceWork]) => {
     const peers = await peersOf(service, access);
-    const isComplete = (): boolean => wanted.every((one) => taken.has(one));
+    const isComplete = (): boolean => serviceWork.every((item) => taken.has(item));
     const completed = Promise.withResolvers<void>();
-    const ask = async (peer: Candidate): Promise<void> => {
-      for (const one of await takenBy(peer, wanted, access)) taken.add(one);
+    const queryPeer = async (peer: Candidate): Promise<void> => {
+      for (const item of await takenBy(peer, serviceWork, access)) taken.add(item);
       if (isComplete()) completed.resolve();
     };
-    for (let at = 0; at < peers.length && !isComplete(); at += BATCH) {
-      await Promise.race([Promise.allSettled(peers.slice(at, at + BATCH).map(ask)), completed.promise]);
+    for (let offset = 0; offset < peers.length && !isComplete(); offset += CONCURRENT_PEER_QUERIES) {
+      await Promise.race([
+        Promise.allSettled(peers.slice(offset, offset + CONCURRENT_PEER_QUERIES).map(queryPeer)),
+        completed.promise,
+      ]);
     }
   }));
   return taken;
 }
 
-/** Returns the nodes that may be ready. This node may be among them: it responds that it takes no work. */
+/**
+ * Returns the nodes that may be ready. This node may be among them, which is harmless: it responds that it takes no
+ * work.
+ */
 async function peersOf(service: string, { components }: PeerAccess): Promise<readonly Candidate[]> {
   const { selector, system: { clock }, log } = components;
-  using deadline = deadlineIn(clock, LOOKUP);
+  using deadline = deadlineIn(clock, LOOKUP_TIMEOUT);
   try {
     await selector.ready(service, deadline);
   } catch (error) {
@@ -107,15 +118,15 @@ async function peersOf(service: string, { components }: PeerAccess): Promise<rea
   );
 }
 
-/** Rejects if the node does not respond as a node of muon does. */
+/** Returns the part of the given work that a node takes. Rejects if the node does not respond like a muon node. */
 async function takenBy(
   peer: Candidate,
-  wanted: readonly SharedWork[],
+  serviceWork: readonly SharedWork[],
   { mesh }: PeerAccess,
 ): Promise<readonly SharedWork[]> {
   try {
     const { work } = await mesh.askNode<{ readonly work: readonly string[] }>(peer, "Debug.Work");
-    return wanted.filter(({ key }) => work.includes(key));
+    return serviceWork.filter(({ key }) => work.includes(key));
   } catch (error) {
     const { status } = MuonError.from(error);
     if (status !== "unimplemented" && status !== "not_found") throw error;
@@ -123,5 +134,5 @@ async function takenBy(
   const { failing } = await mesh.askNode<{ readonly failing: object }>(peer, "Debug.Ready");
   if (Object.keys(failing).length > 0) return [];
   const description = await mesh.askNode<Description>(peer, "Debug.Describe");
-  return wanted.filter((one) => one.isIn(description, peer.node));
+  return serviceWork.filter((item) => item.isIn(description, peer.node));
 }

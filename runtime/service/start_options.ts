@@ -1,5 +1,6 @@
 /**
- * Works out what a service starts with, from the options in code and the settings of flags and variables, and checks it.
+ * Computes and validates the options that a service starts with, from the options in code and the settings of flags and
+ * variables.
  *
  * @module
  */
@@ -21,9 +22,12 @@ import { checkExposure, checkTls, listenTls } from "./tls.ts";
 import { tlsReader } from "./tls_renewal.ts";
 import { checkOthers } from "./wait_for.ts";
 
-/** How a process whose only listener is its site serves that site. */
+/** The options of a process whose only listener is its web site. */
 export interface OnlySite {
-  /** Whether the platform routes by host name, so that every name is the site's own. */
+  /**
+   * Whether the platform routes requests by host name, so that every host name that reaches the process belongs to the
+   * site.
+   */
   readonly routesByHost: boolean;
 }
 
@@ -31,7 +35,10 @@ export interface OnlySite {
 export interface ServiceRuntimeOptions extends Pick<Declared, "handled" | "routes"> {
   /** Clock, random numbers and platform. */
   readonly system: System;
-  /** The registry, selector, transports, broker and codecs. Those that muon created are closed with the parts. */
+  /**
+   * The registry, selector, transports, broker and codecs. The components that muon created are closed when the service
+   * stops.
+   */
   readonly components: Components;
   /** Options of the code, with the settings from flags and variables applied. */
   readonly options: ServiceOptions;
@@ -39,13 +46,13 @@ export interface ServiceRuntimeOptions extends Pick<Declared, "handled" | "route
   readonly origins: Origins;
   /** Host and port to listen on. */
   readonly listen: HostPort;
-  /** Second port, which serves only the user's routes. */
+  /** The public port: a second port, which serves only the user's routes. */
   readonly open?: PublicPort;
   /** Reads renewed keys and certificates. */
   readonly readTls?: () => ServiceTls | Promise<ServiceTls>;
   /** Key and certificate to listen with; `undefined`: no TLS. */
   readonly tls: TlsOptions | undefined;
-  /** Whether another server hands over requests. @default {false} */
+  /** Whether another server passes requests to this service through `fetchHandler`. @default {false} */
   readonly hasFetchHandler?: boolean;
   /** Set if the site is the only listener. @default {the service has its own port} */
   readonly onlySite?: OnlySite | undefined;
@@ -65,22 +72,23 @@ export interface Declared {
   readonly routes: readonly Routes[];
   /** Returns whether the program has called `fetchHandler`. @default {it has not} */
   readonly hasFetchHandler?: () => boolean;
-  /** Returns a value if the site is the only listener. @default {the service has its own port} */
+  /** Returns the site's options if the site is the only listener. @default {the service has its own port} */
   readonly onlySite?: () => OnlySite | undefined;
 }
 
-/** What a service starts with. */
+/** The validated options that a service starts with. */
 export interface StartOptions {
-  /** For the parts of the service. */
+  /** The options for the runtime parts of the service. */
   readonly parts: Omit<ServiceRuntimeOptions, "system" | "components" | "health">;
   /** Problems of the keys and certificates that do not prevent the start. */
   readonly warnings: readonly string[];
 }
 
 /**
- * Returns what a service starts with.
+ * Computes and validates the options that a service starts with.
  *
- * @throws {TypeError | RangeError | UsageError} If two options contradict each other, or an option and a setting.
+ * @throws {TypeError | RangeError | UsageError} If two options contradict each other, or an option contradicts a
+ *   setting.
  */
 export function startOptions(
   declared: Declared,
@@ -90,8 +98,10 @@ export function startOptions(
   const options = withSettings(declared.options, settings);
   const listen = parseAddress(options.address ?? "");
   const readTls = tlsReader(settings.readTls, options);
-  const listens = listenTls(options.tls, { enabled: settings.tls.enabled, origins });
-  const tls = listens === undefined || readTls === undefined ? listens : { ...listens, renewable: true };
+  const listenerTls = listenTls(options.tls, { enabled: settings.tls.enabled, origins });
+  const tls = listenerTls === undefined || readTls === undefined
+    ? listenerTls
+    : { ...listenerTls, renewable: true };
   checkExposure(listen.hostname, { tls, options, origins });
   const hasRoutes = options.web !== undefined || declared.routes.length > 0 ||
     declareRoutes(declared.handled.map(({ definition }) => definition));

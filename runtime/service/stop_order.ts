@@ -9,39 +9,41 @@ import { deadlineIn, Phases, until } from "../mesh/phases.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
 /**
- * How long a stop waits for the registry before it tells callers to use other nodes: a quarter of `stopTimeout`, within
- * these limits in ms.
+ * The bounds of the time that a stop waits for deregistration before it tells callers to use other nodes, in ms. Within
+ * these bounds, the time is a quarter of `stopTimeout`.
  */
-const LEAVING = { least: 100, most: 1_000 };
+const DEREGISTER_WAIT = { least: 100, most: 1_000 };
 
 /**
  * If a stop runs out of time, connections stay open for this long, in ms, so that the errors of unfinished calls reach
  * their callers.
  */
-const LAST_WORDS = 200;
+const ERROR_DELIVERY_GRACE = 200;
 
-/** Leaves the registry, and finishes calls and events until the signal is aborted. Returns the errors. */
+/** Deregisters the node, and finishes calls and events until the signal is aborted. Returns the errors that occurred. */
 export async function finishWork(parts: ServiceParts, signal: AbortSignal): Promise<unknown[]> {
-  const { how, ports, mesh, components: { log } } = parts;
-  const { clock } = how.system;
+  const { how: runtimeOptions, ports, mesh, components: { log } } = parts;
+  const { clock } = runtimeOptions.system;
   const phases = new Phases({ clock, log });
   const errors: unknown[] = [];
-  // Before the node leaves the registry: the last requests may call other services of this process.
-  if (how.open?.reusePort) await handOver(parts, signal);
-  const left = parts.own.registration?.stop(signal);
+  // Hand over a shared port before the node deregisters, because the last requests may call other services of this
+  // process.
+  if (runtimeOptions.open?.reusePort) await handOver(parts, signal);
+  const deregistered = parts.own.registration?.stop(signal);
   try {
-    // The order matters. The node leaves the registry first, so that no new caller finds it. It accepts calls until
-    // all connected callers know that it stops. Subscriptions are removed from the registry, too, and may wait for
-    // it.
-    await phases.do("deregistered", () => leaveRegistry(parts, left));
-    // A test on a virtual clock must not wait for real time.
-    if (how.open !== undefined && !how.open.reusePort && !clock.virtual) {
+    // The order matters. The node deregisters first, so that no new caller finds it. It then accepts calls until all
+    // connected callers know that it is stopping. Subscriptions are removed from the registry, too, so ending them may
+    // have to wait for the registry.
+    await phases.do("deregistered", () => waitForDeregistration(parts, deregistered));
+    // Skip the handover on a virtual clock, because a test must not wait for real time.
+    if (runtimeOptions.open !== undefined && !runtimeOptions.open.reusePort && !clock.virtual) {
       await handOver(parts, signal);
     }
-    // Later calls that still wait when the time is up are refused while their connections are open.
+    // When the time is up, refuse the calls that are still queued, while their connections are still open.
     signal.addEventListener("abort", () => parts.queue?.close(), { once: true });
     const drained = ports.drainCalls(signal);
-    // Connected callers know by now that this node stops. If their stream ends, they retry on another node.
+    // End the streams only now: connected callers know by this point that the node is stopping, so they retry on
+    // another node.
     parts.streams.stop(signal);
     parts.announceStop();
     const calls = phases.do("calls finished", async () => {
@@ -60,49 +62,56 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
     await parts.neighbour?.finished("events", signal);
     await parts.neighbour?.drain(signal);
     await phases.do("own calls done", () => mesh.drain(signal));
-    // The errors of calls that ran out of time must still reach their callers.
-    using last = signal.aborted ? deadlineIn(clock, LAST_WORDS) : undefined;
-    await phases.do("connections gone", () => ports.drainConnections(last?.signal ?? signal));
+    // If the time is up, keep the connections open briefly, so that the errors of unfinished calls still reach their
+    // callers.
+    using graceDeadline = signal.aborted ? deadlineIn(clock, ERROR_DELIVERY_GRACE) : undefined;
+    await phases.do("connections gone", () => ports.drainConnections(graceDeadline?.signal ?? signal));
   } catch (error) {
     errors.push(error);
   }
-  await left;
+  await deregistered;
   return errors;
 }
 
-/** Sends the clients of the public port away, within a quarter of `stopTimeout`. */
+/** Makes the clients of the public port move to other processes, within a quarter of `stopTimeout`. */
 async function handOver(parts: ServiceParts, signal: AbortSignal): Promise<void> {
-  using share = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 4);
-  await parts.ports.handOverPublic(AbortSignal.any([signal, share.signal]), !parts.how.open!.reusePort);
+  using partialDeadline = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 4);
+  await parts.ports.handOverPublic(
+    AbortSignal.any([signal, partialDeadline.signal]),
+    !parts.how.open!.reusePort,
+  );
 }
 
 /**
- * Handlers may publish events for this process, so its subscriptions continue until the handlers in progress are
- * done. This takes at most half of the time: the events received by then need the rest.
+ * Waits for the handlers in progress before the subscriptions end, because these handlers may publish events for this
+ * process. The wait is at most half of `stopTimeout`, because the events that have arrived by then need the rest.
  */
 async function untilHandlersDone(
   parts: ServiceParts,
   calls: Promise<unknown>,
   signal: AbortSignal,
 ): Promise<void> {
-  using half = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 2);
-  const either = AbortSignal.any([signal, half.signal]);
-  await until(either, calls).catch(() => {});
-  await parts.neighbour?.finished("calls", either);
-  await parts.neighbour?.handled(either);
+  using halfDeadline = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 2);
+  const waitSignal = AbortSignal.any([signal, halfDeadline.signal]);
+  await until(waitSignal, calls).catch(() => {});
+  await parts.neighbour?.finished("calls", waitSignal);
+  await parts.neighbour?.handled(waitSignal);
 }
 
-/** Waits for the registry, but leaves enough time for calls. */
-async function leaveRegistry(parts: ServiceParts, left: Promise<void> | undefined): Promise<void> {
-  if (left === undefined) return;
-  const time = Math.min(LEAVING.most, Math.max(LEAVING.least, stopTimeoutOf(parts) / 4));
-  using share = deadlineIn(parts.how.system.clock, time);
+/** Waits for the deregistration, but only so long that enough time is left for calls. */
+async function waitForDeregistration(
+  parts: ServiceParts,
+  deregistered: Promise<void> | undefined,
+): Promise<void> {
+  if (deregistered === undefined) return;
+  const time = Math.min(DEREGISTER_WAIT.most, Math.max(DEREGISTER_WAIT.least, stopTimeoutOf(parts) / 4));
+  using partialDeadline = deadlineIn(parts.how.system.clock, time);
   const { log, registry } = parts.components;
-  await until(share.signal, left).catch(() => {
+  await until(partialDeadline.signal, deregistered).catch(() => {
     log.warn("the registry does not respond; the stop goes on without it", { registry: registry.name });
   });
 }
 
-function stopTimeoutOf({ how }: ServiceParts): number {
-  return how.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
+function stopTimeoutOf({ how: runtimeOptions }: ServiceParts): number {
+  return runtimeOptions.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
 }

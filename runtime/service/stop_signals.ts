@@ -6,21 +6,21 @@
 
 import type { StopSignal, System } from "../system/platform.ts";
 
-/** After a signal has stopped `run`, a process that something keeps alive exits after this time, in ms. */
-const LEFTOVER = 3_000;
+/** How long a process may stay alive after a signal has stopped `run`, in ms. After this time it is forced to exit. */
+const FORCED_EXIT_DELAY = 3_000;
 /**
- * Signals within this time count as one, in ms: `npx`, `bun run`, `tsx` and process managers forward the Ctrl-C that
- * the terminal has already sent to the whole process group.
+ * Signals within this time count as one signal, in ms. The reason is that `npx`, `bun run`, `tsx` and process managers
+ * forward the Ctrl-C that the terminal has already sent to the whole process group.
  */
-const ONE_SIGNAL = 500;
+const DUPLICATE_SIGNAL_WINDOW = 500;
 
 /** Options of {@link StopSignals}. */
 export interface StopSignalsOptions {
-  /** Clock, and the process that gets the signals. */
+  /** The clock, and the platform that reports signals. */
   readonly system: System;
   /** Stops the program. Called at the first signal. */
   readonly stop: () => void;
-  /** Returns how many calls a stop waits for. After Ctrl-C in a terminal, a message says so. */
+  /** Returns how many calls a stop has to wait for. After Ctrl-C in a terminal, a message shows this number. */
   readonly calls: () => number;
 }
 
@@ -28,8 +28,8 @@ export interface StopSignalsOptions {
 export class StopSignals implements Disposable {
   readonly #options: StopSignalsOptions;
   readonly #listeners: readonly Disposable[];
-  /** When the first signal arrived, in ms on the steady clock. */
-  #first: number | undefined;
+  /** When the first signal arrived, in ms on the monotonic clock. */
+  #firstSignalAt: number | undefined;
 
   constructor(options: StopSignalsOptions) {
     this.#options = options;
@@ -40,17 +40,19 @@ export class StopSignals implements Disposable {
 
   /** Whether a signal has arrived. */
   get hasArrived(): boolean {
-    return this.#first !== undefined;
+    return this.#firstSignalAt !== undefined;
   }
 
   #receive(signal: StopSignal): void {
     const { system: { clock, platform }, stop } = this.#options;
     const now = clock.now();
-    if (this.#first === undefined) {
-      this.#first = now;
+    if (this.#firstSignalAt === undefined) {
+      this.#firstSignalAt = now;
       if (signal === "SIGINT" && platform.isTerminal) this.#explainWait();
       stop();
-    } else if (signal !== "SIGHUP" && now - this.#first >= ONE_SIGNAL) platform.exit(130);
+    } else if (signal !== "SIGHUP" && now - this.#firstSignalAt >= DUPLICATE_SIGNAL_WINDOW) {
+      platform.exit(130);
+    }
   }
 
   #explainWait(): void {
@@ -64,14 +66,15 @@ export class StopSignals implements Disposable {
   }
 
   /**
-   * After a signal, ends the process soon, even if an unfinished handler or the program keeps it alive.
+   * If a signal has arrived, forces the process to exit soon, even if an unfinished handler or the program keeps it
+   * alive.
    *
-   * @param warn Called just before.
+   * @param warn Called just before the forced exit.
    */
   leave(warn: () => void): void {
-    if (this.#first === undefined) return;
+    if (this.#firstSignalAt === undefined) return;
     const { clock, platform } = this.#options.system;
-    clock.after(LEFTOVER, () => {
+    clock.after(FORCED_EXIT_DELAY, () => {
       warn();
       platform.exit();
     });

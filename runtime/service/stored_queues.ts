@@ -1,5 +1,5 @@
 /**
- * Pauses the stored queues of a node that is not ready, for as long as a ready node takes their events.
+ * Pauses a node's subscriptions to stored queues while the node is not ready and a ready node takes their events.
  *
  * @module
  */
@@ -9,20 +9,20 @@ import { PausableSubscription } from "../broker/pausable_subscription.ts";
 import type { LogFields, Logger } from "../system/log.ts";
 import type { SharedWork } from "./shared_work.ts";
 
-/** Returns the work that this node leaves to other nodes now. Never rejects. */
+/** Returns the part of the given work that this node currently leaves to other nodes. Never rejects. */
 export type LeftToOthers = (work: readonly SharedWork[]) => Promise<ReadonlySet<SharedWork>>;
 
-/** A queue whose events wait at the broker. */
+/** A queue whose events the broker stores until a consumer takes them. */
 export interface StoredQueue {
-  /** Identifies the queue among the nodes. */
+  /** Identifies the queue to the other nodes. */
   readonly work: SharedWork;
-  /** Names the queue in the log. */
+  /** The log fields that identify the queue. */
   readonly labels: LogFields;
 }
 
-const PAUSED = "a subscription pauses while a ready node takes its events";
+const PAUSED_MESSAGE = "a subscription pauses while a ready node takes its events";
 
-/** The subscriptions of a node that may pause. */
+/** Manages the subscriptions of a node that can be paused. */
 export class StoredQueues {
   readonly #leftToOthers: LeftToOthers;
   readonly #log: Logger;
@@ -34,11 +34,11 @@ export class StoredQueues {
     this.#log = log;
   }
 
-  /** Adds a queue, and joins it unless it is left to another node. The caller closes the subscription. */
+  /** Adds a queue, and subscribes to it unless it is left to another node. The caller must close the subscription. */
   async add(queue: StoredQueue, subscribe: () => Promise<Subscription>): Promise<Subscription> {
     const subscription = new PausableSubscription(subscribe);
-    const left = await this.#leftToOthers([queue.work]);
-    if (left.has(queue.work)) this.#log.info(PAUSED, queue.labels);
+    const leftWork = await this.#leftToOthers([queue.work]);
+    if (leftWork.has(queue.work)) this.#log.info(PAUSED_MESSAGE, queue.labels);
     else await subscription.resume();
     this.#queues.set(queue, subscription);
     void subscription.closed.then(() => this.#queues.delete(queue));
@@ -50,11 +50,11 @@ export class StoredQueues {
     if (this.#updating || this.#queues.size === 0) return;
     this.#updating = true;
     const queues = [...this.#queues];
-    const left = await this.#leftToOthers(queues.map(([{ work }]) => work));
-    // A subscription that fails to resume reports that as its problem, and the next update tries again.
+    const leftWork = await this.#leftToOthers(queues.map(([{ work }]) => work));
+    // Ignore a failure to resume: the subscription reports it as its problem, and the next update tries again.
     await Promise.allSettled(queues.map(async ([{ work, labels }, subscription]) => {
-      if (left.has(work)) {
-        if (!subscription.paused) this.#log.info(PAUSED, labels);
+      if (leftWork.has(work)) {
+        if (!subscription.paused) this.#log.info(PAUSED_MESSAGE, labels);
         subscription.pause();
       } else if (subscription.paused) {
         await subscription.resume();

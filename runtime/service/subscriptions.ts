@@ -34,36 +34,36 @@ import { queueWork, type SharedWork } from "./shared_work.ts";
 import type { StoredQueues } from "./stored_queues.ts";
 import { scoped } from "../system/scopes.ts";
 
-/** How often to look for subscriptions that cannot receive events, in ms. */
-const LOOK = 2_000;
+/** How often to check for subscriptions that cannot receive events, in ms. */
+const PROBLEM_POLL_INTERVAL = 2_000;
 
-/** A subscription at the broker. */
-interface Open {
+/** A subscription that is open at the broker. */
+interface OpenSubscription {
   readonly made: Subscription;
   readonly stats: SubscriptionStats;
-  /** Its queue, if the broker stores the events of that queue. */
+  /** The subscription's queue as shared work, if the broker stores the events of that queue. */
   readonly work: SharedWork | undefined;
-  /** Why it has ended by itself. */
+  /** The error with which the subscription has ended by itself. */
   ended?: Error | undefined;
-  /** Whether the log says that it cannot receive events. */
+  /** Whether it has been logged that the subscription cannot receive events. */
   logged?: boolean;
-  /** Its warnings that the log has. */
+  /** The warnings of the subscription that have already been logged. */
   warned?: readonly string[];
 }
 
 /** Options of {@link Subscriptions}. */
 export interface SubscriptionsOptions {
-  /** The topics, and what handles their events. */
+  /** The options of the service, which include its subscriptions and their handlers. */
   readonly how: Pick<ServiceRuntimeOptions, "system" | "components" | "options" | "handled" | "onlySite">;
   /** Makes the calls of handlers, and publishes their events. */
   readonly outgoing: Outgoing;
-  /** Learns of each handled event, so that a node with work repeats its checks. */
+  /** Is notified of each handled event, so that a node that was idle runs its readiness checks again. */
   readonly readiness: Pick<Readiness, "hasChecks" | "noteWork">;
-  /** Gets the subscriptions that may pause. */
+  /** Manages the subscriptions that can be paused. */
   readonly storedQueues: StoredQueues;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
-  /** Called for each subscription. The caller closes it, also after a failed start. */
+  /** Is called with each subscription that is opened. The caller must close them, even after a failed start. */
   readonly own: (part: AsyncDisposable) => void;
   /** Closes a subscription that the broker returned after the start was canceled. */
   readonly lateDrain: (late: Subscription) => Promise<void>;
@@ -72,7 +72,7 @@ export interface SubscriptionsOptions {
 /** Subscribes to topics, and passes their events to handlers. */
 export class Subscriptions {
   readonly #options: SubscriptionsOptions;
-  readonly #open: Open[] = [];
+  readonly #openSubscriptions: OpenSubscription[] = [];
   readonly #stats: SubscriptionStats[] = [];
   readonly #handling = new Set<Promise<unknown>>();
   #timer: Timer | undefined;
@@ -81,7 +81,7 @@ export class Subscriptions {
     this.#options = options;
   }
 
-  /** Counts the events of each subscription. */
+  /** The statistics of each subscription. */
   get stats(): readonly SubscriptionStats[] {
     return this.#stats;
   }
@@ -91,54 +91,62 @@ export class Subscriptions {
     return this.#handling;
   }
 
-  /** Why subscriptions cannot receive events, by their names. Anyone may see it. */
+  /** The subscriptions that cannot receive events, by name, each with the reason. The result may be shown to any caller. */
   get deaf(): Readonly<Record<string, string>> {
-    return Object.fromEntries(this.#open.flatMap((open) => {
-      const problem = problemOf(open);
-      return problem === undefined ? [] : [[nameOf(open), problem]];
+    return Object.fromEntries(this.#openSubscriptions.flatMap((entry) => {
+      const problem = problemOf(entry);
+      return problem === undefined ? [] : [[nameOf(entry), problem]];
     }));
   }
 
-  /** What an operator has to change, by the names of the subscriptions. Anyone may see it. */
+  /** The warnings that an operator must act on, by the name of the subscription. The result may be shown to any caller. */
   get warnings(): Readonly<Record<string, string>> {
-    const byName = Map.groupBy(this.#open.filter((open) => warningsOf(open).length > 0), nameOf);
+    const byName = Map.groupBy(
+      this.#openSubscriptions.filter((entry) => warningsOf(entry).length > 0),
+      nameOf,
+    );
     return Object.fromEntries(
-      Array.from(byName, ([name, open]) => [name, [...new Set(open.flatMap(warningsOf))].join("; ")]),
+      Array.from(byName, ([name, group]) => [name, [...new Set(group.flatMap(warningsOf))].join("; ")]),
     );
   }
 
   /** Returns the number of warnings of a subscription. */
   countWarnings(stats: SubscriptionStats): number {
-    return this.#open.filter((open) => open.stats === stats).flatMap(warningsOf).length;
+    return this.#openSubscriptions.filter((entry) => entry.stats === stats).flatMap(warningsOf).length;
   }
 
   /** Whether a subscription can receive events. */
   receives(stats: SubscriptionStats): boolean {
-    const open = this.#open.filter((one) => one.stats === stats);
-    return open.length > 0 && open.every((one) => problemOf(one) === undefined);
+    const entries = this.#openSubscriptions.filter((candidate) => candidate.stats === stats);
+    return entries.length > 0 && entries.every((candidate) => problemOf(candidate) === undefined);
   }
 
-  /** The stored queues from which this node takes events now. */
+  /** The stored queues from which this node currently takes events. */
   get work(): readonly SharedWork[] {
-    return this.#open.flatMap((open) => {
-      const isPaused = open.made instanceof PausableSubscription && open.made.paused;
-      return open.work === undefined || isPaused || problemOf(open) !== undefined ? [] : [open.work];
+    return this.#openSubscriptions.flatMap((entry) => {
+      const isPaused = entry.made instanceof PausableSubscription && entry.made.paused;
+      return entry.work === undefined || isPaused || problemOf(entry) !== undefined ? [] : [entry.work];
     });
   }
 
   /** The events that wait in the memory of this process. */
   get backlogs(): readonly ListedQueue[] {
     return sumOfQueues(
-      this.#open.flatMap(({ made: { backlog }, stats: { labels: { topic, queue } } }) =>
+      this.#openSubscriptions.flatMap(({ made: { backlog }, stats: { labels: { topic, queue } } }) =>
         backlog === undefined ? [] : [{ topic, queue, members: 1, ...backlog }]
       ),
     );
   }
 
-  /** Subscribes to all topics at the same time, as a server may take seconds for each. */
+  /** Subscribes to all topics concurrently, because a server may take seconds for each. */
   async subscribe(signal: AbortSignal): Promise<void> {
-    const { how: { system, components, options, handled, onlySite }, outgoing, stopping, own, lateDrain } =
-      this.#options;
+    const {
+      how: { system, components, options, handled, onlySite },
+      outgoing,
+      stopping,
+      own: closeLater,
+      lateDrain,
+    } = this.#options;
     const { readiness, storedQueues } = this.#options;
     const { broker, codecs, log, recorder, registry } = components;
     const run = captureContext(system.platform);
@@ -151,30 +159,31 @@ export class Subscriptions {
     };
     const queues = new Map<string, string>();
     const noteKey = keyedTopicsWatcher(log);
-    // Invalid subscriptions throw here, before any queue is joined.
-    const joins = Array.from(membersOf(handled), (methods): () => Promise<Open> => {
+    // Prepare all subscriptions first, so that an invalid subscription throws before any queue is joined.
+    const joins = Array.from(membersOf(handled), (methods): () => Promise<OpenSubscription> => {
       const { definition } = methods[0]!;
       const shared = sharedOptions(methods.map(({ subscription }) => subscription));
       const { topic, queue } = shared;
-      const other = queues.get(`${topic} ${queue}`);
-      if (queue !== undefined && other !== undefined) {
+      const otherService = queues.get(`${topic} ${queue}`);
+      if (queue !== undefined && otherService !== undefined) {
         log.warn("two services share a queue, so each gets only some of its events", {
           topic,
           queue,
-          services: `${other}, ${definition.name}`,
+          services: `${otherService}, ${definition.name}`,
         });
       }
       queues.set(`${topic} ${queue}`, definition.name);
-      const stats = this.#counting(definition, shared);
+      const stats = this.#statsFor(definition, shared);
       const othersMayRead = queue === undefined
         ? undefined
-        // Such a process sees no other node, not even during a deployment.
+        // A process with only a site cannot see other nodes, not even during a deployment, so it assumes that another
+        // node may read the event.
         : onlySite !== undefined
         ? (): Promise<boolean> => Promise.resolve(true)
         : otherVersionsOf(definition, { registry, clock: system.clock, handled });
-      const handlers = methods.map((method, at) => {
+      const handlers = methods.map((method, index) => {
         const subscription = { ...method.subscription };
-        if (at > 0) FURTHER_METHODS.add(subscription);
+        if (index > 0) FURTHER_METHODS.add(subscription);
         const interceptors = options.interceptors ?? [];
         const handler = eventHandler({
           ...method,
@@ -196,8 +205,9 @@ export class Subscriptions {
           topic,
           (delivery) => {
             if (queue !== undefined) noteKey(queue, delivery);
-            // The broker may deliver inside the async context of another event or of the publisher.
-            return this.#handle(run(handle, delivery));
+            // Run the handler in the service's own async context, because the broker may deliver inside the context of
+            // another event or of the publisher.
+            return this.#trackHandler(run(handle, delivery));
           },
           deliveryOptionsOf(shared, options.eventRetry),
         );
@@ -208,7 +218,7 @@ export class Subscriptions {
           ? storedQueues.add({ work, labels: stats.labels }, subscribe)
           : subscribe();
         const made = await until(signal, subscribing, lateDrain);
-        own(made);
+        closeLater(made);
         return { made, stats, work };
       };
     });
@@ -217,91 +227,91 @@ export class Subscriptions {
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
-  #watch(open: Open): void {
-    const { made } = open;
-    this.#open.push(open);
-    this.#logWarnings(open);
-    if ("problem" in made || "warnings" in made) this.#timer ??= this.#lookLater();
+  #watch(entry: OpenSubscription): void {
+    const { made } = entry;
+    this.#openSubscriptions.push(entry);
+    this.#logWarnings(entry);
+    if ("problem" in made || "warnings" in made) this.#timer ??= this.#schedulePoll();
     Promise.resolve(made.closed).catch((error: Error) => error).then((reason) => {
-      open.ended = reason;
+      entry.ended = reason;
       this.#logProblems();
     });
   }
 
-  /** Subscriptions with the same labels count together. */
-  #counting(
+  /** Returns the statistics for a subscription. Subscriptions with the same service, topic and queue share them. */
+  #statsFor(
     { name: service }: ServiceDefinition,
     { topic, queue = "" }: SubscriptionDefinition,
   ): SubscriptionStats {
-    const same = this.#stats.find(({ labels }) =>
+    const existing = this.#stats.find(({ labels }) =>
       labels.service === service && labels.topic === topic && labels.queue === queue
     );
-    if (same === undefined) this.#stats.push(new SubscriptionStats({ service, topic, queue }));
-    return same ?? this.#stats.at(-1)!;
+    if (existing === undefined) this.#stats.push(new SubscriptionStats({ service, topic, queue }));
+    return existing ?? this.#stats.at(-1)!;
   }
 
-  #lookLater(): Timer {
-    return this.#options.how.system.clock.after(LOOK, () => {
-      this.#timer = this.#lookLater();
+  #schedulePoll(): Timer {
+    return this.#options.how.system.clock.after(PROBLEM_POLL_INTERVAL, () => {
+      this.#timer = this.#schedulePoll();
       this.#logProblems();
     }, { routine: true });
   }
 
   #logProblems(): void {
     const { log } = this.#options.how.components;
-    for (const open of this.#open) {
-      const [problem, { labels }] = [problemOf(open), open.stats];
-      if (problem !== undefined && !open.logged) {
+    for (const entry of this.#openSubscriptions) {
+      const [problem, { labels }] = [problemOf(entry), entry.stats];
+      if (problem !== undefined && !entry.logged) {
         log.error("a subscription receives no events", { ...labels, problem });
       }
-      if (problem === undefined && open.logged) log.info("a subscription receives events again", labels);
-      open.logged = problem !== undefined;
-      this.#logWarnings(open);
+      if (problem === undefined && entry.logged) log.info("a subscription receives events again", labels);
+      entry.logged = problem !== undefined;
+      this.#logWarnings(entry);
     }
   }
 
-  #logWarnings(open: Open): void {
+  #logWarnings(entry: OpenSubscription): void {
     const { log } = this.#options.how.components;
-    const { warned = [], stats: { labels } } = open;
-    const warnings = warningsOf(open);
+    const { warned = [], stats: { labels } } = entry;
+    const warnings = warningsOf(entry);
     for (const warning of warnings) {
       if (!warned.includes(warning)) log.warn("a subscription needs attention", { ...labels, warning });
     }
     if (warned.length > 0 && warnings.length === 0) log.info("a subscription is in order again", labels);
-    open.warned = warnings;
+    entry.warned = warnings;
   }
 
-  /** Tracks the event handlers in progress. */
-  #handle(handling: Promise<DeliveryResult>): Promise<DeliveryResult> {
-    const over = (): void => void this.#handling.delete(handling);
+  /** Tracks an event handler while it is running. */
+  #trackHandler(handling: Promise<DeliveryResult>): Promise<DeliveryResult> {
+    const untrack = (): void => void this.#handling.delete(handling);
     this.#handling.add(handling);
     this.#options.how.system.clock.track?.(handling);
     this.#options.readiness.noteWork();
-    handling.then(over, over);
+    handling.then(untrack, untrack);
     return handling;
   }
 
-  /** Ends the subscriptions, and waits until all events that have arrived are handled, or for the signal. */
+  /** Ends the subscriptions, and waits until all events that have arrived are handled, or until the signal is aborted. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#timer?.cancel();
-    await drainAll(this.#open.splice(0).map(({ made }) => made), signal);
+    await drainAll(this.#openSubscriptions.splice(0).map(({ made }) => made), signal);
   }
 
   /** Whether there are subscriptions that were not drained. */
   get isOpen(): boolean {
-    return this.#open.length > 0;
+    return this.#openSubscriptions.length > 0;
   }
 }
 
-function nameOf({ stats }: Open): string {
+function nameOf({ stats }: OpenSubscription): string {
   return `subscription to ${stats.labels.topic}`;
 }
 
-function warningsOf({ made }: Open): readonly string[] {
+function warningsOf({ made }: OpenSubscription): readonly string[] {
   return made.warnings?.map((warning) => redact(warning)) ?? [];
 }
 
-function problemOf({ made, ended }: Open): string | undefined {
+function problemOf({ made, ended }: OpenSubscription): string | undefined {
   const problem = ended ?? made.problem;
   return problem === undefined ? undefined : redact(MuonError.from(problem).detail);
 }

@@ -16,25 +16,28 @@ export const RENEWAL = 60_000;
 
 /** Options of {@link renewTls}. */
 export interface RenewalOptions {
-  /** Clock, and the platform that checks certificates. */
+  /** The clock, and the platform that validates certificates. */
   readonly system: Pick<System, "clock" | "platform">;
-  /** Log. */
+  /** The logger. */
   readonly log: Logger;
   /** Says which flags name the files. */
   readonly origins: Origins;
-  /** Keys and certificates in use. Clients read them for each connection, so new ones are written into this object. */
+  /**
+   * The keys and certificates in use. Renewed values are written into this same object, because clients read it for
+   * each connection.
+   */
   readonly tls: ServiceTls;
   /** Reads keys and certificates. */
   readonly read: () => ServiceTls | Promise<ServiceTls>;
-  /** Returns the hosts that listen with them. */
+  /** Returns the hosts that listen with these keys and certificates. */
   readonly hosts?: () => readonly Host[];
 }
 
 /**
  * Returns the function that reads renewed keys and certificates, from the files that flags name or from the option
- * `renewTls`; `undefined` if there is none.
+ * `renewTls`. Returns `undefined` if there is neither.
  *
- * @throws {TypeError} If `renewTls` is set without `tls`, which has the initial ones.
+ * @throws {TypeError} If `renewTls` is set without `tls`, which provides the initial keys and certificates.
  */
 export function tlsReader(
   readTls: (() => Promise<ServiceTls>) | undefined,
@@ -49,34 +52,37 @@ export function tlsReader(
 }
 
 /**
- * Reads keys and certificates again each minute, and uses changed ones for new connections. If they cannot be read or
- * used, for example because the new key is not written yet, logs a warning and keeps the old ones.
+ * Reads the keys and certificates again each minute, and uses them for new connections if they have changed. If they
+ * cannot be read or used, for example because the new key is not written yet, logs a warning and keeps using the old
+ * keys and certificates.
  */
 export function renewTls(options: RenewalOptions): AsyncDisposable {
   const { system, log, origins, tls, read, hosts = () => [] } = options;
-  const parts = ["cert", "key", "ca", "clientCa"] as const;
-  let over = false;
-  const look = async () => {
+  const fields = ["cert", "key", "ca", "clientCa"] as const;
+  let isDisposed = false;
+  const reload = async () => {
     const next = await read();
-    if (over || parts.every((part) => next[part] === undefined || next[part] === tls[part])) return;
-    const all = { ...tls, ...next };
-    for (const warning of checkTls(system, { tls: all, origins })) log.warn(warning);
-    const listens = listenTls(all, { origins });
-    if (listens !== undefined) { for (const host of hosts()) host.renew?.(listens); }
+    if (isDisposed || fields.every((field) => next[field] === undefined || next[field] === tls[field])) {
+      return;
+    }
+    const merged = { ...tls, ...next };
+    for (const warning of checkTls(system, { tls: merged, origins })) log.warn(warning);
+    const listenerTls = listenTls(merged, { origins });
+    if (listenerTls !== undefined) { for (const host of hosts()) host.renew?.(listenerTls); }
     Object.assign(tls, next);
     log.info("the certificates are renewed");
   };
-  const later = () =>
+  const scheduleReload = () =>
     system.clock.after(RENEWAL, () => {
-      look().catch((error) => log.warn("cannot renew the certificates; the old ones stay", { error }))
+      reload().catch((error) => log.warn("cannot renew the certificates; the old ones stay", { error }))
         .finally(() => {
-          if (!over) timer = later();
+          if (!isDisposed) timer = scheduleReload();
         });
     });
-  let timer = later();
+  let timer = scheduleReload();
   return {
     [Symbol.asyncDispose]: () => {
-      over = true;
+      isDisposed = true;
       timer.cancel();
       return Promise.resolve();
     },

@@ -8,17 +8,20 @@ import type { TrackedVariables } from "../config/unknown_variables.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 
-/** How long resources that are not in `uses` have to read their settings, in ms. */
-const FIRST_USE = 60_000;
+/**
+ * How long after the start the unread variables are listed, in ms. This gives resources that are not in `uses` time to
+ * read their settings.
+ */
+const UNREAD_REPORT_DELAY = 60_000;
 
-/** Warns of the variables whose names are almost known names. */
+/** Warns of the variables whose names look like misspellings of known names. */
 export function warnOfMisspelt(variables: TrackedVariables, log: Logger): void {
   for (const warning of variables.takeMisspelt()) log.warn(warning);
 }
 
 /**
- * Lists the unread variables after a minute, or when the result is disposed before that. The line is no warning, because
- * services often share their environment.
+ * Logs the unread variables after a minute, or earlier if the returned object is disposed. The log line is not a
+ * warning, because several services often share one environment.
  */
 export function listUnreadLater(
   variables: TrackedVariables,
@@ -31,6 +34,6 @@ export function listUnreadLater(
       log.info("this process has not read these variables so far", { variables: unread });
     }
   };
-  const timer = clock.after(FIRST_USE, list);
+  const timer = clock.after(UNREAD_REPORT_DELAY, list);
   return { [Symbol.dispose]: list };
 }

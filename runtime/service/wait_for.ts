@@ -18,9 +18,17 @@ import type { Origins } from "../config/setting_source.ts";
 import { Phases } from "../mesh/phases.ts";
 
 /** Delay between attempts to reach a service, in ms: it doubles from `first` up to `longest`. */
-const PAUSE = { first: 100, longest: 1_000 };
-/** With these errors, a service may be available later. Any other comes from a node that responds, or is permanent. */
-const LATER: readonly Status[] = ["unavailable", "deadline_exceeded", "resource_exhausted", "canceled"];
+const RETRY_DELAY = { first: 100, longest: 1_000 };
+/**
+ * The statuses after which a service may still become available. Any other error comes from a node that responds, or is
+ * permanent.
+ */
+const TRANSIENT_STATUSES: readonly Status[] = [
+  "unavailable",
+  "deadline_exceeded",
+  "resource_exhausted",
+  "canceled",
+];
 
 /**
  * Checks the options `waitFor` and `waitTimeout`.
@@ -46,16 +54,17 @@ export function checkWaiting({ waitFor, waitTimeout }: MeshOptions): void {
  * Checks that a service does not wait for itself.
  *
  * @param services Names of the services that this process serves.
- * @throws {TypeError} If it does. The message names the service, and the flag or variable.
+ * @throws {TypeError} If `waitFor` names one of these services. The message names the service, and the flag or
+ *   variable.
  */
 export function checkOthers(
   { waitFor = [] }: MeshOptions,
   { services, origins }: { readonly services: readonly string[]; readonly origins: Origins },
 ): void {
-  const own = waitFor.find((name) => services.includes(name));
-  if (own === undefined) return;
+  const ownService = waitFor.find((name) => services.includes(name));
+  if (ownService === undefined) return;
   const setting = origins.nameOf("waitFor");
-  throw origins.wrong(["waitFor"], `${setting} names "${own}", which this process serves itself`);
+  throw origins.wrong(["waitFor"], `${setting} names "${ownService}", which this process serves itself`);
 }
 
 /**
@@ -63,14 +72,14 @@ export function checkOthers(
  * may be gone.
  *
  * @param options `waitFor` and `waitTimeout`.
- * @param how `mesh` makes the calls; `signal` cancels the wait.
+ * @param dependencies `mesh` makes the calls; `signal` cancels the wait.
  * @throws {MuonError} `unavailable` after `waitTimeout`. The message names the missing services, the reasons and the
  * registry.
  * @throws The signal's reason, if it is aborted.
  */
 export async function waitForServices(
   { waitFor = [], waitTimeout = WAIT_TIMEOUT }: MeshOptions,
-  how: {
+  dependencies: {
     readonly mesh: MeshCore;
     readonly clock: Clock;
     readonly log: Logger;
@@ -78,15 +87,15 @@ export async function waitForServices(
   },
 ): Promise<void> {
   if (waitFor.length === 0) return;
-  const { mesh, clock, log, signal } = how;
+  const { mesh, clock, log, signal } = dependencies;
   const names = [...new Set(waitFor)];
   const missing = new Map<string, MuonError | undefined>(
     names.map((name): [string, undefined] => [name, undefined]),
   );
-  const until = clock.now() + waitTimeout;
-  const reach = async (service: string) => {
-    for (let pause = PAUSE.first;; pause = Math.min(2 * pause, PAUSE.longest)) {
-      const timeout = Math.min(CALL_POLICY.timeout, Math.max(1, until - clock.now()));
+  const deadline = clock.now() + waitTimeout;
+  const waitForService = async (service: string) => {
+    for (let pause = RETRY_DELAY.first;; pause = Math.min(2 * pause, RETRY_DELAY.longest)) {
+      const timeout = Math.min(CALL_POLICY.timeout, Math.max(1, deadline - clock.now()));
       const error = await failureOf(mesh.health(service, {
         timeout,
         retries: 0,
@@ -95,58 +104,63 @@ export async function waitForServices(
       }));
       signal?.throwIfAborted();
       if (error === undefined) break;
-      // The last call may have had very little time. Its timeout says less than the error before it.
+      // Keep the previous error instead of a timeout: the last call may have had very little time, so its timeout is
+      // less informative.
       if (missing.get(service) === undefined || error.status !== "deadline_exceeded") {
         missing.set(service, error);
       }
-      const left = until - clock.now();
-      if (left <= 0) return;
-      await sleep(clock, Math.min(pause, left), { signal });
+      const remaining = deadline - clock.now();
+      if (remaining <= 0) return;
+      await sleep(clock, Math.min(pause, remaining), { signal });
     }
     missing.delete(service);
   };
   const phases = new Phases({ clock, log });
-  await phases.do("found services", () => Promise.all(names.map(reach)), `services: ${names.join(", ")}`);
-  if (missing.size > 0) throw notThere(missing, { mesh, waitTimeout });
+  await phases.do(
+    "found services",
+    () => Promise.all(names.map(waitForService)),
+    `services: ${names.join(", ")}`,
+  );
+  if (missing.size > 0) throw missingServicesError(missing, { mesh, waitTimeout });
 }
 
-/** Returns why a service cannot be called yet; `undefined` if it can. */
+/** Awaits a health call, and returns why the service cannot be called yet, or `undefined` if it can. */
 async function failureOf(call: Promise<unknown>): Promise<MuonError | undefined> {
   try {
     await call;
     return undefined;
   } catch (thrown) {
     const error = MuonError.from(thrown);
-    if (LATER.includes(error.status)) return error;
+    if (TRANSIENT_STATUSES.includes(error.status)) return error;
     // If the error names a node, that node has responded. Otherwise, the registry cannot be used.
     if (error.where.node !== undefined) return undefined;
     throw error;
   }
 }
 
-function notThere(
+function missingServicesError(
   missing: ReadonlyMap<string, MuonError | undefined>,
   { mesh: { registry }, waitTimeout }: { readonly mesh: MeshCore; readonly waitTimeout: number },
 ): MuonError {
-  let known: readonly string[] = [];
+  let registeredServices: readonly string[] = [];
   const reasons = [...missing].map(([service, error]) => {
     const decision = error?.details?.find(({ type }) => type === DECISION)?.value as Decision | undefined;
-    known = decision?.services ?? known;
+    registeredServices = decision?.services ?? registeredServices;
     if (decision?.known === 0) {
       const expired = registry.expired?.(service);
       return `"${service}" (${expired === undefined ? "not registered" : expiredText(expired)})`;
     }
-    const place = error?.where.address === undefined ? "" : `registered at ${error.where.address}: `;
-    return `"${service}" (${place}${error?.detail ?? "no answer"})`;
+    const addressPhrase = error?.where.address === undefined ? "" : `registered at ${error.where.address}: `;
+    return `"${service}" (${addressPhrase}${error?.detail ?? "no answer"})`;
   });
-  const where = registry.address === undefined ? "" : ` at ${registry.address}`;
+  const registryPhrase = registry.address === undefined ? "" : ` at ${registry.address}`;
   return new MuonError(
     "unavailable",
     `Waited ${waitTimeout / 1_000} s in vain for ${reasons.join(", ")}. Start ${
       missing.size === 1 ? "it" : "them"
-    }, or check that both sides use the same registry: this one is the ${registry.name} registry${where}` +
+    }, or check that both sides use the same registry: this one is the ${registry.name} registry${registryPhrase}` +
       (registry.namespace === undefined ? "" : ` in the namespace "${registry.namespace}"`) +
-      (known.length === 0 ? "" : `, and it knows ${known.join(", ")}`),
+      (registeredServices.length === 0 ? "" : `, and it knows ${registeredServices.join(", ")}`),
     {
       id: "muon.service",
       notProcessed: true,

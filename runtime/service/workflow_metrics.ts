@@ -12,14 +12,14 @@ import type { Clock } from "../system/clock.ts";
 import { counter, gauge, type Labels } from "../util/metrics_text.ts";
 import { Count } from "./backlog.ts";
 
-/** What is known of one workflow. */
-interface Row {
+/** The values from which the metrics of one workflow are written. */
+interface WorkflowSample {
   readonly labels: Labels;
   readonly ended: WorkflowInspector["ended"];
   readonly backlog: WorkflowBacklog | undefined;
 }
 
-/** Returns a function that returns the metrics within a second, also if a store is away. */
+/** Creates a function that returns the metrics of the workflows within a second, even if a store is unreachable. */
 export async function workflowMetrics(
   services: readonly ServiceDefinition[],
   mesh: MeshCore,
@@ -34,12 +34,12 @@ export async function workflowMetrics(
     ),
   );
   return async () =>
-    textOf(
+    formatMetrics(
       await Promise.all(workflows.map(async ({ count, ...row }) => ({ ...row, backlog: await count.get() }))),
     );
 }
 
-function textOf(rows: readonly Row[]): string {
+function formatMetrics(rows: readonly WorkflowSample[]): string {
   const counted = rows.flatMap(({ labels, backlog }) =>
     backlog === undefined ? [] : [{ labels, ...backlog }]
   );

@@ -1,27 +1,33 @@
 /**
- * Keeps the members that Hono 5 has removed on the application that `service.app` provides. Routes that were written
- * when muon came with Hono 4 get Hono 5 in a project without a lock file. Hono's own classes are not changed.
+ * Adds the members that Hono 5 has removed to the application that `service.app` provides. In a project without a lock
+ * file, routes that were written when muon came with Hono 4 run on Hono 5. Hono's own classes are not changed.
  *
  * @module
  */
 
 import type { Context, Env, Handler, Hono } from "hono";
 
-/** The functions of Hono 5 that replace the members. */
+/** The functions of Hono 5 that replace the removed members. */
 interface Replacements {
   mount(...application: unknown[]): Handler;
   routePath(context: Context): string;
   matchedRoutes(context: Context): unknown[];
 }
 
-/** Hono 4 lacks the first module, so a literal `import()` would fail the bundler of a project that has Hono 4. */
-const MODULES: readonly string[] = ["hono/mount", "hono/route"];
+/**
+ * The modules with the replacements. They are imported through a variable: Hono 4 lacks the first module, so a literal
+ * `import()` would break the bundler of a project that has Hono 4.
+ */
+const REPLACEMENT_MODULES: readonly string[] = ["hono/mount", "hono/route"];
 
 /** Adds `mount` and `fire` to a new application of Hono 5, and `routePath` and `matchedRoutes` to its requests. */
 export async function keepHono4Members<E extends Env>(app: Hono<E>): Promise<void> {
   if (Reflect.has(app, "mount")) return;
-  const loading = MODULES.map((name) => import(/* webpackIgnore: true */ /* @vite-ignore */ name));
-  // A bundle lacks the modules. Routes that were written for Hono 5 must still work there.
+  const loading = REPLACEMENT_MODULES.map((name) =>
+    import(/* webpackIgnore: true */ /* @vite-ignore */ name)
+  );
+  // Ignore a failed import: a bundle lacks these modules, and routes that were written for Hono 5 must still work
+  // there.
   const modules = await Promise.all(loading).catch((): undefined => undefined);
   if (modules === undefined) return;
   const replacements: Replacements = Object.assign({}, ...modules);
@@ -43,7 +49,10 @@ function addToApplication<E extends Env>(app: Hono<E>, replacements: Replacement
   });
 }
 
-/** Wraps the handlers, also that of `notFound`. A middleware would be simpler, but would appear among the matched routes. */
+/**
+ * Adds the removed members to each request, by wrapping every handler, including that of `notFound`. A middleware would
+ * be simpler, but would appear among the matched routes.
+ */
 function addToRequests<E extends Env>(app: Hono<E>, { routePath, matchedRoutes }: Replacements): void {
   const { router, notFound } = app;
   const withMembers = (context: Context): Context => {

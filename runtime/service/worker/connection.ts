@@ -27,14 +27,17 @@ import { streamOf } from "../../transport/http/connection.ts";
 import { readBody, type Reading } from "../../util/body.ts";
 import { text } from "../../util/bytes.ts";
 
-/** How long a request may take, in ms. A watch waits for 20 s, and an object may compute for 30 s. */
-const PATIENCE = 60_000;
-/** The pauses before the repeats of a request, and for how long after the first failure they begin, in ms. */
-const REPEATS = { backoff: 100, maxBackoff: 1_000, time: 4_000 } as const;
-/** No Worker has the memory for a larger response. */
-const RESPONSE: Reading = { limit: 128 * 2 ** 20, what: "answer", id: "muon.cloudflare" };
+/**
+ * The timeout of a request, in ms. It is long because a watch waits for 20 s, and a Durable Object may compute for 30
+ * s.
+ */
+const REQUEST_TIMEOUT = 60_000;
+/** The backoff between retries of a request, and (`time`) for how long after the first failure a retry may start, in ms. */
+const RETRY_POLICY = { backoff: 100, maxBackoff: 1_000, time: 4_000 } as const;
+/** The options for reading a response. The limit is 128 MiB, because no Worker has the memory for a larger response. */
+const RESPONSE_READ_OPTIONS: Reading = { limit: 128 * 2 ** 20, what: "answer", id: "muon.cloudflare" };
 
-const OWN_HOST =
+const OWN_HOST_ADVICE =
   "If the Worker is behind a path or a login, give it a host without either, such as its workers.dev";
 
 /** Options of {@link WorkerConnection}. */
@@ -47,7 +50,7 @@ export interface WorkerConnectionOptions {
   readonly tls: PeerTlsOptions | undefined;
 }
 
-/** The way to one Worker. */
+/** A client that sends admin requests to one Worker. */
 export class WorkerConnection {
   /** The Worker's URL, which has only a scheme, a host and a port. */
   readonly url: URL;
@@ -70,13 +73,13 @@ export class WorkerConnection {
     this.#fetch = fetchOf(system.platform, tls);
   }
 
-  /** Returns the header that proves the secret for a few minutes. */
+  /** Returns the header that proves knowledge of the admin secret. The proof is valid for a few minutes. */
   async headers(): Promise<Record<string, string>> {
     return { [ADMIN_PROOF]: await this.#key.proofFor(ADMIN_SUBJECT) };
   }
 
   /**
-   * Performs an operation, and never repeats it.
+   * Sends the request for one operation, without retries.
    *
    * @throws {MuonError} The error of the operation, or `unavailable` if the Worker does not respond.
    */
@@ -85,19 +88,19 @@ export class WorkerConnection {
     if (body.length > MAX_ADMIN_REQUEST) {
       throw this.#error("resource_exhausted", `takes at most ${MAX_ADMIN_REQUEST} bytes in one request`);
     }
-    const late = new AbortController();
+    const timeout = new AbortController();
     const timer = this.#system.clock.after(
-      PATIENCE,
-      () => late.abort(new Error(`${PATIENCE} ms have passed`)),
+      REQUEST_TIMEOUT,
+      () => timeout.abort(new Error(`${REQUEST_TIMEOUT} ms have passed`)),
     );
     try {
       const response = await this.#fetch(this.url.origin + ADMIN_PATH + path, {
         method: "POST",
         headers: await this.headers(),
-        // Deno sends a request again after a lost connection, unless the body is a stream.
+        // On Deno, send the body as a stream: otherwise Deno sends the request again after a lost connection.
         body: this.#system.platform.runtime === "deno" ? streamOf(body) : body,
         redirect: "manual",
-        signal: signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]),
+        signal: signal === undefined ? timeout.signal : AbortSignal.any([signal, timeout.signal]),
       });
       return await this.#outputOf(response) as T;
     } catch (error) {
@@ -109,20 +112,20 @@ export class WorkerConnection {
     }
   }
 
-  /** Repeats some requests for a few seconds while they fail with `unavailable`. They must be safe to repeat. */
+  /** Calls `send`, and retries for a few seconds while it fails with `unavailable`. Its requests must be safe to repeat. */
   async repeating<T>(send: (isRepeat: boolean) => Promise<T>, signal?: AbortSignal): Promise<T> {
     const { clock } = this.#system;
-    let end: number | undefined;
+    let retryUntil: number | undefined;
     for (let attempt = 1;; attempt++) {
       try {
         return await send(attempt > 1);
       } catch (error) {
-        end ??= clock.now() + REPEATS.time;
-        if (!(error instanceof MuonError && error.status === "unavailable") || clock.now() >= end) {
+        retryUntil ??= clock.now() + RETRY_POLICY.time;
+        if (!(error instanceof MuonError && error.status === "unavailable") || clock.now() >= retryUntil) {
           throw error;
         }
       }
-      await sleep(clock, backoff(REPEATS, attempt, 1), { signal });
+      await sleep(clock, backoff(RETRY_POLICY, attempt, 1), { signal });
     }
   }
 
@@ -134,27 +137,27 @@ export class WorkerConnection {
         ? this.#error("unavailable", `responds with HTTP ${code}: see its log`)
         : this.#error(
           "failed_precondition",
-          `responds with HTTP ${code}: check the URL, and that it exports withAdmin(app). ${OWN_HOST}`,
+          `responds with HTTP ${code}: check the URL, and that it exports withAdmin(app). ${OWN_HOST_ADVICE}`,
         );
     }
-    const body = await readBody(response, RESPONSE);
+    const body = await readBody(response, RESPONSE_READ_OPTIONS);
     if (code === 403) throw this.#error("permission_denied", `refuses. ${JSON.parse(text(body)).message}`);
     if (code === 200) return this.#marshal.decode(body);
     const { status, detail, id, details } = this.#marshal.decode(body) as MuonError;
     throw ownError(status, detail, { id, ...details && { details } });
   }
 
-  #error(status: Status, what: string): MuonError {
-    return new MuonError(status, `The Worker at ${this.url.origin} ${what}`, { id: "muon.cloudflare" });
+  #error(status: Status, problem: string): MuonError {
+    return new MuonError(status, `The Worker at ${this.url.origin} ${problem}`, { id: "muon.cloudflare" });
   }
 }
 
-/** The error does not show the value, which may have a password. */
-function parseUrl(given: string): URL {
-  const url = URL.canParse(given) ? new URL(given) : undefined;
+/** Parses and validates the URL of a Worker. The error does not show the value, because it may contain a password. */
+function parseUrl(urlText: string): URL {
+  const url = URL.canParse(urlText) ? new URL(urlText) : undefined;
   const isLocal = url?.protocol === "http:" && isLoopback(url.hostname.replaceAll(/[[\]]/g, ""));
   if ((isLocal || url?.protocol === "https:") && url.href === `${url.origin}/`) return url;
   throw new UsageError(
-    `The URL of a Worker must be like https://shop.example.com, or http://localhost:8787 on this machine. ${OWN_HOST}`,
+    `The URL of a Worker must be like https://shop.example.com, or http://localhost:8787 on this machine. ${OWN_HOST_ADVICE}`,
   );
 }

@@ -16,9 +16,9 @@ import type { Transport } from "../../transport/transport.ts";
 import type { WorkerConnection } from "./connection.ts";
 
 /** Time between two reads of the services, in ms. Only a deployment changes them, and each request is billed. */
-const POLL = 60_000;
+const POLL_INTERVAL = 60_000;
 
-/** Returns the options that choose the three parts. */
+/** Returns mesh options with a registry, a transport and a broker that all use the Worker. */
 export function partsAt(worker: WorkerConnection, { namespace, broker }: WorkerSettings): MeshOptions {
   return {
     registry: definePlugin({
@@ -26,7 +26,7 @@ export function partsAt(worker: WorkerConnection, { namespace, broker }: WorkerS
       name: "cloudflare",
       namespaces: true,
       create: ({ system: { clock }, log }) =>
-        createFollowedRegistry(servicesAt(worker), { namespace, clock, log, poll: POLL }),
+        createFollowedRegistry(workerRegistryBackend(worker), { namespace, clock, log, poll: POLL_INTERVAL }),
     })(),
     transport: definePlugin({
       kind: "transport",
@@ -37,33 +37,36 @@ export function partsAt(worker: WorkerConnection, { namespace, broker }: WorkerS
       kind: "broker",
       name: "cloudflare",
       namespaces: true,
-      create: () => brokerAt(worker, broker),
+      create: () => workerBroker(worker, broker),
     })(),
   };
 }
 
-function placeOf({ url }: WorkerConnection): { readonly address: string; readonly secure: boolean } {
+function addressOf({ url }: WorkerConnection): { readonly address: string; readonly secure: boolean } {
   const secure = url.protocol === "https:";
   return { address: `${url.hostname}:${url.port || (secure ? 443 : 80)}`, secure };
 }
 
-function servicesAt(worker: WorkerConnection): FollowedBackend {
+function workerRegistryBackend(worker: WorkerConnection): FollowedBackend {
   return {
     name: "cloudflare",
     address: worker.url.origin,
     writer: "deploy the Worker with the services that it should have",
     async read(service, signal) {
-      const records = await worker.request<ServiceRecord[]>("records", placeOf(worker), signal);
-      // Each isolate has an id of its own, but all of them are one node.
+      const records = await worker.request<ServiceRecord[]>("records", addressOf(worker), signal);
+      // Give all nodes the same id: each isolate reports its own id, but together they are one node.
       return records.filter(({ name }) => service === undefined || name === service)
         .map((record) => ({ ...record, nodes: record.nodes.map((node) => ({ ...node, id: "worker" })) }));
     },
   };
 }
 
-/** A call may name any address, and only the Worker may see the proof. */
+/**
+ * Wraps a transport so that it adds the proof of the admin secret only to calls to the Worker. A call may name any
+ * address, and no other server may see the proof.
+ */
 function withProofs(http: Transport, worker: WorkerConnection): Transport {
-  const { address, secure } = placeOf(worker);
+  const { address, secure } = addressOf(worker);
   return {
     ...http,
     dial(node, options) {
@@ -73,7 +76,7 @@ function withProofs(http: Transport, worker: WorkerConnection): Transport {
   };
 }
 
-function brokerAt(worker: WorkerConnection, name: string): Broker {
+function workerBroker(worker: WorkerConnection, name: string): Broker {
   return {
     name,
     can: {

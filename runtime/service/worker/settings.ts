@@ -19,14 +19,14 @@ import { partsAt } from "./parts.ts";
 /**
  * Returns the settings with the namespace, the services, the broker and the stores of a Worker.
  *
- * @param own `code`: the options that the program has passed. `mayRestore`: whether the process may use a store that
- * is half restored. `repeats`: whether the first request is repeated if it fails.
+ * @param options `code`: the options that the program has passed. `mayRestore`: whether the process may use a store
+ *   that is only partly restored. `repeats`: whether the first request is retried if it fails.
  * @throws {UsageError} If the URL or the secret cannot be used, or the process is in another namespace.
- * @throws {MuonError} If the Worker refuses, or does not respond.
+ * @throws {MuonError} If the Worker rejects the request, or does not respond.
  */
 export async function settingsAt(
   url: string,
-  own: {
+  options: {
     readonly settings: Settings;
     readonly code: MeshOptions;
     readonly system: System;
@@ -34,38 +34,41 @@ export async function settingsAt(
     readonly repeats?: boolean | undefined;
   },
 ): Promise<Settings> {
-  const { settings, code, system, mayRestore = false } = own;
-  const { tls, namespace: ofProcess } = withSettings(code, settings);
+  const { settings, code, system, mayRestore = false } = options;
+  const { tls, namespace: processNamespace } = withSettings(code, settings);
   const secret = settings.resources.setting(ADMIN_SECRET)?.value;
   const worker = new WorkerConnection(url, { secret, system, tls });
-  const ask = (): Promise<WorkerSettings> => worker.request("settings");
-  const found = await (own.repeats ? worker.repeating(ask) : ask());
-  // A project's namespace keeps its processes apart from others on one machine, so its Worker may have none.
-  const namespace = found.namespace === undefined ? settings.options.namespace : ofProcess;
-  if (namespace !== undefined && namespace !== found.namespace) {
-    const has = found.namespace === undefined ? "no namespace" : `the namespace "${found.namespace}"`;
+  const fetchSettings = (): Promise<WorkerSettings> => worker.request("settings");
+  const workerSettings = await (options.repeats ? worker.repeating(fetchSettings) : fetchSettings());
+  // If the Worker has no namespace, ignore a namespace that is set in code: a project's namespace only keeps its
+  // processes apart from others on one machine.
+  const namespace = workerSettings.namespace === undefined ? settings.options.namespace : processNamespace;
+  if (namespace !== undefined && namespace !== workerSettings.namespace) {
+    const namespacePhrase = workerSettings.namespace === undefined
+      ? "no namespace"
+      : `the namespace "${workerSettings.namespace}"`;
     throw new UsageError(
-      `The Worker at ${worker.url.origin} has ${has}, but this process has "${namespace}": ` +
-        `pass --namespace=${found.namespace ?? ""} to the command, or no namespace to connect`,
+      `The Worker at ${worker.url.origin} has ${namespacePhrase}, but this process has "${namespace}": ` +
+        `pass --namespace=${workerSettings.namespace ?? ""} to the command, or no namespace to connect`,
     );
   }
   return {
     ...settings,
-    options: { ...settings.options, ...partsAt(worker, found), namespace: found.namespace },
-    resources: withStores(settings.resources, { worker, mayRestore }, found),
+    options: { ...settings.options, ...partsAt(worker, workerSettings), namespace: workerSettings.namespace },
+    resources: withStores(settings.resources, { worker, mayRestore }, workerSettings),
   };
 }
 
 function withStores(
   resources: ResourceSettings,
   access: { readonly worker: WorkerConnection; readonly mayRestore: boolean },
-  found: WorkerSettings,
+  workerSettings: WorkerSettings,
 ): ResourceSettings {
   return {
     ...resources,
     setting(name) {
       if (name !== "kv" && name !== "db") return resources.setting(name);
-      return found[name] === "" ? undefined : { value: found[name], from: "the Worker" };
+      return workerSettings[name] === "" ? undefined : { value: workerSettings[name], from: "the Worker" };
     },
     async plugin(choice) {
       const { name, address } = splitUrl(choice.url);
