@@ -58,42 +58,45 @@ interface ApiSpan {
 
 /** A span of OpenTelemetry. */
 export interface TelemetrySpan {
-  /** Its `traceparent`, whose flags say whether OpenTelemetry samples it. */
+  /** The `traceparent` of the span. Its flags say whether OpenTelemetry samples the span. */
   readonly traceparent: string;
-  /** Id of the span above it; `undefined`: it begins the trace. */
+  /** The id of the parent span, or `undefined` if this span begins the trace. */
   readonly parent: string | undefined;
-  /** What the registered propagator adds to a call or event, besides the `traceparent`; `undefined`: nothing. */
+  /**
+   * The metadata that the registered propagator adds to a call or event besides the `traceparent`, or `undefined` if it
+   * adds none.
+   */
   readonly propagated: Readonly<Record<string, string>> | undefined;
   /** The keys of the metadata that the propagator has read. */
   readonly extracted: readonly string[];
-  /** Runs a handler within the span, so that other instrumentation adds its spans below. */
+  /** Runs a handler with this span as the active span, so that the spans of other instrumentation become its children. */
   within<T>(work: () => T): T;
-  /** Ends it. `readStack` is called only if the span gets an exception, because a stack is costly to format. */
-  end(how: SpanEnd, readStack: () => string | undefined): void;
+  /** Ends the span. `readStack` is called only if an exception is recorded, because formatting a stack is expensive. */
+  end(spanEnd: SpanEnd, readStack: () => string | undefined): void;
 }
 
-/** The span of a request that is no call of muon. */
+/** The span of an HTTP request that is not a muon call. */
 export interface RequestSpan extends Pick<TelemetrySpan, "within"> {
-  /** Ends it. `errorType` is set if the server has failed. */
+  /** Ends the span. `errorType` is set if the server has failed. */
   end(attributes: Attributes, errorType: string | undefined): void;
 }
 
-/** What a call or event carries of its trace. */
-interface Carried {
+/** The trace context that a call or event carries. */
+interface CarriedTrace {
   readonly traceparent: string | undefined;
   readonly metadata: Metadata | undefined;
 }
 
-/** `SpanKind` of the package. */
-const KINDS = { server: 1, client: 2, producer: 3, consumer: 4 } as const;
-/** `SpanStatusCode.ERROR` of the package. */
-const ERROR = 2;
+/** The values of `SpanKind` in `@opentelemetry/api`. */
+const SPAN_KINDS = { server: 1, client: 2, producer: 3, consumer: 4 } as const;
+/** The value of `SpanStatusCode.ERROR` in `@opentelemetry/api`. */
+const STATUS_CODE_ERROR = 2;
 
 /** Options of {@link OpenTelemetry}. */
 export interface TelemetryOptions {
   /**
-   * Whether the option `withScope` gives each handler a context. Its span then keeps the values of that context, because
-   * Sentry 10 stores its scopes there.
+   * Whether the option `withScope` gives each handler its own context. The handler's span then keeps the values of that
+   * context, because Sentry 10 stores its scopes there.
    *
    * @default {false}
    */
@@ -102,13 +105,16 @@ export interface TelemetryOptions {
   readonly startsInRequest?: boolean;
 }
 
-/** Creates spans by OpenTelemetry's API. */
+/** Creates spans through OpenTelemetry's API. */
 export class OpenTelemetry {
   readonly #api: Api;
   readonly #conventions: SpanConventions;
   readonly #hasScopes: boolean;
-  /** A server passes the context of its start on to its requests, so this span is active in those that have none. */
-  readonly #spanOfStart: ApiSpan | undefined;
+  /**
+   * The span that was active when the program started. It must not be taken for a request's span: a server passes the
+   * context of its start on to its requests, so this span is active in requests that have no span of their own.
+   */
+  readonly #startupSpan: ApiSpan | undefined;
 
   constructor(
     api: Api,
@@ -116,12 +122,12 @@ export class OpenTelemetry {
     { hasScopes = false, startsInRequest = false }: TelemetryOptions = {},
   ) {
     this.#hasScopes = hasScopes;
-    this.#spanOfStart = startsInRequest ? undefined : api.trace.getSpan(api.context.active());
+    this.#startupSpan = startsInRequest ? undefined : api.trace.getSpan(api.context.active());
     this.#api = api;
     this.#conventions = conventions;
   }
 
-  /** Loads the API. */
+  /** Loads `@opentelemetry/api`. If that fails, logs a warning and returns `undefined`. */
   static async load(
     { log, platform, ...options }: TelemetryOptions & {
       readonly log: Logger;
@@ -150,72 +156,74 @@ export class OpenTelemetry {
     }
   }
 
-  /** Starts a span below that of the request or the caller, or below the program's own active span. */
-  start(begun: SpanStart, carried: Carried): TelemetrySpan {
+  /** Starts a span. Its parent is the span of the HTTP request or of the caller, or else the program's own active span. */
+  start(spanStart: SpanStart, carried: CarriedTrace): TelemetrySpan {
     const { context, trace } = this.#api;
-    const { name, attributes } = this.#conventions.begin(begun);
+    const { name, attributes } = this.#conventions.begin(spanStart);
     const startIn = (parent: object): ApiSpan =>
-      trace.getTracer("muon").startSpan(name, { kind: KINDS[begun.kind], attributes }, parent);
-    const arrives = begun.kind === "server" || begun.kind === "consumer";
+      trace.getTracer("muon").startSpan(name, { kind: SPAN_KINDS[spanStart.kind], attributes }, parent);
+    const isIncoming = spanStart.kind === "server" || spanStart.kind === "consumer";
     const extracted: string[] = [];
-    const from = this.#parentOf(carried, {
-      arrives,
+    const parentContext = this.#parentOf(carried, {
+      arrives: isIncoming,
       startIn,
       read: extracted,
-      isInRequest: begun.isInRequest,
+      isInRequest: spanStart.isInRequest,
     });
-    const span = startIn(from);
-    const inner = trace.setSpan(from, span);
+    const span = startIn(parentContext);
+    const spanContext = trace.setSpan(parentContext, span);
     const { traceId, spanId, traceFlags } = span.spanContext();
     return {
       traceparent: `00-${traceId}-${spanId}-0${traceFlags & 3}`,
-      parent: trace.getSpanContext(from)?.spanId,
-      propagated: arrives || begun.store ? undefined : this.#inject(inner),
+      parent: trace.getSpanContext(parentContext)?.spanId,
+      propagated: isIncoming || spanStart.store ? undefined : this.#inject(spanContext),
       extracted,
-      within: (work) => context.with(inner, work),
-      end: (how, readStack) => {
-        const known = how.grpc === undefined ? begun : { ...begun, grpc: how.grpc };
-        if (known.grpc?.method !== begun.grpc?.method) {
-          const renamed = this.#conventions.begin(known);
+      within: (work) => context.with(spanContext, work),
+      end: (spanEnd, readStack) => {
+        const finalStart = spanEnd.grpc === undefined ? spanStart : { ...spanStart, grpc: spanEnd.grpc };
+        if (finalStart.grpc?.method !== spanStart.grpc?.method) {
+          const renamed = this.#conventions.begin(finalStart);
           span.updateName(renamed.name);
           span.setAttributes(renamed.attributes);
         }
-        const { attributes, error } = this.#conventions.end(known, how);
+        const { attributes, error } = this.#conventions.end(finalStart, spanEnd);
         span.setAttributes(attributes);
         if (error !== undefined) {
-          span.setStatus({ code: ERROR, message: `${error.name}: ${error.message}` });
-          // Once, where it happened.
-          if (arrives) span.recordException({ ...error, stack: readStack() });
+          span.setStatus({ code: STATUS_CODE_ERROR, message: `${error.name}: ${error.message}` });
+          // Record the exception only once: in the span of the handler where it happened.
+          if (isIncoming) span.recordException({ ...error, stack: readStack() });
         }
         span.end();
       },
     };
   }
 
-  /** Starts the span of a server that receives a request. */
+  /** Starts a server span for an incoming HTTP request. */
   serve(
     { name, attributes }: { readonly name: string; readonly attributes: Attributes },
-    carried: Carried,
+    carried: CarriedTrace,
   ): RequestSpan {
     const { context, trace } = this.#api;
     const startIn = (parent: object): ApiSpan =>
-      trace.getTracer("muon").startSpan(name, { kind: KINDS.server, attributes }, parent);
-    const from = this.#parentOf(carried, { arrives: true, startIn, isInRequest: true });
-    const span = startIn(from);
+      trace.getTracer("muon").startSpan(name, { kind: SPAN_KINDS.server, attributes }, parent);
+    const parentContext = this.#parentOf(carried, { arrives: true, startIn, isInRequest: true });
+    const span = startIn(parentContext);
     return {
-      within: (work) => context.with(trace.setSpan(from, span), work),
-      end(last, errorType) {
-        span.setAttributes(errorType === undefined ? last : { ...last, "error.type": errorType });
-        if (errorType !== undefined) span.setStatus({ code: ERROR });
+      within: (work) => context.with(trace.setSpan(parentContext, span), work),
+      end(finalAttributes, errorType) {
+        span.setAttributes(
+          errorType === undefined ? finalAttributes : { ...finalAttributes, "error.type": errorType },
+        );
+        if (errorType !== undefined) span.setStatus({ code: STATUS_CODE_ERROR });
         span.end();
       },
     };
   }
 
-  /** Returns the context in which a span starts. `read` gets the keys that the propagator asks for. */
+  /** Returns the parent context for a new span. The metadata keys that the propagator reads are appended to `read`. */
   #parentOf(
-    { traceparent, metadata = Metadata.EMPTY }: Carried,
-    { arrives, startIn, read, isInRequest }: {
+    { traceparent, metadata = Metadata.EMPTY }: CarriedTrace,
+    { arrives: isIncoming, startIn, read, isInRequest }: {
       readonly isInRequest?: boolean | undefined;
       readonly arrives: boolean;
       readonly startIn: (parent: object) => ApiSpan;
@@ -224,48 +232,55 @@ export class OpenTelemetry {
   ): object {
     const { context, propagation, trace, ROOT_CONTEXT } = this.#api;
     let active = context.active();
-    if (arrives) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
+    if (isIncoming) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
     if (trace.getSpanContext(active) !== undefined) return active;
-    const decided = traceparent !== undefined && !isInvented(traceparent);
+    const hasSamplingDecision = traceparent !== undefined && !isInvented(traceparent);
     const headers = metadata.bare.without(TRACEPARENT).toJSON();
-    if (decided) headers[TRACEPARENT] = traceparent;
+    if (hasSamplingDecision) headers[TRACEPARENT] = traceparent;
     const extracted = propagation.extract(active, headers, {
       keys: Object.keys,
       get: (_, key) => (read?.push(key), headers[key]),
     });
     const caller = trace.getSpanContext(extracted);
-    // The span of a request takes a trace that muon has invented for one that is not sampled.
-    const request = isInRequest && (decided || traceparent === undefined)
+    // Do not use the request's span as the parent if the trace is synthetic, because that span mistakes a synthetic
+    // trace for a trace that is not sampled.
+    const request = isInRequest && (hasSamplingDecision || traceparent === undefined)
       ? this.#requestSpan(caller?.traceId ?? traceIdOf(traceparent))
       : undefined;
     if (request !== undefined) return trace.setSpan(extracted, request);
     if (traceparent === undefined || caller !== undefined) return extracted;
     const ids = idsOf(traceparent);
-    // The trace keeps its id, which is in the callers' logs already. But the sampler must decide as for a new trace, and
-    // the API asks it only when a span starts. That span is never ended, and so never exported.
-    const traceFlags = decided ? ids.traceFlags : startIn(extracted).spanContext().traceFlags & 1;
+    // For a synthetic trace, keep the trace id, which is already in the callers' logs, but let the sampler decide as
+    // for a new trace. The API consults the sampler only when a span starts, so start a throwaway span. It is never
+    // ended, and so never exported.
+    const traceFlags = hasSamplingDecision ? ids.traceFlags : startIn(extracted).spanContext().traceFlags & 1;
     const traceState = headers.tracestate ? this.#api.createTraceState?.(headers.tracestate) : undefined;
-    return trace.setSpanContext(extracted, { ...ids, traceFlags, traceState, isRemote: arrives });
+    return trace.setSpanContext(extracted, { ...ids, traceFlags, traceState, isRemote: isIncoming });
   }
 
-  /** Returns the span that a tracer has opened for the current request, unless it has left the trace that the caller has sent. */
+  /**
+   * Returns the span that a tracer has opened for the current HTTP request, unless that span is in another trace than
+   * the one that the caller has sent.
+   */
   #requestSpan(sentTrace: string | undefined): ApiSpan | undefined {
     const { context, trace } = this.#api;
     const span = trace.getSpan(context.active());
-    if (span === undefined || span === this.#spanOfStart) return undefined;
+    if (span === undefined || span === this.#startupSpan) return undefined;
     const ids = span.spanContext();
     return trace.isSpanContextValid(ids) && ids.traceId === (sentTrace ?? ids.traceId) ? span : undefined;
   }
 
-  #inject(inner: object): TelemetrySpan["propagated"] {
+  #inject(spanContext: object): TelemetrySpan["propagated"] {
     const { context, propagation, ROOT_CONTEXT } = this.#api;
     const headers: Record<string, string> = {};
-    // Sentry 11 accepts only the active context, which is its own copy. Without a context manager, none becomes active.
-    context.with(inner, () => {
+    // Make the context active before injecting it, because Sentry 11 accepts only the active context, which is its own
+    // copy. Without a context manager no context becomes active, so `spanContext` is used directly.
+    context.with(spanContext, () => {
       const active = context.active();
-      propagation.inject(active === ROOT_CONTEXT ? inner : active, headers);
+      propagation.inject(active === ROOT_CONTEXT ? spanContext : active, headers);
     });
-    // Most calls have no baggage and no state, so the propagator has written only the `traceparent`.
+    // Return early in the common case: most calls have no baggage and no trace state, so the propagator has written
+    // only the `traceparent`.
     if (Object.keys(headers).every((key) => key === TRACEPARENT)) return undefined;
     return Object.fromEntries(
       Object.entries(headers).map(([key, value]): [string, string] => [key.toLowerCase(), value])

@@ -1,6 +1,6 @@
 /**
- * Keeps the inputs and outputs of the latest calls, for the dashboard of `muon dev`. They are kept apart from the spans,
- * so that no tracer and no search of traces gets them.
+ * Stores the inputs and outputs of the latest calls, for the dashboard of `muon dev`. They are stored separately from
+ * the spans, so that no tracer and no trace search receives them.
  *
  * @module
  */
@@ -9,62 +9,66 @@ import type { OpenSpan, PayloadRecorder, PayloadTap, Recent, Span, ValueCodec } 
 import { isSecret, REDACTED } from "../system/redact.ts";
 import { PayloadText } from "./payload_text.ts";
 
-/** How many calls keep their payloads. */
-const KEPT = 500;
-/** Most characters of an input, and of an output. */
-const LONGEST = 8_000;
-const LONGEST_ACCOUNT = 200;
-/** Most spans in one item of `Debug.Recent`, so that it stays below the largest message. */
-const BATCH = 20;
-/** A bare text has no field name that marks it as a credential, so the name of the method must tell. */
-const ABOUT_LOGIN = /log_?(?:in|out)|sign_?(?:in|up|out)|auth(?!ors?\b)|session|refresh|verify/i;
+/** The number of latest calls whose payloads are stored. */
+const MAX_PAYLOADS = 500;
+/** The maximum length of a recorded input, and of a recorded output, in characters. */
+const MAX_PAYLOAD_LENGTH = 8_000;
+const MAX_ACCOUNT_LENGTH = 200;
+/** The maximum number of spans in one item of `Debug.Recent`, so that the item stays below the size limit of a message. */
+const MAX_SPANS_PER_ITEM = 20;
+/**
+ * Matches the names of methods that probably handle credentials. A plain string has no field name that marks it as a
+ * credential, so the method's name decides whether it is redacted.
+ */
+const LOGIN_METHOD_PATTERN = /log_?(?:in|out)|sign_?(?:in|up|out)|auth(?!ors?\b)|session|refresh|verify/i;
 
-interface Texts extends Readonly<Record<"input" | "output", PayloadText>> {
+interface CallPayload extends Readonly<Record<"input" | "output", PayloadText>> {
   account?: string;
 }
 
-/** The payloads of a process. */
+/** The recorded payloads of a process. */
 export class Payloads implements PayloadRecorder {
-  /** By the id of their span, the oldest first. */
-  readonly #kept = new Map<string, Texts>();
+  /** The payloads by the id of their span, oldest first. */
+  readonly #payloadsBySpan = new Map<string, CallPayload>();
 
   tap(codec: ValueCodec, endpoint: string): PayloadTap {
     const texts = emptyTexts();
-    const hidesTexts = isSecret(endpoint) || ABOUT_LOGIN.test(endpoint);
-    const shown = (value: unknown): unknown => hidesTexts && typeof value === "string" ? REDACTED : value;
+    const redactsStrings = isSecret(endpoint) || LOGIN_METHOD_PATTERN.test(endpoint);
+    const redactIfNeeded = (value: unknown): unknown =>
+      redactsStrings && typeof value === "string" ? REDACTED : value;
     return {
       decode(bytes) {
         const value = codec.decode(bytes);
-        texts.input.add(shown(value));
+        texts.input.add(redactIfNeeded(value));
         return value;
       },
       encode(value) {
-        texts.output.add(shown(value));
+        texts.output.add(redactIfNeeded(value));
         return codec.encode(value);
       },
-      keepFor: (span) => this.#keep(span, texts),
+      keepFor: (span) => this.#store(span, texts),
     };
   }
 
   add(span: OpenSpan, side: "input" | "output", value: unknown): void {
-    const texts = this.#kept.get(idOf(span)) ?? emptyTexts();
+    const texts = this.#payloadsBySpan.get(idOf(span)) ?? emptyTexts();
     texts[side].add(value);
-    this.#keep(span, texts);
+    this.#store(span, texts);
   }
 
   addAccount(span: OpenSpan, id: string): void {
-    const texts = this.#kept.get(idOf(span));
-    if (texts !== undefined) texts.account = id.slice(0, LONGEST_ACCOUNT);
+    const texts = this.#payloadsBySpan.get(idOf(span));
+    if (texts !== undefined) texts.account = id.slice(0, MAX_ACCOUNT_LENGTH);
   }
 
   /** Adds the payloads to the spans in a stream of `Debug.Recent`. */
   async *addedTo(recent: AsyncIterable<Recent>): AsyncGenerator<Recent, void> {
     for await (const { spans, ...others } of recent) {
-      for (let at = 0; at < spans.length; at += BATCH) {
+      for (let offset = 0; offset < spans.length; offset += MAX_SPANS_PER_ITEM) {
         yield {
           calls: [],
           lines: [],
-          spans: spans.slice(at, at + BATCH).map((span) => this.#withPayload(span)),
+          spans: spans.slice(offset, offset + MAX_SPANS_PER_ITEM).map((span) => this.#withPayload(span)),
         };
       }
       yield { ...others, spans: [] };
@@ -72,7 +76,7 @@ export class Payloads implements PayloadRecorder {
   }
 
   #withPayload(span: Span): Span {
-    const texts = this.#kept.get(span.id ?? "");
+    const texts = this.#payloadsBySpan.get(span.id ?? "");
     if (texts === undefined) return span;
     const { input, output, account } = texts;
     return {
@@ -82,14 +86,16 @@ export class Payloads implements PayloadRecorder {
     };
   }
 
-  #keep(span: OpenSpan, texts: Texts): void {
-    this.#kept.set(idOf(span), texts);
-    if (this.#kept.size > KEPT) this.#kept.delete(this.#kept.keys().next().value!);
+  #store(span: OpenSpan, texts: CallPayload): void {
+    this.#payloadsBySpan.set(idOf(span), texts);
+    if (this.#payloadsBySpan.size > MAX_PAYLOADS) {
+      this.#payloadsBySpan.delete(this.#payloadsBySpan.keys().next().value!);
+    }
   }
 }
 
-function emptyTexts(): Texts {
-  return { input: new PayloadText(LONGEST), output: new PayloadText(LONGEST) };
+function emptyTexts(): CallPayload {
+  return { input: new PayloadText(MAX_PAYLOAD_LENGTH), output: new PayloadText(MAX_PAYLOAD_LENGTH) };
 }
 
 function idOf({ traceparent }: OpenSpan): string {

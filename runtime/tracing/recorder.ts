@@ -30,31 +30,40 @@ import { Ring } from "../util/ring.ts";
 import type { OpenTelemetry, TelemetryOptions, TelemetrySpan } from "./open_telemetry.ts";
 import type { Payloads } from "./payloads.ts";
 
-/** How many of each are kept. */
-const KEPT = { calls: 256, spans: 10_000, lines: 1_000, requests: 300 } as const;
-/** A call that takes longer is kept even if its trace is not sampled, in ms. */
-const SLOW = 500;
-/** Most entries of each kind in one item of the stream, so that it stays below the largest message. */
-const BATCH = 200;
+/** How many records of each kind are retained. */
+const CAPACITY = { calls: 256, spans: 10_000, lines: 1_000, requests: 300 } as const;
+/** The duration in ms above which a call is recorded even if its trace is not sampled. */
+const SLOW_THRESHOLD = 500;
+/**
+ * The maximum number of records of each kind in one item of the stream, so that the item stays below the size limit of
+ * a message.
+ */
+const MAX_RECORDS_PER_ITEM = 200;
 /** Default of {@link RecentRequest.interval}, in ms. */
-const COLLECT = 100;
-/** Longest text of an error, longest log line, and longest end of a stack in a longer line, in characters. */
-const LONGEST = { detail: 500, line: 8_000, frames: 1_800 } as const;
-/** How many causes of an error fit into a shortened line. */
-const KEPT_CAUSES = 2;
+const DEFAULT_INTERVAL = 100;
+/**
+ * Maximum lengths in characters: of an error message, of a log line, and of the end of a stack that is kept when a log
+ * line is shortened.
+ */
+const MAX_LENGTH = { detail: 500, line: 8_000, frames: 1_800 } as const;
+/** How many nested causes of an error are kept when a log line is shortened. */
+const MAX_CAUSES = 2;
 
 /** Returns OpenTelemetry, if the program has registered a tracer there. Loads nothing otherwise. */
 export async function registeredTelemetry(
-  how: Parameters<typeof OpenTelemetry.load>[0],
+  loadOptions: Parameters<typeof OpenTelemetry.load>[0],
 ): Promise<OpenTelemetry | undefined> {
   if (!hasTelemetry()) return undefined;
-  return await (await importApart(() => import("./open_telemetry.ts"))).OpenTelemetry.load(how);
+  return await (await importApart(() => import("./open_telemetry.ts"))).OpenTelemetry.load(loadOptions);
 }
 
 /** What {@link Recorder} needs of the system. */
 export type RecorderSystem = Pick<System, "clock" | "random" | "entropy" | "platform">;
 
-/** The parts of a {@link Span}. They are joined only when the span is read, because most spans never are. */
+/**
+ * The raw parts of a {@link Span} that has ended. They are combined only when the span is read, because most spans are
+ * never read.
+ */
 interface EndedSpan extends Pick<Span, "start" | "ms"> {
   readonly begun: SpanStart;
   readonly traceparent: string;
@@ -62,34 +71,37 @@ interface EndedSpan extends Pick<Span, "start" | "ms"> {
   readonly how: SpanEnd | undefined;
 }
 
-/** Records spans and log lines. Each service and each mesh has one. */
+/** Records spans and log lines. Each service and each mesh has its own recorder. */
 export class Recorder implements SpanRecorder {
-  readonly slow = SLOW;
+  readonly slow = SLOW_THRESHOLD;
   readonly payloads: Payloads | undefined;
   readonly #system: RecorderSystem;
   readonly #rings = {
-    calls: new Ring<Span>(KEPT.calls),
-    spans: new Ring<Span | EndedSpan>(KEPT.spans),
-    /** As JSON, because the fields may change later. */
-    lines: new Ring<string>(KEPT.lines),
-    requests: new Ring<RecordedRequest>(KEPT.requests),
+    calls: new Ring<Span>(CAPACITY.calls),
+    spans: new Ring<Span | EndedSpan>(CAPACITY.spans),
+    /** The log lines, stored as JSON because their field values may change later. */
+    lines: new Ring<string>(CAPACITY.lines),
+    requests: new Ring<RecordedRequest>(CAPACITY.requests),
   };
-  readonly #share: number;
-  /** How many traces begin until one is sampled. Counting down is cheaper than a random number for each. */
-  #left: number;
-  #taken = { spans: 0, calls: 0 };
-  #ids = 0;
-  #prefix = "";
-  /** Random digits for trace ids. Many at once are cheaper. */
-  #digits = "";
+  readonly #sampleRate: number;
+  /**
+   * The number of new traces until the next one is sampled. Counting down is cheaper than drawing a random number for
+   * each trace.
+   */
+  #tracesUntilSample: number;
+  #takenCounts = { spans: 0, calls: 0 };
+  #spanIdCounter = 0;
+  #spanIdPrefix = "";
+  /** A buffer of random hex digits for trace ids. Generating many digits at once is cheaper. */
+  #randomDigits = "";
   #changed: PromiseWithResolvers<void> | undefined;
   #telemetry: OpenTelemetry | undefined;
 
   constructor(system: RecorderSystem, payloads?: Payloads) {
     this.payloads = payloads;
     this.#system = system;
-    this.#share = sampledShare(system.platform, payloads !== undefined);
-    this.#left = this.#share === 1 ? 1 : -1;
+    this.#sampleRate = sampleRateOf(system.platform, payloads !== undefined);
+    this.#tracesUntilSample = this.#sampleRate === 1 ? 1 : -1;
   }
 
   /** From now on, passes spans to OpenTelemetry, too, if the program has registered a tracer there. */
@@ -98,32 +110,38 @@ export class Recorder implements SpanRecorder {
   }
 
   samples(sampled?: boolean): boolean {
-    // OpenTelemetry has a sampler of its own.
+    // Always open a span, because OpenTelemetry has its own sampler.
     if (this.#telemetry !== undefined) return true;
-    // A developer wants to see each call, also that of a caller who samples nothing.
-    if (sampled !== undefined) return sampled || this.payloads !== undefined && this.#share === 1;
-    if (this.#left < 0) this.#left = this.#distance();
-    if (--this.#left > 0) return false;
-    this.#left = this.#distance();
+    // During development, record each call, even if the caller has not sampled its trace.
+    if (sampled !== undefined) return sampled || this.payloads !== undefined && this.#sampleRate === 1;
+    if (this.#tracesUntilSample < 0) this.#tracesUntilSample = this.#nextSampleGap();
+    if (--this.#tracesUntilSample > 0) return false;
+    this.#tracesUntilSample = this.#nextSampleGap();
     return true;
   }
 
-  open(begun: SpanStart, traceparent: string | undefined, metadata?: Metadata): OpenSpan {
-    const telemetry = this.#telemetry?.start(begun, { traceparent, metadata });
-    if (telemetry !== undefined) return this.#alongside(telemetry, begun);
-    const id = this.#id();
-    const trace = traceparent === undefined ? this.#trace() : traceparent.slice(3, 35);
-    const own = `00-${trace}-${id}-01`;
-    const end = this.#recording(begun, { traceparent: own, parent: traceparent?.slice(36, 52) });
-    return { traceparent: own, end, child: (start) => this.open(start, own) };
+  open(spanStart: SpanStart, traceparent: string | undefined, metadata?: Metadata): OpenSpan {
+    const telemetry = this.#telemetry?.start(spanStart, { traceparent, metadata });
+    if (telemetry !== undefined) return this.#wrapTelemetrySpan(telemetry, spanStart);
+    const id = this.#newSpanId();
+    const trace = traceparent === undefined ? this.#newTraceId() : traceparent.slice(3, 35);
+    const ownTraceparent = `00-${trace}-${id}-01`;
+    const end = this.#startRecording(spanStart, {
+      traceparent: ownTraceparent,
+      parent: traceparent?.slice(36, 52),
+    });
+    return { traceparent: ownTraceparent, end, child: (start) => this.open(start, ownTraceparent) };
   }
 
-  /** Records what OpenTelemetry samples, and keeps other calls if they fail or are slow. */
-  #alongside(telemetry: TelemetrySpan, begun: SpanStart): OpenSpan {
+  /**
+   * Wraps a span of OpenTelemetry. If OpenTelemetry samples the span, it is recorded here, too. Otherwise the call is
+   * recorded only if it fails or is slow.
+   */
+  #wrapTelemetrySpan(telemetry: TelemetrySpan, spanStart: SpanStart): OpenSpan {
     const { traceparent, propagated, extracted, within } = telemetry;
     const { clock } = this.#system;
-    const recorded = isSampled(traceparent) ? this.#recording(begun, telemetry) : undefined;
-    const at = recorded === undefined ? clock.now() : 0;
+    const endRecording = isSampled(traceparent) ? this.#startRecording(spanStart, telemetry) : undefined;
+    const startedAt = endRecording === undefined ? clock.now() : 0;
     let ended = false;
     return {
       traceparent,
@@ -131,60 +149,62 @@ export class Recorder implements SpanRecorder {
       extracted,
       within,
       child: (start) => this.open(start, traceparent),
-      end: (how = {}, thrown) => {
+      end: (spanEnd = {}, thrown) => {
         if (ended) return;
         ended = true;
-        telemetry.end(clean(how), () => cleanStack(thrown));
-        if (recorded !== undefined) return recorded(how);
-        const ms = clock.now() - at;
-        // The client keeps its own.
-        if (begun.kind === "client" || (how.status === undefined && ms <= SLOW)) return;
-        this.keep({ ...begun, ...how, ms }, traceparent);
+        telemetry.end(withRedactedDetail(spanEnd), () => redactedStackOf(thrown));
+        if (endRecording !== undefined) return endRecording(spanEnd);
+        const ms = clock.now() - startedAt;
+        // Skip client spans, because the client records its own failed and slow calls.
+        if (spanStart.kind === "client" || (spanEnd.status === undefined && ms <= SLOW_THRESHOLD)) return;
+        this.keep({ ...spanStart, ...spanEnd, ms }, traceparent);
       },
     };
   }
 
-  /** Returns the function that ends and keeps a span. */
-  #recording(
-    begun: SpanStart,
+  /** Starts timing a span, and returns the function that ends and stores it. */
+  #startRecording(
+    spanStart: SpanStart,
     { traceparent, parent }: Pick<EndedSpan, "traceparent" | "parent">,
-  ): (how?: SpanEnd) => void {
+  ): (spanEnd?: SpanEnd) => void {
     const { clock } = this.#system;
     const start = clock.wall();
-    const at = clock.now();
+    const startedAt = clock.now();
     let ended = false;
-    return (how) => {
+    return (spanEnd) => {
       if (ended) return;
       ended = true;
       const span: EndedSpan = {
-        begun,
+        begun: spanStart,
         traceparent,
         parent,
         start,
-        ms: round(clock.now() - at),
-        how: how && clean(how),
+        ms: round(clock.now() - startedAt),
+        how: spanEnd && withRedactedDetail(spanEnd),
       };
-      if ((how !== undefined && "status" in how) || span.ms > SLOW) return this.add(complete(span));
+      if ((spanEnd !== undefined && "status" in spanEnd) || span.ms > SLOW_THRESHOLD) {
+        return this.add(toSpan(span));
+      }
       this.#rings.spans.add(span);
       this.#wake();
     };
   }
 
-  /** Keeps a span that has ended, here or in a service on the edge. */
+  /** Stores a span that has ended, in this process or in a service on the edge. */
   add(span: Span): void {
     if (span.id !== undefined) this.#rings.spans.add(span);
-    if (span.status !== "ok" || span.ms > SLOW) this.#rings.calls.add(span);
+    if (span.status !== "ok" || span.ms > SLOW_THRESHOLD) this.#rings.calls.add(span);
     this.#wake();
   }
 
-  /** Returns the spans and calls that no earlier call has returned. */
+  /** Returns the spans and calls that were recorded since this method was last called. */
   take(): readonly Span[] {
     const { spans, calls } = this.#rings;
     const taken = new Set([
-      ...spans.since(this.#taken.spans).map(complete),
-      ...calls.since(this.#taken.calls),
+      ...spans.since(this.#takenCounts.spans).map(toSpan),
+      ...calls.since(this.#takenCounts.calls),
     ]);
-    this.#taken = { spans: spans.added, calls: calls.added };
+    this.#takenCounts = { spans: spans.added, calls: calls.added };
     return [...taken];
   }
 
@@ -194,7 +214,7 @@ export class Recorder implements SpanRecorder {
   ): void {
     this.#rings.calls.add({
       status: "ok",
-      ...clean(call),
+      ...withRedactedDetail(call),
       trace: traceIdOf(traceparent) ?? "",
       start: this.#system.clock.wall() - ms,
       ms: round(ms),
@@ -204,10 +224,12 @@ export class Recorder implements SpanRecorder {
 
   /** Records a log line. */
   line(line: LogLine): void {
-    // The readers of these lines expect a text, but a program without types may log any value.
-    const shown = typeof line.message === "string" ? line : { ...line, message: messageText(line.message) };
-    const text = jsonLine(shown, { now: () => this.#system.clock.wall() });
-    this.#rings.lines.add(text.length > LONGEST.line ? shortened(text) : text);
+    // Convert the message to a string: readers expect one, but a program without types may log any value.
+    const normalized = typeof line.message === "string"
+      ? line
+      : { ...line, message: messageText(line.message) };
+    const text = jsonLine(normalized, { now: () => this.#system.clock.wall() });
+    this.#rings.lines.add(text.length > MAX_LENGTH.line ? shortenedLine(text) : text);
     this.#wake();
   }
 
@@ -220,7 +242,7 @@ export class Recorder implements SpanRecorder {
   /**
    * Returns what was recorded, as `Debug.Recent` does.
    *
-   * @param signal Ends a stream that follows.
+   * @param signal Ends the stream if the request has `follow`.
    */
   async *recent(
     {
@@ -228,20 +250,20 @@ export class Recorder implements SpanRecorder {
       trace,
       latest = Infinity,
       follow = false,
-      interval = COLLECT,
+      interval = DEFAULT_INTERVAL,
       payloads,
     }: RecentRequest,
     signal: AbortSignal,
   ): AsyncGenerator<Recent, void> {
     const { calls, spans, lines, requests } = this.#rings;
-    const before = (ring: Ring<unknown>) => Math.max(0, ring.added - latest);
+    const firstIndexOf = (ring: Ring<unknown>) => Math.max(0, ring.added - latest);
     const seen = {
-      calls: before(calls),
-      spans: before(spans),
-      lines: before(lines),
-      requests: before(requests),
+      calls: firstIndexOf(calls),
+      spans: firstIndexOf(spans),
+      lines: firstIndexOf(lines),
+      requests: firstIndexOf(requests),
     };
-    const news = <T>(kind: keyof typeof seen, ring: Ring<T>): readonly T[] => {
+    const takeNew = <T>(kind: keyof typeof seen, ring: Ring<T>): readonly T[] => {
       const items = (kind === "requests" ? payloads : what.includes(kind)) ? ring.since(seen[kind]) : [];
       seen[kind] = ring.added;
       return items;
@@ -252,22 +274,23 @@ export class Recorder implements SpanRecorder {
     for (;;) {
       this.#changed ??= Promise.withResolvers();
       const { promise } = this.#changed;
-      const all = {
-        calls: news("calls", calls).filter(ofTrace),
-        spans: news("spans", spans).map(complete).filter(ofTrace),
-        lines: news("lines", lines).map((line): RecordedLine => JSON.parse(line)).filter(ofTrace),
-        requests: news("requests", requests).filter(ofTrace),
+      const newRecords = {
+        calls: takeNew("calls", calls).filter(ofTrace),
+        spans: takeNew("spans", spans).map(toSpan).filter(ofTrace),
+        lines: takeNew("lines", lines).map((line): RecordedLine => JSON.parse(line)).filter(ofTrace),
+        requests: takeNew("requests", requests).filter(ofTrace),
       };
-      const most = Math.max(...Object.values(all).map(({ length }) => length));
-      // The first item comes at once, even if it is empty: the caller's timeout ends with it.
-      for (let at = 0; at < most || isFirst; at += BATCH) {
+      const maxCount = Math.max(...Object.values(newRecords).map(({ length }) => length));
+      // Send the first item at once, even if it is empty, because the caller's timeout runs until the first item
+      // arrives.
+      for (let offset = 0; offset < maxCount || isFirst; offset += MAX_RECORDS_PER_ITEM) {
         isFirst = false;
-        const part = <T>(items: readonly T[]) => items.slice(at, at + BATCH);
+        const batchOf = <T>(items: readonly T[]) => items.slice(offset, offset + MAX_RECORDS_PER_ITEM);
         yield {
-          calls: part(all.calls),
-          spans: part(all.spans),
-          lines: part(all.lines),
-          ...all.requests.length > at && { requests: part(all.requests) },
+          calls: batchOf(newRecords.calls),
+          spans: batchOf(newRecords.spans),
+          lines: batchOf(newRecords.lines),
+          ...newRecords.requests.length > offset && { requests: batchOf(newRecords.requests) },
         };
       }
       if (!follow) return;
@@ -280,77 +303,87 @@ export class Recorder implements SpanRecorder {
     }
   }
 
-  /** Continues the streams that follow. */
+  /** Wakes the streams that wait for new records. */
   #wake(): void {
     this.#changed?.resolve();
     this.#changed = undefined;
   }
 
-  /** A random distance between two sampled traces, so that each trace has the same chance. */
-  #distance(): number {
-    const share = this.#share;
-    if (share === 0 || share === 1) return share === 1 ? 1 : Infinity;
-    return 1 + Math.floor(Math.log(1 - this.#system.random.next()) / Math.log(1 - share));
+  /** Returns a random number of traces until the next sampled trace, distributed so that each trace has the same chance. */
+  #nextSampleGap(): number {
+    const sampleRate = this.#sampleRate;
+    if (sampleRate === 0 || sampleRate === 1) return sampleRate === 1 ? 1 : Infinity;
+    return 1 + Math.floor(Math.log(1 - this.#system.random.next()) / Math.log(1 - sampleRate));
   }
 
-  #trace(): string {
-    if (this.#digits === "") this.#digits = toHex(this.#system.entropy.fill(new Uint8Array(1_024)));
-    const id = this.#digits.slice(0, 32);
-    this.#digits = this.#digits.slice(32);
+  #newTraceId(): string {
+    if (this.#randomDigits === "") {
+      this.#randomDigits = toHex(this.#system.entropy.fill(new Uint8Array(1_024)));
+    }
+    const id = this.#randomDigits.slice(0, 32);
+    this.#randomDigits = this.#randomDigits.slice(32);
     return id;
   }
 
-  /** Ids must differ, not be secret: a random prefix and a counter are cheap. */
-  #id(): string {
-    if (this.#prefix === "") this.#prefix = toHex(this.#system.entropy.fill(new Uint8Array(4)));
-    this.#ids = (this.#ids + 1) >>> 0;
-    return this.#prefix + (this.#ids || 1).toString(16).padStart(8, "0");
+  /**
+   * Returns a new span id. Ids must be unique but need not be secret, so a random prefix and a counter are enough, and
+   * cheap.
+   */
+  #newSpanId(): string {
+    if (this.#spanIdPrefix === "") this.#spanIdPrefix = toHex(this.#system.entropy.fill(new Uint8Array(4)));
+    this.#spanIdCounter = (this.#spanIdCounter + 1) >>> 0;
+    return this.#spanIdPrefix + (this.#spanIdCounter || 1).toString(16).padStart(8, "0");
   }
 }
 
 /**
- * Share of new traces that is sampled: as OpenTelemetry's variables say, else all if stderr is a terminal or
- * payloads are recorded, and none elsewhere. Spans of 1 trace in 100 already cost 10 % of the CPU of small calls.
+ * Returns the fraction of new traces that are sampled. OpenTelemetry's variables decide if they are set. Otherwise all
+ * traces are sampled if stderr is a terminal or payloads are recorded, and none elsewhere, because sampling even 1
+ * trace in 100 costs 10 % of the CPU time of small calls.
  */
-function sampledShare(platform: RecorderSystem["platform"], hasPayloads: boolean): number {
+function sampleRateOf(platform: RecorderSystem["platform"], hasPayloads: boolean): number {
   const sampler = platform.env("OTEL_TRACES_SAMPLER")?.trim().toLowerCase().replace(/^parentbased_/, "");
   if (sampler === "always_on" || sampler === "always_off") return sampler === "always_on" ? 1 : 0;
-  const given = platform.env("OTEL_TRACES_SAMPLER_ARG");
-  const share = given === undefined || given.trim() === "" ? NaN : Number(given);
-  if (share >= 0 && share <= 1) return share;
+  const samplerArgument = platform.env("OTEL_TRACES_SAMPLER_ARG");
+  const sampleRate = samplerArgument === undefined || samplerArgument.trim() === ""
+    ? NaN
+    : Number(samplerArgument);
+  if (sampleRate >= 0 && sampleRate <= 1) return sampleRate;
   return sampler === "traceidratio" || platform.isTerminal || hasPayloads ? 1 : 0;
 }
 
-function complete(span: Span | EndedSpan): Span {
+function toSpan(span: Span | EndedSpan): Span {
   if (!("begun" in span)) return span;
-  const { begun, traceparent, parent, start, ms, how } = span;
+  const { begun: spanStart, traceparent, parent, start, ms, how: spanEnd } = span;
   const ids = { trace: traceparent.slice(3, 35), id: traceparent.slice(36, 52) };
-  const { grpc: _, isInRequest: __, ...whole } = {
-    ...begun,
+  const { grpc: _, isInRequest: __, ...fullSpan } = {
+    ...spanStart,
     ...ids,
     ...(parent === undefined ? {} : { parent }),
     start,
     ms,
     status: "ok" as const,
-    ...how,
+    ...spanEnd,
   };
-  return whole;
+  return fullSpan;
 }
 
-function clean<T extends SpanEnd>(how: T): T {
-  const { detail } = how;
-  return detail === undefined ? how : { ...how, detail: redactError(detail).slice(0, LONGEST.detail) };
+function withRedactedDetail<T extends SpanEnd>(spanEnd: T): T {
+  const { detail } = spanEnd;
+  return detail === undefined
+    ? spanEnd
+    : { ...spanEnd, detail: redactError(detail).slice(0, MAX_LENGTH.detail) };
 }
 
-function shortened(text: string): string {
+function shortenedLine(text: string): string {
   const { time, level, message, service, trace, error, stack } = JSON.parse(text);
   return JSON.stringify({
     time,
     level,
-    message: message.slice(0, LONGEST.detail),
+    message: message.slice(0, MAX_LENGTH.detail),
     service,
     trace,
-    error: shortenedError(error ?? { stack }, KEPT_CAUSES),
+    error: shortenedError(error ?? { stack }, MAX_CAUSES),
     shortened: true,
   });
 }
@@ -363,15 +396,15 @@ function shortenedError(error: unknown, causes: number): object | undefined {
 
 /** Keeps the start of a stack, which has the message, and its end, which has the frames. */
 function shortenedStack(stack: string): string {
-  const isLong = stack.length > LONGEST.detail + LONGEST.frames;
-  return isLong ? `${stack.slice(0, LONGEST.detail)} … ${stack.slice(-LONGEST.frames)}` : stack;
+  const isLong = stack.length > MAX_LENGTH.detail + MAX_LENGTH.frames;
+  return isLong ? `${stack.slice(0, MAX_LENGTH.detail)} … ${stack.slice(-MAX_LENGTH.frames)}` : stack;
 }
 
-/** Returns the stack of a thrown error as a recorded log line has it. */
-function cleanStack(thrown: unknown): string | undefined {
+/** Returns the stack of a thrown error, redacted and shortened as in a recorded log line. */
+function redactedStackOf(thrown: unknown): string | undefined {
   if (!isError(thrown)) return undefined;
   const stack = redactError(stackOf(thrown));
-  return stack.length > LONGEST.line ? shortenedStack(stack) : stack;
+  return stack.length > MAX_LENGTH.line ? shortenedStack(stack) : stack;
 }
 
 function round(ms: number): number {

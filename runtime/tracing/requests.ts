@@ -1,6 +1,6 @@
 /**
- * Records the HTTP requests of a site, for the dashboard of `muon dev`. It reads neither their query, nor their headers, nor
- * their body, any of which may have a credential.
+ * Records the HTTP requests of a site, for the dashboard of `muon dev`. It does not read their query, headers or body,
+ * any of which may contain a credential.
  *
  * @module
  */
@@ -13,23 +13,26 @@ import type { System } from "../system/platform.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import { toHex } from "../util/bytes.ts";
 
-/** Most characters of each text. */
-const LONGEST = 200;
+/** The maximum length of each recorded string, in characters. */
+const MAX_TEXT_LENGTH = 200;
 
-/** What the door finds out while it handles a request. */
-type Findings = { -readonly [K in "service" | "member" | "account" | "trace"]?: RecordedRequest[K] };
+/** The details that the site's entry point finds out while it handles a request. */
+type RequestDetails = { -readonly [K in "service" | "member" | "account" | "trace"]?: RecordedRequest[K] };
 
-/** Records requests. Only a process under `muon dev` has one. */
+/** Records the HTTP requests of a site. Only a process under `muon dev` has such a recorder. */
 export class RequestRecorder {
   readonly #system: Pick<System, "clock" | "entropy">;
-  readonly #keep: (request: RecordedRequest) => void;
-  /** By the peer of a request, which is the one value that reaches the door through any middleware. */
-  readonly #open = new WeakMap<Peer, Findings>();
+  readonly #onRecorded: (request: RecordedRequest) => void;
+  /**
+   * The details of the requests in progress, by their `Peer`, which is the only value that reaches the entry point
+   * through any middleware.
+   */
+  readonly #inProgress = new WeakMap<Peer, RequestDetails>();
 
-  /** @param keep Gets each request when its response begins. */
+  /** @param keep Is called with the record of each request when its response begins. */
   constructor(system: Pick<System, "clock" | "entropy">, keep: (request: RecordedRequest) => void) {
     this.#system = system;
-    this.#keep = keep;
+    this.#onRecorded = keep;
   }
 
   /**
@@ -44,51 +47,65 @@ export class RequestRecorder {
   ): Promise<T> {
     const { clock } = this.#system;
     const [start, began] = [clock.wall(), clock.now()];
-    // Read now: Deno forgets a request that a route has upgraded.
-    const verb = cut(request.method);
-    const path = cut((request.path ?? pathOfUrl(request.url)).split(/[?#]/, 1)[0]!);
-    const findings: Findings = {};
-    this.#open.set(peer, findings);
+    // Read the method and the path now, because on Deno a request cannot be read after a route has upgraded it to a
+    // WebSocket.
+    const verb = truncate(request.method);
+    const path = truncate((request.path ?? pathOfUrl(request.url)).split(/[?#]/, 1)[0]!);
+    const details: RequestDetails = {};
+    this.#inProgress.set(peer, details);
     let status = 500;
     try {
       const result = await respond();
       status = statusOf(result);
       return result;
     } finally {
-      this.#keep({ id: this.#hex(8), start, ms: clock.now() - began, verb, path, status, ...findings });
+      this.#onRecorded({
+        id: this.#randomHex(8),
+        start,
+        ms: clock.now() - began,
+        verb,
+        path,
+        status,
+        ...details,
+      });
     }
   }
 
-  /** Notes the method that a request is for. Only the first counts: a route of the application may call several. */
+  /**
+   * Records which method a request is for. Only the first method counts, because a route of the application may call
+   * several.
+   */
   isFor(peer: Peer, service: string, member: string): void {
-    const findings = this.#open.get(peer);
-    if (findings === undefined || findings.service !== undefined) return;
-    Object.assign(findings, { service: cut(service), member: cut(member) });
+    const details = this.#inProgress.get(peer);
+    if (details === undefined || details.service !== undefined) return;
+    Object.assign(details, { service: truncate(service), member: truncate(member) });
   }
 
   /**
-   * Notes that the door has admitted a request. Returns the `traceparent` that its call needs, so that the page finds the
-   * call and the account that its guard has seen; `undefined` if the call keeps its own.
+   * Records that a request was admitted. Returns the `traceparent` that its call must use, so that the dashboard can
+   * find the call and the account that its guard has verified. Returns `undefined` if the call keeps its own
+   * `traceparent`.
    */
   admitted(
     peer: Peer,
     { account, traceparent }: { readonly account: string | undefined; readonly traceparent: string | null },
   ): string | undefined {
-    const findings = this.#open.get(peer);
-    if (findings === undefined) return undefined;
-    if (account !== undefined) findings.account ??= cut(account);
-    const given = validTraceparent(traceparent ?? undefined);
-    // With OpenTelemetry, another parent would take the call out of its request's trace.
-    if (given === undefined && hasTelemetry()) return undefined;
-    findings.trace ??= traceIdOf(given) ?? this.#hex(16);
-    return given === undefined ? `00-${findings.trace}-${this.#hex(8)}-01` : undefined;
+    const details = this.#inProgress.get(peer);
+    if (details === undefined) return undefined;
+    if (account !== undefined) details.account ??= truncate(account);
+    const sentTraceparent = validTraceparent(traceparent ?? undefined);
+    // Do not create a `traceparent` with OpenTelemetry, because another parent would take the call out of its request's
+    // trace.
+    if (sentTraceparent === undefined && hasTelemetry()) return undefined;
+    details.trace ??= traceIdOf(sentTraceparent) ?? this.#randomHex(16);
+    return sentTraceparent === undefined ? `00-${details.trace}-${this.#randomHex(8)}-01` : undefined;
   }
 
-  #hex(bytes: number): string {
+  #randomHex(bytes: number): string {
     return toHex(this.#system.entropy.fill(new Uint8Array(bytes)));
   }
 }
 
-function cut(text: string): string {
-  return text.length > LONGEST ? `${text.slice(0, LONGEST - 1)}…` : text;
+function truncate(text: string): string {
+  return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH - 1)}…` : text;
 }

@@ -11,8 +11,8 @@ import type { SpanEnd, SpanStart } from "../model/span.ts";
 /** Attributes of a span. */
 export type Attributes = Readonly<Record<string, string | number>>;
 
-/** The statuses that count against a server, as for gRPC. The others are the caller's mistakes. */
-const FAULTS: ReadonlySet<Status> = new Set([
+/** The statuses that mark a server span as failed, as for gRPC. All other statuses are mistakes of the caller. */
+const SERVER_FAULT_STATUSES: ReadonlySet<Status> = new Set([
   "unknown",
   "deadline_exceeded",
   "unimplemented",
@@ -23,21 +23,24 @@ const FAULTS: ReadonlySet<Status> = new Set([
 
 const HOST_AND_PORT = /^\[?(.+?)\]?:(\d+)$/;
 
-/** Describes spans. */
+/** Provides the names, attributes and status of spans. */
 export class SpanConventions {
-  /** Whether calls keep `rpc.system` and `rpc.service`, which the conventions have replaced. */
-  readonly #former: boolean;
+  /**
+   * Whether the spans of calls also get the old attributes `rpc.system` and `rpc.service`, which the conventions have
+   * replaced.
+   */
+  readonly #hasOldAttributes: boolean;
   /** Whether `rpc.method` includes the service. */
-  readonly #qualified: boolean;
+  readonly #isMethodQualified: boolean;
 
   /** @param optIn The value of `OTEL_SEMCONV_STABILITY_OPT_IN`. */
   constructor(optIn = "") {
-    const chosen = optIn.split(",").map((name) => name.trim());
-    this.#qualified = chosen.includes("rpc") || chosen.includes("rpc/dup");
-    this.#former = !chosen.includes("rpc") || chosen.includes("rpc/dup");
+    const optIns = optIn.split(",").map((name) => name.trim());
+    this.#isMethodQualified = optIns.includes("rpc") || optIns.includes("rpc/dup");
+    this.#hasOldAttributes = !optIns.includes("rpc") || optIns.includes("rpc/dup");
   }
 
-  /** Returns what is known when a span starts. */
+  /** Returns the name and the attributes that are known when a span starts. */
   begin(
     { kind, service, endpoint, store, peer, grpc }: SpanStart,
   ): { readonly name: string; readonly attributes: Attributes } {
@@ -61,8 +64,8 @@ export class SpanConventions {
     const method = grpc === undefined ? endpoint : name.slice(name.lastIndexOf("/") + 1);
     const attributes: Record<string, string | number> = {
       "rpc.system.name": system,
-      "rpc.method": this.#qualified ? name : method,
-      // The name of a service is the address of all its nodes.
+      "rpc.method": this.#isMethodQualified ? name : method,
+      // Use the service's name as the address, because it stands for all nodes of the service.
       "server.address": service,
     };
     const server = grpc?.address === undefined ? null : HOST_AND_PORT.exec(grpc.address);
@@ -75,14 +78,14 @@ export class SpanConventions {
       attributes["network.peer.address"] = address[1]!;
       attributes["network.peer.port"] = Number(address[2]);
     }
-    if (this.#former) {
+    if (this.#hasOldAttributes) {
       attributes["rpc.system"] = system;
       attributes["rpc.service"] = grpc === undefined ? service : name.slice(0, name.lastIndexOf("/"));
     }
     return { name, attributes };
   }
 
-  /** Returns what is known when it ends. `error` is set if the span has failed. */
+  /** Returns the attributes that are known when a span ends. `error` is set if the span has failed. */
   end(
     { kind, store, grpc }: SpanStart,
     { status = "ok", detail = "" }: SpanEnd,
@@ -93,10 +96,10 @@ export class SpanConventions {
     const code = status === "canceled" ? "CANCELLED" : status.toUpperCase();
     const isCall = !store && (kind === "client" || kind === "server");
     const attributes: Record<string, string | number> = isCall ? { "rpc.response.status_code": code } : {};
-    if (grpc !== undefined && this.#former) {
+    if (grpc !== undefined && this.#hasOldAttributes) {
       attributes["rpc.grpc.status_code"] = status === "ok" ? 0 : STATUSES.indexOf(status) + 1;
     }
-    if (status === "ok" || (kind === "server" && !FAULTS.has(status))) return { attributes };
+    if (status === "ok" || (kind === "server" && !SERVER_FAULT_STATUSES.has(status))) return { attributes };
     return { attributes: { ...attributes, "error.type": code }, error: { name: status, message: detail } };
   }
 }
