@@ -1,6 +1,7 @@
 /**
- * Async contexts. Each call, handler of an event, job and step begins in a context of its own, and what a request puts
- * off never runs in another request's context. What outlives a request captures its context when it is created.
+ * Helpers for async contexts. Each call, event handler, job and step begins in its own context, and work that a request
+ * defers never runs in another request's context. An object that outlives a request captures its context when it is
+ * created.
  *
  * @module
  */
@@ -13,8 +14,8 @@ export type { RunInContext };
 /**
  * Captures the current async context.
  *
- * @returns A function that runs other functions in this context. If the platform has no async contexts, or keeps
- * them apart by itself, it only calls them.
+ * @returns A function that runs other functions in the captured context. If the platform has no async contexts, or
+ *   isolates them by itself, that function simply calls them.
  *
  * @example
  * ```ts
@@ -23,14 +24,15 @@ export type { RunInContext };
  * ```
  */
 export function captureContext(platform: Pick<Platform, "captureContext" | "endsContexts">): RunInContext {
-  // On workerd, the first capture loads `node:process`, which costs an isolate more CPU than its first request.
-  if (platform.endsContexts) return DIRECT;
-  return platform.captureContext?.() ?? DIRECT;
+  // Skip the capture where the platform isolates contexts. On workerd, the first capture loads `node:process`, which
+  // costs an isolate more CPU than its first request.
+  if (platform.endsContexts) return RUN_DIRECTLY;
+  return platform.captureContext?.() ?? RUN_DIRECTLY;
 }
 
 /**
- * Returns a clock whose timers run in the current async context, no matter which code sets them. One timer serves many
- * calls, so it must not run in the context of one of them.
+ * Returns a clock whose timers run in the current async context, no matter which code sets them. A timer may serve many
+ * calls, so it must not run in the context of any one call.
  *
  * @param system Provides the clock and the async contexts.
  */
@@ -47,16 +49,22 @@ export function clockInContext(
   };
 }
 
-const DIRECT: RunInContext = (callback, ...args) => callback(...args);
+const RUN_DIRECTLY: RunInContext = (callback, ...args) => callback(...args);
 
-let ofImports: RunInContext = DIRECT;
+let runInImportContext: RunInContext = RUN_DIRECTLY;
 
-/** Imports a module outside of a request's context, which Deno would give to later requests. A virtual clock waits. */
+/**
+ * Imports a module outside of the current request's async context, because Deno would leak that context to later
+ * requests. A virtual clock does not advance during the import.
+ */
 export function importApart<T>(load: () => Promise<T>, clock?: Clock): Promise<T> {
-  return clock === undefined ? ofImports(load) : outsideOfTime(clock, ofImports(load));
+  return clock === undefined ? runInImportContext(load) : outsideOfTime(clock, runInImportContext(load));
 }
 
-/** Makes {@link importApart} use the current context. Call it at a start whose requests come from another server. */
+/**
+ * Makes {@link importApart} use the current async context. Call this function at startup if requests will come from a
+ * server that muon does not run.
+ */
 export function keepContextForImports(platform: Pick<Platform, "captureContext" | "endsContexts">): void {
-  ofImports = captureContext(platform);
+  runInImportContext = captureContext(platform);
 }

@@ -1,44 +1,56 @@
 /**
- * Lets the polls of a process fall on the same moments, so that a database can answer them with one statement.
+ * Aligns the polls of a process to common poll ticks, so that a database can serve them with one statement.
  *
  * @module
  */
 
 import type { Clock } from "./clock.ts";
 
-/** A timer may fire so much too early, in ms. The beat that it was set for then counts as past. */
-const EARLY = 2;
+/**
+ * How much too early a timer may fire, in ms. Within this tolerance, the poll tick that the timer was set for counts as
+ * past.
+ */
+const TIMER_TOLERANCE = 2;
 
-/** The period of the polls of an idle process that saves statements, in ms. */
+/** The poll interval of an idle process that minimizes its database statements, in ms. See {@link saveStatements}. */
 export const SLOW_BEAT = 5_000;
 
-/** The clocks of the processes that save statements. */
-const SAVING = new WeakSet<Clock>();
-/** When each process first asked. A common origin would make all nodes poll at once. */
-const ORIGINS = new WeakMap<Clock, number>();
+/** The clocks of the processes that minimize their database statements. */
+const STATEMENT_SAVING_CLOCKS = new WeakSet<Clock>();
+/**
+ * For each process's clock, the time from which its poll ticks are counted: the time of its first poll. If all
+ * processes had the same origin, all nodes would poll at once.
+ */
+const TICK_ORIGINS = new WeakMap<Clock, number>();
 
 /**
- * Returns the time until the next beat, in ms: the next multiple of a period, counted from a moment that all polls of the
- * process share. On a virtual clock, which has no load to save, returns the period.
+ * Returns the time until the next poll tick, in ms. Poll ticks are the multiples of `period`, counted from an origin
+ * that all polls of the process share. On a virtual clock, where load does not matter, returns the whole period.
  */
 export function untilBeat(clock: Clock, period: number): number {
   if (clock.virtual) return period;
   const now = clock.now();
-  if (!ORIGINS.has(clock)) ORIGINS.set(clock, now);
-  return period - (now - ORIGINS.get(clock)! + EARLY) % period + EARLY;
+  if (!TICK_ORIGINS.has(clock)) TICK_ORIGINS.set(clock, now);
+  return period - (now - TICK_ORIGINS.get(clock)! + TIMER_TOLERANCE) % period + TIMER_TOLERANCE;
 }
 
-/** Declares that the database of a process bills each statement, and has few connections. Call it before anything connects. */
+/**
+ * Makes a process minimize its database statements. Use it for a database that bills each statement, and allows few
+ * connections. Call it before anything connects.
+ */
 export function saveStatements(clock: Clock): void {
-  SAVING.add(clock);
+  STATEMENT_SAVING_CLOCKS.add(clock);
 }
 
 /** Whether {@link saveStatements} was called for a process. */
 export function savesStatements(clock: Clock): boolean {
-  return SAVING.has(clock);
+  return STATEMENT_SAVING_CLOCKS.has(clock);
 }
 
-/** Returns the period for a poll that finds only what a failed process has left behind, in ms. */
-export function idlePeriod(clock: Clock, usual: number): number {
-  return SAVING.has(clock) ? SLOW_BEAT : usual;
+/**
+ * Returns the interval for a poll that only looks for work that a failed process has left behind, in ms. The interval
+ * is longer in a process that minimizes its database statements.
+ */
+export function idlePeriod(clock: Clock, normalPeriod: number): number {
+  return STATEMENT_SAVING_CLOCKS.has(clock) ? SLOW_BEAT : normalPeriod;
 }

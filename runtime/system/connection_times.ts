@@ -1,42 +1,51 @@
 /**
- * The settings for the life of connections, which transports and hosts share.
+ * The settings for the keepalive and the maximum age of connections, which transports and hosts share.
  *
  * @module
  */
 
 import type { Random } from "./random.ts";
 
-/** When a connection's peer is checked, and when a server renews a connection. All are in ms. */
+/** How often a connection's peer is checked, and when a server replaces a connection. All values are in ms. */
 export interface ConnectionTimes {
   /** Time between pings. @default {the protocol's own} */
   readonly keepaliveTime?: number | undefined;
-  /** Time in which the peer must answer a ping. After it, the connection is dead. @default {the protocol's own} */
+  /**
+   * How long the peer has to respond to a ping. After that time, the connection counts as dead.
+   * @default {the protocol's own}
+   */
   readonly keepaliveTimeout?: number | undefined;
-  /** Age at which a server sends its caller to a new connection. Open calls continue. @default {none} */
+  /** Age at which a server tells its caller to open a new connection. Open calls continue. @default {none} */
   readonly maxConnectionAge?: number | undefined;
 }
 
-/** The share by which the age of a connection may differ from `maxConnectionAge`. The same as in gRPC's libraries. */
-const JITTER = 0.1;
+/**
+ * The fraction by which the actual maximum age of a connection may differ from `maxConnectionAge`. gRPC's libraries use
+ * the same value.
+ */
+const AGE_JITTER = 0.1;
 
-/** How long a renewal waits before it is tried again, if {@link mayHaveWaitingCalls}, in ms. */
+/** How long the renewal of a connection is postponed if {@link mayHaveWaitingCalls} is true, in ms. */
 export const RENEWAL_PAUSE = 1_000;
 
-/** Returns the settings among the options of a mesh or a service. */
+/** Extracts the connection settings from the options of a mesh or a service. */
 export function connectionTimesOf(
   { keepaliveTime, keepaliveTimeout, maxConnectionAge }: ConnectionTimes,
 ): ConnectionTimes {
   return { keepaliveTime, keepaliveTimeout, maxConnectionAge };
 }
 
-/** Returns the age at which one connection is renewed. It varies, so that callers do not all reconnect at once. */
+/**
+ * Returns the age at which one connection is renewed. The age has random jitter, so that callers do not all reconnect
+ * at once.
+ */
 export function renewalAge(maxConnectionAge: number, random: Random): number {
-  return maxConnectionAge * (1 + JITTER * (2 * random.next() - 1));
+  return maxConnectionAge * (1 + AGE_JITTER * (2 * random.next() - 1));
 }
 
 /**
- * Whether a connection is so full that further calls may wait at the caller. It is not renewed then: callers of earlier
- * releases would count those calls as failures of the node.
+ * Whether a connection has so many open calls that further calls may be waiting at the caller. Such a connection is not
+ * renewed, because callers of earlier muon releases would count the waiting calls as failures of the node.
  */
 export function mayHaveWaitingCalls(open: number, maxStreams: number): boolean {
   return 2 * open >= maxStreams;

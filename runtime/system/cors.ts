@@ -1,14 +1,14 @@
 /**
- * Decides which web pages may call a service. Browsers let any page send requests to any address, even to loopback.
- * They add the page's origin to each request that does more than read.
- * Source: {@link https://fetch.spec.whatwg.org/#http-cors-protocol | Fetch, CORS protocol}.
+ * Decides which web pages may call a service. Browsers let any page send requests to any address, even to loopback, but
+ * they add the page's origin to each request that does more than read. Source:
+ * {@link https://fetch.spec.whatwg.org/#http-cors-protocol | Fetch, CORS protocol}.
  *
  * @module
  */
 
 import { MuonError } from "../model/errors.ts";
 
-/** Request headers that identify the page. */
+/** The request headers that identify the web page that has sent a request. */
 export interface PageHeaders {
   /** Returns a header's value; `null` if it is missing. The name must be in lower case. */
   get(name: string): string | null;
@@ -16,7 +16,10 @@ export interface PageHeaders {
   readonly request?: { readonly url: string };
 }
 
-/** Returns the headers of a request. With HTTP/2, Deno provides the host only in the URL, so it is read from there. */
+/**
+ * Returns the headers of a request. If the `Host` header is missing, the host is taken from the URL, because with
+ * HTTP/2, Deno provides it only there.
+ */
 export function pageHeaders(request: { readonly headers: PageHeaders; readonly url: string }): PageHeaders {
   return {
     request,
@@ -29,20 +32,26 @@ export function pageHeaders(request: { readonly headers: PageHeaders; readonly u
 export interface CorsOptions {
   /** Origins whose pages may call, such as `https://app.example`. `*` allows all pages, but no cookies. */
   readonly origins: readonly string[];
-  /** Names of this server besides its addresses, without ports. `*.shop.example` stands for all subdomains. @default {[]} */
+  /**
+   * Host names of this server in addition to its IP addresses, without ports. `*.shop.example` stands for all
+   * subdomains. @default {[]}
+   */
   readonly hosts?: readonly string[] | undefined;
   /** Returns the `host:port` at which others reach this process, once it is known. */
   readonly advertised?: (() => string | undefined) | undefined;
-  /** Whether the platform routes by host name, so that a foreign name never reaches this program. @default {false} */
+  /**
+   * Whether the platform routes by host name, so that a request for a foreign host name never reaches this program.
+   * @default {false}
+   */
   readonly routesByHost?: boolean | undefined;
-  /** The setting that names origins, for errors. @default {"--server_cors (or the option cors)"} */
+  /** The name of the setting that lists the origins, for error messages. @default {"--server_cors (or the option cors)"} */
   readonly setting?: string;
   /** HTTP methods that pages may use. @default {"GET, POST"} */
   readonly methods?: string;
 }
 
 /**
- * Whose page has caused a request.
+ * Classifies the web page that has caused a request.
  *
  * - `own`: a page of this server, or an address that the user has typed.
  * - `allowed`: a page of a configured origin.
@@ -54,9 +63,9 @@ export interface CorsOptions {
 export type Page = "own" | "allowed" | "unknown" | "link" | "embedding" | "foreign";
 
 /** How long a browser caches the response to a preflight request, in seconds. */
-const MAX_AGE = "7200";
-const ALL = "*";
-const HOST = /^[\w.:[\]-]+$/;
+const PREFLIGHT_MAX_AGE = "7200";
+const WILDCARD = "*";
+const HOST_PATTERN = /^[\w.:[\]-]+$/;
 const HEADER_NAMES = /^[\w!#$%&'*+.^`|~, \t-]{1,4096}$/;
 
 /**
@@ -72,12 +81,12 @@ const HEADER_NAMES = /^[\w!#$%&'*+.^`|~, \t-]{1,4096}$/;
  * ```
  */
 export function parseOrigin(text: string, from = "cors"): string {
-  if (text === ALL) return ALL;
-  const bare = String(text).trim().replace(/\/$/, "").toLowerCase();
+  if (text === WILDCARD) return WILDCARD;
+  const normalized = String(text).trim().replace(/\/$/, "").toLowerCase();
   // Browser extensions and apps have their own schemes, such as `capacitor://localhost`.
-  if (/^[a-z][a-z\d+.-]*:\/\/[^/?#@*\s,]+$/.test(bare)) {
-    if (!/^https?:/.test(bare)) return bare;
-    if (URL.canParse(bare)) return new URL(bare).origin;
+  if (/^[a-z][a-z\d+.-]*:\/\/[^/?#@*\s,]+$/.test(normalized)) {
+    if (!/^https?:/.test(normalized)) return normalized;
+    if (URL.canParse(normalized)) return new URL(normalized).origin;
   }
   throw new TypeError(
     `${from} must be origins, as https://app.example, or *: current value is ${JSON.stringify(text)}`,
@@ -87,25 +96,29 @@ export function parseOrigin(text: string, from = "cors"): string {
 /**
  * Decides which pages may call, and returns the CORS headers for browsers.
  *
- * - Pages that this process serves itself are allowed: their `Origin` matches the request's `Host`, and `Host` is an IP
- *   address, `localhost`, one of `hosts` or the advertised name. Other names are not trusted, because a foreign site can point its own
- *   name at 127.0.0.1. On a platform that routes by host name, every name is trusted.
- * - With `servesAnyHost`, a page of another name is allowed for the requests to exactly that name.
+ * - Pages that this process serves itself are allowed. A page counts as such if its `Origin` matches the request's
+ *   `Host`, and `Host` is an IP address, `localhost`, one of `hosts` or the advertised name. Other names are not
+ *   trusted, because a foreign site can point its own name at 127.0.0.1. On a platform that routes by host name, every
+ *   name is trusted.
+ * - With `servesAnyHost`, a page on any other host name is allowed, but only for requests to exactly that host name.
  * - Pages of the configured origins are allowed.
  */
 export class Cors {
-  readonly #named: ReadonlySet<string>;
+  readonly #allowedOrigins: ReadonlySet<string>;
   readonly #advertised: () => string | undefined;
   readonly #hosts: readonly string[];
   readonly #routesByHost: boolean;
   readonly #servesAnyHost: boolean;
   readonly #setting: string;
   readonly #methods: string;
-  /** The last `Host` that was ours. Most requests have the same, which saves parsing it. */
-  #ownHost: string | undefined;
+  /**
+   * The last `Host` value that was found to name this server. Most requests have the same value, so the cache saves
+   * parsing it.
+   */
+  #lastOwnHost: string | undefined;
 
   /**
-   * @param site `servesAnyHost`: whether the `hosts` of `defineWeb` have `*`. In a flag, `*` matches no name.
+   * @param site `servesAnyHost`: whether the `hosts` of `defineWeb` contain `*`. In a flag, `*` matches no host name.
    * @throws {TypeError} If an origin is invalid.
    */
   constructor({
@@ -118,14 +131,17 @@ export class Cors {
   }: CorsOptions, { servesAnyHost = false }: { readonly servesAnyHost?: boolean | undefined } = {}) {
     this.#servesAnyHost = servesAnyHost;
     this.#routesByHost = routesByHost;
-    this.#hosts = hosts.filter((name) => name !== ALL).map((name) => name.toLowerCase());
+    this.#hosts = hosts.filter((name) => name !== WILDCARD).map((name) => name.toLowerCase());
     this.#setting = setting;
     this.#methods = methods;
-    this.#named = new Set(origins.map((origin) => parseOrigin(origin)));
+    this.#allowedOrigins = new Set(origins.map((origin) => parseOrigin(origin)));
     this.#advertised = advertised;
   }
 
-  /** Returns whose page has caused a request. Every door decides by this verdict, for CORS, the cookie and sockets. */
+  /**
+   * Classifies the page that has caused a request. Every entry point uses this result to decide about CORS, the cookie
+   * and WebSockets.
+   */
   pageOf(method: string, headers: PageHeaders, origin: string | null = headers.get("origin")): Page {
     const site = headers.get("sec-fetch-site");
     // Browsers send no `Origin` for images, links and most requests that only read.
@@ -137,11 +153,11 @@ export class Cors {
     const isFromOtherSite = site !== null && !isSameOrigin;
     if (!isFromOtherSite && this.#servesAnyHost && isPageOfHost(url, { headers, isSameOrigin })) return "own";
     if (origin === null && isFromOtherSite && method !== "GET" && method !== "HEAD") return "embedding";
-    if (this.#isKnown(origin ?? `${url?.protocol}//${url?.host}`)) return "allowed";
+    if (this.#isConfiguredOrigin(origin ?? `${url?.protocol}//${url?.host}`)) return "allowed";
     if (origin === null && url !== null && this.#hosts.includes(url.host)) return "allowed";
-    // With `*`, a request with the user's cookies is treated as a forgery: the browser would hide the response from the
-    // page.
-    if (this.#named.has(ALL) && headers.get("cookie") === null) return "allowed";
+    // With `*`, allow only requests without cookies. A request with the user's cookies is treated as a forgery, because
+    // the browser would hide the response from the page anyway.
+    if (this.#allowedOrigins.has(WILDCARD) && headers.get("cookie") === null) return "allowed";
     if (origin !== null) return "foreign";
     if (!isFromOtherSite) return "unknown";
     // A navigation that a service worker passes on has the destination `empty`.
@@ -161,14 +177,14 @@ export class Cors {
   }
 
   /**
-   * Whether a request's `Host` is a name of this server. A foreign site can point its own name at 127.0.0.1, and its pages
-   * then send that name.
+   * Whether a request's `Host` is a name of this server. The check is needed because a foreign site can point its own
+   * name at 127.0.0.1 (DNS rebinding), and its pages then send that name.
    */
   isOwnHost(host: string | null): boolean {
-    if (host === this.#ownHost) return true;
-    if (host === null || !HOST.test(host)) return false;
-    const isOwn = this.#isTrusted(URL.parse(`http://${host}`)?.hostname ?? "");
-    if (isOwn) this.#ownHost = host;
+    if (host === this.#lastOwnHost) return true;
+    if (host === null || !HOST_PATTERN.test(host)) return false;
+    const isOwn = this.#isTrustedHostname(URL.parse(`http://${host}`)?.hostname ?? "");
+    if (isOwn) this.#lastOwnHost = host;
     return isOwn;
   }
 
@@ -180,47 +196,53 @@ export class Cors {
       : headers.get("origin") === null
       ? ". To let any site embed the response, for example as an image, give the method the option crossSite"
       : "";
-    const shown = JSON.stringify(page.slice(0, 200));
+    const quotedPage = JSON.stringify(page.slice(0, 200));
     return new MuonError(
       "permission_denied",
-      `pages of ${shown} may not call this service: name the origin with ${this.#setting}${hint}`,
+      `pages of ${quotedPage} may not call this service: name the origin with ${this.#setting}${hint}`,
       { id, notProcessed: true },
     );
   }
 
   /**
-   * Returns the headers that let a page read the response. If origins are configured, a request without a page gets
-   * `Vary`, or a cache would give its response to a page, which could not read it.
+   * Returns the headers that let a page read the response. If origins are configured, a request without an `Origin`
+   * gets `Vary`. Otherwise a cache could serve that response to a page, which would not be allowed to read it.
    *
-   * @param page The verdict of {@link Cors.pageOf}, if it is known already.
+   * @param page The result of {@link Cors.pageOf}, if it is already known.
    */
   headers(
     origin: string | null,
     headers: PageHeaders,
     page?: Page,
   ): Readonly<Record<string, string>> | undefined {
-    if (origin === null) return this.#named.size > 0 ? { vary: "origin" } : undefined;
-    const known = this.#isKnown(origin) ||
-      // Sandboxed pages of any site have the origin `null`, too.
+    if (origin === null) return this.#allowedOrigins.size > 0 ? { vary: "origin" } : undefined;
+    const allowsCredentials = this.#isConfiguredOrigin(origin) ||
+      // Never treat the origin `null` as this server's own, because sandboxed pages of any site also have that origin.
       origin !== "null" && (page ?? this.pageOf("POST", headers, origin)) === "own";
-    return known
+    return allowsCredentials
       ? { "access-control-allow-origin": origin, "access-control-allow-credentials": "true", vary: "origin" }
-      : { "access-control-allow-origin": ALL, "access-control-expose-headers": ALL, vary: "origin" };
+      : {
+        "access-control-allow-origin": WILDCARD,
+        "access-control-expose-headers": WILDCARD,
+        vary: "origin",
+      };
   }
 
   /** Returns the headers for the response to a preflight request, in which a browser asks what a page may send. */
   preflight(headers: PageHeaders): Readonly<Record<string, string>> {
-    const asked = headers.get("access-control-request-headers");
+    const requestedHeaders = headers.get("access-control-request-headers");
     return {
       "access-control-allow-methods": this.#methods,
       // Repeat the requested names: `*` is no wildcard for requests with cookies, and never covers `authorization`.
-      ...(asked !== null && HEADER_NAMES.test(asked) ? { "access-control-allow-headers": asked } : {}),
-      "access-control-max-age": MAX_AGE,
+      ...(requestedHeaders !== null && HEADER_NAMES.test(requestedHeaders)
+        ? { "access-control-allow-headers": requestedHeaders }
+        : {}),
+      "access-control-max-age": PREFLIGHT_MAX_AGE,
     };
   }
 
-  #isKnown(origin: string): boolean {
-    return this.#named.has(origin) || this.#named.has(origin.toLowerCase());
+  #isConfiguredOrigin(origin: string): boolean {
+    return this.#allowedOrigins.has(origin) || this.#allowedOrigins.has(origin.toLowerCase());
   }
 
   #isOwnPage(
@@ -228,45 +250,53 @@ export class Cors {
     { host, isSameOrigin }: { readonly host: string | null; readonly isSameOrigin: boolean },
   ): boolean {
     if (!this.isOwnHost(host)) return false;
-    // The browser knows best. A proxy may have changed the port, and `no-referrer` turns a form's `Origin` into `null`.
-    if (isSameOrigin) return page === null || this.#isTrusted(page.hostname);
+    // Trust the browser's `same-origin` over a comparison of the headers: a proxy may have changed the port, and
+    // `no-referrer` turns a form's `Origin` into `null`.
+    if (isSameOrigin) return page === null || this.#isTrustedHostname(page.hostname);
     return page !== null && /^https?:$/.test(page.protocol) &&
       (page.host === host || URL.parse(`${page.protocol}//${host}`)?.host === page.host);
   }
 
-  #isTrusted(hostname: string): boolean {
+  #isTrustedHostname(hostname: string): boolean {
     if (this.#routesByHost) return true;
     if (hostname === "localhost" || hostname.startsWith("[") || /^[\d.]+$/.test(hostname)) return true;
     const name = this.#advertised()?.replace(/:\d+$/, "").toLowerCase();
     return name === hostname ||
-      this.#hosts.some((own) => own.startsWith("*.") ? hostname.endsWith(own.slice(1)) : own === hostname);
+      this.#hosts.some((ownHost) =>
+        ownHost.startsWith("*.") ? hostname.endsWith(ownHost.slice(1)) : ownHost === hostname
+      );
   }
 }
 
-/** Whether a text is a name or an address with an optional port, and nothing else. */
+/** Whether a text is exactly a host name or an IP address, with an optional port. */
 export function isHost(text: string): boolean {
-  return HOST.test(text) && URL.canParse(`http://${text}`);
+  return HOST_PATTERN.test(text) && URL.canParse(`http://${text}`);
 }
 
-/** Whether a page has the very origin that its request goes to. Its name alone proves nothing, as anybody can have a name. */
+/**
+ * Whether a page has exactly the origin that its request is sent to. The page's host name alone proves nothing, because
+ * anybody can register a name.
+ */
 function isPageOfHost(
   page: URL | null,
   { headers, isSameOrigin }: { readonly headers: PageHeaders; readonly isSameOrigin: boolean },
 ): boolean {
   if (page === null) return isSameOrigin;
-  const called = URL.parse(`${page.protocol}//${headers.get("host")}`);
-  // The browser knows the scheme and the port, which a proxy may have changed.
-  if (isSameOrigin) return called?.hostname === page.hostname;
-  if (called?.host !== page.host) return false;
-  // `Host` has no scheme. A forged `X-Forwarded-Proto` can only get its own request refused.
+  const targetUrl = URL.parse(`${page.protocol}//${headers.get("host")}`);
+  // If the browser says `same-origin`, compare only the host names. The browser has checked the scheme and the port,
+  // which a proxy may have changed.
+  if (isSameOrigin) return targetUrl?.hostname === page.hostname;
+  if (targetUrl?.host !== page.host) return false;
+  // Find the request's scheme elsewhere, because `Host` has none. Trusting `X-Forwarded-Proto` is safe: a forged value
+  // can only get its own request refused.
   const hasTls = headers.request?.url.startsWith("https:") ||
     /^(?:https|wss)/i.test(headers.get("x-forwarded-proto") ?? "");
   return page.protocol === "https:" || page.protocol === "http:" && !hasTls;
 }
 
 /**
- * Adds the list of headers that a page may read. Only responses to requests with cookies need it: `*` is no wildcard
- * there.
+ * Adds the list of headers that a page may read. Only responses to requests with cookies need the list, because `*` is
+ * not a wildcard for them.
  *
  * @param headers All headers of the response. The list is added to them.
  */

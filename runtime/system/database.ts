@@ -9,12 +9,15 @@ import { checkFormat } from "../model/stored_format.ts";
 /** A value of a row. */
 export type SqlValue = null | number | string | Uint8Array;
 
-/** The size to which a write-ahead log shrinks after a long reader has let it grow, in bytes. */
-const LOG_LIMIT = 33_554_432;
+/** The size to which the write-ahead log is truncated after a long-running reader has made it grow, in bytes. */
+const WAL_SIZE_LIMIT = 33_554_432;
 
 const NO_BYTES = new Uint8Array(new ArrayBuffer(1), 0, 0);
 
-/** Returns what to bind for a value. Node 22.18 and 24.2 bind an empty array as NULL, unless the array has memory. */
+/**
+ * Returns a value in a form that is safe to bind to a statement. Node 22.18 and 24.2 bind an empty byte array as NULL,
+ * unless the array is backed by allocated memory.
+ */
 export function bindable<T>(value: T): T | Uint8Array {
   return ArrayBuffer.isView(value) && value.byteLength === 0 ? NO_BYTES : value;
 }
@@ -36,19 +39,19 @@ export interface SqlDatabase {
   /** Prepares a statement. Write each parameter as `?`: Node 22.18 and 24.2 cannot bind `?1` by position. */
   prepare(sql: string): SqlStatement;
   /**
-   * Resolves when everything committed before is on the disk and survives a power failure. It does not block this
-   * thread, as `synchronous=FULL` would with each commit. The database must be in WAL mode.
+   * Resolves when all earlier commits are on the disk and would survive a power failure. Unlike `synchronous=FULL`,
+   * which blocks at each commit, this method does not block the thread. The database must be in WAL mode.
    */
   sync(): Promise<void>;
   /** Copies the write-ahead log into the file, on another thread. Never rejects. @default {there are no threads} */
   checkpoint?(): Promise<void>;
-  /** Notifies everyone who watches the file of a change, also in other processes. */
+  /** Notifies all watchers of the file that it has changed, including watchers in other processes. */
   notify(): void;
-  /** Calls back after {@link SqlDatabase.notify}. Some file systems report no changes: poll as well. */
+  /** Calls `changed` after each {@link SqlDatabase.notify}. Some file systems report no changes, so poll as well. */
   watch(changed: () => void): Disposable;
   /**
-   * Whether the file or its write-ahead log was deleted, or another file is at its path now. Changes to this database are
-   * then lost for everybody else.
+   * Whether the file or its write-ahead log was deleted, or another file is now at its path. Other processes can then
+   * no longer see changes to this database.
    */
   replaced(): boolean;
   /** Closes the database. */
@@ -59,30 +62,30 @@ export interface SqlDatabase {
 export type SqlRunner = Pick<SqlDatabase, "exec" | "prepare">;
 
 /**
- * Creates the tables of a new file. Processes that open it at the same time wait for each other.
+ * Creates the tables of a new file. Processes that open the file at the same time wait for each other.
  *
- * @param tables `create`: statements that create them, and set `user_version` to `version`. `what`: names the data,
- * for the error if a later version of muon has created the file.
+ * @param tables `create`: statements that create the tables, and set `user_version` to `version`. `what`: a description
+ *   of the data, for the error if a later version of muon has created the file.
  */
 export function createTables(
   database: SqlDatabase,
-  { create, version, what }: {
+  { create, version, what: dataDescription }: {
     readonly create: string;
     readonly version: number;
     readonly what: string;
   },
 ): void {
   const isNew = (): boolean => {
-    const found = Number(database.prepare("PRAGMA user_version").get()!.user_version);
-    if (found !== 0) checkFormat(what, found, version);
-    return found === 0;
+    const storedVersion = Number(database.prepare("PRAGMA user_version").get()!.user_version);
+    if (storedVersion !== 0) checkFormat(dataDescription, storedVersion, version);
+    return storedVersion === 0;
   };
   database.exec("PRAGMA busy_timeout=0");
-  // Before the journal mode is set, which writes to the file.
+  // Check the version before setting the journal mode, because setting the mode writes to the file.
   const wasNew = isNew();
-  // `sync` replaces synchronous=FULL: it does the same without blocking this thread.
+  // Use synchronous=NORMAL. `sync` gives the durability of synchronous=FULL without blocking this thread.
   database.exec("PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL");
-  database.exec(`PRAGMA journal_size_limit=${LOG_LIMIT}`);
+  database.exec(`PRAGMA journal_size_limit=${WAL_SIZE_LIMIT}`);
   if (!wasNew) return;
   database.exec("BEGIN IMMEDIATE");
   try {
@@ -94,19 +97,25 @@ export function createTables(
   }
 }
 
-/** Returns the tables that a file lacks, of those that some statements create with `CREATE TABLE IF NOT EXISTS`. */
+/**
+ * Returns the names of the tables that are missing from a database. `create` is the SQL with a `CREATE TABLE IF NOT
+ * EXISTS` statement for each expected table.
+ */
 export function missingTables(database: SqlRunner, create: string): string[] {
-  const found = database.prepare("SELECT name FROM sqlite_master WHERE type='table'").all().map(({ name }) =>
-    name
-  );
+  const existing = database.prepare("SELECT name FROM sqlite_master WHERE type='table'").all().map((
+    { name },
+  ) => name);
   const wanted = Array.from(create.matchAll(/CREATE TABLE IF NOT EXISTS (\w+)/g), (match) => match[1]!);
-  return wanted.filter((name) => !found.includes(name));
+  return wanted.filter((name) => !existing.includes(name));
 }
 
-/** The statements of {@link writeAtomically}, which each commit of several entries runs. */
+/**
+ * The prepared savepoint statements of {@link writeAtomically}, for each database. They are cached because every commit
+ * of several entries runs them.
+ */
 const SAVEPOINTS = new WeakMap<SqlRunner, readonly [begin: SqlStatement, release: SqlStatement]>();
 
-/** Makes all changes of a function or none, inside or outside of a transaction. */
+/** Applies either all changes that a function makes or none of them. It works inside or outside of a transaction. */
 export function writeAtomically(database: SqlRunner, write: () => void): void {
   if (!SAVEPOINTS.has(database)) {
     SAVEPOINTS.set(database, [database.prepare("SAVEPOINT muon"), database.prepare("RELEASE muon")]);
@@ -129,8 +138,11 @@ export function writeAtomically(database: SqlRunner, write: () => void): void {
 /** Kind of a database error. */
 export type SqlFailure = "locked" | "full" | "damaged" | "readonly" | "missing" | "other";
 
-/** SQLite's own error texts, which all runtimes pass on. Deno has no error codes. */
-const TEXTS: Readonly<Record<string, SqlFailure>> = {
+/**
+ * Maps SQLite's error messages to kinds of failure. All runtimes pass these messages on, whereas Deno provides no error
+ * codes.
+ */
+const FAILURE_BY_MESSAGE: Readonly<Record<string, SqlFailure>> = {
   "database is locked": "locked",
   "database table is locked": "locked",
   "locking protocol": "locked",
@@ -152,6 +164,8 @@ const TEXTS: Readonly<Record<string, SqlFailure>> = {
  */
 export function sqlFailure(error: unknown): SqlFailure {
   const message = String((error as { readonly message?: unknown })?.message);
-  for (const text of Object.keys(TEXTS)) if (message.includes(text)) return TEXTS[text]!;
+  for (const text of Object.keys(FAILURE_BY_MESSAGE)) {
+    if (message.includes(text)) return FAILURE_BY_MESSAGE[text]!;
+  }
   return "other";
 }

@@ -1,8 +1,8 @@
 /**
- * The proof that a caller knows the secret of a service on the edge.
+ * Creates and checks proofs that a caller knows the secret of a service on the edge.
  *
- * The secret itself is never sent. A proof holds for one address and a few minutes, so a node that receives it cannot use
- * it elsewhere.
+ * The secret itself is never sent. A proof is valid for one address and a few minutes, so a node that receives the
+ * proof cannot use it elsewhere.
  *
  * @module
  */
@@ -10,34 +10,34 @@
 import { fromBase64Url, toBase64Url, utf8 } from "../util/bytes.ts";
 import type { Clock } from "./clock.ts";
 
-/** The header with the proof. */
+/** The request header that carries the proof of the edge secret. */
 export const EDGE_PROOF = "muon-edge-proof";
-/** The setting with the secret: `MUON_EDGE_SECRET`. */
+/** The name of the setting with the edge secret, which is `MUON_EDGE_SECRET` in the environment. */
 export const EDGE_SECRET = "edge_secret";
-/** Key in the metadata of a node on the edge. Its value is the option `public`. */
+/** The metadata key that marks a node on the edge. Its value is the service's `public` option. */
 export const EDGE_NODE = "muon.edge";
-/** How far the time of a proof may be from the clock, in ms. */
+/** Maximum difference between a proof's timestamp and the receiver's clock, in ms. */
 export const PROOF_AGE = 300_000;
 
-/** The shortest secret. */
-const SHORTEST = 16;
+/** Minimum length of a secret, in characters. */
+const MIN_SECRET_LENGTH = 16;
 const HMAC = { name: "HMAC", hash: "SHA-256" } as const;
 
-/** Signs and checks with a shared secret. */
+/** Signs and verifies texts with a shared secret. */
 export class EdgeKey {
   readonly #secrets: readonly string[];
   readonly #clock: Pick<Clock, "wall">;
 
   /**
-   * @param secrets One secret, or several with commas between them while it is changed. The first signs.
-   * @throws {TypeError} If one is too short.
+   * @param secrets One secret, or several comma-separated secrets during a rotation. The first secret is used to sign.
+   * @throws {TypeError} If a secret is too short.
    */
   constructor(secrets: string, clock: Pick<Clock, "wall">) {
     this.#secrets = secrets.split(",").map((secret) => secret.trim());
     this.#clock = clock;
-    if (this.#secrets.some(({ length }) => length < SHORTEST)) {
+    if (this.#secrets.some(({ length }) => length < MIN_SECRET_LENGTH)) {
       throw new TypeError(
-        `MUON_EDGE_SECRET needs at least ${SHORTEST} characters: openssl rand -hex 32 creates one`,
+        `MUON_EDGE_SECRET needs at least ${MIN_SECRET_LENGTH} characters: openssl rand -hex 32 creates one`,
       );
     }
   }
@@ -48,12 +48,12 @@ export class EdgeKey {
     return toBase64Url(new Uint8Array(await subtle().sign(HMAC, key, bytesOf(text))));
   }
 
-  /** Whether a signature is that of a text. */
+  /** Whether a signature is valid for a text under any of the secrets. */
   async verify(text: string, signature: string): Promise<boolean> {
     if (!/^[\w-]{43}$/.test(signature)) return false;
-    const given = fromBase64Url(signature) as Uint8Array<ArrayBuffer>;
+    const signatureBytes = fromBase64Url(signature) as Uint8Array<ArrayBuffer>;
     for (const secret of this.#secrets) {
-      if (await subtle().verify(HMAC, await keyOf(secret), given, bytesOf(text))) return true;
+      if (await subtle().verify(HMAC, await keyOf(secret), signatureBytes, bytesOf(text))) return true;
     }
     return false;
   }
@@ -61,17 +61,17 @@ export class EdgeKey {
   /** Returns the proof for a request to `host:port`. */
   async proofFor(address: string): Promise<string> {
     const time = Math.floor(this.#clock.wall());
-    return `${time}.${await this.sign(subjectOf(address, time))}`;
+    return `${time}.${await this.sign(signedTextOf(address, time))}`;
   }
 
-  /** Returns why a proof does not hold at `host:port`, or `undefined` if it does. */
+  /** Returns why a proof is invalid for a request to `host:port`, or `undefined` if it is valid. */
   async problemOf(proof: string, address: string): Promise<string | undefined> {
     const [, time, signature] = /^(\d{1,15})\.(.*)$/.exec(proof) ?? [];
-    if (signature === undefined || !await this.verify(subjectOf(address, Number(time)), signature)) {
+    if (signature === undefined || !await this.verify(signedTextOf(address, Number(time)), signature)) {
       return `its proof is of another MUON_EDGE_SECRET, or for another address than ${address}`;
     }
-    const late = Math.abs(this.#clock.wall() - Number(time)) > PROOF_AGE;
-    return late ? "its proof has expired: check the clocks" : undefined;
+    const isExpired = Math.abs(this.#clock.wall() - Number(time)) > PROOF_AGE;
+    return isExpired ? "its proof has expired: check the clocks" : undefined;
   }
 }
 
@@ -80,7 +80,7 @@ function subtle(): SubtleCrypto {
   return crypto.subtle;
 }
 
-function subjectOf(address: string, time: number): string {
+function signedTextOf(address: string, time: number): string {
   return `request ${address.toLowerCase()} ${time}`;
 }
 

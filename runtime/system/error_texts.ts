@@ -1,19 +1,22 @@
 /**
- * Hides the values that libraries quote in their errors. Any of them may be a secret, whatever its name.
+ * Hides the values that libraries quote in their errors. Any such value may be a secret, whatever its name.
  *
  * @module
  */
 
-/** Replaces a secret. */
+/** The placeholder that replaces a secret. */
 export const REDACTED = "[redacted]";
 
-/** Advice such as "add ?tls=true" has no URL before its question mark. */
+/**
+ * Matches a parameter in the query of a URL. It requires text directly before the question mark, so that advice such as
+ * "add ?tls=true" is not redacted.
+ */
 const QUERY_VALUE = /(?<=[^\s"'`(])([?&][^\s?&="]*=)([^\s&"<>]+)/g;
-/** What follows a URL in a sentence, or in a frame of a stack. */
+/** Matches the punctuation that follows a URL in a sentence, or the line and column that follow it in a stack frame. */
 const AFTER_URL = /(?::\d+:\d+)?[)'`,.:;]{0,3}$/;
 
-const FAILED_QUERY = "Failed query: ";
-const PARAMETERS = "\nparams: ";
+const DRIZZLE_QUERY_PREFIX = "Failed query: ";
+const DRIZZLE_PARAMS_PREFIX = "\nparams: ";
 
 /** Hides the value of each parameter in the queries of URLs. */
 export function hideQueryValues(text: string): string {
@@ -24,11 +27,12 @@ export function hideQueryValues(text: string): string {
 }
 
 /**
- * Hides the parameters that Drizzle appends to a failed statement. They may contain anything, so the rest of the text goes.
- * The result lacks Drizzle's colon, so a second call keeps what has been appended since, such as a cause.
+ * Hides the parameters that Drizzle appends to a failed statement. The parameters may contain anything, so the whole
+ * rest of the text is removed. The result omits the colon after "params", so that a second call does not remove text
+ * that has been appended since, such as a cause.
  */
 export function hideStatementParameters(text: string): string {
-  const statement = text.indexOf(FAILED_QUERY);
-  const parameters = statement < 0 ? -1 : text.indexOf(PARAMETERS, statement);
-  return parameters < 0 ? text : `${text.slice(0, parameters)}\nparams ${REDACTED}`;
+  const statementAt = text.indexOf(DRIZZLE_QUERY_PREFIX);
+  const parametersAt = statementAt < 0 ? -1 : text.indexOf(DRIZZLE_PARAMS_PREFIX, statementAt);
+  return parametersAt < 0 ? text : `${text.slice(0, parametersAt)}\nparams ${REDACTED}`;
 }

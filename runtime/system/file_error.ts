@@ -6,7 +6,7 @@
 
 import { RAISE_FILE_LIMIT } from "./system_error.ts";
 
-const REASONS: Readonly<Record<string, string>> = {
+const REASON_BY_CODE: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
   EISDIR: "it is a folder",
   EMFILE: `too many open files; ${RAISE_FILE_LIMIT}`,
@@ -17,7 +17,7 @@ const REASONS: Readonly<Record<string, string>> = {
   EROFS: "the file system is read-only",
 };
 
-/** Returns why a file could not be read, written or run: `permission denied` for `EACCES`. */
+/** Returns why a file could not be read, written or run, for example `permission denied` for `EACCES`. */
 export function fileReason({ code = "", message }: NodeJS.ErrnoException): string {
-  return REASONS[code] ?? message;
+  return REASON_BY_CODE[code] ?? message;
 }

@@ -1,17 +1,26 @@
 /**
- * The command that an error names for a missing package.
+ * Builds the install command that an error message suggests for a missing package.
  *
  * @module
  */
 
-/** Returns the command that adds packages to the program's project. `isDev`: only development needs them. */
+/**
+ * Returns the command that adds packages to the program's project. With `isDev`, they are added as development
+ * dependencies.
+ */
 export type InstallCommand = (packages: readonly string[], options: { readonly isDev: boolean }) => string;
 
-/** Like the installed packages themselves, the installer belongs to the whole process. */
+/**
+ * Builds the install command of the current project. It is global, because the installed packages also belong to the
+ * whole process.
+ */
 let commandOfProject: InstallCommand = (packages, { isDev }) =>
   `npm install ${isDev ? "--save-dev " : ""}${packages.join(" ")}`;
 
-/** Lets an adapter that can read the project's files choose the command. Without that, the command is npm's. */
+/**
+ * Sets how the install command is built. An adapter that can read the project's files calls this function. The default
+ * is npm's command.
+ */
 export function useInstaller(command: InstallCommand): void {
   commandOfProject = command;
 }

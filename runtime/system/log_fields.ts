@@ -1,6 +1,6 @@
 /**
- * Turns the arguments of a logger's method into a line. Programs pass what they have caught, whatever the types say, so
- * nothing here throws.
+ * Converts the arguments of a logger's method to a log line. Nothing here throws, because programs pass any value that
+ * they have caught, whatever the types say.
  *
  * @module
  */
@@ -11,49 +11,58 @@ import type { LogFields, LogLevel } from "./logger.ts";
 
 /** A log line, as a logger receives it. */
 export interface LogLine {
-  /** Severity. */
+  /** Severity of the line. */
   readonly level: LogLevel;
-  /** Message. */
+  /** The message text. */
   readonly message: string;
-  /** Fields. */
+  /** The structured data of the line. */
   readonly fields: LogFields;
 }
 
-/** The arguments of a logger's method. Programs without types may pass further ones, as they do to `console`. */
+/** The arguments of a logger's method. Untyped programs may pass further arguments, as they do to `console`. */
 export type LogArguments = [message: string, fields?: LogFields];
 
-/** The members in which the error of an HTTP client keeps its keys and bodies. */
+/** The properties in which the errors of HTTP clients hold API keys and bodies, which must not be logged. */
 export const HTTP_MEMBERS: readonly string[] = ["config", "request", "response"];
 
-/** Holds the value of the field `error`, if the program has passed that error without a name. */
-const UNNAMED = Symbol("muon.unnamedError");
+/**
+ * Marks an `error` field that muon has filled from an error that the program passed as a plain argument. The symbol's
+ * value is that error.
+ */
+const UNNAMED_ERROR = Symbol("muon.unnamedError");
 
 /** Returns the line for the arguments of a logger's method. An error among the arguments becomes a field. */
-export function lineOf(level: LogLevel, base: LogFields | undefined, given: LogArguments): LogLine {
-  const message: unknown = given[0];
-  const fields = mergeFields(base, given[1]);
-  if (typeof message === "string" && given.length <= 2) return { level, message, fields };
+export function lineOf(level: LogLevel, base: LogFields | undefined, args: LogArguments): LogLine {
+  const message: unknown = args[0];
+  const fields = mergeFields(base, args[1]);
+  if (typeof message === "string" && args.length <= 2) return { level, message, fields };
   return {
     level,
-    message: isError(message) ? hideQueryValues(messageOf(message)) : given[0],
-    fields: [message, ...given.slice(2)].filter(isError).reduce(withError, fields),
+    message: isError(message) ? hideQueryValues(messageOf(message)) : args[0],
+    fields: [message, ...args.slice(2)].filter(isError).reduce(withError, fields),
   };
 }
 
-/** Returns the fields of both objects. A field whose getter throws becomes a note, so that logging never fails a call. */
+/**
+ * Merges the fields of both objects. A field whose getter throws gets a placeholder text, so that logging never fails a
+ * call.
+ */
 export function mergeFields(base: LogFields | undefined, added: LogFields | undefined): LogFields {
   if (typeof added === "string") return mergeFields(base, { detail: added });
-  if (isError(added)) return withError(mergeFields(base, ownFieldsOf(added)), added);
+  if (isError(added)) return withError(mergeFields(base, loggableFieldsOf(added)), added);
   try {
     return { ...base, ...added };
   } catch {
-    return { ...readable(base), ...readable(added) };
+    return { ...readFieldsSafely(base), ...readFieldsSafely(added) };
   }
 }
 
-/** Returns the field `error`, if the program itself has given that name. Only such a field lets `onError` get a warning. */
+/**
+ * Returns the `error` field, but only if the program itself has passed a field of that name. Only such a field makes a
+ * warning reach `onError`.
+ */
 export function namedError(fields: LogFields): unknown {
-  return Reflect.get(fields, UNNAMED) === fields.error ? undefined : fields.error;
+  return Reflect.get(fields, UNNAMED_ERROR) === fields.error ? undefined : fields.error;
 }
 
 /** Returns a copy of an error's data without the {@link HTTP_MEMBERS}. */
@@ -64,14 +73,14 @@ export function withoutHttpMembers(data: object): LogFields {
 }
 
 /**
- * Returns the members of an error that is passed as the fields, without its request. got and ky keep that in `options`.
- * Drizzle keeps the parameters of a statement in `params`.
+ * Returns the properties of an error that is passed as the log fields, without the data of its request. The libraries
+ * got and ky keep the request in `options`. Drizzle keeps the parameters of a statement in `params`.
  */
-function ownFieldsOf(error: LogFields): LogFields {
-  const hidden = [...HTTP_MEMBERS, "options", "toJSON"];
+function loggableFieldsOf(error: LogFields): LogFields {
+  const hiddenKeys = [...HTTP_MEMBERS, "options", "toJSON"];
   const fields = Object.fromEntries(
-    Object.entries(readable(error))
-      .filter(([key, value]) => Object(value) !== value || !hidden.includes(key))
+    Object.entries(readFieldsSafely(error))
+      .filter(([key, value]) => Object(value) !== value || !hiddenKeys.includes(key))
       .map(([key, value]) => [key, typeof value === "string" ? hideQueryValues(value) : value]),
   );
   return "query" in fields && "params" in fields ? { ...fields, params: REDACTED } : fields;
@@ -80,21 +89,21 @@ function ownFieldsOf(error: LogFields): LogFields {
 function withError(fields: LogFields, error: Error): LogFields {
   let key = "error";
   while (fields[key] !== undefined) key += "_";
-  return { ...fields, [key]: error, ...key === "error" && { [UNNAMED]: error } };
+  return { ...fields, [key]: error, ...key === "error" && { [UNNAMED_ERROR]: error } };
 }
 
-function readable(fields: LogFields = {}): LogFields {
-  const noteOf = (error: unknown): string => `[cannot be read: ${messageOf(error)}]`;
+function readFieldsSafely(fields: LogFields = {}): LogFields {
+  const placeholderFor = (error: unknown): string => `[cannot be read: ${messageOf(error)}]`;
   const valueOf = (key: string): unknown => {
     try {
       return fields[key];
     } catch (error) {
-      return noteOf(error);
+      return placeholderFor(error);
     }
   };
   try {
     return Object.fromEntries(Object.keys(fields).map((key) => [key, valueOf(key)]));
   } catch (error) {
-    return { fields: noteOf(error) };
+    return { fields: placeholderFor(error) };
   }
 }

@@ -39,55 +39,58 @@ export function guardLogger(
     readonly record?: ((line: LogLine) => void) | undefined;
   },
 ): Logger {
-  const own = asOwn(log);
-  if (level !== undefined && own?.atLevel !== undefined) {
-    return guardLogger(own.atLevel(level), { failed, record });
+  const muonLogger = asOwn(log);
+  if (level !== undefined && muonLogger?.atLevel !== undefined) {
+    return guardLogger(muonLogger.atLevel(level), { failed, record });
   }
-  const least = Math.max(level === undefined ? 0 : LOG_LEVELS.indexOf(level), own?.least ?? 0);
-  const tried = <T>(what: () => T): T | undefined => {
+  const minLevelIndex = Math.max(level === undefined ? 0 : LOG_LEVELS.indexOf(level), muonLogger?.least ?? 0);
+  const tryOrReport = <T>(action: () => T): T | undefined => {
     try {
-      return what();
+      return action();
     } catch (error) {
       failed(error);
       return undefined;
     }
   };
-  /** @param fields `extra`: fields that the user's `with` did not accept. `all`: all fields passed to `with`. */
-  const guarded = (to: Logger, { extra, all }: { extra?: LogFields; all?: LogFields }): OwnLogger => {
-    const at = (name: LogLevel) => {
-      if (LOG_LEVELS.indexOf(name) < least) return () => {};
-      return (...given: LogArguments) => {
-        const [message, fields, ...more] = given;
-        const line = () => lineOf(name, all, given);
-        const lost = (error: unknown) => failed(error, line());
+  /**
+   * @param fields `extra`: fields that the user's `with` method failed to add, so that this wrapper adds them to each
+   *   line. `all`: all fields that were passed to `with`.
+   */
+  const wrap = (target: Logger, { extra, all }: { extra?: LogFields; all?: LogFields }): OwnLogger => {
+    const methodFor = (name: LogLevel) => {
+      if (LOG_LEVELS.indexOf(name) < minLevelIndex) return () => {};
+      return (...args: LogArguments) => {
+        const [message, fields, ...furtherArgs] = args;
+        const line = () => lineOf(name, all, args);
+        const reportLostLine = (error: unknown) => failed(error, line());
         try {
-          const result: unknown = to[name](
+          const result: unknown = target[name](
             message,
             extra === undefined ? fields : mergeFields(extra, fields),
-            ...more,
+            ...furtherArgs,
           );
-          if (isPromise(result)) Promise.resolve(result).catch(lost);
+          if (isPromise(result)) Promise.resolve(result).catch(reportLostLine);
         } catch (error) {
-          lost(error);
+          reportLostLine(error);
         }
-        if (record !== undefined && tried(() => to.enabled?.(name)) !== false) record(line());
+        if (record !== undefined && tryOrReport(() => target.enabled?.(name)) !== false) record(line());
       };
     };
     return marked({
-      debug: at("debug"),
-      info: at("info"),
-      warn: at("warn"),
-      error: at("error"),
+      debug: methodFor("debug"),
+      info: methodFor("info"),
+      warn: methodFor("warn"),
+      error: methodFor("error"),
       with(fields) {
-        const inner = tried(() => to.with(fields));
-        const given = mergeFields(all, fields);
+        const inner = tryOrReport(() => target.with(fields));
+        const allFields = mergeFields(all, fields);
         return typeof inner?.error === "function"
-          ? guarded(inner, { extra, all: given })
-          : guarded(to, { extra: mergeFields(extra, fields), all: given });
+          ? wrap(inner, { extra, all: allFields })
+          : wrap(target, { extra: mergeFields(extra, fields), all: allFields });
       },
-      enabled: (name) => tried(() => to.enabled?.(name)) !== false,
-      least,
+      enabled: (name) => tryOrReport(() => target.enabled?.(name)) !== false,
+      least: minLevelIndex,
     });
   };
-  return guarded(log, {});
+  return wrap(log, {});
 }

@@ -32,36 +32,39 @@ export interface Logger {
   error(message: string, fields?: LogFields): void;
   /** Returns a logger that adds these fields to each line. */
   with(fields: LogFields): Logger;
-  /** Whether lines of this level are written. If not, muon does not create them. @default {all are} */
+  /** Whether lines of this level are written. If not, muon does not create such lines. @default {all are} */
   enabled?(level: LogLevel): boolean;
 }
 
-/** All levels, the least severe first. */
+/** All log levels, the least severe first. */
 export const LOG_LEVELS: readonly LogLevel[] = ["debug", "info", "warn", "error"];
-/** All formats. */
+/** All log formats. */
 export const LOG_FORMATS: readonly LogFormat[] = ["text", "json"];
 
-/** Marks a logger that muon created. It holds the logger itself, so that a copy with other methods does not count. */
-const OWN = Symbol.for("muon.ownLogger");
+/**
+ * The key that marks a logger that muon created. Its value is the logger itself, so that a copy with other methods is
+ * not mistaken for muon's logger.
+ */
+const OWN_LOGGER = Symbol.for("muon.ownLogger");
 
 /** A logger that muon created. */
 export interface OwnLogger extends Logger {
-  /** The logger itself. */
-  [OWN]?: OwnLogger;
-  /** Lowest level that it ever writes, as an index in {@link LOG_LEVELS}. */
+  /** A reference to the logger itself, which marks it as created by muon. */
+  [OWN_LOGGER]?: OwnLogger;
+  /** The lowest level that the logger ever writes, as an index in {@link LOG_LEVELS}. */
   readonly least: number;
-  /** Returns the same logger with another lowest level. */
+  /** Returns the same logger with a different minimum level. */
   readonly atLevel?: (level: LogLevel) => Logger;
 }
 
 /** Marks a logger as created by muon. */
 export function marked(log: OwnLogger): OwnLogger {
-  return log[OWN] = log;
+  return log[OWN_LOGGER] = log;
 }
 
 /** Returns the logger if muon created it; `undefined` for a user's logger. */
 export function asOwn(log: Logger): OwnLogger | undefined {
-  return (log as OwnLogger)[OWN] === log ? log as OwnLogger : undefined;
+  return (log as OwnLogger)[OWN_LOGGER] === log ? log as OwnLogger : undefined;
 }
 
 /** A logger that writes nothing. */

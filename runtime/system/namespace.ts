@@ -6,25 +6,26 @@
 
 import { startOfName } from "./file_path.ts";
 
-/** What a namespace must be, for errors. */
+/** The rule for a valid namespace, in words, for error messages. */
 export const NAMESPACE_RULE =
   'up to 32 lower-case letters, digits and "-", from a letter to a letter or digit, and not "key" or a device of Windows';
 
 /**
- * Whether a text is a namespace. One is safe as it is in a file name, a label of DNS, a subject or stream of NATS and a
- * key of Redis. It has no `_`, so SQL can write `-` as that. `key` is a file beside the folders of namespaces.
+ * Whether a text is a valid namespace. A valid namespace can be used unchanged in a file name, a DNS label, a NATS
+ * subject or stream, and a Redis key. It contains no `_`, so SQL names can use `_` in place of `-`. The name `key` is
+ * reserved, because a file of that name is next to the folders of the namespaces.
  */
 export function isNamespace(text: string): boolean {
   return /^(?!(key|con|prn|aux|nul|com\d|lpt\d)$)[a-z]([a-z\d-]{0,30}[a-z\d])?$/.test(text);
 }
 
-/** Returns the name of something that each namespace has for itself: `muon.kv@staging`. */
+/** Qualifies a name with a namespace, as in `muon.kv@staging`. Without a namespace, the name is unchanged. */
 export function nameIn(namespace: string | undefined, name: string): string {
   return namespace === undefined ? name : `${name}@${namespace}`;
 }
 
 /**
- * Returns the path of a file in a namespace. SQLite's `:memory:` is no file, and stays.
+ * Returns the path of a file in a namespace. SQLite's `:memory:` is not a file, and is returned unchanged.
  *
  * @example
  * ```ts
@@ -34,17 +35,20 @@ export function nameIn(namespace: string | undefined, name: string): string {
  */
 export function fileIn(namespace: string | undefined, path: string): string {
   if (namespace === undefined || path === ":memory:") return path;
-  const name = startOfName(path);
-  return `${path.slice(0, name)}${namespace}/${path.slice(name)}`;
+  const nameStart = startOfName(path);
+  return `${path.slice(0, nameStart)}${namespace}/${path.slice(nameStart)}`;
 }
 
-/** A registry of muon that can see beyond its own namespace. */
+/** A built-in registry that can detect records in other namespaces. */
 export interface SeesNamespaces {
   /** Whether another namespace has records. Having no namespace counts as a namespace. */
   hasOtherNamespaces?(): Promise<boolean>;
 }
 
-/** Whether a service that a registry lacks may run in another namespace. That is so unless the registry knows better. */
+/**
+ * Whether a service that is missing from a registry may be running in another namespace. The result is `true` unless
+ * the registry knows that no other namespace has records.
+ */
 export async function mayRunElsewhere(registry: object & SeesNamespaces): Promise<boolean> {
   return await registry.hasOtherNamespaces?.().catch(() => true) ?? true;
 }

@@ -1,5 +1,5 @@
 /**
- * What a site with `server: "native"` and the runtime's server know of each other.
+ * The interface between a site with `server: "native"` and the runtime's own HTTP server.
  *
  * @module
  */
@@ -8,23 +8,24 @@ import type { Limits } from "../model/policy.ts";
 import type { Host, HostOptions, MessageSocket } from "./host.ts";
 import { StartError } from "./start_error.ts";
 
-/** What a site asks of the runtime's server. */
+/** The settings that a site passes to the runtime's server. */
 export interface NativeOptions {
   /** Bun's handler for the WebSockets of the application. */
   readonly websocket: object | undefined;
   /** Further settings of `Bun.serve`. @default {none} */
   readonly bun?: object | undefined;
-  /** Whether the site has the handler `proxy`, which needs whole connections for WebSockets. */
+  /** Whether the site has a `proxy` handler, which needs access to raw connections for WebSockets. */
   readonly hasProxy: boolean;
 }
 
 /** The options of a host that may serve a site. */
 export interface SiteHostOptions extends HostOptions {
-  /** Selects `Bun.serve` or `Deno.serve`, which give every request to `fetch`. Node ignores it. @default {none} */
+  /** Selects `Bun.serve` or `Deno.serve`, which pass every request to `fetch`. Node ignores this option. @default {none} */
   readonly native?: NativeOptions | undefined;
   /**
-   * Whether muon's own server begins each request in the async context in which it began to listen. The scopes of a
-   * site have the values of the start, and a tracer's span. On Deno, the server always does this.
+   * Whether muon's own server begins each request in the async context in which the server started to listen. The
+   * scopes of a site have the context values from startup, and a tracer's span. On Deno, the server always behaves this
+   * way.
    *
    * @default {false}
    */
@@ -33,30 +34,33 @@ export interface SiteHostOptions extends HostOptions {
 
 /** A host on the runtime's own server. */
 export interface RuntimeHost extends Host {
-  /** Whether Deno has given it the address in `DENO_SERVE_ADDRESS`, as far as muon can tell. @default {false} */
+  /** Whether the host listens on the address from Deno's `DENO_SERVE_ADDRESS`, as far as muon can tell. @default {false} */
   readonly hasServeAddress?: boolean;
 }
 
-/** How to accept the WebSocket of a method. Its messages are text. */
+/** Options for accepting the WebSocket of a method. The socket's messages are text. */
 export interface SocketAcceptance {
   /** The headers of the response. */
   readonly headers: Headers;
-  /** Gets the socket once it is open. */
+  /** Called with the socket once it is open. */
   readonly open: (socket: MessageSocket) => void;
 }
 
-/** What the runtime's server offers for one request. */
+/** The operations that the runtime's server offers for one request. */
 export interface NativeConnection {
-  /** Adds the values to `c.env` that the runtime would give. `request` is the runtime's request, or a copy of it. */
+  /**
+   * Adds to `c.env` the values that the runtime would normally provide. `request` is the runtime's request, or a copy
+   * of it.
+   */
   addBindings(env: Record<string, unknown>, request: Request): void;
   /** Accepts the request's WebSocket, and returns the response for the runtime. */
-  upgrade(how: SocketAcceptance): Response;
+  upgrade(acceptance: SocketAcceptance): Response;
   /** Supplies the response that Hono needs, if a route has upgraded its request and returned nothing. @default {none} */
   readonly afterUpgrade?: (response: Promise<Response | undefined>) => Promise<Response | undefined>;
 }
 
-/** The settings of `Bun.serve` that muon makes itself, and what a program does instead. */
-const OWN_SETTINGS: Readonly<Record<string, string>> = {
+/** The settings of `Bun.serve` that muon sets itself, each with advice on what a program should use instead. */
+const RESERVED_BUN_SETTINGS: Readonly<Record<string, string>> = {
   fetch: "use the option app",
   websocket: "use the option websocket",
   hostname: "use --public_address or --api_address",
@@ -67,10 +71,12 @@ const OWN_SETTINGS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Checks that a native site has no setting that only muon's server can follow, or that would replace one of muon's own.
+ * Checks that a native site has no setting that only muon's server supports, and no setting that would override one
+ * that muon sets itself.
  *
- * @param asked `limits`: only those that the program has set. `others`: whether each such setting is on, by its name.
- * @throws {StartError} If there is such a setting.
+ * @param asked `limits`: only the limits that the program has set. `others`: further settings that only muon's server
+ *   supports, by name, each with whether it is on.
+ * @throws {StartError} If the site has such a setting.
  */
 export function checkNativeServer(
   { hasProxy, bun = {} }: NativeOptions,
@@ -80,7 +86,7 @@ export function checkNativeServer(
     readonly others: Readonly<Record<string, boolean | undefined>>;
   },
 ): void {
-  for (const [name, advice] of Object.entries(OWN_SETTINGS)) {
+  for (const [name, advice] of Object.entries(RESERVED_BUN_SETTINGS)) {
     if (Reflect.get(bun, name) === undefined) continue;
     throw new StartError(`Option "bun" of defineWeb cannot set ${name}: ${advice}`);
   }

@@ -1,5 +1,5 @@
 /**
- * Proves to one of muon's own services that the caller can read the key file of the user who runs it.
+ * Proves to one of muon's built-in services that the caller can read the key file of the user who runs that service.
  *
  * @module
  */
@@ -8,28 +8,32 @@ import type { Logger } from "./log.ts";
 import type { System } from "./platform.ts";
 import { subjectOf, UserKey } from "./user_key.ts";
 
-/** Metadata key of the owner's proof. */
+/** The metadata key that carries the owner's proof. */
 export const OWNER_PROOF = "muon-owner-token";
 
-/** How long a proof is used again, in ms. */
-const PROOF_REUSE = 5_000;
+/** How long a proof is cached and reused, in ms. */
+const PROOF_CACHE_TTL = 5_000;
 
-/** Returns a function that makes the proof for a service at an address, or `undefined` if there is no key file. */
+/**
+ * Returns a function that creates the proof for a service at an address. That function resolves to `undefined` if the
+ * key file cannot be used.
+ */
 export function ownerProofs(
   { system, log }: { readonly system: System; readonly log: Logger },
 ): (service: string, address: string) => Promise<string | undefined> {
   const proofs = new Map<string, Promise<string | undefined>>();
-  let since = 0;
+  let cacheClearedAt = 0;
   const prove = async (subject: string) => {
     return await new UserKey(system, "owner").proofFor(subject).catch((error): undefined => {
-      // A container may have no key file, and need none: a token or a rule can admit it.
+      // Continue without a proof. A container may have no key file, and may not need one, because a token or a rule can
+      // authorize its calls.
       log.debug("calls are made without the user's key file", { error });
     });
   };
   return (service, address) => {
     const subject = subjectOf(service, address);
-    if (Math.abs(system.clock.wall() - since) > PROOF_REUSE) {
-      since = system.clock.wall();
+    if (Math.abs(system.clock.wall() - cacheClearedAt) > PROOF_CACHE_TTL) {
+      cacheClearedAt = system.clock.wall();
       proofs.clear();
     }
     if (!proofs.has(subject)) proofs.set(subject, prove(subject));

@@ -1,44 +1,47 @@
 /**
- * Keeps the loading of optional packages out of time limits. Deno may download a package at its first import, and that
- * time says nothing about the server that the package connects to.
+ * Excludes the time for loading optional packages from timeouts. Deno may download a package at its first import, and
+ * that time says nothing about the server that the package connects to.
  *
  * @module
  */
 
 import type { Clock } from "./clock.ts";
 
-/** Imports belong to the whole process, and so do these. */
-let pending = 0;
-const watches = new Set<() => void>();
+/**
+ * The number of imports in progress, and their observers. This state is global, because imports belong to the whole
+ * process.
+ */
+let pendingImports = 0;
+const endListeners = new Set<() => void>();
 
-/** Waits for the import of a package, and shows the wait to each {@link PackageLoads}. */
+/** Waits for the import of a package, and reports the import to each {@link PackageLoads}. */
 export async function trackLoad<T>(loading: Promise<T>): Promise<T> {
-  pending++;
+  pendingImports++;
   try {
     return await loading;
   } finally {
-    pending--;
-    for (const noteEnd of watches) noteEnd();
+    pendingImports--;
+    for (const onEnd of endListeners) onEnd();
   }
 }
 
-/** Observes the imports of optional packages until it is disposed. */
+/** Observes the imports of optional packages until this object is disposed. */
 export class PackageLoads implements Disposable {
   readonly #clock: Clock;
   #endedAt = -Infinity;
-  readonly #noteEnd = (): void => void (this.#endedAt = this.#clock.now());
+  readonly #recordEnd = (): void => void (this.#endedAt = this.#clock.now());
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    watches.add(this.#noteEnd);
+    endListeners.add(this.#recordEnd);
   }
 
-  /** The last moment at which a package was loading. A time limit counts from this moment. */
+  /** The last time at which a package was loading. A timeout should be counted from this time. */
   get lastActive(): number {
-    return pending > 0 && watches.has(this.#noteEnd) ? this.#clock.now() : this.#endedAt;
+    return pendingImports > 0 && endListeners.has(this.#recordEnd) ? this.#clock.now() : this.#endedAt;
   }
 
   [Symbol.dispose](): void {
-    watches.delete(this.#noteEnd);
+    endListeners.delete(this.#recordEnd);
   }
 }

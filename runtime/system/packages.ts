@@ -48,13 +48,16 @@ export type ImportPackage = (name: string) => Promise<unknown>;
 /** A package that is needed is not installed, or cannot be loaded. */
 export class PackageError extends StartError {}
 
-/** Like an import, a package that is passed in serves the whole process. */
-const provided = new Map<string, object>();
+/**
+ * The modules that the program has passed in. They are global, because an imported package also serves the whole
+ * process.
+ */
+const providedModules = new Map<string, object>();
 
 /**
  * Makes {@link loadPackage} return these modules.
  *
- * @throws {TypeError} If muon uses no package of such a name, or a value is not a module.
+ * @throws {TypeError} If muon does not use a package of that name, or a value is not a module.
  */
 export function providePackages(packages: Packages = {}): void {
   const unknown = unknownName(packages, { names: PACKAGE_NAMES, of: 'the option "packages"' });
@@ -67,8 +70,8 @@ export function providePackages(packages: Packages = {}): void {
           valueText(module),
       );
     }
-    // A function is the default export, which is how ioredis and postgres are usually imported.
-    provided.set(
+    // Treat a function as the module's default export, because ioredis and postgres are usually imported that way.
+    providedModules.set(
       name,
       typeof module === "function" ? Object.create(module, { default: { value: module } }) : module,
     );
@@ -78,12 +81,13 @@ export function providePackages(packages: Packages = {}): void {
 /**
  * Returns a package that the program has passed in, or imports it.
  *
- * Write `load` as in the example. A bundler includes the package because its name is a literal, and builds without it
- * because of the `try`. Turbopack does not accept `.catch()` instead. The import stands in the file that needs it, so
- * that other bundles never meet it: one for the edge would fail on `ioredis`.
+ * Write `load` as in the example. A bundler includes the package because its name is a literal, and can build without
+ * the package because of the `try`. Turbopack does not accept `.catch()` instead. Put the import in the file that needs
+ * the package, so that other bundles never see it: a bundle for the edge would fail on `ioredis`.
  *
- * @param how `neededBy` begins the error. `version`: the one to install, if not the latest.
- * @throws {PackageError} If it cannot be loaded. The error says how to install it.
+ * @param how `neededBy`: the feature that needs the package, with which the error message begins. `version`: the
+ *   version to install, if not the latest.
+ * @throws {PackageError} If the package cannot be loaded. The error says how to install it.
  *
  * @example
  * ```ts
@@ -108,40 +112,45 @@ export async function loadPackage<T>(
   },
 ): Promise<T> {
   try {
-    const module = await trackLoad(Promise.resolve(provided.get(name) ?? importApart(() => load(name))));
+    const module = await trackLoad(
+      Promise.resolve(providedModules.get(name) ?? importApart(() => load(name))),
+    );
     if (isPlaceholder(module)) throw new Error(`The bundler has not found the package "${name}"`);
     return module as T;
   } catch (cause) {
     const [reason = ""] = messageOf(cause).split("\n", 1);
     const isAbsent = /\b(?:package|module|import) ['"]([^'"]+)/i.exec(reason)?.[1] === name;
-    const wanted = version === undefined ? name : `${name}@${version}`;
+    const packageSpec = version === undefined ? name : `${name}@${version}`;
     throw new PackageError(
       `${neededBy} needs the package ${name}${isAbsent ? "" : `, which cannot be loaded (${reason})`}. ` +
-        `Run: ${installCommand([wanted])} (for a binary or a bundle, then build it again)`,
+        `Run: ${installCommand([packageSpec])} (for a binary or a bundle, then build it again)`,
       { cause },
     );
   }
 }
 
-/** Whether this is the empty module that Next.js with webpack puts in the place of a missing optional package. */
+/** Whether a module is the empty placeholder that Next.js with webpack substitutes for a missing optional package. */
 function isPlaceholder(module: unknown): boolean {
   const { default: main, ...named } = Object(module);
   return main?.constructor === Object && Object.keys({ ...main, ...named }).length === 0;
 }
 
-/** Throws an error again. A `try` that ends with this call marks an `import()` as optional: see {@link loadPackage}. */
+/**
+ * Rethrows an error. A `try` whose `catch` calls this function marks an `import()` as optional for bundlers: see
+ * {@link loadPackage}.
+ */
 export function rethrow(error: unknown): never {
   throw error;
 }
 
-/** Where `@opentelemetry/api` keeps what a program has registered. */
-const REGISTERED = Symbol.for("opentelemetry.js.api.1");
+/** The global key under which `@opentelemetry/api` stores what a program has registered. */
+const OTEL_GLOBAL_KEY = Symbol.for("opentelemetry.js.api.1");
 
 /** Whether the program has registered a tracer with OpenTelemetry. */
 export function hasTelemetry(): boolean {
   // deno-lint-ignore muon/globals -- the only place where it can be seen without importing the package
-  const { [REGISTERED]: registered } = globalThis as {
-    readonly [REGISTERED]?: { readonly trace?: unknown };
+  const { [OTEL_GLOBAL_KEY]: registered } = globalThis as {
+    readonly [OTEL_GLOBAL_KEY]?: { readonly trace?: unknown };
   };
   return registered?.trace !== undefined;
 }

@@ -1,17 +1,20 @@
 /**
- * Splits the address of a peer. It has a port, except on workerd.
+ * Extracts the IP address from the address of a peer. A peer's address includes a port, except on workerd.
  *
  * @module
  */
 
 import type { Peer } from "./host.ts";
 
-/** The last group of an IPv6 address without brackets is no port. */
-const WITH_PORT = /^(?:\[(.+)\]|([^:]+)):\d+$/;
+/**
+ * Matches an address with a port. An IPv6 address must be in brackets, because otherwise its last group would be
+ * mistaken for a port.
+ */
+const ADDRESS_WITH_PORT = /^(?:\[(.+)\]|([^:]+)):\d+$/;
 
 /**
- * Returns the address of a peer without its port, which changes with each connection. It is the same on every
- * runtime. Behind a proxy, it is the proxy's address.
+ * Returns the address of a peer without the port, which changes with each connection. The result is the same on every
+ * runtime. Behind a proxy, the result is the proxy's address.
  *
  * @example
  * ```ts
@@ -19,13 +22,13 @@ const WITH_PORT = /^(?:\[(.+)\]|([^:]+)):\d+$/;
  * ```
  */
 export function ipOf({ address }: Pick<Peer, "address">): string {
-  const [, inBrackets, plain] = WITH_PORT.exec(address) ?? [];
+  const [, inBrackets, plain] = ADDRESS_WITH_PORT.exec(address) ?? [];
   return inBrackets ?? plain ?? address;
 }
 
 /**
- * Returns the IP address of the client that has sent a request, at any door. Behind proxies, set `trustedProxies`. A
- * caller that reaches the service's own port can claim any address.
+ * Returns the IP address of the client that has sent a request, at any entry point. Behind proxies, set
+ * `trustedProxies`. A caller that can reach the service's own port can claim any address.
  *
  * @example
  * ```ts

@@ -8,15 +8,18 @@
 export interface PeerAddress {
   /** IPv4 or IPv6 address, without brackets. */
   readonly ip: string;
-  /** Port. */
+  /** Port number. */
   readonly port: number;
 }
 
-/** Callbacks of a TCP connection. They must not throw, and are not called after its `close`. */
+/** Callbacks of a TCP connection. They must not throw, and are not called after the connection's `close` method. */
 export interface PeerConnectionEvents {
   /** Called for each chunk that arrives. */
   data(chunk: Uint8Array): void;
-  /** Called when the connection ends. `refused`: the peer's machine has said that nothing listens on the port. */
+  /**
+   * Called when the connection ends. `refused` is true if the peer's machine has reported that nothing listens on the
+   * port.
+   */
   closed(refused: boolean): void;
 }
 
@@ -28,19 +31,19 @@ export interface PeerConnection {
   close(): void;
 }
 
-/** Options of {@link Peers.bind}. With port 0, the system chooses one. */
+/** Options of {@link Peers.bind}. With port 0, the system chooses a free port. */
 export interface PeerPortOptions extends PeerAddress {
   /** Called for each datagram. It must not throw. */
   datagram(data: Uint8Array, from: PeerAddress): void;
-  /** Called for each incoming connection. Returns its callbacks. */
+  /** Called for each incoming connection. Returns the callbacks for that connection. */
   accept(connection: PeerConnection, from: PeerAddress): PeerConnectionEvents;
 }
 
-/** A UDP and a TCP port with the same number. Neither they nor their connections keep the process alive. */
+/** A UDP port and a TCP port with the same number. Neither the ports nor their connections keep the process alive. */
 export interface PeerPort {
   /** The port number. */
   readonly port: number;
-  /** Sends a datagram. One that cannot be sent is lost, like any other. */
+  /** Sends a datagram. A datagram that cannot be sent is silently lost, like any other lost datagram. */
   send(data: Uint8Array, to: PeerAddress): void;
   /** Opens a connection. */
   connect(to: PeerAddress, events: PeerConnectionEvents): PeerConnection;
@@ -50,15 +53,15 @@ export interface PeerPort {
 
 /** Parameters of AES-GCM. */
 export interface CipherParameters {
-  /** 16 or 32 bytes. */
+  /** The key, of 16 or 32 bytes. */
   readonly key: Uint8Array;
-  /** 12 bytes. */
+  /** The nonce, of 12 bytes. */
   readonly nonce: Uint8Array;
   /** Data that is authenticated, but not encrypted. */
   readonly associated: Uint8Array;
 }
 
-/** AES-GCM. Unlike `crypto.subtle`, it is synchronous: packets keep their order, and none wait in a queue. */
+/** An AES-GCM cipher. Unlike `crypto.subtle`, it is synchronous, so packets keep their order and do not wait in a queue. */
 export interface Cipher {
   /** Returns the ciphertext, followed by a tag of 16 bytes. */
   encrypt(data: Uint8Array, parameters: CipherParameters): Uint8Array;
@@ -72,7 +75,7 @@ export interface Peers {
   bind(options: PeerPortOptions): Promise<PeerPort>;
   /** Returns all IP addresses of a host name. Rejects with the system's error. */
   lookup(hostname: string): Promise<readonly string[]>;
-  /** AES-GCM. */
+  /** The AES-GCM cipher. */
   readonly cipher: Cipher;
 }
 

@@ -9,30 +9,45 @@ import { hideQueryValues, hideStatementParameters, REDACTED } from "./error_text
 import { HTTP_MEMBERS, mergeFields, withoutHttpMembers } from "./log_fields.ts";
 import type { LogFields } from "./logger.ts";
 
-/** A key that contains one of these is a secret: `db_password`, `refreshToken`. */
-const SECRET =
+/** A key that contains one of these words names a secret, as in `db_password` or `refreshToken`. */
+const SECRET_WORD =
   /password|passwd|passphrase|secret|token|authorization|cookie|jwt|credentials?|bearer|signature|(?:api|private|access|gossip)[-_]?key|connection[-_]?string/i;
-/** These mean a secret only as a separate word at the end: `db_pass` and `sessionId`, but not `compass` or `passed`. */
-const SECRET_END = /(?:^|[^a-z])(?:pwd|pass|auth|otp|pin|session(?:[-_]?id)?)$/i;
-const SECRET_END_CAMEL = /[a-z\d](?:Pwd|Pass|Auth|O(?:tp|TP)|P(?:in|IN)|Session(?:I[dD])?)$/;
-/** Cache of checked keys. A program has few keys, and logs them often. */
-const SECRET_KEYS = new Map<string, boolean>();
-const MOST_KEYS = 1_000;
+/**
+ * These words mark a secret only as the separate last word of a key: `db_pass` and `sessionId` match, but `compass` and
+ * `passed` do not.
+ */
+const SECRET_LAST_WORD = /(?:^|[^a-z])(?:pwd|pass|auth|otp|pin|session(?:[-_]?id)?)$/i;
+const SECRET_LAST_WORD_CAMEL = /[a-z\d](?:Pwd|Pass|Auth|O(?:tp|TP)|P(?:in|IN)|Session(?:I[dD])?)$/;
+/** Caches the results of {@link isSecret}. A program has few keys, and logs them often. */
+const IS_SECRET_CACHE = new Map<string, boolean>();
+const MAX_CACHED_KEYS = 1_000;
 const URL_PASSWORD = /(\w:\/\/[^\s/:@]*:)[^\s/]+(?=@)/g;
-/** A password with a slash that is not escaped. Digits alone are a port, and a path may have an `@`. */
+/**
+ * Matches a URL password that contains an unescaped slash. Digits alone do not match, because they are a port, followed
+ * by a path that may contain an `@`.
+ */
 const PASSWORD_WITH_SLASH = /(\w(?<!\bfile):\/\/[^\s/:@[]*:)(?!\d+\b)[^\s/@"']*\/[^\s@"']{0,256}(?=@)/g;
-/** In the address of NATS or NSQ, a user without a password is a token. Each server of a list may have one. */
+/**
+ * Matches a NATS or NSQ address with a login. In such an address, a user name without a password is a token, and each
+ * server of a list may have its own.
+ */
 const NATS_ADDRESS = /\b(?:nats|jetstream|tls|wss?|nsq):\S{1,4096}@/g;
 const NATS_TOKEN = /(^\w+:(?!\/)|\/\/|,)[^/:@,]+(?=@)/g;
-/** As in the connection strings of PostgreSQL. */
+/** Matches a password in a space-separated connection string, as PostgreSQL uses. */
 const SPACED_PASSWORD = /( password=)(?:'(?:[^'\\]|\\.)*'|[^\s"]+)/g;
 const QUERY_SECRET = /([?&;]([\w.~%[\]-]+)=)[^\s&;#"'<>]+/g;
-/** Only the third group shows a form. It is optional, so that no text is searched twice. */
+/**
+ * Matches the first field of a URL-encoded form. The text is a form only if the third group matches. That group is
+ * optional, so that the pattern never searches the same text twice.
+ */
 const FIRST_FORM_FIELD = /(?<![^\s"'<>(:])(([\w.~%[\]-]+)=)[^\s&;#"'<>]+(?=(&[\w.~%[\]-]+=|&$)|)/g;
 const JSON_SECRET = /("([\w.~-]+)"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
 const JSON_PAIR = /((?:\[|\],)\["([\w.~-]+)",)"(?:[^"\\]|\\.)*"(?=\])/g;
 const COOKIES = /(\bcookie: *)[\w.-]+=[^\r\n]*/gi;
-/** Only a hyphen tells the name of a header from a word of a sentence, as in "invalid token: expired". */
+/**
+ * Matches a header with its value. The name must contain a hyphen, because nothing else distinguishes a header from a
+ * sentence such as "invalid token: expired".
+ */
 const HEADER = /(?<![\w-])((x-[\w-]+|api-(?:key|token|secret)): *["']?)[\w.~+/=-]+(?::[\w.~+/=-]+)*/gi;
 const CREDENTIALS = /\b(Bearer|Basic)\s+[\w.~+/=-]{8,}/gi;
 // Short credentials can look like normal text. They are recognized by `authorization` before them, by the capital
@@ -41,28 +56,35 @@ const SHORT_CREDENTIALS =
   /(\bauthorization["']?\s*[:=]\s*["']?(?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))[\w.~+/=-]+|\b((?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?=[\w.~+/=-]*[\dA-Z=_~+/])[\w.~+/=-]{1,7}/g;
 const SHORT_BEARER =
   /\b(Bearer\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?!(?:of|or|and|is|was|in|on|for|the|auth|token|tokens|scheme|schemes)\b)[\w.~+/=-]{1,7}(?![\w[])/g;
-/** A bearer token may be any text, so only a single word counts as prose. */
+/**
+ * Matches "Bearer" in ordinary prose. A bearer token may be any text, so only a single plain word after "Bearer" counts
+ * as prose.
+ */
 const BEARER_PROSE = /(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}/;
 /**
- * Basic credentials are base64. So joined words, capitals and short numbers count as prose, too, and so do short names whose
- * length base64 cannot have: "Basic e-mail", "Basic 10GB", "Basic PayPal".
+ * Matches "Basic" in ordinary prose. Basic credentials are base64, so more counts as prose here: joined words, words in
+ * capitals, short numbers, and short names with a length that base64 cannot have. Examples: "Basic e-mail", "Basic
+ * 10GB", "Basic PayPal".
  */
 const BASIC_PROSE =
   /(?:[Bb]asic|BASIC)\s+(?:(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4}[A-Z]{0,2})\b[./+-]?){1,4}|\w{1,3}|\w{5,7})/;
-const AFTER_NO_HEADER = /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)/;
-const PLAIN_WORD = new RegExp(
-  `${AFTER_NO_HEADER.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source})\\.*(?![\\w.~+/=-])`,
+const NOT_AFTER_AUTHORIZATION = /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)/;
+const SCHEME_IN_PROSE = new RegExp(
+  `${NOT_AFTER_AUTHORIZATION.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source})\\.*(?![\\w.~+/=-])`,
   "y",
 );
-/** Any word can be a scheme, so only the header's name and the length tell its token from a sentence. */
+/**
+ * Matches the credentials of any other authorization scheme. Any word can be a scheme, so only the header's name and
+ * the token's length distinguish credentials from a sentence.
+ */
 const OTHER_SCHEME = /(\bauthorization["']?\s*[:=]\s*["']?[\w.-]+ +)[\w.~+/=-]{20,}/gi;
 const PRIVATE_KEY =
   /-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[^-]|-(?!----))*(?:-----END [A-Z ]*PRIVATE KEY-----)?/g;
-/** Quick check: most texts contain none of these and need no further search. */
+/** A quick first check. Most texts contain none of these patterns, and need no further search. */
 const MAY_HOLD_SECRETS =
   /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|&$|"\s*:|\["|(?:x|api)-|cookie:|bearer|basic|authorization|PRIVATE KEY/i;
 
-/** The text in a field with one of these names counts as the text of an error. */
+/** A text in a log field with one of these names is redacted like the text of an error. */
 const ERROR_FIELDS: ReadonlySet<string> = new Set(["error", "err", "cause", "detail", "reason", "stack"]);
 
 export { REDACTED };
@@ -81,47 +103,57 @@ export function redact(text: string): string {
   return withoutSecrets(rest, () => replaceFields(replaceSecrets(rest, () => false)));
 }
 
-/** As {@link redact}, for the text of an error that is logged or stored. It also hides all values in the queries of URLs. */
+/**
+ * Like {@link redact}, but for the text of an error that is logged or stored. It also hides all values in the queries
+ * of URLs.
+ */
 export function redactError(text: string): string {
   return hideQueryValues(redact(text));
 }
 
-/** Removes the secrets of a field's text. The name of the field tells whether this is the text of an error. */
+/**
+ * Removes the secrets from the text of a log field. The field's name decides whether the text is redacted like the text
+ * of an error.
+ */
 export function redactField(key: string, text: string): string {
   return ERROR_FIELDS.has(key) ? redactError(text) : redact(text);
 }
 
 /**
- * As {@link redact}, for the text of an error that a caller reads. A plain word after `Basic` or `Bearer` stays, unless it
- * is the value of the header `authorization`. What {@link replaceFields} finds stays, too.
+ * Like {@link redact}, but for an error text that is sent to a caller. A plain word after `Basic` or `Bearer` is kept,
+ * unless it is the value of an `authorization` header. The patterns of {@link replaceFields} are not applied either.
  */
 export function redactForCaller(text: string): string {
-  return withoutSecrets(text, () => replaceSecrets(text, isPlainWord));
+  return withoutSecrets(text, () => replaceSecrets(text, isSchemeInProse));
 }
 
-function isPlainWord(text: string, at: number): boolean {
-  PLAIN_WORD.lastIndex = at;
-  return PLAIN_WORD.test(text);
+function isSchemeInProse(text: string, at: number): boolean {
+  SCHEME_IN_PROSE.lastIndex = at;
+  return SCHEME_IN_PROSE.test(text);
 }
 
-/** Whether the scheme at a position of a text is part of a sentence. */
+/**
+ * Checks whether the word `Basic` or `Bearer` at a position of a text is part of a sentence, and not the start of
+ * credentials.
+ */
 type IsProse = (text: string, at: number) => boolean;
 
 function withoutSecrets(text: string, replace: () => string): string {
   try {
     return MAY_HOLD_SECRETS.test(text) ? replace() : text;
   } catch {
-    // V8's stack for regular expressions overflows at a value of many megabytes.
+    // Redact the whole text if the search fails. V8's stack for regular expressions overflows on a value of many
+    // megabytes.
     return REDACTED;
   }
 }
 
-function hideBare(all: string, before: string, name: string): string {
-  return isSecret(name) ? before + REDACTED : all;
+function redactUnquotedValue(match: string, before: string, name: string): string {
+  return isSecret(name) ? before + REDACTED : match;
 }
 
-function hideQuoted(all: string, before: string, name: string): string {
-  return isSecret(name) ? `${before}"${REDACTED}"` : all;
+function redactQuotedValue(match: string, before: string, name: string): string {
+  return isSecret(name) ? `${before}"${REDACTED}"` : match;
 }
 
 function replaceSecrets(text: string, isProse: IsProse): string {
@@ -131,51 +163,64 @@ function replaceSecrets(text: string, isProse: IsProse): string {
     .replaceAll(PASSWORD_WITH_SLASH, `$1${REDACTED}`)
     .replaceAll(NATS_ADDRESS, (address) => address.replaceAll(NATS_TOKEN, `$1${REDACTED}`))
     .replaceAll(SPACED_PASSWORD, `$1${REDACTED}`)
-    .replaceAll(QUERY_SECRET, hideBare)
-    .replaceAll(JSON_SECRET, hideQuoted)
-    .replaceAll(CREDENTIALS, (all, scheme, at, whole) => isProse(whole, at) ? all : `${scheme} ${REDACTED}`)
+    .replaceAll(QUERY_SECRET, redactUnquotedValue)
+    .replaceAll(JSON_SECRET, redactQuotedValue)
+    .replaceAll(
+      CREDENTIALS,
+      (match, scheme, at, fullText) => isProse(fullText, at) ? match : `${scheme} ${REDACTED}`,
+    )
     .replaceAll(OTHER_SCHEME, `$1${REDACTED}`)
     .replaceAll(
       SHORT_CREDENTIALS,
-      (all, header, scheme, at, whole) => isProse(whole, at) ? all : (header ?? scheme) + REDACTED,
+      (match, header, scheme, at, fullText) => isProse(fullText, at) ? match : (header ?? scheme) + REDACTED,
     )
-    .replaceAll(SHORT_BEARER, (all, scheme, at, whole) => isProse(whole, at) ? all : scheme + REDACTED);
+    .replaceAll(
+      SHORT_BEARER,
+      (match, scheme, at, fullText) => isProse(fullText, at) ? match : scheme + REDACTED,
+    );
 }
 
 /**
- * Replaces the secrets of a form's first field, of pairs, of cookies and of headers. An error for a caller has the same
- * forms without a secret, as in `x-api-key: Required` or `[["password","is too short"]]`.
+ * Redacts the secrets in the first field of a form, in name-value pairs, in cookies and in headers. This step is
+ * skipped for errors that go to a caller, because they use the same patterns without a secret, as in `x-api-key:
+ * Required` or `[["password","is too short"]]`.
  */
 function replaceFields(text: string): string {
   return text
-    .replaceAll(FIRST_FORM_FIELD, (all, before, name, next) => next ? hideBare(all, before, name) : all)
-    .replaceAll(JSON_PAIR, hideQuoted)
+    .replaceAll(
+      FIRST_FORM_FIELD,
+      (match, before, name, next) => next ? redactUnquotedValue(match, before, name) : match,
+    )
+    .replaceAll(JSON_PAIR, redactQuotedValue)
     .replaceAll(COOKIES, `$1${REDACTED}`)
-    .replaceAll(HEADER, hideBare);
+    .replaceAll(HEADER, redactUnquotedValue);
 }
 
-/** Removes the secrets of what is meant as an address, but may have any form. */
+/** Removes the login and other secrets from a text that is meant as an address, but may be malformed. */
 export function withoutLogin(address: string): string {
   return redact(
     address.replace(
       /^((?:[a-z]+:)*\/+)?.*@(?=.)/s,
-      (all, scheme = "") => all === "@" ? all : `${scheme}${REDACTED}@`,
+      (match, scheme = "") => match === "@" ? match : `${scheme}${REDACTED}@`,
     ),
   );
 }
 
-/** Whether a key's name says that its value is a secret. */
+/** Whether the name of a key suggests that its value is a secret. */
 export function isSecret(key: string): boolean {
-  let known = SECRET_KEYS.get(key);
-  if (known === undefined) {
-    known = SECRET.test(key) || SECRET_END.test(key) || SECRET_END_CAMEL.test(key);
-    if (SECRET_KEYS.size >= MOST_KEYS) SECRET_KEYS.clear();
-    SECRET_KEYS.set(key, known);
+  let isSecretKey = IS_SECRET_CACHE.get(key);
+  if (isSecretKey === undefined) {
+    isSecretKey = SECRET_WORD.test(key) || SECRET_LAST_WORD.test(key) || SECRET_LAST_WORD_CAMEL.test(key);
+    if (IS_SECRET_CACHE.size >= MAX_CACHED_KEYS) IS_SECRET_CACHE.clear();
+    IS_SECRET_CACHE.set(key, isSecretKey);
   }
-  return known;
+  return isSecretKey;
 }
 
-/** Whether a value is a secret by its key. A number of tokens, such as a model's `inputTokens`, is none. */
+/**
+ * Whether a field holds a secret, judged by its key. A numeric count of tokens, such as a language model's
+ * `inputTokens`, is not a secret.
+ */
 export function isSecretField(key: string, value: unknown): boolean {
   return isSecret(key) && !(typeof value === "number" && /tokens$/i.test(key));
 }
@@ -201,39 +246,48 @@ export function stackOf(error: Error): string {
   }
 }
 
-/** Only the message shows where a statement's parameters end. {@link redact} alone would hide the frames after them, too. */
+/**
+ * Hides the parameters of an SQL statement in a stack. The error's message is needed to find where the parameters end.
+ * {@link redact} alone would also hide the stack frames after them.
+ */
 function withHiddenParameters(stack: string, message: unknown): string {
   return typeof message === "string" ? stack.replace(message, hideStatementParameters) : stack;
 }
 
 /**
- * Writes a value as JSON without secrets. Returns `undefined` if JSON cannot carry it, because it refers to itself or
- * is too deep.
+ * Serializes a value as JSON without secrets. Returns `undefined` if the value cannot be serialized, because it refers
+ * to itself or is nested too deeply.
  */
 export function stringify(value: unknown): string | undefined {
-  // Maps, sets and errors are copied, so JSON.stringify would not notice one that contains itself, such as an error
-  // that is its own cause. It would continue until the stack overflows.
+  // Track the maps, sets and errors that were already copied. Because they are copied, JSON.stringify would not detect
+  // a cycle through them, such as an error that is its own cause, and would continue until the stack overflows.
   const copied = new Set<unknown>();
-  /** The objects that stand for errors, and the objects in them. Each of their texts is the text of an error. */
-  const ofErrors = new Set<unknown>();
-  const ofError = (data: unknown): unknown => (ofErrors.add(data), data);
+  /**
+   * The objects that represent errors, and the objects nested in them. Every string in these objects is redacted like
+   * the text of an error.
+   */
+  const errorObjects = new Set<unknown>();
+  const markAsError = (data: unknown): unknown => (errorObjects.add(data), data);
   try {
     return JSON.stringify(value, function (this: Record<string, unknown>, key, inner) {
       if (key !== "" && isSecretField(key, inner)) return REDACTED;
       const pair = redactedPair(key, inner);
       if (pair !== undefined) return pair;
-      if (typeof inner === "string") return ofErrors.has(this) ? redactError(inner) : redactField(key, inner);
+      if (typeof inner === "string") {
+        return errorObjects.has(this) ? redactError(inner) : redactField(key, inner);
+      }
       if (typeof inner === "bigint") return inner.toString();
       if (typeof inner !== "object" || inner === null) return inner;
       if (!(inner instanceof Map || inner instanceof Set || isError(inner))) {
-        // `toJSON` has run already, so only the parent still has the error.
-        if (hasErrorMember(inner) && isError(this[key])) return ofError(withoutHttpMembers(inner));
-        return ofErrors.has(this) ? ofError(inner) : inner;
+        // Look in the parent to see whether this value was an error: `toJSON` has already run, so only the parent still
+        // holds the original.
+        if (hasErrorProperty(inner) && isError(this[key])) return markAsError(withoutHttpMembers(inner));
+        return errorObjects.has(this) ? markAsError(inner) : inner;
       }
       if (copied.has(inner)) return redactError(messageOf(inner));
       copied.add(inner);
       if (inner instanceof Map) return Object.fromEntries(inner);
-      return inner instanceof Set ? [...inner] : ofError(errorFields(inner as Error));
+      return inner instanceof Set ? [...inner] : markAsError(errorFields(inner as Error));
     });
   } catch {
     return undefined;
@@ -241,8 +295,8 @@ export function stringify(value: unknown): string | undefined {
 }
 
 /**
- * Hides the value of a list's item that is an entry with a secret's name, as in `[...ctx.metadata]`. Returns `undefined`
- * for any other value. A path, as in `["/auth", "POST"]`, is no name.
+ * Redacts a list item that is a `[name, value]` pair with the name of a secret, as in `[...ctx.metadata]`. Returns
+ * `undefined` for any other value. A path, as in `["/auth", "POST"]`, does not count as a name.
  */
 export function redactedPair(key: string, value: unknown): readonly [string, string] | undefined {
   try {
@@ -251,17 +305,20 @@ export function redactedPair(key: string, value: unknown): readonly [string, str
     const isName = typeof name === "string" && !name.startsWith("/");
     return isName && isSecretField(name, value[1]) ? [name, REDACTED] : undefined;
   } catch {
-    // A revoked proxy or a getter has thrown, and a log must take any value.
+    // Ignore a revoked proxy or a getter that throws, because logging must accept any value.
     return undefined;
   }
 }
 
-function hasErrorMember(value: object): boolean {
+function hasErrorProperty(value: object): boolean {
   return "message" in value || HTTP_MEMBERS.some((name) => name in value);
 }
 
-/** `Promise.any` may collect thousands of errors, each with a stack. */
-const MOST_INNER_ERRORS = 10;
+/**
+ * Maximum number of inner errors of an `AggregateError` that are logged. `Promise.any` may collect thousands of errors,
+ * each with a stack.
+ */
+const MAX_INNER_ERRORS = 10;
 
 function errorFields(error: Error): Record<string, unknown> {
   const { name, message, stack, cause } = error;
@@ -277,20 +334,24 @@ function errorFields(error: Error): Record<string, unknown> {
   };
 }
 
-/** Returns the first errors in an `AggregateError`, and the number of the others; `undefined` for other errors. */
+/**
+ * Returns the first inner errors of an `AggregateError`, followed by a count of the rest. Returns `undefined` for other
+ * errors.
+ */
 export function innerErrors(error: Error): readonly unknown[] | undefined {
   try {
-    // The `errors` of other classes, such as those of validators, may hold the data of a request.
+    // Accept only `AggregateError`: the `errors` of other classes, such as those of validators, may hold the data of a
+    // request.
     const { errors, name } = error as AggregateError;
     if (!(error instanceof AggregateError || name === "AggregateError")) return undefined;
-    const more = errors.length - MOST_INNER_ERRORS;
-    return [...errors.slice(0, MOST_INNER_ERRORS), ...more > 0 ? [`${more} more errors`] : []];
+    const omittedCount = errors.length - MAX_INNER_ERRORS;
+    return [...errors.slice(0, MAX_INNER_ERRORS), ...omittedCount > 0 ? [`${omittedCount} more errors`] : []];
   } catch {
     return undefined;
   }
 }
 
-/** Returns the same fields, with values that JSON cannot carry converted to text. */
+/** Returns the same fields, but converts the values that cannot be serialized as JSON to text. */
 export function flat(line: Readonly<Record<string, unknown>>): Record<string, unknown> {
   return Object.fromEntries(
     Object.entries(line).map(([key, value]) => [

@@ -1,6 +1,6 @@
 /**
- * Normalizes the path of a request, so that all protocols on a port see the same path. Some runtimes provide the text
- * of the request line, others a URL that they made from it.
+ * Normalizes the path of a request, so that all protocols on a port see the same path. Some runtimes provide the raw
+ * text of the request line, and others provide a URL that they have built from it.
  *
  * @module
  */
@@ -16,8 +16,8 @@
  * ```
  */
 export function pathOfUrl(url: string): string {
-  const path = url.startsWith("/") ? url : behindHost(url);
-  return path.includes("/.") || path.includes("/%2") ? withoutDots(path) : path;
+  const path = url.startsWith("/") ? url : pathAfterHost(url);
+  return path.includes("/.") || path.includes("/%2") ? resolveDotSegments(path) : path;
 }
 
 /**
@@ -33,24 +33,24 @@ export function pathOfTarget(target: string): string {
 
 /** Returns a path without its query. */
 export function withoutQuery(path: string): string {
-  const mark = path.indexOf("?");
-  return mark < 0 ? path : path.slice(0, mark);
+  const queryStart = path.indexOf("?");
+  return queryStart < 0 ? path : path.slice(0, queryStart);
 }
 
-/** Returns what follows the host. A proxy may leave out the path: `http://host?query`. */
-function behindHost(url: string): string {
-  const host = url.indexOf("://") + 3;
-  const slash = url.indexOf("/", host);
-  const query = url.indexOf("?", host);
+/** Returns the part of a URL after the host. A proxy may leave out the path, as in `http://host?query`. */
+function pathAfterHost(url: string): string {
+  const hostStart = url.indexOf("://") + 3;
+  const slash = url.indexOf("/", hostStart);
+  const query = url.indexOf("?", hostStart);
   if (query >= 0 && (slash < 0 || query < slash)) return `/${url.slice(query)}`;
   return slash < 0 ? "/" : url.slice(slash);
 }
 
 /**
- * Resolves dots, also those written as `%2e`: `/a/../b` becomes `/b`. The path is not resolved against a base URL,
- * because `//host` would name another host.
+ * Resolves dot segments, including those written as `%2e`: `/a/../b` becomes `/b`. The path is not resolved against a
+ * base URL, because a path such as `//host` would then name another host.
  */
-function withoutDots(path: string): string {
-  const whole = `http://localhost${path}`;
-  return URL.canParse(whole) ? new URL(whole).href.slice("http://localhost".length) : path;
+function resolveDotSegments(path: string): string {
+  const fullUrl = `http://localhost${path}`;
+  return URL.canParse(fullUrl) ? new URL(fullUrl).href.slice("http://localhost".length) : path;
 }

@@ -1,19 +1,19 @@
 /**
- * Converts the answers of protocols to what servers send.
+ * Converts the responses of protocols to the formats that servers send.
  *
  * @module
  */
 
 import type { BareAnswer } from "./host.ts";
 
-/** Returns the headers of an answer as names and values, with each cookie by itself. */
+/** Returns the headers of a response as name-value pairs, with a separate `set-cookie` header for each cookie. */
 export function headerList({ headers, cookies = [] }: BareAnswer): [string, string][] {
   const list = Object.entries(headers);
   for (const cookie of cookies) list.push(["set-cookie", cookie]);
   return list;
 }
 
-/** Converts an answer to a web `Response`. */
+/** Converts a bare response to a web `Response`. */
 export function responseOf(answer: BareAnswer): Response {
   const { status, body } = answer;
   const headers = answer.cookies === undefined ? answer.headers : headerList(answer);

@@ -1,6 +1,6 @@
 /**
- * Applies the option `withScope`. An interceptor cannot do its job: interceptors do not run for jobs and steps, and muon
- * logs an error after they have returned.
+ * Applies the `withScope` option. An interceptor could not replace this option: interceptors do not run for jobs and
+ * steps, and muon logs an error only after the interceptors have returned.
  *
  * @module
  */
@@ -9,18 +9,22 @@ import { captureContext } from "./async_context.ts";
 import type { Logger } from "./logger.ts";
 import type { Platform, RunInContext } from "./platform.ts";
 
-/** The option `withScope`. */
+/** The type of the `withScope` option: a function that opens a new scope, and calls `begin` inside it. */
 export type WithScope = (begin: () => void) => unknown;
 
 /** Runs work in a new scope. */
 export interface InScope extends RunInContext {
-  /** Opens the scope in the current async context. That of a request is its own, and has what a middleware has put there. */
+  /**
+   * Opens the scope in the caller's current async context. Use it for a request, which has its own context, with the
+   * values that a middleware has put there.
+   */
   readonly here: RunInContext;
 }
 
 /**
- * Returns a function that runs work in a new scope. Each scope is opened in the async context that is current now,
- * because a tracker copies the enclosing scope, and one user's call may begin the work of another user.
+ * Returns a function that runs work in a new scope. Each scope is opened in the async context that is current when
+ * `scopeRunner` is called. The reason is that an error tracker copies the enclosing scope, and one user's call may
+ * start the work of another user.
  *
  * If `withScope` fails, the work still runs exactly once, and the first such failure is logged.
  */
@@ -28,36 +32,38 @@ export function scopeRunner(
   withScope: WithScope,
   { platform, log }: { readonly platform: Pick<Platform, "captureContext">; readonly log: Logger },
 ): InScope {
-  const inOwnContext = captureContext(platform);
+  const runInCapturedContext = captureContext(platform);
   let hasFailed = false;
-  const failed = (error: unknown): void => {
+  const logFirstFailure = (error: unknown): void => {
     if (hasFailed) return;
     hasFailed = true;
     log.error("the option withScope has failed, so handlers may share a scope", { error });
   };
-  const open = async (begin: () => void): Promise<void> => {
+  const openScope = async (begin: () => void): Promise<void> => {
     try {
       await withScope(begin);
     } catch (error) {
-      failed(error);
+      logFirstFailure(error);
     }
   };
   const run = <R>(work: () => R): R => {
     let outcome: Outcome<R> | undefined;
-    void open(() => void (outcome ??= outcomeOf(work)));
+    void openScope(() => void (outcome ??= outcomeOf(work)));
     if (outcome === undefined) {
-      failed(new TypeError('The option "withScope" must call its argument before it returns or awaits'));
+      logFirstFailure(
+        new TypeError('The option "withScope" must call its argument before it returns or awaits'),
+      );
       outcome = outcomeOf(work);
     }
     if ("error" in outcome) throw outcome.error;
     return outcome.value;
   };
   const here: RunInContext = (work, ...args) => run(() => work(...args));
-  const atStart: RunInContext = (work, ...args) => inOwnContext(() => here(work, ...args));
-  return Object.assign(atStart, { here });
+  const inCapturedContext: RunInContext = (work, ...args) => runInCapturedContext(() => here(work, ...args));
+  return Object.assign(inCapturedContext, { here });
 }
 
-/** Returns a function that runs `work` in a new scope each time. Without scopes, that is `work` itself. */
+/** Returns a function that runs `work` in a new scope each time. If `inScope` is `undefined`, returns `work` itself. */
 export function scoped<A extends readonly unknown[], R>(
   inScope: RunInContext | undefined,
   work: (...args: A) => R,

@@ -1,5 +1,6 @@
 /**
- * Settles the length and the chunks of a response, so that the writers for HTTP/1.1 and HTTP/2 only frame its bytes.
+ * Determines the length and the chunking of a response, so that the HTTP/1.1 and HTTP/2 writers only have to frame its
+ * bytes.
  *
  * @module
  */
@@ -9,39 +10,39 @@ import { type Clock, waitAtMost } from "./clock.ts";
 import type { BareAnswer } from "./host.ts";
 import { headerList } from "./response.ts";
 
-/** An answer that may have been a `Response`. */
+/** A bare response, which may have been converted from a web `Response`. */
 export interface WebAnswer extends BareAnswer {
   /** The reason phrase. @default {the usual phrase of the status, also for `""`} */
   readonly statusText?: string;
 }
 
-/** A response whose headers agree with its body. */
+/** A response that is ready to be written: its headers are consistent with its body. */
 export interface SettledAnswer {
   /** HTTP status. */
   readonly status: number;
-  /** The reason phrase; `""` for the usual one. */
+  /** The reason phrase; `""` means the usual phrase of the status. */
   readonly statusText: string;
-  /** All headers, with each cookie by itself. `content-length` is the last one. */
+  /** All headers, with a separate header for each cookie. `content-length` comes last. */
   readonly headers: readonly (readonly [string, string])[];
-  /** What to send. It is empty if the method or the status allows no body. */
+  /** The body to send. It is empty if the method or the status allows no body. */
   readonly body: Uint8Array | BodyReader;
   /** Whether there is a body without `content-length`, which HTTP/1.1 sends in chunks. */
   readonly isChunked: boolean;
 }
 
 /**
- * How long the last expected chunk waits for the end of its stream: so many steps of so many ms. A blocked event loop uses up
- * only one step.
+ * How long the last expected chunk is held back to wait for the end of its stream: `steps` waits of `ms` each. The wait
+ * is split into steps so that a blocked event loop uses up only one step.
  */
 const END_WAIT = { steps: 8, ms: 25 };
 
-type Read = Promise<ReadableStreamReadResult<unknown>>;
+type PendingRead = Promise<ReadableStreamReadResult<unknown>>;
 
-/** Settles the answer to a request with this HTTP method. */
+/** Prepares the response to a request with this HTTP method, by making its headers consistent with its body. */
 export function settle(answer: WebAnswer & { readonly body: Uint8Array }, method: string): SettledAnswer;
 /**
- * Only a stream needs a promise. It rejects if the first chunk is there and is neither bytes nor a text, so that the client can
- * still get an error.
+ * Returns a promise only if the body is a stream. The promise rejects if the first chunk is already available and is
+ * neither bytes nor text, so that the client can still get an error response.
  */
 export function settle(answer: WebAnswer, method: string): SettledAnswer | Promise<SettledAnswer>;
 export function settle(answer: WebAnswer, method: string): SettledAnswer | Promise<SettledAnswer> {
@@ -68,19 +69,19 @@ function settleWith(answer: WebAnswer, body: SettledAnswer["body"] | null, metho
     else headers.push(header);
   }
   const hasBody = method !== "HEAD" && allowsBody(status);
-  // Hono copies the headers of a response into the one that replaces it, so a declared length may be wrong.
+  // Do not trust a declared length: Hono copies the headers of a response into the response that replaces it.
   if (!allowsBody(status)) {
-    // Clients of HTTP/2 refuse a 204 with any other length.
+    // Drop any length other than 0 from a 204 response, because HTTP/2 clients refuse it.
     if (status === 204 && length !== 0) length = undefined;
   } else if (encoding !== undefined) {
     length = undefined;
     headers.push(["transfer-encoding", /\bchunked\b/i.test(encoding) ? encoding : `${encoding}, chunked`]);
   } else if (body instanceof BodyReader) {
-    // With the length 0, the head alone would look like a complete response.
+    // Drop a declared length of 0 for a stream, because the head alone would then look like a complete response.
     if (length === 0) length = undefined;
     body.expect(length);
   } else if (hasBody || body !== null) length = body?.length ?? 0;
-  // The `node:http` of Node and Bun damages a `content-disposition` that is not ASCII if it follows the length.
+  // Put `content-length` last: in Node and Bun, `node:http` corrupts a non-ASCII `content-disposition` that follows it.
   if (length !== undefined) headers.push(["content-length", String(length)]);
   const isChunked = hasBody && length === undefined;
   return { status, statusText, headers, body: hasBody ? body ?? EMPTY : EMPTY, isChunked };
@@ -90,21 +91,24 @@ function allowsBody(status: number): boolean {
   return status >= 200 && status !== 204 && status !== 304;
 }
 
-/** Reads the stream of a response as bytes, and holds it to its declared length. */
+/** Reads the body stream of a response as bytes, and checks that it has the declared length. */
 export class BodyReader {
   readonly #reader: ReadableStreamDefaultReader<unknown>;
-  /** The reads that {@link BodyReader.whole} has begun. */
-  readonly #begun: Read[] = [];
-  #length: number | undefined;
-  #count = 0;
+  /** The reads that {@link BodyReader.whole} has started, and whose results have not been consumed yet. */
+  readonly #startedReads: PendingRead[] = [];
+  #expectedLength: number | undefined;
+  #bytesRead = 0;
   /** The read that follows the last expected byte. */
-  #afterLast: Promise<Uint8Array | undefined> | undefined;
+  #readAfterLastByte: Promise<Uint8Array | undefined> | undefined;
 
   constructor(body: ReadableStream<unknown>) {
     this.#reader = body.getReader();
   }
 
-  /** Returns the body if it has at most one chunk, and ends at once. A `Response` does not tell whether it is whole. */
+  /**
+   * Returns the whole body if the stream has at most one chunk and ends immediately; otherwise `undefined`. This probe
+   * is needed because a `Response` does not reveal whether its body is already complete.
+   */
   async whole(): Promise<Uint8Array | undefined> {
     const first = await this.#readSoon();
     if (first === undefined) return undefined;
@@ -115,59 +119,61 @@ export class BodyReader {
 
   /** Sets the length that `content-length` declares, in bytes. */
   expect(length: number | undefined): void {
-    this.#length = length;
+    this.#expectedLength = length;
   }
 
   /**
-   * Returns the next chunk, which is not empty, or `undefined` at the end. If this rejects, the writer must cut the response.
+   * Returns the next non-empty chunk, or `undefined` at the end. If this method rejects, the writer must abort the
+   * response.
    *
-   * @throws {TypeError} If a chunk is neither bytes nor a text, or the stream has not the expected length.
+   * @throws {TypeError} If a chunk is neither bytes nor text, or the stream does not have the expected length.
    */
   async read(clock: Clock): Promise<Uint8Array | undefined> {
-    const chunk = await (this.#afterLast ?? this.#next());
-    const length = this.#length;
+    const chunk = await (this.#readAfterLastByte ?? this.#next());
+    const length = this.#expectedLength;
     if (length === undefined) return chunk;
-    if (chunk !== undefined && this.#count === length) await this.#waitForEnd(clock);
-    if (this.#count > length) this.#fail(`is longer than its content-length of ${length}`);
-    if (chunk === undefined && this.#count < length) {
+    if (chunk !== undefined && this.#bytesRead === length) await this.#waitForEnd(clock);
+    if (this.#bytesRead > length) this.#fail(`is longer than its content-length of ${length}`);
+    if (chunk === undefined && this.#bytesRead < length) {
       this.#fail(`is shorter than its content-length of ${length}`);
     }
     return chunk;
   }
 
-  /** Tells the stream that its client has left. A pending read then ends. */
+  /** Cancels the stream because the client has disconnected. A pending read then ends. */
   cancel(): void {
     this.#reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
   }
 
   /**
-   * A client takes the last expected byte for the end, so that chunk waits to see whether more follows. The wait is brief,
-   * because a stream of the right length may stay open for other work.
+   * Holds back the chunk with the last expected byte, to see whether more data follows. A client would treat that byte
+   * as the end of a complete response. The wait is brief, because a stream of the right length may stay open for other
+   * work.
    */
   async #waitForEnd(clock: Clock): Promise<void> {
     let isSettled = false;
-    this.#afterLast = this.#next().finally(() => isSettled = true);
+    this.#readAfterLastByte = this.#next().finally(() => isSettled = true);
     for (let step = 0; step < END_WAIT.steps && !isSettled; step++) {
-      await waitAtMost(clock, END_WAIT.ms, this.#afterLast);
+      await waitAtMost(clock, END_WAIT.ms, this.#readAfterLastByte);
     }
   }
 
   async #next(): Promise<Uint8Array | undefined> {
     for (;;) {
-      const { done, value } = await (this.#begun.shift() ?? this.#reader.read());
+      const { done, value } = await (this.#startedReads.shift() ?? this.#reader.read());
       if (done) return undefined;
       const bytes = this.#bytesOf(value);
-      this.#count += bytes.length;
+      this.#bytesRead += bytes.length;
       if (bytes.length > 0) return bytes;
     }
   }
 
-  /** Begins a read, and returns its result if that comes within a few microtasks. */
-  async #readSoon(): Promise<Awaited<Read> | undefined> {
+  /** Starts a read, and returns its result if the result arrives within a few microtasks. */
+  async #readSoon(): Promise<Awaited<PendingRead> | undefined> {
     const read = this.#reader.read();
-    this.#begun.push(read);
-    let result: Awaited<Read> | undefined;
-    read.then((given) => result = given, () => {});
+    this.#startedReads.push(read);
+    let result: Awaited<PendingRead> | undefined;
+    read.then((readResult) => result = readResult, () => {});
     for (let i = 0; i < 8 && result === undefined; i++) await undefined;
     return result;
   }

@@ -1,11 +1,17 @@
 /**
- * How a process knows that `muon dev` has started it.
+ * The environment variables that tell a process that `muon dev` has started it.
  *
  * @module
  */
 
-/** The variable that `muon dev` sets for its processes. There, a page may be built after the start. */
+/**
+ * The environment variable that `muon dev` sets for its processes. Under `muon dev`, a page may be built after the
+ * process has started.
+ */
 export const UNDER_DEV = "MUON_UNDER_DEV";
 
-/** The variable that `muon dev` sets for its gateway, which then prints its news as lines. */
+/**
+ * The environment variable that `muon dev` sets for its gateway process. The gateway then prints its status updates as
+ * lines, which `muon dev` reads.
+ */
 export const HANDOVER = "MUON_API_HANDOVER";

@@ -1,6 +1,7 @@
 /**
- * What a process does if its own settings show that it is meant for several hosts: its errors advise no SQLite. If other
- * hosts can reach it already, it also warns when it uses a default file.
+ * Handles default SQLite files in a process whose settings show that it is meant for several hosts, which do not share
+ * those files. The errors of such a process do not recommend SQLite. If other hosts can already reach the process, it
+ * also warns when it uses a default file.
  *
  * @module
  */
@@ -9,7 +10,7 @@ import { isLoopback } from "./host_port.ts";
 import type { Logger } from "./log.ts";
 import type { Platform } from "./platform.ts";
 
-/** The warning for each default file: the problem, and after the semicolon its cure. */
+/** The warning for each default file. Each text states the problem, and after the semicolon the fix. */
 export const UNSHARED_WARNINGS: ReadonlyMap<string, string> = new Map([
   [
     "store",
@@ -23,14 +24,17 @@ export const UNSHARED_WARNINGS: ReadonlyMap<string, string> = new Map([
   ],
 ]);
 
-/** The default files that a mesh or a service has used, although they are not shared. */
+/** Tracks the default files that a mesh or a service has used, although other hosts do not share these files. */
 export class UnsharedFiles {
-  /** Keys of {@link UNSHARED_WARNINGS}. */
+  /** The files that were used, as keys of {@link UNSHARED_WARNINGS}. */
   readonly used: Set<string> = new Set();
   readonly #log: Logger | undefined;
   readonly #platform: Pick<Platform, "env">;
 
-  /** @param log `undefined` if the files are still shared, so that their use is no problem. */
+  /**
+   * @param log Gets the warnings. Pass `undefined` if all processes still share the files, so that their use is not a
+   *   problem.
+   */
   constructor(log: Logger | undefined, platform: Pick<Platform, "env">) {
     this.#log = log;
     this.#platform = platform;
@@ -43,13 +47,16 @@ export class UnsharedFiles {
     this.#log.warn(isOnDenoDeploy(this.#platform) ? warningOnDenoDeploy(file) : UNSHARED_WARNINGS.get(file)!);
   }
 
-  /** Lets {@link unsharedFilesOf} find this object by a registry, a broker or a store, which do not know their process. */
-  attachTo(part: object): void {
-    BY_PART.set(part, this);
+  /**
+   * Associates this object with a registry, a broker or a store, so that {@link unsharedFilesOf} can find it. Those
+   * components have no reference to their process.
+   */
+  attachTo(component: object): void {
+    UNSHARED_FILES_BY_COMPONENT.set(component, this);
   }
 }
 
-/** Whether Deno Deploy runs a process: an instance, or a command before the deployment. */
+/** Whether a process runs on Deno Deploy, either as an instance or as a command before the deployment. */
 export function isOnDenoDeploy(platform: Pick<Platform, "env">): boolean {
   return Boolean(platform.env("DENO_DEPLOY") || platform.env("DENO_DEPLOYMENT_ID"));
 }
@@ -59,11 +66,14 @@ function warningOnDenoDeploy(file: "store" | "broker"): string {
     `set ${file === "store" ? "MUON_KV" : "MUON_BROKER"} to the value of DATABASE_URL`;
 }
 
-const BY_PART = /* @__PURE__ */ new WeakMap<object, UnsharedFiles>();
+const UNSHARED_FILES_BY_COMPONENT = /* @__PURE__ */ new WeakMap<object, UnsharedFiles>();
 
-/** Returns the unshared files of the process that has a part; `undefined` if it is meant for one host. */
-export function unsharedFilesOf(part: object): UnsharedFiles | undefined {
-  return BY_PART.get(part);
+/**
+ * Returns the {@link UnsharedFiles} of the process that owns a registry, a broker or a store. Returns `undefined` if
+ * the process is meant for a single host.
+ */
+export function unsharedFilesOf(component: object): UnsharedFiles | undefined {
+  return UNSHARED_FILES_BY_COMPONENT.get(component);
 }
 
 /**
@@ -78,7 +88,7 @@ export function hasUnsharedFiles(
     readonly listensOn: string | undefined;
   },
 ): boolean {
-  // The kubelet sets its variable in every container.
+  // Detect a pod by `KUBERNETES_SERVICE_HOST`, which the kubelet sets in every container.
   if (platform.env("KUBERNETES_SERVICE_HOST") || isOnDenoDeploy(platform)) return true;
   return spansHosts(registry) && listensOn !== undefined && !isLoopback(listensOn);
 }

@@ -1,6 +1,6 @@
 /**
- * The key of a user: a file that only this user's processes can read. With it, one process proves to another that both
- * belong to the same user, without sending the key.
+ * The key of an operating system user: a file that only this user's processes can read. With the key, one process
+ * proves to another that both belong to the same user, without sending the key.
  *
  * @module
  */
@@ -12,20 +12,24 @@ import type { FileInfo, FollowsLinks, System } from "./platform.ts";
 import { checkFormat, markerIn } from "../model/stored_format.ts";
 import { isOutOfFiles, RAISE_FILE_LIMIT } from "./system_error.ts";
 
-/** Metadata key of a proof. */
+/** The metadata key that carries a proof of the user's key. */
 export const PROOF = "muon-proof";
 
-/** Size of the key in bytes: that of the hash, as {@link https://www.rfc-editor.org/rfc/rfc2104#section-3 | RFC 2104 §3} advises. */
-const SIZE = 32;
+/**
+ * Size of the key in bytes. It equals the size of the hash, as
+ * {@link https://www.rfc-editor.org/rfc/rfc2104#section-3 | RFC 2104 §3} advises.
+ */
+const KEY_BYTES = 32;
 /** How long a proof is valid, and how far two clocks may differ, in ms. */
-const VALID = 60_000;
+const PROOF_TTL = 60_000;
 /** The user id of root. */
-const ROOT = 0;
-const FORM = /^(\d{1,15})\.([A-Za-z\d+/]{43}=)$/;
+const ROOT_UID = 0;
+const PROOF_FORMAT = /^(\d{1,15})\.([A-Za-z\d+/]{43}=)$/;
 
 /**
- * Returns what a proof is made for. It has the address, because anyone who can write to the registry can claim the name
- * and id of a node, and could then pass on the proofs that arrive.
+ * Returns the subject of a proof: the text that names its receiver. The subject includes the address, because anyone
+ * who can write to the registry can claim the name and id of a node, and could then forward the proofs that they
+ * receive.
  *
  * @param name Name of a service, or id of a node.
  */
@@ -38,15 +42,16 @@ export class UserKey {
   readonly #system: Pick<System, "clock" | "entropy" | "platform">;
   readonly #purpose: string;
 
-  /** @param purpose One word. A proof for one purpose is not valid for another. */
+  /** @param purpose One word that says what the proofs are for. A proof for one purpose is not valid for another. */
   constructor(system: Pick<System, "clock" | "entropy" | "platform">, purpose = "muon") {
     this.#purpose = purpose;
     this.#system = system;
   }
 
   /**
-   * Returns a proof for one node: the time, and an HMAC-SHA256 of its {@link subjectOf | subject} and the time. Creates the key if there is
-   * none. Send it as the metadata {@link PROOF}.
+   * Returns a proof for one node. The proof consists of the current time, and an HMAC-SHA256 of the node's
+   * {@link subjectOf | subject} and that time. The key is created if it does not exist. Send the proof in the metadata
+   * under {@link PROOF}.
    *
    * @throws {MuonError} `failed_precondition`, if the key file cannot be used.
    */
@@ -54,7 +59,7 @@ export class UserKey {
     const time = String(Math.round(this.#system.clock.wall()));
     const key = await this.#read() ?? await this.#create();
     const message = messageOfProof(this.#purpose, node, time);
-    const signing = imported(key).then((key) => subtle().sign("HMAC", key, message));
+    const signing = importHmacKey(key).then((key) => subtle().sign("HMAC", key, message));
     const mac = await outsideOfTime(this.#system.clock, signing);
     return `${time}.${toBase64(new Uint8Array(mac))}`;
   }
@@ -62,30 +67,33 @@ export class UserKey {
   /**
    * Checks a proof for a node of this process.
    *
-   * @returns Why it is not valid; `undefined` if it is.
+   * @returns Why the proof is invalid; `undefined` if it is valid.
    */
   async problemOf(proof: string, node: string): Promise<string | undefined> {
-    const [, time, mac] = FORM.exec(proof) ?? [];
+    const [, time, mac] = PROOF_FORMAT.exec(proof) ?? [];
     if (time === undefined || mac === undefined) return "the proof is malformed";
     const key = await this.#read();
     if (key === undefined) return "the user who runs this node has no key file";
     const message = messageOfProof(this.#purpose, node, time);
-    const verifying = imported(key).then((key) => subtle().verify("HMAC", key, bytesOf(mac), message));
-    const valid = await outsideOfTime(this.#system.clock, verifying);
-    if (!valid) return "the proof was made with another key, or for another node";
-    const apart = Math.abs(this.#system.clock.wall() - Number(time));
-    return apart <= VALID
+    const verifying = importHmacKey(key).then((key) => subtle().verify("HMAC", key, bytesOf(mac), message));
+    const isValid = await outsideOfTime(this.#system.clock, verifying);
+    if (!isValid) return "the proof was made with another key, or for another node";
+    const clockDifference = Math.abs(this.#system.clock.wall() - Number(time));
+    return clockDifference <= PROOF_TTL
       ? undefined
-      : `the clocks of both machines differ by ${Math.round(apart / 1_000)} s`;
+      : `the clocks of both machines differ by ${Math.round(clockDifference / 1_000)} s`;
   }
 
   get #path(): string {
     const { stateDirectory, files, runtime } = this.#system.platform;
     if (stateDirectory !== undefined && files !== undefined) return `${stateDirectory}/muon/key`;
-    throw unusable(`${runtime} has no files`, "connect with a client certificate instead");
+    throw unusableKeyError(`${runtime} has no files`, "connect with a client certificate instead");
   }
 
-  /** Returns the key; `undefined` if there is none. It is not cached, because another process may create it. */
+  /**
+   * Reads the key; returns `undefined` if there is no key file. The result is not cached, because another process may
+   * create the file.
+   */
   async #read(): Promise<Uint8Array<ArrayBuffer> | undefined> {
     const path = this.#path;
     const { files, uid } = this.#system.platform;
@@ -93,19 +101,21 @@ export class UserKey {
       const info = await files!.stat(path);
       if (info === undefined) return undefined;
       if (uid !== undefined && info.owner !== undefined && info.owner !== uid) {
-        const isLinkOfRoot = info.kind === "other" && info.owner === ROOT;
+        const isLinkOfRoot = info.kind === "other" && info.owner === ROOT_UID;
         checkMounted(path, isLinkOfRoot ? await (files as FollowsLinks).statTarget?.(path) : info);
       } else if (info.kind === "file" && info.mode !== undefined && (info.mode & 0o077) !== 0) {
-        // A link has no mode of its own.
-        throw unusable(`other users may read ${path}`, "remove it, and a new one is created");
+        // Only a regular file's mode is checked, because a symbolic link has no mode of its own.
+        throw unusableKeyError(`other users may read ${path}`, "remove it, and a new one is created");
       }
       const content = text((await files!.read(path))!);
       checkFormat(`the key file ${path}`, markerIn(content));
       const key = bytesOf(content);
-      if (key.length >= SIZE) return key;
-      throw unusable(`${path} contains no key`, "remove it, and a new one is created");
+      if (key.length >= KEY_BYTES) return key;
+      throw unusableKeyError(`${path} contains no key`, "remove it, and a new one is created");
     } catch (error) {
-      throw error instanceof MuonError ? error : unusable(messageOf(error), "check its permissions", error);
+      throw error instanceof MuonError
+        ? error
+        : unusableKeyError(messageOf(error), "check its permissions", error);
     }
   }
 
@@ -114,36 +124,46 @@ export class UserKey {
     const { entropy, platform: { files } } = this.#system;
     try {
       await files!.makeDirectory(path.slice(0, path.lastIndexOf("/")), { mode: 0o700 });
-      const key = toBase64(entropy.fill(new Uint8Array(SIZE)));
+      const key = toBase64(entropy.fill(new Uint8Array(KEY_BYTES)));
       await files!.writeAtomic(path, utf8(`${key}\n`), { mode: 0o600, keep: true });
     } catch (error) {
-      throw unusable(messageOf(error), "set XDG_STATE_HOME to a directory that can be written", error);
+      throw unusableKeyError(
+        messageOf(error),
+        "set XDG_STATE_HOME to a directory that can be written",
+        error,
+      );
     }
-    // Another process may have written its own in the meantime.
+    // Read the key back, because another process may have written a different key first.
     return (await this.#read())!;
   }
 }
 
-/** Accepts a key that root has given to a group, as Kubernetes does with a mounted Secret. Root can read any key anyway. */
+/**
+ * Checks a key file that belongs to another user. The file is accepted only if root owns it and shares it with no more
+ * than a group, as Kubernetes does with a mounted Secret. That is safe, because root can read any key anyway.
+ */
 function checkMounted(path: string, file: FileInfo | undefined): void {
-  if (file?.kind !== "file" || file.owner !== ROOT) {
-    throw unusable(`${path} belongs to another user`, "remove it");
+  if (file?.kind !== "file" || file.owner !== ROOT_UID) {
+    throw unusableKeyError(`${path} belongs to another user`, "remove it");
   }
   if (file.mode === undefined || (file.mode & 0o037) !== 0) {
-    throw unusable(
+    throw unusableKeyError(
       `other users may read or change ${path}`,
       "give it the mode 0440, which for a Secret is defaultMode: 0440",
     );
   }
 }
 
-/** A function, because Node loads its implementation when it is first read. */
+/**
+ * Returns `crypto.subtle`. This is a function instead of a constant, because Node loads the implementation when the
+ * property is first read.
+ */
 function subtle(): SubtleCrypto {
   // deno-lint-ignore muon/globals -- hashes only, no random numbers
   return crypto.subtle;
 }
 
-function imported(key: Uint8Array<ArrayBuffer>): Promise<CryptoKey> {
+function importHmacKey(key: Uint8Array<ArrayBuffer>): Promise<CryptoKey> {
   return subtle().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign", "verify"]);
 }
 
@@ -155,10 +175,14 @@ function messageOfProof(purpose: string, node: string, time: string): Uint8Array
   return new Uint8Array(utf8(`${purpose} ${time} ${node}`));
 }
 
-function unusable(why: string, todo: string, cause?: unknown): MuonError {
-  const cure = isOutOfFiles(cause) ? RAISE_FILE_LIMIT : todo;
-  return new MuonError("failed_precondition", `The user's key file cannot be used: ${why}; ${cure}`, {
-    id: "muon.key",
-    cause,
-  });
+function unusableKeyError(reason: string, advice: string, cause?: unknown): MuonError {
+  const finalAdvice = isOutOfFiles(cause) ? RAISE_FILE_LIMIT : advice;
+  return new MuonError(
+    "failed_precondition",
+    `The user's key file cannot be used: ${reason}; ${finalAdvice}`,
+    {
+      id: "muon.key",
+      cause,
+    },
+  );
 }

@@ -1,5 +1,5 @@
 /**
- * What a Cloudflare Worker with `withAdmin` and its owner's processes agree on.
+ * The protocol between a Cloudflare Worker with `withAdmin` and its owner's processes.
  *
  * @module
  */
@@ -7,34 +7,43 @@
 import type { Clock } from "./clock.ts";
 import { EdgeKey } from "./edge_key.ts";
 
-/** The setting with the secret: `MUON_ADMIN_SECRET`. */
+/** The name of the setting with the admin secret, which is `MUON_ADMIN_SECRET` in the environment. */
 export const ADMIN_SECRET = "admin_secret";
-/** The header with the proof of that secret. Cloudflare's logs hide headers with "token" in their names. */
+/**
+ * The header that carries the proof of the admin secret. Its name contains "token", because Cloudflare's logs hide such
+ * headers.
+ */
 export const ADMIN_PROOF = "muon-admin-token";
-/** What a proof is for. It is not the Worker's address, because `wrangler dev` may replace the host of a request. */
+/**
+ * The subject that an admin proof is signed for. A constant is used instead of the Worker's address, because `wrangler
+ * dev` may replace the host of a request.
+ */
 export const ADMIN_SUBJECT = "admin";
-/** What the paths begin with. Their inputs and outputs are CBOR. Calls keep their usual paths. */
+/** The prefix of the admin paths, whose inputs and outputs are CBOR. Calls of service methods keep their usual paths. */
 export const ADMIN_PATH = "/.muon/admin/";
-/** The header that tells the responses of `withAdmin` from those of a site or a proxy. */
+/** The header that distinguishes the responses of `withAdmin` from the responses of a site or a proxy. */
 export const ADMIN_RESPONSE = "muon-admin";
-/** The most bytes of a request. An isolate has 128 MB of memory. */
+/** Maximum size of an admin request, in bytes. An isolate has only 128 MB of memory. */
 export const MAX_ADMIN_REQUEST = 16_000_000;
-/** Stands for a store outside of Durable Objects, whose own URL may have a password. */
+/**
+ * The placeholder URL for a store outside of Durable Objects. The store's real URL is not shown, because it may contain
+ * a password.
+ */
 export const OTHER_STORE = "cloudflare:(elsewhere)";
 
-/** The settings that a process takes from the Worker. */
+/** The settings that a process reads from the Worker. */
 export interface WorkerSettings {
   /** The Worker's namespace. */
   readonly namespace: string | undefined;
-  /** Its value of `MUON_KV`. */
+  /** The Worker's value of `MUON_KV`. */
   readonly kv: string;
-  /** Its value of `MUON_DB`; empty: none. */
+  /** The Worker's value of `MUON_DB`; empty if it has none. */
   readonly db: string;
-  /** The name by which its outboxes know its broker, without the namespace. */
+  /** The name under which the Worker's outboxes know its broker, without the namespace. */
   readonly broker: string;
 }
 
-/** Returns the key of a secret, or `undefined` if the secret is missing or too short. */
+/** Returns the signing key for an admin secret, or `undefined` if the secret is missing or too short. */
 export function adminKey(secret: string | undefined, clock: Pick<Clock, "wall">): EdgeKey | undefined {
   try {
     return new EdgeKey(secret ?? "", clock);
