@@ -1,20 +1,26 @@
 /**
- * A limit for the bytes that streams keep for their readers. When it is reached, the streams whose readers have stopped
- * are ended, so that they cannot keep the room from streams that are read.
+ * Limits the bytes that streams buffer for their readers. When the limit is reached, streams whose readers have stalled
+ * are ended, so that they do not take up the capacity of streams that are being read.
  *
  * @module
  */
 
-/** Time without reading after which a stream may be ended to make room, in ms. */
+/** How long a stream must go unread before it counts as stalled and may be ended to free capacity, in ms. */
 export const STALLED = 1_000;
-/** Share of the limit that is freed beyond the need. A search for such streams visits all, so it must be rare. */
-const SPARE = 1 / 32;
-/** Pause after a search that has found none, in ms. */
+/**
+ * The fraction of the limit that is freed in addition to the needed bytes. A search for stalled streams visits all
+ * streams, so searches must be rare.
+ */
+const EXTRA_FREED_FRACTION = 1 / 32;
+/** Minimum time until the next search after a search has found no stalled stream, in ms. */
 const SEARCH_PAUSE = 100;
 
-/** A stream that may keep bytes for its reader. */
+/** A stream that may buffer bytes for its reader. */
 export interface Holder {
-  /** Since when bytes wait and none was read, in ms on the steady clock; `Infinity` if none waits. */
+  /**
+   * Since when bytes have been buffered without any being read, in ms on the monotonic clock. `Infinity` if nothing is
+   * buffered.
+   */
   readonly stalledSince: number;
   /** Ends the stream, which releases its bytes. */
   shed(): void;
@@ -22,31 +28,32 @@ export interface Holder {
 
 /** Counts the bytes that wait for readers, on one connection or on several. */
 export class Backlog {
-  /** Bytes that wait. The streams add and subtract them. */
+  /** Number of buffered bytes. The streams update this count themselves. */
   bytes = 0;
-  /** Most bytes that may wait. */
+  /** Maximum number of buffered bytes. */
   readonly limit: number;
-  /** Functions that return the streams, one for each open connection. */
+  /** For each open connection, a function that returns the connection's streams. */
   readonly sources: Set<() => Iterable<Holder>> = new Set();
   #searchAgainAt = -Infinity;
 
-  /** @param limit Most bytes that may wait. */
+  /** @param limit Maximum number of buffered bytes. */
   constructor(limit: number) {
     this.limit = limit;
   }
 
   /**
-   * Whether streams may soon have to be ended. Only then is the time of a read worth a look at the clock: otherwise, the time
-   * of the connection's last arrival does.
+   * Whether more than half of the limit is used, so that streams may soon have to be ended. Only then is it worth
+   * reading the clock at each read. Otherwise the time at which data last arrived on the connection is accurate enough.
    */
   get tight(): boolean {
     return this.bytes * 2 > this.limit;
   }
 
   /**
-   * Returns whether further bytes fit. If necessary, it first ends stalled streams, which may include the one that asks.
+   * Returns whether further bytes fit within the limit. If necessary, this method first ends stalled streams, which may
+   * include the caller's own stream.
    *
-   * @param now Time in ms on the steady clock.
+   * @param now The current time, in ms on the monotonic clock.
    */
   makeRoom(bytes: number, now: number): boolean {
     if (this.bytes + bytes <= this.limit) return true;
@@ -54,9 +61,9 @@ export class Backlog {
     const stalled = [...this.sources].flatMap((holders) => [...holders()])
       .filter(({ stalledSince }) => now - stalledSince >= STALLED)
       .sort((a, b) => a.stalledSince - b.stalledSince);
-    const goal = this.limit * (1 - SPARE) - bytes;
+    const targetBytes = this.limit * (1 - EXTRA_FREED_FRACTION) - bytes;
     for (const holder of stalled) {
-      if (this.bytes <= goal) break;
+      if (this.bytes <= targetBytes) break;
       holder.shed();
     }
     if (stalled.length === 0) this.#searchAgainAt = now + SEARCH_PAUSE;

@@ -1,6 +1,6 @@
 /**
- * Keys and headers as text, for servers on which they are bytes. UTF-8 stays as it is, and other bytes become
- * `=?binary?B?BASE64?=`. Different bytes never have the same text.
+ * Represents binary keys and headers as text, for servers that treat them as bytes. Valid UTF-8 is unchanged, and other
+ * bytes become `=?binary?B?BASE64?=`. Different bytes never have the same text.
  *
  * @module
  */
@@ -27,7 +27,10 @@ export function bytesOfText(text: string): Uint8Array {
   return encodedBytes(text) ?? utf8(text);
 }
 
-/** Returns the bytes as UTF-8, unless they are no UTF-8 or that text stands for other bytes. */
+/**
+ * Decodes bytes as UTF-8. Returns `undefined` if they are not valid UTF-8, or if the text would be mistaken for the
+ * encoding of other bytes.
+ */
 function plainText(bytes: Uint8Array): string | undefined {
   try {
     const text = decodeUtf8(bytes);

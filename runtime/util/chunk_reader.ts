@@ -1,21 +1,21 @@
 /**
  * Reads the chunks of a body. Deno allocates 64 KiB for each chunk, however small the chunk is. Many small chunks would
- * leave over 100 MiB for the garbage collector, so they are read into one buffer instead.
+ * leave over 100 MiB for the garbage collector, so they are read into one reused buffer instead.
  *
  * @module
  */
 
-/** The size of Deno's buffers, and of the buffer that replaces them, in bytes. */
-const BUFFER = 65_536;
-/** The unused bytes in the buffers of chunks, after which the reader brings its own buffer. */
-const MOST_WASTED = 16 * BUFFER;
+/** The size of Deno's chunk buffers, and of the reused buffer that replaces them, in bytes. */
+const BUFFER_BYTES = 65_536;
+/** When the buffers of the chunks have wasted this many bytes in total, the reader switches to a reused buffer. */
+const MAX_WASTED_BYTES = 16 * BUFFER_BYTES;
 
-/** The reader of one body. */
+/** Reads the chunks of one body, and switches to a reused buffer if the chunks waste too much memory. */
 export class ChunkReader {
   readonly #body: ReadableStream<Uint8Array>;
   #reader: ReadableStreamDefaultReader<Uint8Array> | ReadableStreamBYOBReader;
   #buffer: ArrayBuffer | undefined;
-  #wasted = 0;
+  #wastedBytes = 0;
   #isClosed = false;
 
   constructor(body: ReadableStream<Uint8Array>) {
@@ -27,8 +27,8 @@ export class ChunkReader {
   async read(): Promise<Uint8Array | undefined> {
     if (this.#buffer !== undefined) return await this.#readInto(this.#buffer);
     const { value } = await (this.#reader as ReadableStreamDefaultReader<Uint8Array>).read();
-    if (value?.buffer.byteLength === BUFFER) this.#wasted += BUFFER - value.length;
-    if (this.#wasted > MOST_WASTED) this.#bringBuffer();
+    if (value?.buffer.byteLength === BUFFER_BYTES) this.#wastedBytes += BUFFER_BYTES - value.length;
+    if (this.#wastedBytes > MAX_WASTED_BYTES) this.#switchToOwnBuffer();
     return value;
   }
 
@@ -49,18 +49,19 @@ export class ChunkReader {
     }
   }
 
-  #bringBuffer(): void {
-    this.#wasted = -Infinity;
+  #switchToOwnBuffer(): void {
+    this.#wastedBytes = -Infinity;
     this.#reader.releaseLock();
     try {
       this.#reader = this.#body.getReader({ mode: "byob" });
     } catch {
-      // Only a stream of the type "bytes" takes a buffer.
+      // Keep using a default reader: only a stream of the type "bytes" accepts a buffer from its reader.
       this.#reader = this.#body.getReader();
       return;
     }
-    this.#buffer = new ArrayBuffer(BUFFER);
-    // A source that closes without returning the buffer would leave the last read open for ever.
+    this.#buffer = new ArrayBuffer(BUFFER_BYTES);
+    // Release the lock when the stream closes. Otherwise a source that closes without returning the buffer would leave
+    // the last read pending forever.
     this.#reader.closed.then(() => {
       this.#isClosed = true;
       this.#reader.releaseLock();

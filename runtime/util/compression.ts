@@ -9,27 +9,28 @@ import { type Reading, tooLarge } from "./body.ts";
 import { concat } from "./bytes.ts";
 
 /**
- * Bytes that are decompressed at a time. Some runtimes inflate a whole chunk before they return any of it. Deflate
- * expands data by at most 1,032 times, so a chunk of this size becomes at most 4 MiB.
+ * Number of compressed bytes that are passed to the decompressor at a time. Some runtimes inflate a whole chunk before
+ * they return any of it. Deflate expands data by at most 1,032 times, so a chunk of this size becomes at most 4 MiB.
  */
-const COMPRESSED_CHUNK = 4_096;
+const COMPRESSED_CHUNK_BYTES = 4_096;
 
 /** Compresses bytes. */
 export async function compress(bytes: Uint8Array, format: "gzip" | "deflate"): Promise<Uint8Array> {
-  const output = chunked(bytes, Infinity).pipeThrough(new CompressionStream(format));
+  const output = streamInChunks(bytes, Infinity).pipeThrough(new CompressionStream(format));
   return new Uint8Array(await new Response(output).arrayBuffer());
 }
 
 /**
  * Decompresses bytes. Stops and returns `undefined` when the result has more than `limit` bytes.
  *
- * @throws If the bytes are not in that format.
+ * @throws If the bytes are not in the given format.
  */
 export async function decompress(
   bytes: Uint8Array,
   { format, limit }: { readonly format: "gzip" | "deflate"; readonly limit: number },
 ): Promise<Uint8Array | undefined> {
-  const reader = chunked(bytes, COMPRESSED_CHUNK).pipeThrough(new DecompressionStream(format)).getReader();
+  const reader = streamInChunks(bytes, COMPRESSED_CHUNK_BYTES).pipeThrough(new DecompressionStream(format))
+    .getReader();
   const parts: Uint8Array[] = [];
   let size = 0;
   for (;;) {
@@ -66,7 +67,7 @@ export async function gunzip(message: Uint8Array, reading: Reading): Promise<Uin
   return result;
 }
 
-function chunked(bytes: Uint8Array, size: number): ReadableStream<Uint8Array<ArrayBuffer>> {
+function streamInChunks(bytes: Uint8Array, size: number): ReadableStream<Uint8Array<ArrayBuffer>> {
   let at = 0;
   return new ReadableStream({
     pull(controller) {

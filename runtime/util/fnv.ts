@@ -5,8 +5,9 @@
  */
 
 /**
- * FNV-1a, 64 bits, as 16 hexadecimal digits. Its prime is 2^40 + 435, so that a hash in two halves of 32 bits needs no
- * BigInt. Source: Fowler, Noll, Vo, {@link https://www.rfc-editor.org/rfc/rfc9923 | RFC 9923}.
+ * Returns the 64-bit FNV-1a hash as 16 hexadecimal digits. The FNV prime is 2^40 + 435, so the hash can be computed in
+ * two 32-bit halves without BigInt. Source: Fowler, Noll, Vo,
+ * {@link https://www.rfc-editor.org/rfc/rfc9923 | RFC 9923}.
  */
 export function fnv1a64(bytes: Uint8Array): string {
   let high = 0xcbf29ce4;

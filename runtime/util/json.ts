@@ -12,7 +12,7 @@ const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
 const MAX_DIGITS = Math.ceil(MAX_BIGINT_BITS * Math.log10(2));
 
 /** An integer with at least this many digits may be beyond 2⁵³. */
-const LONG = 16;
+const MIN_UNSAFE_DIGITS = 16;
 
 /**
  * Writes a value as JSON. Calls `toJSON`, and writes a `Date` as ISO text, bytes as base64 and a `bigint` as its
@@ -20,7 +20,7 @@ const LONG = 16;
  *
  * @param maxDepth Maximum nesting depth of lists and objects.
  * @returns The text; `undefined` if the value is `undefined`.
- * @throws {TypeError} If JSON cannot carry a part of the value. The message says what, and where.
+ * @throws {TypeError} If a part of the value cannot be represented in JSON. The message says which part, and why.
  *
  * @example
  * ```ts
@@ -28,21 +28,25 @@ const LONG = 16;
  * ```
  */
 export function writeJson(value: unknown, maxDepth: number): string | undefined {
-  let plain = false;
+  let isPlainValue = false;
   try {
-    left = MOST;
-    plain = isPlain(value, maxDepth, true);
+    visitsLeft = MOST;
+    isPlainValue = isPlain(value, maxDepth, true);
   } catch {
-    // A getter threw. It throws again below, where the error gets the path.
+    // Ignore a getter that throws. It throws again below, where the path is added to the error.
   }
-  const data = plain ? value : serializable(value, { format: "JSON", maxDepth });
+  const data = isPlainValue ? value : serializable(value, { format: "JSON", maxDepth });
   const text = JSON.stringify(data) as string | undefined;
-  // JSON.stringify escapes a lone surrogate, and readers treat that differently. Write U+FFFD instead, as UTF-8 does.
+  // Replace lone surrogates with U+FFFD, as UTF-8 encoding does. JSON.stringify escapes them, and parsers treat such
+  // escapes inconsistently.
   return text === undefined ? undefined : withoutLoneSurrogates(text);
 }
 
 const SURROGATE = /\\u[dD][89a-fA-F]/;
-/** An escaped pair of surrogates, a lone one, or an escaped backslash, after which no escape begins. */
+/**
+ * Matches an escaped surrogate pair, an escaped lone surrogate, or an escaped backslash. The backslash is matched so
+ * that the text after it is not mistaken for an escape.
+ */
 const ESCAPE =
   /\\(?:u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|u[dD][89a-fA-F][\da-fA-F]{2}|\\)/g;
 
@@ -57,7 +61,7 @@ export function withoutLoneSurrogates(json: string): string {
  * booleans, null, lists and objects.
  */
 export function isJsonValue(value: unknown, maxDepth: number): boolean {
-  left = MOST;
+  visitsLeft = MOST;
   try {
     return isPlain(value, maxDepth, false);
   } catch {
@@ -66,37 +70,37 @@ export function isJsonValue(value: unknown, maxDepth: number): boolean {
 }
 
 /**
- * How many more lists and objects {@link isPlain} may visit. Values that contain the same list many times could take
- * forever without this limit.
+ * How many more lists and objects {@link isPlain} may visit. Without this limit, a value that contains the same list
+ * many times could take forever.
  */
-let left = 0;
+let visitsLeft = 0;
 
 /** Whether `JSON.stringify` alone writes a value correctly. */
-function isPlain(value: unknown, levels: number, dates: boolean): boolean {
+function isPlain(value: unknown, depthLeft: number, allowsDates: boolean): boolean {
   if (isLeaf(value)) return true;
   if (typeof value !== "object" || value === null) return value === undefined;
   const { constructor } = value;
   if (constructor === Object && (value as { toJSON?: unknown }).toJSON === undefined) {
-    if (levels === 0 || --left < 0) return false;
+    if (depthLeft === 0 || --visitsLeft < 0) return false;
     for (const key in value) {
       const item = (value as Readonly<Record<string, unknown>>)[key];
-      if (!isLeaf(item) && !isPlain(item, levels - 1, dates)) return false;
+      if (!isLeaf(item) && !isPlain(item, depthLeft - 1, allowsDates)) return false;
     }
     return true;
   }
   if (constructor === Array) {
-    if (levels === 0 || --left < 0) return false;
+    if (depthLeft === 0 || --visitsLeft < 0) return false;
     const list = value as readonly unknown[];
     for (let i = 0; i < list.length; i++) {
       const item = list[i];
-      if (!isLeaf(item) && (item === undefined || !isPlain(item, levels - 1, dates))) return false;
+      if (!isLeaf(item) && (item === undefined || !isPlain(item, depthLeft - 1, allowsDates))) return false;
     }
     return true;
   }
-  return dates && constructor === Date && !Number.isNaN((value as Date).getTime());
+  return allowsDates && constructor === Date && !Number.isNaN((value as Date).getTime());
 }
 
-/** Whether it is null, a string, a boolean, or a number that `JSON.stringify` writes correctly. */
+/** Whether a value is null, a string, a boolean, or a number that `JSON.stringify` writes correctly. */
 function isLeaf(value: unknown): boolean {
   return typeof value === "string" || typeof value === "boolean" || value === null ||
     // Outside this range are NaN, the infinities, and integers that need an exponent.
@@ -117,46 +121,51 @@ function isLeaf(value: unknown): boolean {
 export function readJson(json: string): unknown {
   const text = withoutLoneSurrogates(json);
   if (!hasLongInteger(text)) return parseJson(text);
-  longReads++;
-  return parseJson(text, exact(BigInt));
+  longIntegerReadCount++;
+  return parseJson(text, exactIntegerReviver(BigInt));
 }
 
-let longReads = 0;
+let longIntegerReadCount = 0;
 
-/** Counts the texts in which {@link readJson} may have found a bigint. While it stays the same, none was made. */
+/**
+ * Returns how many texts {@link readJson} has parsed that may have contained a bigint. If the count is unchanged after
+ * a read, that read has created no bigint.
+ */
 export function readsWithBigints(): number {
-  return longReads;
+  return longIntegerReadCount;
 }
 
 /**
- * Reads JSON that will be written again: `JSON.stringify` then writes integers beyond 2⁵³ unchanged.
+ * Parses JSON that will be serialized again. `JSON.stringify` then writes integers beyond 2⁵³ unchanged.
  *
- * @throws {SyntaxError} As {@link readJson}.
+ * @throws {SyntaxError} In the same cases as {@link readJson}.
  */
 export function readRawJson(text: string): unknown {
-  return hasLongInteger(text) ? parseJson(text, exact(rawJSON)) : parseJson(text);
+  return hasLongInteger(text) ? parseJson(text, exactIntegerReviver(rawJSON)) : parseJson(text);
 }
 
 type Reviver = (key: string, value: unknown) => unknown;
 
-/** The last escape of a key, and the end of that key. */
+/** Matches an object key that contains an escape, from its last escape to the colon. */
 const ESCAPE_IN_KEY = /\\.[^"\\]*"\s*:/;
 
 /**
- * `JSON.parse` without a fault of V8. Once a process has had an object with a backslash in a key, V8 may read a key with an
- * escape, such as `"\n"`, as that other key.
+ * `JSON.parse` with a workaround for a V8 bug. Once a process has had an object with a backslash in a key, V8 may
+ * confuse a key that contains an escape, such as `"
+ * "`, with that other key.
  *
  * @param reviver Must change only numbers.
  */
 export function parseJson(text: string, reviver?: Reviver): unknown {
   const value: unknown = JSON.parse(text, reviver);
   if (!text.includes("\\") || !ESCAPE_IN_KEY.test(text) || !hasBackslashInKey(value)) return value;
-  // The text is valid. Parse it again with `%b` for each backslash and `%q` for each escaped quote.
-  const hidden = text.replaceAll("%", "%p").replaceAll("\\\\", "%b%b").replaceAll('\\"', "%q").replaceAll(
+  // The text is known to be valid JSON. Parse it again without escapes: with `%b` for each backslash and `%q` for each
+  // escaped quote.
+  const maskedText = text.replaceAll("%", "%p").replaceAll("\\\\", "%b%b").replaceAll('\\"', "%q").replaceAll(
     "\\",
     "%b",
   );
-  return unhidden(JSON.parse(hidden, reviver));
+  return unmaskEscapes(JSON.parse(maskedText, reviver));
 }
 
 function hasBackslashInKey(value: unknown): boolean {
@@ -165,18 +174,18 @@ function hasBackslashInKey(value: unknown): boolean {
     Object.entries(value).some(([key, item]) => key.includes("\\") || hasBackslashInKey(item));
 }
 
-function unhidden(value: unknown): unknown {
+function unmaskEscapes(value: unknown): unknown {
   if (typeof value === "string" && value.includes("%")) {
     return JSON.parse(`"${value.replaceAll("%b", "\\").replaceAll("%q", '\\"').replaceAll("%p", "%")}"`);
   }
-  if (Array.isArray(value)) return value.map(unhidden);
-  // The result of `JSON.rawJSON` has no prototype.
+  if (Array.isArray(value)) return value.map(unmaskEscapes);
+  // Leave the results of `JSON.rawJSON` unchanged. They are recognized by having no prototype.
   if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) === null) return value;
-  return Object.fromEntries(Object.entries(value).map(unhidden) as [string, unknown][]);
+  return Object.fromEntries(Object.entries(value).map(unmaskEscapes) as [string, unknown][]);
 }
 
 /** Returns a reviver for `JSON.parse` that converts long integers from their original text. */
-function exact(convert: (digits: string) => unknown): Reviver {
+function exactIntegerReviver(convert: (digits: string) => unknown): Reviver {
   const reviver = (_: string, value: unknown, { source }: { readonly source: string }) => {
     if (typeof value !== "number" || Number.isSafeInteger(value) || !/^-?\d+$/.test(source)) return value;
     if (source.length > MAX_DIGITS + 1) {
@@ -189,18 +198,18 @@ function exact(convert: (digits: string) => unknown): Reviver {
 
 /**
  * Whether the text may contain an integer beyond 2⁵³: a long run of digits between characters that can surround an
- * integer. Such a run covers at least one of every {@link LONG} positions, so only those are checked.
+ * integer. Such a run must cover one of every {@link MIN_UNSAFE_DIGITS} positions, so only those positions are checked.
  */
 function hasLongInteger(text: string): boolean {
-  for (let i = LONG - 1; i < text.length; i += LONG) {
+  for (let i = MIN_UNSAFE_DIGITS - 1; i < text.length; i += MIN_UNSAFE_DIGITS) {
     if (!isDigit(text.charCodeAt(i))) continue;
     let start = i;
-    while (start > i - LONG && isDigit(text.charCodeAt(start - 1))) start--;
-    // If the run also covers the previous position, it was checked there.
-    if (start === i - LONG || !isBoundary(text.charCodeAt(start - 1))) continue;
+    while (start > i - MIN_UNSAFE_DIGITS && isDigit(text.charCodeAt(start - 1))) start--;
+    // Skip a run that also covers the previous checked position, because it was checked there.
+    if (start === i - MIN_UNSAFE_DIGITS || !isBoundary(text.charCodeAt(start - 1))) continue;
     let end = i + 1;
     while (isDigit(text.charCodeAt(end))) end++;
-    if (end - start >= LONG && isBoundary(text.charCodeAt(end))) return true;
+    if (end - start >= MIN_UNSAFE_DIGITS && isBoundary(text.charCodeAt(end))) return true;
   }
   return false;
 }

@@ -1,23 +1,24 @@
 /**
- * A collection for values that come and go with each request.
+ * A collection for values that are added and removed with each request.
  *
- * A `Set` replaces its table again and again under such use. In V8, each old table points to the next one, so deleted
- * values stay in memory until a full garbage collection, and each small collection has to copy them.
+ * A `Set` is unsuitable, because it keeps replacing its hash table under such use. In V8, each old table points to the
+ * next one, so deleted values stay in memory until a full garbage collection, and each minor collection has to copy
+ * them.
  *
  * @module
  */
 
-/** The place of a value in a {@link LinkedList}. Only the list may change it. */
+/** A node of a {@link LinkedList}. Only the list may change it. */
 export interface Link<T> {
   /** The value. */
   readonly value: T;
-  /** The place of the next older value. */
+  /** The node of the next older value. */
   previous: Link<T> | undefined;
-  /** The place of the next newer value. */
+  /** The node of the next newer value. */
   next: Link<T> | undefined;
 }
 
-/** Values in the order in which they were added. */
+/** A doubly linked list that keeps values in the order in which they were added. */
 export class LinkedList<T> {
   #first: Link<T> | undefined;
   #last: Link<T> | undefined;
@@ -28,12 +29,12 @@ export class LinkedList<T> {
     return this.#size;
   }
 
-  /** The place of the oldest value. */
+  /** The node of the oldest value. */
   get first(): Link<T> | undefined {
     return this.#first;
   }
 
-  /** The place of the newest value. */
+  /** The node of the newest value. */
   get last(): Link<T> | undefined {
     return this.#last;
   }
@@ -48,7 +49,7 @@ export class LinkedList<T> {
     return link;
   }
 
-  /** Removes a value, unless it was removed before. */
+  /** Removes a node, unless it was already removed. */
   delete(link: Link<T>): void {
     const { previous, next } = link;
     if (previous === undefined && this.#first !== link) return;

@@ -1,72 +1,90 @@
 /**
- * Uses the buffer of a long message again after the message was sent. A new buffer for each message would cost a tenth
- * to a third of the CPU time of calls with long messages.
+ * A pool that reuses the buffer of a long message after the message was sent. Allocating a new buffer for each message
+ * would cost a tenth to a third of the CPU time of calls with long messages.
  *
  * @module
  */
 
-/** Longest message in a buffer that it may share with others, in bytes. */
-const SHARED = 8_192;
-/** Most bytes in the buffers that are kept. */
-const KEPT = 2_097_152;
+/**
+ * Maximum length of a message that may share its buffer with other messages, in bytes. The buffers of such short
+ * messages are never pooled.
+ */
+const MAX_SHARED_MESSAGE_BYTES = 8_192;
+/** Maximum total size of the pooled buffers, in bytes. */
+const MAX_POOL_BYTES = 2_097_152;
 
-/** The last buffer that was taken. */
-let taken: ArrayBuffer | undefined;
-/** The same, if its message is only sent and not used by anybody else. */
-let lent: ArrayBuffer | undefined;
-/** Returned buffers, the latest last. Calls that run at the same time return theirs in bursts. */
-const spares: ArrayBuffer[] = [];
-/** Their size, in bytes. */
-let spareBytes = 0;
-/** The buffers of messages that may be sent again, and whether each has been given back. */
-const held = new WeakMap<ArrayBufferLike, boolean>();
+/** The buffer that {@link takeBuffer} returned last. */
+let lastTakenBuffer: ArrayBuffer | undefined;
+/** The last taken buffer, if {@link lend} has declared that its message is only sent and has no other user. */
+let lentBuffer: ArrayBuffer | undefined;
+/**
+ * The pooled buffers, with the most recently returned one last. There are several, because concurrent calls return
+ * their buffers in bursts.
+ */
+const pool: ArrayBuffer[] = [];
+/** Total size of the pooled buffers, in bytes. */
+let poolBytes = 0;
+/** The buffers of messages that may be sent again, each with whether {@link giveBack} has been called for it. */
+const heldBuffers = new WeakMap<ArrayBufferLike, boolean>();
 
-/** Returns a buffer of at least this many bytes. It may contain an old message. */
+/** Returns a buffer of at least `length` bytes. The buffer may still contain an old message. */
 export function takeBuffer(length: number): Uint8Array<ArrayBuffer> {
-  const isSpare = (spares.at(-1)?.byteLength ?? -1) >= length;
-  const buffer = isSpare ? spares.pop()! : new ArrayBuffer(length);
-  if (isSpare) spareBytes -= buffer.byteLength;
-  taken = buffer;
+  const isFromPool = (pool.at(-1)?.byteLength ?? -1) >= length;
+  const buffer = isFromPool ? pool.pop()! : new ArrayBuffer(length);
+  if (isFromPool) poolBytes -= buffer.byteLength;
+  lastTakenBuffer = buffer;
   return new Uint8Array(buffer);
 }
 
-/** Says that a message is only sent, so that its buffer can be returned. Returns the message. */
+/**
+ * Declares that a message is only sent and not used otherwise, so that its buffer can go back to the pool. Returns the
+ * message.
+ */
 export function lend(message: Uint8Array): Uint8Array {
-  if (message.length > SHARED && message.buffer === taken && taken.byteLength <= KEPT) lent = taken;
+  if (
+    message.length > MAX_SHARED_MESSAGE_BYTES && message.buffer === lastTakenBuffer &&
+    lastTakenBuffer.byteLength <= MAX_POOL_BYTES
+  ) lentBuffer = lastTakenBuffer;
   return message;
 }
 
-/** Returns the buffer of a message that was sent or copied. Does nothing if the message was not lent. */
+/**
+ * Puts the buffer of a message back into the pool after the message was sent or copied. Does nothing unless
+ * {@link lend} was called for the message.
+ */
 export function giveBack(message: Uint8Array): void {
-  if (message.length <= SHARED) return;
-  if (held.has(message.buffer)) held.set(message.buffer, true);
-  if (message.buffer !== lent) return;
-  addSpare(lent);
-  lent = taken = undefined;
+  if (message.length <= MAX_SHARED_MESSAGE_BYTES) return;
+  if (heldBuffers.has(message.buffer)) heldBuffers.set(message.buffer, true);
+  if (message.buffer !== lentBuffer) return;
+  addToPool(lentBuffer);
+  lentBuffer = lastTakenBuffer = undefined;
 }
 
-/** Keeps a lent message intact until {@link release}, also after it was given back. Returns the message. */
+/**
+ * Keeps a lent message intact until {@link release} is called, even if {@link giveBack} is called before. Returns the
+ * message.
+ */
 export function hold(message: Uint8Array): Uint8Array {
-  if (message.length <= SHARED || message.buffer !== lent) return message;
-  held.set(lent, false);
-  lent = taken = undefined;
+  if (message.length <= MAX_SHARED_MESSAGE_BYTES || message.buffer !== lentBuffer) return message;
+  heldBuffers.set(lentBuffer, false);
+  lentBuffer = lastTakenBuffer = undefined;
   return message;
 }
 
-/** Makes sure that the buffer of a held message is never used again. */
+/** Ensures that the buffer of a held message is never reused. */
 export function holdForGood(message: Uint8Array): void {
-  held.delete(message.buffer);
+  heldBuffers.delete(message.buffer);
 }
 
-/** Ends {@link hold}. The buffer is used again only if the message has been given back by now. */
+/** Ends {@link hold}. The buffer goes back to the pool only if {@link giveBack} has already been called for the message. */
 export function release(message: Uint8Array): void {
-  if (message.length <= SHARED) return;
-  if (held.get(message.buffer) === true) addSpare(message.buffer as ArrayBuffer);
-  held.delete(message.buffer);
+  if (message.length <= MAX_SHARED_MESSAGE_BYTES) return;
+  if (heldBuffers.get(message.buffer) === true) addToPool(message.buffer as ArrayBuffer);
+  heldBuffers.delete(message.buffer);
 }
 
-function addSpare(buffer: ArrayBuffer): void {
-  spares.push(buffer);
-  spareBytes += buffer.byteLength;
-  while (spareBytes > KEPT) spareBytes -= spares.shift()!.byteLength;
+function addToPool(buffer: ArrayBuffer): void {
+  pool.push(buffer);
+  poolBytes += buffer.byteLength;
+  while (poolBytes > MAX_POOL_BYTES) poolBytes -= pool.shift()!.byteLength;
 }

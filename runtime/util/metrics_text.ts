@@ -8,7 +8,7 @@
 import type { CallStats } from "../model/call_stats.ts";
 import { type Latency, LATENCY_BUCKETS } from "./latency.ts";
 
-/** Content type of the format. */
+/** The content type of Prometheus' text format. */
 export const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
 /** Labels of a sample. */
@@ -16,15 +16,15 @@ export type Labels = Readonly<Record<string, string>>;
 
 /** One value of a metric, with its labels. */
 export interface Sample {
-  /** Its labels. */
+  /** The labels of the sample. */
   readonly labels: Labels;
-  /** The number. */
+  /** The value of the sample. */
   readonly value: number;
 }
 
 /** Name and description of a metric. */
 export interface Metric {
-  /** Its name. */
+  /** The name of the metric. */
   readonly name: string;
   /** Description for people. */
   readonly help: string;
@@ -32,12 +32,20 @@ export interface Metric {
 
 /** Writes a counter: a metric that only grows. Its name ends in `_total`. */
 export function counter(metric: Metric, samples: readonly Sample[]): string {
-  return family(metric, "counter", samples.map(({ labels, value }) => line(metric.name, labels, value)));
+  return formatFamily(
+    metric,
+    "counter",
+    samples.map(({ labels, value }) => formatSample(metric.name, labels, value)),
+  );
 }
 
 /** Writes a gauge: a metric that can go up and down. */
 export function gauge(metric: Metric, samples: readonly Sample[]): string {
-  return family(metric, "gauge", samples.map(({ labels, value }) => line(metric.name, labels, value)));
+  return formatFamily(
+    metric,
+    "gauge",
+    samples.map(({ labels, value }) => formatSample(metric.name, labels, value)),
+  );
 }
 
 /** Writes a histogram of durations. Its name ends in `_seconds`. */
@@ -47,36 +55,40 @@ export function histogram(
 ): string {
   const { name } = metric;
   const lines = rows.flatMap(({ labels, latency }) => {
-    let below = 0;
+    let cumulativeCount = 0;
     const buckets = [...LATENCY_BUCKETS, Infinity].map((bound, index) => {
-      below += latency.counts[index]!;
-      return line(`${name}_bucket`, { ...labels, le: number(bound) }, below);
+      cumulativeCount += latency.counts[index]!;
+      return formatSample(`${name}_bucket`, { ...labels, le: formatNumber(bound) }, cumulativeCount);
     });
-    return [...buckets, line(`${name}_sum`, labels, latency.sum), line(`${name}_count`, labels, below)];
+    return [
+      ...buckets,
+      formatSample(`${name}_sum`, labels, latency.sum),
+      formatSample(`${name}_count`, labels, cumulativeCount),
+    ];
   });
-  return family(metric, "histogram", lines);
+  return formatFamily(metric, "histogram", lines);
 }
 
 /**
- * Returns the number of an endpoint's calls for each status. `ok` and `internal` are always included, because
- * Prometheus' `rate` misses the call with which a series begins. All 17 statuses would be too many series, so
- * `docs/alerts.yml` finds the first call of the others itself.
+ * Returns one sample per status, with the number of an endpoint's calls. `ok` and `internal` are included even if they
+ * are zero, because Prometheus' `rate` misses the call with which a series begins. Including all 17 statuses would
+ * create too many series, so the alerts in `docs/alerts.yml` detect the first call with another status themselves.
  */
 export function byStatus(labels: Labels, { ok, failed }: Pick<CallStats, "ok" | "failed">): Sample[] {
   const counts = new Map<string, number>([["ok", ok], ["internal", 0], ...failed]);
   return Array.from(counts, ([status, value]) => ({ labels: { ...labels, status }, value }));
 }
 
-function family({ name, help }: Metric, type: string, lines: readonly string[]): string {
+function formatFamily({ name, help }: Metric, type: string, lines: readonly string[]): string {
   return lines.length === 0 ? "" : `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${lines.join("")}`;
 }
 
-function line(name: string, labels: Labels, value: number): string {
+function formatSample(name: string, labels: Labels, value: number): string {
   const pairs = Object.entries(labels).map(([key, text]) => `${key}="${escape(text)}"`);
-  return `${name}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${number(value)}\n`;
+  return `${name}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${formatNumber(value)}\n`;
 }
 
-function number(value: number): string {
+function formatNumber(value: number): string {
   return value === Infinity ? "+Inf" : String(value);
 }
 

@@ -7,7 +7,7 @@
 
 import { concat } from "./bytes.ts";
 
-/** Returns a length-delimited field. The key is `number << 3 | 2`, for numbers up to 15. */
+/** Encodes a length-delimited field. `key` is `number << 3 | 2`, for field numbers up to 15. */
 export function bytesField(key: number, value: Uint8Array): Uint8Array {
   const head = [key];
   let rest = value.length;
@@ -17,9 +17,9 @@ export function bytesField(key: number, value: Uint8Array): Uint8Array {
 }
 
 /**
- * Returns a field that is a varint. The key is `number << 3`, for numbers up to 15.
+ * Encodes a varint field. `key` is `number << 3`, for field numbers up to 15.
  *
- * @throws {RangeError} If the value is not a whole number from 0.
+ * @throws {RangeError} If the value is not a non-negative integer.
  */
 export function varintField(key: number, value: number): Uint8Array {
   if (!Number.isSafeInteger(value) || value < 0) {
@@ -34,7 +34,7 @@ export function varintField(key: number, value: number): Uint8Array {
 /**
  * Yields the key (`number << 3 | wire type`) and the bytes of each field. Skips fields that are varints.
  *
- * @param name What the message is, for errors.
+ * @param name The name of the message, for error messages.
  * @throws {RangeError} If the message is malformed.
  */
 export function* fieldsOf(message: Uint8Array, name: string): Generator<[number, Uint8Array], void> {

@@ -1,5 +1,6 @@
 /**
- * A token bucket for each client, in this process alone. Algorithm: the generic cell rate algorithm, ITU-T I.371.
+ * A rate limiter with a token bucket for each client, local to this process. Algorithm: the generic cell rate
+ * algorithm, ITU-T I.371.
  *
  * @module
  */
@@ -8,7 +9,7 @@ import type { ErrorReason } from "../model/error_reason.ts";
 import { type ErrorDetail, MuonError, withReason } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 
-/** A rate: so many requests in so many ms. */
+/** A rate: a number of requests per period. */
 export interface Rate {
   /** Requests in each period. */
   readonly requests: number;
@@ -18,24 +19,24 @@ export interface Rate {
   readonly burst?: number;
 }
 
-/** Most clients that are remembered. Beyond, those that have all their tokens are forgotten first. */
+/** Maximum number of clients that are tracked. Above the limit, clients with a full bucket are dropped first. */
 const MAX_CLIENTS = 100_000;
 
-/** Returns the detail of an error that tells its caller to wait for so many ms. */
+/** Returns an error detail that tells the caller to retry after `wait` ms. */
 export function retryInfo(wait: number): ErrorDetail {
   return { type: "google.rpc.RetryInfo", value: { retryDelay: `${(Math.ceil(wait) / 1_000).toFixed(3)}s` } };
 }
 
-/** Counts the requests of each client. */
+/** Limits the request rate of each client. */
 export class RateLimit {
   readonly #rate: Rate;
   readonly #clock: Clock;
   readonly #id: string;
   readonly #reason: ErrorReason | undefined;
-  /** When each client has all its tokens again, in ms on the steady clock. The oldest entries come first. */
+  /** For each client, when its bucket is full again, in ms on the monotonic clock. The oldest entries come first. */
   readonly #fullAt = new Map<string, number>();
 
-  /** @param options `id` and `reason` are those of its errors. */
+  /** @param options `id` and `reason` are set on the errors that the limiter throws. */
   constructor(
     rate: Rate,
     { clock, id, reason }: {
@@ -53,14 +54,15 @@ export class RateLimit {
   /**
    * Counts a request.
    *
-   * @throws {MuonError} `resource_exhausted` if the client has sent too many. It says when to try again.
+   * @throws {MuonError} `resource_exhausted` if the client has sent too many requests. The error says when to try
+   *   again.
    */
   take(client: string): void {
     const { requests, period, burst = requests } = this.#rate;
     const now = this.#clock.now();
-    const next = Math.max(this.#fullAt.get(client) ?? 0, now) + period / requests;
-    const wait = next - now - burst * period / requests;
-    // Rounding errors add up over a burst, and grow with the clock.
+    const nextFullAt = Math.max(this.#fullAt.get(client) ?? 0, now) + period / requests;
+    const wait = nextFullAt - now - burst * period / requests;
+    // Allow a small tolerance, because rounding errors add up over a burst, and grow with the clock's value.
     if (wait > Math.min(0.1, period / requests / 2)) {
       const error = new MuonError(
         "resource_exhausted",
@@ -73,14 +75,14 @@ export class RateLimit {
       throw withReason(error, this.#reason);
     }
     this.#fullAt.delete(client);
-    this.#fullAt.set(client, next);
-    if (this.#fullAt.size > MAX_CLIENTS) this.#forget(now);
+    this.#fullAt.set(client, nextFullAt);
+    if (this.#fullAt.size > MAX_CLIENTS) this.#evictClients(now);
   }
 
-  #forget(now: number): void {
+  #evictClients(now: number): void {
     for (const [client, fullAt] of this.#fullAt) if (fullAt <= now) this.#fullAt.delete(client);
     for (const client of this.#fullAt.keys()) {
-      // A tenth at once, or each further client would cost a pass over all.
+      // Drop a tenth of the clients at once. Otherwise each new client would cost a pass over all clients.
       if (this.#fullAt.size <= 0.9 * MAX_CLIENTS) break;
       this.#fullAt.delete(client);
     }

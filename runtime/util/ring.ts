@@ -1,11 +1,12 @@
 /**
- * A list that keeps only its latest items.
+ * A ring buffer: a list that keeps only its latest items.
  *
  * @module
  */
 
 /**
- * Keeps the latest items, and forgets the oldest when it is full. Memory grows with the items that it holds.
+ * A ring buffer. It keeps the latest items, and drops the oldest item when it is full. Memory is allocated only as
+ * items are added.
  *
  * @example
  * ```ts
@@ -15,24 +16,30 @@
  * ```
  */
 export class Ring<T> {
-  /** How many items were ever added. Pass it to {@link Ring.since} to get only later ones. */
+  /**
+   * How many items were ever added. Pass this count to {@link Ring.since} to get only the items that are added
+   * afterwards.
+   */
   added = 0;
-  readonly #size: number;
+  readonly #capacity: number;
   readonly #items: T[] = [];
 
-  /** @param size Most items that it keeps, from 1. */
+  /** @param size Maximum number of items that are kept; at least 1. */
   constructor(size: number) {
-    this.#size = size;
+    this.#capacity = size;
   }
 
   /** Adds an item. */
   add(item: T): void {
-    this.#items[this.added++ % this.#size] = item;
+    this.#items[this.added++ % this.#capacity] = item;
   }
 
-  /** Returns the items that were added after the first `count`, the oldest first, without those it has forgotten. */
+  /**
+   * Returns the items that were added after the first `count` items, oldest first. Items that were already dropped are
+   * left out.
+   */
   since(count: number): T[] {
-    const from = Math.max(count, this.added - this.#size);
-    return Array.from({ length: this.added - from }, (_, at) => this.#items[(from + at) % this.#size]!);
+    const from = Math.max(count, this.added - this.#capacity);
+    return Array.from({ length: this.added - from }, (_, at) => this.#items[(from + at) % this.#capacity]!);
   }
 }

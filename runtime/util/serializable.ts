@@ -1,5 +1,6 @@
 /**
- * Converts a user's value to plain data. Calls `toJSON`, and rejects what a format cannot carry, with its path.
+ * Converts a user's value to plain data. It calls `toJSON`, and rejects any part that the format cannot represent, with
+ * the path of that part in the error.
  *
  * @module
  */
@@ -14,23 +15,29 @@ export interface SerializableOptions {
   readonly format: "CBOR" | "JSON" | "MessagePack" | "BSON";
   /** Maximum nesting depth of lists, maps and objects. */
   readonly maxDepth: number;
-  /** The key at which a larger value has this one, for its `toJSON`. @default {""} */
+  /** The key that this value has within a larger value. It is passed to the value's `toJSON`. @default {""} */
   readonly key?: string;
-  /** The results for parts of the value that were converted before. @default {none} */
+  /** Cached results for parts of the value that were converted before. @default {none} */
   readonly known?: ReadonlyMap<unknown, Converted> | undefined;
 }
 
-/** What a part of a value has become. A `toJSON` may return something else for another key. */
+/**
+ * The cached result of converting a part of a value. It includes the key, because a `toJSON` may return something else
+ * for another key.
+ */
 export interface Converted {
-  /** The key or index at which the part was. */
+  /** The key or index at which the part was found. */
   readonly key: string;
-  /** The result. */
+  /** The converted data. */
   readonly data: unknown;
 }
 
-/** Maximum number of items and fields in a value. It stops values that contain the same list again and again. */
+/**
+ * Maximum total number of items and fields in a value. The limit stops the conversion of a value that contains the same
+ * list many times.
+ */
 export const MOST = 16_777_216;
-/** Maximum length of a bigint in bits, without its sign. The time to read one grows with the square of its length. */
+/** Maximum length of a bigint in bits, without its sign. The time to parse a bigint grows with the square of its length. */
 export const MAX_BIGINT_BITS = 512;
 
 /** Typed arrays that CBOR has a tag for, except bytes. */
@@ -50,14 +57,14 @@ const TYPED_ARRAYS = {
 const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
 
 /**
- * Converts a value to one that the format's encoder can write. What needs no change is not copied.
+ * Converts a value to data that the format's encoder can write. Parts that need no change are not copied.
  *
  * - Calls `toJSON`, with the key as its argument, except on types that the format supports itself: in CBOR `Date`,
  *   bytes, typed arrays, `Map` and `Set`.
  * - An instance of a class becomes an object with its public fields, without functions.
  * - In JSON, a `bigint` is written as its digits.
  *
- * @throws {TypeError} If the format cannot carry a part of the value. The message says what, and where.
+ * @throws {TypeError} If the format cannot represent a part of the value. The message says which part, and why.
  *
  * @example
  * ```ts
@@ -65,107 +72,111 @@ const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
  * ```
  */
 export function serializable(value: unknown, options: SerializableOptions): unknown {
-  const walk = new Walk(options);
+  const converter = new ValueConverter(options);
   try {
-    return walk.convert(value, options.maxDepth, options.key ?? "");
+    return converter.convert(value, options.maxDepth, options.key ?? "");
   } catch (error) {
-    const { path } = walk;
-    const where = path.length === 0 ? "the value" : `the value at ${shown(path)}`;
+    const { path } = converter;
+    const location = path.length === 0 ? "the value" : `the value at ${formatPath(path)}`;
     const reason = error instanceof Refusal ? error.message : `reading it failed: ${messageOf(error)}`;
-    throw new TypeError(`${options.format} cannot write ${where}: ${reason}`, { cause: error });
+    throw new TypeError(`${options.format} cannot write ${location}: ${reason}`, { cause: error });
   }
 }
 
 /** Thrown when a value cannot be written. */
 class Refusal extends Error {}
 
-class Walk {
+class ValueConverter {
   /** Keys and indexes that lead to the current value. */
   readonly path: (string | number)[] = [];
-  readonly #json: boolean;
+  readonly #isJson: boolean;
   readonly #format: SerializableOptions["format"];
   readonly #maxDepth: number;
-  readonly #known: SerializableOptions["known"];
-  #left = MOST;
-  /** Nested calls of `toJSON`. */
-  #calls = 0;
+  readonly #cache: SerializableOptions["known"];
+  #valuesLeft = MOST;
+  /** The current depth of nested `toJSON` calls. */
+  #toJsonDepth = 0;
 
   constructor({ format, maxDepth, known }: SerializableOptions) {
-    this.#known = known;
-    this.#json = format === "JSON";
+    this.#cache = known;
+    this.#isJson = format === "JSON";
     this.#format = format;
     this.#maxDepth = maxDepth;
   }
 
-  /** @param called The `toJSON` that returned the value. */
-  convert(value: unknown, levels: number, key: string, called?: unknown): unknown {
+  /** @param calledToJson The `toJSON` function that returned the value, if any. It is not called again on its own result. */
+  convert(value: unknown, depthLeft: number, key: string, calledToJson?: unknown): unknown {
     switch (typeof value) {
       case "string":
         return value.isWellFormed() ? value : value.toWellFormed();
       case "number":
-        return this.#json ? jsonNumber(value) : value;
+        return this.#isJson ? jsonNumber(value) : value;
       case "bigint":
         if (BigInt.asIntN(MAX_BIGINT_BITS + 1, value) !== value) {
           throw new Refusal(`it is a bigint of more than ${MAX_BIGINT_BITS} bits`);
         }
-        if (this.#binary && BigInt.asIntN(64, value) !== value) {
+        if (this.#isBasicBinaryFormat && BigInt.asIntN(64, value) !== value) {
           throw new Refusal("it is a bigint of more than 64 bits");
         }
-        return this.#json ? rawJSON(`${value}`) : value;
+        return this.#isJson ? rawJSON(`${value}`) : value;
       case "symbol":
         throw new Refusal("it is a symbol");
       case "object":
       case "function":
-        return value === null ? null : this.#object(value, levels, key, called);
+        return value === null ? null : this.#convertObject(value, depthLeft, key, calledToJson);
       default:
         return value;
     }
   }
 
-  #object(value: object, levels: number, key: string, called: unknown): unknown {
-    const known = this.#known?.get(value);
-    if (known?.key === key) return known.data;
+  #convertObject(value: object, depthLeft: number, key: string, calledToJson: unknown): unknown {
+    const cached = this.#cache?.get(value);
+    if (cached?.key === key) return cached.data;
     const prototype = Object.getPrototypeOf(value);
     const { toJSON } = value as { toJSON?: unknown };
-    const asked = typeof toJSON === "function" && toJSON !== called;
-    if (!asked && prototype === Object.prototype) return this.#record(value, levels, called !== undefined);
-    if (!asked && prototype === Array.prototype) return this.#list(value as unknown[], levels);
+    const shouldCallToJson = typeof toJSON === "function" && toJSON !== calledToJson;
+    if (!shouldCallToJson && prototype === Object.prototype) {
+      return this.#convertRecord(value, depthLeft, calledToJson !== undefined);
+    }
+    if (!shouldCallToJson && prototype === Array.prototype) {
+      return this.#convertList(value as unknown[], depthLeft);
+    }
 
     const kind = kindOf(value);
     const bytes = bytesOf(value, kind);
-    if (bytes !== undefined) return this.#json ? toBase64(bytes) : bytes;
+    if (bytes !== undefined) return this.#isJson ? toBase64(bytes) : bytes;
     if (value instanceof Date || kind === "Date") {
       const time = (value as Date).getTime();
       if (Number.isNaN(time)) throw new Refusal("it is an invalid Date");
-      if (!this.#json) return value instanceof Date ? value : new Date(time);
-      if (!asked) return new Date(time).toISOString();
+      if (!this.#isJson) return value instanceof Date ? value : new Date(time);
+      if (!shouldCallToJson) return new Date(time).toISOString();
     }
-    const carried = ArrayBuffer.isView(value) || value instanceof Map || value instanceof Set ||
+    const isCborCollection = ArrayBuffer.isView(value) || value instanceof Map || value instanceof Set ||
       kind === "Map" || kind === "Set";
-    if (carried && this.#format === "CBOR") return this.#collection(value, levels, kind);
-    if (asked) {
-      if (++this.#calls > 2 * this.#maxDepth) {
+    if (isCborCollection && this.#format === "CBOR") return this.#convertCollection(value, depthLeft, kind);
+    if (shouldCallToJson) {
+      if (++this.#toJsonDepth > 2 * this.#maxDepth) {
         throw new Refusal("its toJSON returns another toJSON, without end");
       }
-      const data = this.convert(toJSON.call(value, key), levels, key, toJSON);
-      this.#calls--;
+      const data = this.convert(toJSON.call(value, key), depthLeft, key, toJSON);
+      this.#toJsonDepth--;
       return data;
     }
-    if (carried) throw new Refusal(`it is a ${kind}. Send a list or an object, or use CBOR`);
+    if (isCborCollection) throw new Refusal(`it is a ${kind}. Send a list or an object, or use CBOR`);
     switch (kind) {
       case "Number":
       case "String":
       case "Boolean":
       case "BigInt":
-        return this.convert(value.valueOf(), levels, key);
+        return this.convert(value.valueOf(), depthLeft, key);
       case "Symbol":
         throw new Refusal("it is a symbol");
     }
     if (typeof value === "function") throw new Refusal("it is a function");
-    if (Array.isArray(value)) return this.#list(Array.from(value), levels);
-    // Objects of another realm have another Object.prototype.
+    if (Array.isArray(value)) return this.#convertList(Array.from(value), depthLeft);
+    // Also accept plain objects from another realm, which have a different Object.prototype.
     if (prototype === null || Object.getPrototypeOf(prototype) === null && kind === "Object") {
-      return this.#record(value, levels, called !== undefined);
+      return this.#convertRecord(value, depthLeft, calledToJson !== undefined);
     }
     if (isPromise(value)) {
       throw new Refusal("it is a promise. Await it first");
@@ -181,23 +192,23 @@ class Walk {
         } without public fields. Send plain data, or give the class a toJSON method`,
       );
     }
-    return this.#record(value, levels, true);
+    return this.#convertRecord(value, depthLeft, true);
   }
 
-  /** @param instance Whether to leave out methods. */
-  #record(value: object, levels: number, instance: boolean): unknown {
+  /** @param isInstance Whether the value is a class instance, whose methods are left out. */
+  #convertRecord(value: object, depthLeft: number, isInstance: boolean): unknown {
     const fields = value as Readonly<Record<string, unknown>>;
     const keys = Object.keys(fields);
-    this.#enter(levels, keys.length);
-    const empty = () => (this.#json ? Object.create(null) : {}) as Record<string, unknown>;
-    let copy = instance ? empty() : undefined;
+    this.#checkLimits(depthLeft, keys.length);
+    const empty = () => (this.#isJson ? Object.create(null) : {}) as Record<string, unknown>;
+    let copy = isInstance ? empty() : undefined;
     const at = this.path.push("") - 1;
     for (let i = 0; i < keys.length; i++) {
       const key = this.path[at] = keys[i]!;
       const item = fields[key];
-      if (instance && isMethod(item)) continue;
-      if (!this.#json && key === "__proto__") throw new Refusal('the key "__proto__" is not allowed');
-      const data = this.convert(item, levels - 1, key);
+      if (isInstance && isMethod(item)) continue;
+      if (!this.#isJson && key === "__proto__") throw new Refusal('the key "__proto__" is not allowed');
+      const data = this.convert(item, depthLeft - 1, key);
       const name = key.isWellFormed() ? key : key.toWellFormed();
       if (copy === undefined && (data !== item || name !== key)) {
         copy = empty();
@@ -209,15 +220,15 @@ class Walk {
     return copy ?? value;
   }
 
-  #list(value: readonly unknown[], levels: number): unknown {
+  #convertList(value: readonly unknown[], depthLeft: number): unknown {
     const { length } = value;
-    this.#enter(levels, length);
+    this.#checkLimits(depthLeft, length);
     let copy: unknown[] | undefined;
     const at = this.path.push(0) - 1;
     for (let i = 0; i < length; i++) {
       this.path[at] = i;
       const item = value[i];
-      const data = this.convert(item, levels - 1, `${i}`);
+      const data = this.convert(item, depthLeft - 1, `${i}`);
       if (data === undefined && this.#format !== "CBOR") {
         throw new Refusal(`it is undefined, which a list in ${this.#format} cannot have. Send null`);
       }
@@ -229,12 +240,12 @@ class Walk {
   }
 
   /** Whether the format supports bytes and dates, but no further types. */
-  get #binary(): boolean {
+  get #isBasicBinaryFormat(): boolean {
     return this.#format === "MessagePack" || this.#format === "BSON";
   }
 
   /** Converts the types that CBOR has tags for: `Map`, `Set` and typed arrays. */
-  #collection(value: object, levels: number, kind: string): unknown {
+  #convertCollection(value: object, depthLeft: number, kind: string): unknown {
     if (ArrayBuffer.isView(value)) {
       const Type = TYPED_ARRAYS[kind as keyof typeof TYPED_ARRAYS];
       if (Type === undefined) throw new Refusal(`it is a ${kind}. Send a Float32Array or a list`);
@@ -242,30 +253,33 @@ class Walk {
       return new Type(value.buffer as ArrayBuffer, value.byteOffset, (value as Uint16Array).length);
     }
     if (value instanceof Set || kind === "Set") {
-      return new Set(this.#list([...value as Set<unknown>], levels) as unknown[]);
+      return new Set(this.#convertList([...value as Set<unknown>], depthLeft) as unknown[]);
     }
     const map = value as Map<unknown, unknown>;
-    this.#enter(levels, map.size);
+    this.#checkLimits(depthLeft, map.size);
     const copy = new Map<unknown, unknown>();
     const at = this.path.push("") - 1;
     for (const [key, item] of map) {
       const name = this.path[at] = typeof key === "object" ? "(a key)" : String(key);
-      copy.set(this.convert(key, levels - 1, name), this.convert(item, levels - 1, name));
+      copy.set(this.convert(key, depthLeft - 1, name), this.convert(item, depthLeft - 1, name));
     }
     this.path.pop();
     return copy;
   }
 
-  #enter(levels: number, size: number): void {
-    if (levels === 0) {
+  #checkLimits(depthLeft: number, size: number): void {
+    if (depthLeft === 0) {
       throw new Refusal(`it is nested deeper than ${this.#maxDepth} levels, or refers to itself`);
     }
-    this.#left -= size;
-    if (this.#left < 0) throw new Refusal(`there are more than ${MOST} values in all`);
+    this.#valuesLeft -= size;
+    if (this.#valuesLeft < 0) throw new Refusal(`there are more than ${MOST} values in all`);
   }
 }
 
-/** Writes a whole number beyond 2⁵³ with an exponent. Without one, it would be read as a `bigint`. */
+/**
+ * Converts a number for JSON. A whole number beyond 2⁵³ is written with an exponent, because it would otherwise be read
+ * back as a `bigint`.
+ */
 function jsonNumber(value: number): unknown {
   if (!Number.isFinite(value)) throw new Refusal(`it is ${value}, which JSON does not have`);
   return Number.isInteger(value) && !Number.isSafeInteger(value) ? rawJSON(value.toExponential()) : value;
@@ -296,8 +310,11 @@ function nameOf(value: object): string {
   return typeof constructor === "function" && constructor.name !== "" ? constructor.name : kindOf(value);
 }
 
-/** Formats a path. Long paths are shortened in the middle: a value that refers to itself has a very long one. */
-function shown(path: readonly (string | number)[]): string {
+/**
+ * Formats a path for an error message. Long paths are shortened in the middle, because a value that refers to itself
+ * has a very long path.
+ */
+function formatPath(path: readonly (string | number)[]): string {
   let text = "";
   for (const key of path) {
     if (typeof key === "number") text += `[${key}]`;

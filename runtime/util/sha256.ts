@@ -1,36 +1,37 @@
 /**
- * SHA-256, by {@link https://csrc.nist.gov/pubs/fips/180-4/upd1/final | FIPS 180-4}. `crypto.subtle` has it too, but ends
- * on another thread at a real time, which a virtual clock cannot wait for, and a seed cannot repeat.
+ * A synchronous SHA-256, as specified in {@link https://csrc.nist.gov/pubs/fips/180-4/upd1/final | FIPS 180-4}.
+ * `crypto.subtle` is not used, because it finishes on another thread in real time. A virtual clock cannot wait for
+ * that, and a test seed cannot reproduce the timing.
  *
  * @module
  */
 
-/** The first 32 bits of the fractions of the roots of the first primes. */
+/** Computes SHA-256's constants: the first 32 bits of the fractional parts of the roots of the first `count` primes. */
 function constants(count: number, root: (prime: number) => number): Int32Array {
   const primes: number[] = [];
   for (let n = 2; primes.length < count; n++) if (primes.every((prime) => n % prime !== 0)) primes.push(n);
   return Int32Array.from(primes, (prime) => root(prime) % 1 * 2 ** 32);
 }
 
-const INITIAL = /* @__PURE__ */ constants(8, Math.sqrt);
-const ROUNDS = /* @__PURE__ */ constants(64, Math.cbrt);
-const SCHEDULE = /* @__PURE__ */ new Int32Array(64);
+const INITIAL_STATE = /* @__PURE__ */ constants(8, Math.sqrt);
+const ROUND_CONSTANTS = /* @__PURE__ */ constants(64, Math.cbrt);
+const MESSAGE_SCHEDULE = /* @__PURE__ */ new Int32Array(64);
 
-/** Returns the 32 bytes of the hash. */
+/** Returns the 32-byte SHA-256 hash of some bytes. */
 export function sha256(bytes: Uint8Array): Uint8Array {
   const padded = new Uint8Array(Math.ceil((bytes.length + 9) / 64) * 64);
   const view = new DataView(padded.buffer);
   padded.set(bytes);
   padded[bytes.length] = 0x80;
   view.setBigUint64(padded.length - 8, BigInt(bytes.length) * 8n);
-  const state = INITIAL.slice();
+  const state = INITIAL_STATE.slice();
   for (let at = 0; at < padded.length; at += 64) compress(state, view, at);
   state.forEach((word, at) => view.setInt32(4 * at, word));
   return padded.slice(0, 32);
 }
 
 function compress(state: Int32Array, view: DataView, at: number): void {
-  const w = SCHEDULE;
+  const w = MESSAGE_SCHEDULE;
   for (let i = 0; i < 16; i++) w[i] = view.getInt32(at + 4 * i);
   for (let i = 16; i < 64; i++) {
     const x = w[i - 15]!, y = w[i - 2]!;
@@ -39,7 +40,8 @@ function compress(state: Int32Array, view: DataView, at: number): void {
   }
   let [a = 0, b = 0, c = 0, d = 0, e = 0, f = 0, g = 0, h = 0] = state;
   for (let i = 0; i < 64; i++) {
-    const t1 = h + (rotate(e, 6) ^ rotate(e, 11) ^ rotate(e, 25)) + (e & f ^ ~e & g) + ROUNDS[i]! + w[i]!;
+    const t1 = h + (rotate(e, 6) ^ rotate(e, 11) ^ rotate(e, 25)) + (e & f ^ ~e & g) + ROUND_CONSTANTS[i]! +
+      w[i]!;
     const t2 = (rotate(a, 2) ^ rotate(a, 13) ^ rotate(a, 22)) + (a & b ^ a & c ^ b & c);
     h = g;
     g = f;

@@ -4,14 +4,14 @@
  * @module
  */
 
-// Global: a process may have loaded several copies of muon.
-const SHARED = Symbol.for("muon.shared.v1");
-const values: WeakMap<object, Map<string, unknown>> =
-  (globalThis as { [SHARED]?: WeakMap<object, Map<string, unknown>> })[SHARED] ??= new WeakMap();
+// Store the values on `globalThis`, because a process may have loaded several copies of muon.
+const GLOBAL_KEY = Symbol.for("muon.shared.v1");
+const valuesByClock: WeakMap<object, Map<string, unknown>> =
+  (globalThis as { [GLOBAL_KEY]?: WeakMap<object, Map<string, unknown>> })[GLOBAL_KEY] ??= new WeakMap();
 
 /**
- * Returns the value that belongs to a clock. The first call creates it. A test with its own clock shares nothing with
- * other tests.
+ * Returns the shared value with this name for a clock. The first call creates the value. Values are kept per clock, so
+ * that a test with its own clock shares nothing with other tests.
  *
  * @example
  * ```ts
@@ -19,8 +19,8 @@ const values: WeakMap<object, Map<string, unknown>> =
  * ```
  */
 export function sharedBy<T>(clock: object, name: string, create: () => T): T {
-  let own = values.get(clock);
-  if (own === undefined) values.set(clock, own = new Map());
-  if (!own.has(name)) own.set(name, create());
-  return own.get(name) as T;
+  let valuesByName = valuesByClock.get(clock);
+  if (valuesByName === undefined) valuesByClock.set(clock, valuesByName = new Map());
+  if (!valuesByName.has(name)) valuesByName.set(name, create());
+  return valuesByName.get(name) as T;
 }

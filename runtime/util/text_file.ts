@@ -1,6 +1,6 @@
 /**
- * Reads text and JSON as editors and shells save them. Errors name the cause and the line, and quote nothing: a file
- * may contain secrets.
+ * Reads text and JSON files in the encodings in which editors and shells save them. Errors name the cause and the line,
+ * but never quote the file, because it may contain secrets.
  *
  * @module
  */
@@ -8,9 +8,10 @@
 import { readJson } from "./json.ts";
 
 /**
- * Returns the encoding of a text from its first bytes: UTF-16 has a byte order mark, or a zero in its first letter.
+ * Detects the encoding of a text from its first bytes. UTF-16 has a byte order mark, or a zero byte in its first
+ * character.
  *
- * @throws {SyntaxError} If it is UTF-32.
+ * @throws {SyntaxError} If the text is UTF-32.
  */
 export function encodingOf([a, b, c, d]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
   if (a === 0 && b === 0 || c === 0 && d === 0) {
@@ -21,9 +22,10 @@ export function encodingOf([a, b, c, d]: Uint8Array): "utf-8" | "utf-16le" | "ut
 }
 
 /**
- * Decodes UTF-8 or UTF-16, without a byte order mark. Each line ends with `\n`.
+ * Decodes UTF-8 or UTF-16. A byte order mark is removed, and all line endings become `
+ * `.
  *
- * @throws {SyntaxError} If it has another encoding. The message goes on from "Cannot read FILE: ".
+ * @throws {SyntaxError} If the file has another encoding. The message is written to follow "Cannot read FILE: ".
  */
 export function fileText(bytes: Uint8Array): string {
   const encoding = encodingOf(bytes);
@@ -39,13 +41,14 @@ export function fileText(bytes: Uint8Array): string {
 /**
  * Decodes a config file or a secret, as {@link fileText} does.
  *
- * @param unreadable Makes the error from a reason, which goes on from "Cannot read FILE: " and says what to do.
+ * @param createError Creates the error from a reason. The reason is written to follow "Cannot read FILE: ", and says
+ *   what to do.
  */
-export function settingsText(bytes: Uint8Array, unreadable: (why: string) => Error): string {
+export function settingsText(bytes: Uint8Array, createError: (reason: string) => Error): string {
   try {
     return fileText(bytes);
   } catch (error) {
-    throw unreadable(`${(error as Error).message}. Save it as UTF-8`);
+    throw createError(`${(error as Error).message}. Save it as UTF-8`);
   }
 }
 
@@ -53,7 +56,7 @@ export function settingsText(bytes: Uint8Array, unreadable: (why: string) => Err
  * Decodes a file whose comments may have any encoding, such as a PEM file. It differs from {@link fileText} only in that
  * invalid bytes become U+FFFD.
  *
- * @throws {SyntaxError} If it is UTF-32.
+ * @throws {SyntaxError} If the file is UTF-32.
  */
 export function looseFileText(bytes: Uint8Array): string {
   return decode(bytes, { fatal: false });
@@ -67,7 +70,8 @@ function decode(bytes: Uint8Array, options: { readonly fatal: boolean }): string
  * Reads JSON as {@link readJson} does.
  *
  * @param firstLine Number of the text's first line in its file.
- * @throws {SyntaxError} That says what is wrong and where, in the same words on every runtime.
+ * @throws {SyntaxError} If the text is not JSON. The message says what is wrong and where, in the same words on every
+ *   runtime.
  */
 export function fileJson(text: string, firstLine = 1): unknown {
   try {
@@ -77,7 +81,10 @@ export function fileJson(text: string, firstLine = 1): unknown {
   }
 }
 
-/** Names what copying from a page or a chat has left in a text, if anything. */
+/**
+ * Describes a stray character that copying from a web page or a chat has left in a text. Returns `undefined` if there
+ * is none.
+ */
 export function pastedIn(text: string): string | undefined {
   if (text.startsWith("```")) return "the ``` of a Markdown block";
   return /(?![\t\n\r ])[\s\p{Cf}\p{Cc}]/u.test(text)
@@ -87,11 +94,14 @@ export function pastedIn(text: string): string | undefined {
 
 const STRING = String.raw`"[^"\\\0-\x1f]*(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})[^"\\\0-\x1f]*)*"`;
 const SCALAR = String.raw`(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.])`;
-/** A string, another scalar, or one letter. */
+/** Matches one JSON token: a string, another scalar, or a single character. */
 const TOKEN = new RegExp(`(${STRING})|(${SCALAR})|[^ \\t\\r\\n]`, "g");
 
-/** What people write that JSON does not have, by how the text goes on. */
-const MISTAKES: readonly (readonly [RegExp, string])[] = [
+/**
+ * Common mistakes in hand-written JSON. Each pattern matches the text at the position of the error, and is paired with
+ * a description.
+ */
+const COMMON_MISTAKES: readonly (readonly [RegExp, string])[] = [
   [/^(?:\/[/*]|#)/, "a comment"],
   [/^['`]/, "single quotes"],
   [/^[“”„‘’]/, "typographic quotes"],
@@ -101,7 +111,7 @@ const MISTAKES: readonly (readonly [RegExp, string])[] = [
   [/^\p{L}/u, "a word without quotes"],
 ];
 
-const EXPECTED = {
+const MESSAGE_BY_EXPECTED_TOKEN = {
   value: "no value where one must be",
   name: "no name where one must be",
   colon: "no colon after a name",
@@ -112,12 +122,12 @@ const EXPECTED = {
 /** Finds the first mistake in a text that is not JSON. */
 function jsonProblem(text: string, firstLine: number): string | undefined {
   const closers: string[] = [];
-  let expected: keyof typeof EXPECTED = "value";
-  let last = "";
+  let expected: keyof typeof MESSAGE_BY_EXPECTED_TOKEN = "value";
+  let lastToken = "";
   const afterValue = () => closers.length === 0 ? "end" : "comma";
   for (const { 0: token, 1: string, 2: scalar, index } of text.matchAll(TOKEN)) {
-    const closes = token === closers.at(-1);
-    if (closes && (expected === "comma" || last === "{" || last === "[")) {
+    const isClosingBracket = token === closers.at(-1);
+    if (isClosingBracket && (expected === "comma" || lastToken === "{" || lastToken === "[")) {
       closers.pop();
       expected = afterValue();
     } else if (expected === "value" && (token === "{" || token === "[")) {
@@ -129,19 +139,19 @@ function jsonProblem(text: string, firstLine: number): string | undefined {
     else if (expected === "comma" && token === ",") expected = closers.at(-1) === "}" ? "name" : "value";
     else {
       const rest = (string ?? scalar) === undefined ? text.slice(index, index + 1_000) : "";
-      const mistake = closes && last === ","
+      const mistake = isClosingBracket && lastToken === ","
         ? "a comma before a closing bracket"
-        : pastedIn(rest.slice(0, rest.startsWith("`") ? 3 : 1)) ?? MISTAKES.find(([pattern]) =>
+        : pastedIn(rest.slice(0, rest.startsWith("`") ? 3 : 1)) ?? COMMON_MISTAKES.find(([pattern]) =>
           pattern.test(rest)
-        )?.[1] ?? EXPECTED[expected];
+        )?.[1] ?? MESSAGE_BY_EXPECTED_TOKEN[expected];
       const column = index - text.lastIndexOf("\n", index);
       return `line ${firstLine - 1 + lineAt(text, index)}, column ${column} has ${mistake}`;
     }
-    last = token;
+    lastToken = token;
   }
   return expected === "end"
     ? undefined
-    : last === ""
+    : lastToken === ""
     ? "it is empty"
     : `line ${firstLine - 1 + lineAt(text, text.trimEnd().length)} ends before a closing bracket`;
 }

@@ -6,11 +6,11 @@
 
 /** A timer in a {@link TimerHeap}. */
 export interface HeapTimer {
-  /** When it is due, in ms. */
+  /** When the timer is due, in ms. */
   readonly at: number;
   /** Orders timers that are due at the same time. */
   readonly order: number;
-  /** Its position in the heap; -1 while it is not in there. */
+  /** The timer's index in the heap; -1 while the timer is not in the heap. */
   index: number;
 }
 
@@ -30,27 +30,29 @@ export class TimerHeap<T extends HeapTimer> {
 
   /** Adds a timer. */
   add(timer: T): void {
-    this.#place(timer, this.#timers.push(timer) - 1);
+    this.#siftIntoPlace(timer, this.#timers.push(timer) - 1);
   }
 
-  /** Removes a timer, if it is still there. */
+  /** Removes a timer, if it is still in the heap. */
   remove(timer: T): void {
     if (timer.index < 0) return;
     const last = this.#timers.pop()!;
-    if (last !== timer) this.#place(last, timer.index);
+    if (last !== timer) this.#siftIntoPlace(last, timer.index);
     timer.index = -1;
   }
 
-  /** Moves the free position up or down until the timer fits there. */
-  #place(timer: T, free: number): void {
+  /** Puts a timer into the heap, by moving the empty slot at `freeIndex` up or down until the timer fits there. */
+  #siftIntoPlace(timer: T, freeIndex: number): void {
     const timers = this.#timers;
-    while (free > 0 && before(timer, timers[(free - 1) >> 1]!)) free = this.#move((free - 1) >> 1, free);
-    for (let child = 2 * free + 1; child < timers.length; child = 2 * free + 1) {
-      if (child + 1 < timers.length && before(timers[child + 1]!, timers[child]!)) child++;
-      if (!before(timers[child]!, timer)) break;
-      free = this.#move(child, free);
+    while (freeIndex > 0 && isDueBefore(timer, timers[(freeIndex - 1) >> 1]!)) {
+      freeIndex = this.#move((freeIndex - 1) >> 1, freeIndex);
     }
-    timers[timer.index = free] = timer;
+    for (let child = 2 * freeIndex + 1; child < timers.length; child = 2 * freeIndex + 1) {
+      if (child + 1 < timers.length && isDueBefore(timers[child + 1]!, timers[child]!)) child++;
+      if (!isDueBefore(timers[child]!, timer)) break;
+      freeIndex = this.#move(child, freeIndex);
+    }
+    timers[timer.index = freeIndex] = timer;
   }
 
   #move(from: number, to: number): number {
@@ -59,6 +61,6 @@ export class TimerHeap<T extends HeapTimer> {
   }
 }
 
-function before(a: HeapTimer, b: HeapTimer): boolean {
+function isDueBefore(a: HeapTimer, b: HeapTimer): boolean {
   return a.at < b.at || (a.at === b.at && a.order < b.order);
 }

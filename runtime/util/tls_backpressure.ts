@@ -1,5 +1,5 @@
 /**
- * Gives the TLS sockets of Deno backpressure. The net host and the gateway share it.
+ * Adds backpressure to Deno's TLS sockets. The net host and the gateway both use this module.
  *
  * @module
  */
@@ -11,8 +11,8 @@ interface Handle {
 }
 
 /**
- * Stops the TCP connection when its TLS socket stops reading. Deno 2.9 otherwise reads on, and keeps all that the peer
- * sends in memory. There is no public API for this. Use it only on Deno.
+ * Pauses the underlying TCP connection whenever its TLS socket stops reading. Otherwise Deno 2.9 keeps reading, and
+ * buffers everything that the peer sends in memory. There is no public API for this. Use this function only on Deno.
  */
 export function addBackpressure(socket: object): void {
   const handle = (socket as { _handle?: Handle })._handle;

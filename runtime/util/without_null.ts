@@ -1,11 +1,12 @@
 /**
- * Removes options that are `null`, as they come from JSON or a database.
+ * Removes options that are `null`, which is common in options that come from JSON or a database.
  *
  * @module
  */
 
 /**
- * Returns the options without those that are `null`. These then get their defaults, like options that are `undefined`.
+ * Returns the options without those that are `null`. The removed options then get their defaults, like options that are
+ * `undefined`.
  *
  * @returns The same object if no option is `null`.
  *
