@@ -3,8 +3,9 @@
  *
  * ## The states of a delivery
  *
- * A delivery is in `#held` from `#accept` until its result has been reported to the broker. `Held.state` is its state.
- * In the tables, a "place" is one of the `concurrency` slots, a "letter" is a dead letter, and "lapsed" means expired.
+ * A delivery is in `#held` from `#accept` until its result has been reported to the broker. `HeldMessage.state` is its
+ * state. In the tables, a "place" is one of the `concurrency` slots, a "letter" is a dead letter, and "lapsed" means
+ * expired.
  *
  * | state | means | leads to | when |
  * | --- | --- | --- | --- |
@@ -16,9 +17,9 @@
  * | `succeeded` | The acknowledgement is on its way. With `pipelined`, `#pendingAckCount` counts it, and its place is free | not held | The broker has taken it, or a request fails after `#cancelHandlersController` (`#reportAndRemove`). |
  * | `returning` | A release, a retry or a dead letter is on its way. After a failed retry or letter, it is also in `#refusals` | not held | The broker has taken it, or a request fails after `#cancelHandlersController`. A retry or letter that is refused, and not by an outage, is released after `#stopTakingController` already (`#storeOutcome`). |
  *
- * If the broker redelivers a message that is `waiting` or `running`, the existing `Held` gets the new reservation and
- * keeps its state. No field marks a reservation as expired. Instead, a reservation may have expired if `Held.lapses`
- * differs from `Renewals.lapses`.
+ * If the broker redelivers a message that is `waiting` or `running`, the existing `HeldMessage` gets the new
+ * reservation and keeps its state. No field marks a reservation as expired. Instead, a reservation may have expired if
+ * `HeldMessage.lapses` differs from `Renewals.lapses`.
  *
  * ## The states of the consumer
  *
@@ -126,14 +127,14 @@ export interface ConsumerOptions
 }
 
 /** A message that is reserved for this subscription, and whose result has not been reported yet. */
-interface Held {
+interface HeldMessage {
   /** The latest reservation of the message. */
   reserved: Reserved;
   state: "waiting" | "running" | "succeeded" | "returning";
   /** The value of {@link Renewals.lapses} at the time when the message was reserved. */
   lapses: number;
   /** The message's node in the linked list of held messages. */
-  link?: Link<Held>;
+  link?: Link<HeldMessage>;
 }
 
 /**
@@ -160,7 +161,7 @@ export class Consumer implements Subscription {
   readonly #stopTakingController = new AbortController();
   /** Aborted when running handlers must be canceled. */
   readonly #cancelHandlersController = new AbortController();
-  readonly #held = new LinkedList<Held>();
+  readonly #held = new LinkedList<HeldMessage>();
   /**
    * Positions of messages whose handlers succeeded after their reservations may have expired. The broker may redeliver
    * these messages.
@@ -171,7 +172,7 @@ export class Consumer implements Subscription {
    * acknowledgements before the next `take`, so their concurrency slots count as free.
    */
   #pendingAckCount = 0;
-  readonly #refusals: Refusals<Held>;
+  readonly #refusals: Refusals<HeldMessage>;
   readonly #takeLoop: Promise<void>;
   readonly #closed = Promise.withResolvers<undefined>();
   readonly closed: Promise<Error | undefined> = this.#closed.promise;
@@ -326,7 +327,7 @@ export class Consumer implements Subscription {
     if (duplicate !== undefined && duplicate.state !== "succeeded") {
       return void Object.assign(duplicate, { reserved, lapses });
     }
-    const held: Held = { reserved, state: "waiting", lapses };
+    const held: HeldMessage = { reserved, state: "waiting", lapses };
     if (this.#held.size === 0) this.#renewals?.hold();
     held.link = this.#held.add(held);
     if (duplicate !== undefined || (attempt > 1 && this.#lateSuccesses.delete(position!))) {
@@ -343,7 +344,7 @@ export class Consumer implements Subscription {
     });
   }
 
-  async #deliver(held: Held): Promise<void> {
+  async #deliver(held: HeldMessage): Promise<void> {
     if (held.state !== "waiting") return;
     // Release the message if its reservation may have expired: another consumer may already have handled this message,
     // and later messages with the same key.
@@ -388,11 +389,11 @@ export class Consumer implements Subscription {
     await this.#storeOutcome(held, "retry", () => held.reserved.retry(delay));
   }
 
-  #mayHaveExpired({ lapses }: Held): boolean {
+  #mayHaveExpired({ lapses }: HeldMessage): boolean {
     return lapses !== (this.#renewals?.lapses ?? 0);
   }
 
-  #succeed(held: Held): Promise<void> {
+  #succeed(held: HeldMessage): Promise<void> {
     const { position } = held.reserved;
     if (position !== undefined && this.#mayHaveExpired(held)) {
       this.#lateSuccesses.add(position);
@@ -407,7 +408,7 @@ export class Consumer implements Subscription {
     );
   }
 
-  async #sendPipelinedAck(held: Held): Promise<void> {
+  async #sendPipelinedAck(held: HeldMessage): Promise<void> {
     const done = held.reserved.done();
     this.#pendingAckCount++;
     this.#wake();
@@ -418,12 +419,12 @@ export class Consumer implements Subscription {
     }
   }
 
-  #release(held: Held): Promise<void> {
+  #release(held: HeldMessage): Promise<void> {
     const begun = held.state === "running" && !HELD_BACK.has(held.reserved.message);
     return this.#reportAndRemove(held, "returning", () => held.reserved.release({ begun }));
   }
 
-  #deadLetter(held: Held, rawReason: string): Promise<void> {
+  #deadLetter(held: HeldMessage, rawReason: string): Promise<void> {
     const { log, buried } = this.#options;
     const reserved: OwnReserved = held.reserved;
     const { message, attempt } = reserved;
@@ -457,7 +458,11 @@ export class Consumer implements Subscription {
    * Repeats the request that stores a retry or a dead letter until the request succeeds. Other messages are handled
    * meanwhile.
    */
-  async #storeOutcome(held: Held, outcome: Outcome, request: () => Promise<void> | void): Promise<void> {
+  async #storeOutcome(
+    held: HeldMessage,
+    outcome: Outcome,
+    request: () => Promise<void> | void,
+  ): Promise<void> {
     const { reserved } = held;
     held.state = "returning";
     for (let failureCount = 1;; failureCount++) {
@@ -492,8 +497,8 @@ export class Consumer implements Subscription {
   }
 
   async #reportAndRemove(
-    held: Held,
-    state: Held["state"],
+    held: HeldMessage,
+    state: HeldMessage["state"],
     sendReport: () => Promise<void> | void,
   ): Promise<void> {
     held.state = state;
