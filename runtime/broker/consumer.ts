@@ -4,18 +4,17 @@
  * ## The states of a delivery
  *
  * A delivery is in `#held` from `#accept` until its result has been reported to the broker. `HeldMessage.state` is its
- * state. In the tables, a "place" is one of the `concurrency` slots, a "letter" is a dead letter, and "lapsed" means
- * expired.
+ * state. The consumer has `concurrency` slots for deliveries.
  *
  * | state | means | leads to | when |
  * | --- | --- | --- | --- |
- * | `waiting` | `#accept` has it. It waits for its turn in the `Pacer`, or among the `Suspects` | `running` | Its turn has come (`#deliver`). |
+ * | `waiting` | `#accept` has the delivery. It waits in the `Pacer`, or among the `Suspects` | `running` | The wait is over (`#deliver`). |
  * | | | `succeeded` | At once, if it repeats a delivery that is `succeeded`, or whose position is in `#lateSuccesses`. |
- * | | | `returning` | The consumer takes no more, or the reservation may have lapsed (`#release`). It is unreadable, or past its last attempt (`#deadLetter`). |
+ * | | | `returning` | The consumer takes no more, or the reservation may have expired (`#release`). It is unreadable, or past its last attempt (`#deadLetter`). |
  * | `running` | `begin` is reported, and then the handler runs | `succeeded` | The handler returns no verdict (`#succeed`). |
  * | | | `returning` | The handler throws, or asks for a retry or a dead letter (`#storeOutcome`). The consumer closes (`#release`), and ignores the handler's result. |
- * | `succeeded` | The acknowledgement is on its way. With `pipelined`, `#pendingAckCount` counts it, and its place is free | not held | The broker has taken it, or a request fails after `#cancelHandlersController` (`#reportAndRemove`). |
- * | `returning` | A release, a retry or a dead letter is on its way. After a failed retry or letter, it is also in `#refusals` | not held | The broker has taken it, or a request fails after `#cancelHandlersController`. A retry or letter that is refused, and not by an outage, is released after `#stopTakingController` already (`#storeOutcome`). |
+ * | `succeeded` | The acknowledgement is on its way. With `pipelined`, `#pendingAckCount` counts it, and its slot is free | not held | The broker has taken it, or a request fails after `#cancelHandlersController` (`#reportAndRemove`). |
+ * | `returning` | A release, a retry or a dead letter is on its way. After a failed retry or dead letter, it is also in `#refusals` | not held | The broker has taken it, or a request fails after `#cancelHandlersController`. If the broker refuses a retry or a dead letter for another reason than an outage, the delivery is released as soon as `#stopTakingController` is aborted (`#storeOutcome`). |
  *
  * If the broker redelivers a message that is `waiting` or `running`, the existing `HeldMessage` gets the new
  * reservation and keeps its state. No field marks a reservation as expired. Instead, a reservation may have expired if
@@ -28,7 +27,7 @@
  *
  * | state | field | begins | meanwhile | ends |
  * | --- | --- | --- | --- | --- |
- * | taking | none of those below | in the constructor | `#run` fills the free places. After a failed `take`, it sets `#problem`, pauses and tries again. | at `drain` or disposal |
+ * | taking | none of those below | in the constructor | `#run` fills the free slots. After a failed `take`, it sets `#problem`, pauses and tries again. | at `drain` or disposal |
  * | retired | `#isRetired` | in `drain`, after the driver's `retire`, if there is no queue or `retiresFromQueue` is set | `#run` takes what is left. | when nothing is left or held, `take` fails, or the signal of `drain` aborts |
  * | draining | `#stopTakingController` is aborted | in `drain` | Waiting deliveries are released, and running ones go on. | when `#held` is empty, or the signal of `drain` aborts |
  * | closing | `#closing` is set; `#stopTakingController` and `#cancelHandlersController` are aborted | after draining, or at disposal | The handlers' signal is aborted, and waiting and running deliveries are released (`#releaseAllAndLeave`). | when `#held` is empty and `ended` has returned, or after `CLOSE_TIMEOUT` |

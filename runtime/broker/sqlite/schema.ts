@@ -24,11 +24,11 @@ const SCHEMA_VERSION = 1;
 
 /*
  * event: published events, in commit order.
- * queue: the queues. One without a name belongs to one subscription without a queue.
- * member: the current subscriptions. Each expires when its process stops renewing it.
+ * queue: the queues. A subscription without a queue gets a row of its own, which has no name.
+ * member: the current consumers. Each expires when its process stops renewing it.
  * work: events that a queue has started on but not handled. `due`: when to deliver it (again), or when its reservation
- * ends. NULL: it waits for an earlier event with the same key. Negative: that wait is over. `owner`: the member that has it,
- * 0 after a result.
+ * ends. `due` is NULL while the event waits for an earlier event with the same key, and negative once that wait is over.
+ * `owner`: the consumer that has reserved the event, or 0 after a result.
  * dead: dead letters.
  * deleted: the last event of each topic that retention has deleted.
  */
@@ -50,10 +50,10 @@ CREATE INDEX IF NOT EXISTS dead_position ON dead(position);
 CREATE TABLE IF NOT EXISTS deleted(topic TEXT PRIMARY KEY, position INTEGER NOT NULL, time INTEGER NOT NULL) WITHOUT ROWID;`;
 
 /*
- * Tables that a file of this version may lack. Programs that do not know them leave them alone.
+ * Tables that a file of this version may lack. Releases that do not know these tables ignore them.
  *
- * topic: how long the events of a topic are kept. Those of a topic without an entry are not deleted.
- * later: events that are not due yet.
+ * topic: how long the events of a topic are kept. The events of a topic without a row are never deleted.
+ * later: delayed events that are not due yet.
  */
 const ADDED_TABLES = `
 CREATE TABLE IF NOT EXISTS topic(name TEXT PRIMARY KEY, retention INTEGER NOT NULL) WITHOUT ROWID;
