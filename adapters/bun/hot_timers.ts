@@ -1,29 +1,35 @@
 /**
- * Lets a signal end a process under `bun --hot` after a save with an error. Bun then runs no timers until the next good save, and
- * afterwards neither emits `beforeExit` nor wakes for background timers.
+ * Lets a signal end a process under `bun --hot` after a file with an error was saved. Bun then runs no timers until the
+ * error is fixed. Even after that, Bun neither emits `beforeExit` nor wakes up for background timers.
  *
  * @module
  */
 
 import process from "node:process";
 
-/** Only the message of a thread wakes Bun's idle event loop without keeping the process alive. */
-const ECHO = "data:text/javascript,self.onmessage = () => setTimeout(() => postMessage(0), 100)";
-/** The number of wakes without a timer after which a stop cannot finish. */
-const STUCK = 10;
+/**
+ * A worker that replies to each message after 100 ms. A message from a worker is the only thing that wakes Bun's idle
+ * event loop without keeping the process alive.
+ */
+const ECHO_WORKER_URL = "data:text/javascript,self.onmessage = () => setTimeout(() => postMessage(0), 100)";
+/** After this many wake-ups in a row in which no timer has run, the shutdown counts as stuck. */
+const MAX_WAKEUPS_WITHOUT_TIMER = 10;
 
-let echo: Worker & { unref?(): void } | undefined;
+let echoWorker: Worker & { unref?(): void } | undefined;
 
-/** Keeps background timers running from now on. If no timer runs at all, ends the process as a second signal would. */
+/**
+ * Keeps background timers running, by waking the event loop regularly. If no timer runs at all, exits the process as a
+ * second stop signal would.
+ */
 export function driveTimers(): void {
-  if (echo !== undefined) return;
-  let wakes = 0;
-  echo = new Worker(ECHO);
-  echo.onmessage = () => {
-    if (++wakes === STUCK) process.exit(130);
-    setTimeout(() => wakes = 0);
-    echo!.postMessage(0);
+  if (echoWorker !== undefined) return;
+  let wakeupsWithoutTimer = 0;
+  echoWorker = new Worker(ECHO_WORKER_URL);
+  echoWorker.onmessage = () => {
+    if (++wakeupsWithoutTimer === MAX_WAKEUPS_WITHOUT_TIMER) process.exit(130);
+    setTimeout(() => wakeupsWithoutTimer = 0);
+    echoWorker!.postMessage(0);
   };
-  echo.postMessage(0);
-  echo.unref?.();
+  echoWorker.postMessage(0);
+  echoWorker.unref?.();
 }

@@ -1,7 +1,8 @@
 /**
- * Lets a refusal reach a client that is still sending. After a request with `Connection: close`, as nginx sends it,
- * `Bun.serve` closes the socket together with the response. Unread bytes then reset the connection, and the response is
- * lost. Bun cannot close only one side, so the refusal waits for the rest of the body.
+ * Lets an error response reach a client that is still uploading. After a request with `Connection: close`, which nginx
+ * sends, `Bun.serve` closes the socket as soon as it has sent the response. Unread bytes then reset the connection, and
+ * the response is lost. Bun cannot half-close a socket, so muon delays the error response until the rest of the body
+ * has arrived.
  *
  * @module
  */
@@ -9,43 +10,49 @@
 import type { Clock } from "../../runtime/system/clock.ts";
 import { LINGER } from "../web/bounds.ts";
 
-/** A client that sends nothing for this long waits for the response, in ms. */
-const SILENCE = 500;
+/**
+ * If a client sends nothing for this long, muon assumes that it is waiting for the response, and stops reading the
+ * body. In ms.
+ */
+const UPLOAD_IDLE_TIMEOUT = 500;
 
-/** Whether a request has a body, and is the last one of its connection. */
+/** Whether a request has a body and is the last request of its connection (`Connection: close`). */
 export function isLastUpload(request: Request): boolean {
   return request.headers.get("connection")?.toLowerCase() === "close" && request.body !== null;
 }
 
-/** Serves such a request. `respond` gets a copy, whose body it may cancel. */
+/**
+ * Serves a request for which {@link isLastUpload} is true. `respond` gets a copy of the request, and may cancel the
+ * copy's body.
+ */
 export async function serveLastUpload(
   request: Request,
   respond: (copy: Request) => Promise<Response> | Response,
   clock: Clock,
 ): Promise<Response> {
   const reader = request.body!.getReader();
-  let refused = false;
+  let isRefused = false;
   const body = new ReadableStream<Uint8Array>({
     async pull(controller) {
-      if (refused) throw new TypeError("The request's body was not read before it was refused");
+      if (isRefused) throw new TypeError("The request's body was not read before it was refused");
       const { done, value } = await reader.read();
       if (done) controller.close();
       else controller.enqueue(value);
     },
   });
   const response = await respond(new Request(request, { body }));
-  // A response of success may yet read the body.
-  refused = response.status >= 300;
-  if (refused) await discardRest(reader, clock);
+  // Discard the body only if the request was refused: a successful response may still read the body.
+  isRefused = response.status >= 300;
+  if (isRefused) await discardRest(reader, clock);
   return response;
 }
 
 async function discardRest(reader: ReadableStreamDefaultReader<Uint8Array>, clock: Clock): Promise<void> {
   const deadline = clock.now() + LINGER;
-  let ended = false;
-  while (!ended && clock.now() < deadline) {
-    const silence = clock.after(SILENCE, () => void reader.cancel().catch(() => {}));
-    ended = await reader.read().then(({ done }) => done, () => true);
-    silence.cancel();
+  let hasEnded = false;
+  while (!hasEnded && clock.now() < deadline) {
+    const idleTimer = clock.after(UPLOAD_IDLE_TIMEOUT, () => void reader.cancel().catch(() => {}));
+    hasEnded = await reader.read().then(({ done }) => done, () => true);
+    idleTimer.cancel();
   }
 }

@@ -19,11 +19,14 @@ import { MethodSocket, SiteSockets } from "./site_sockets.ts";
 type Server = BunServer<unknown>;
 type AddBindings = (env: Record<string, unknown>) => void;
 
-/** Without muon, `c.env` is the server, so applications call these methods on it. */
-const METHODS = ["upgrade", "requestIP", "timeout", "publish", "subscriberCount"] as const;
+/**
+ * The methods of Bun's server that are copied to `c.env`. Without muon, `c.env` is the server itself, so applications
+ * call these methods there.
+ */
+const SERVER_METHODS = ["upgrade", "requestIP", "timeout", "publish", "subscriberCount"] as const;
 
-/** Whether Bun loses a refusal that is sent while the client still uploads. */
-const RESETS_UPLOADS = bun.version.startsWith("1.4.");
+/** Whether this version of Bun loses an error response that is sent while the client is still uploading. */
+const LOSES_EARLY_RESPONSES = bun.version.startsWith("1.4.");
 
 /** Listens with `Bun.serve`. */
 export class BunNativeHost extends NativeHost {
@@ -31,7 +34,8 @@ export class BunNativeHost extends NativeHost {
   protected readonly stop: GracefulStop = new GracefulStop({
     closePort: () => void this.#server.stop(false),
     isIdle: () => {
-      // A request that was running may have opened a further socket.
+      // Close the application's WebSockets at each check, because a request that was still running may have opened a
+      // new socket.
       this.#sockets.closeThoseOfApp();
       return this.#server.pendingRequests + this.#server.pendingWebSockets === 0;
     },
@@ -49,53 +53,58 @@ export class BunNativeHost extends NativeHost {
     this.#sockets = new SiteSockets(options.native?.websocket ?? {}, options.maxMessage ?? LIMITS.maxMessage);
     const settings = Object.entries(options.native?.bun ?? {}).filter(([, value]) => value !== undefined);
     this.#server = listenWithBun(options, {
-      // Otherwise Bun shows errors to clients, with their source code.
+      // In development mode, Bun would show errors and their source code to clients.
       development: false,
       ...Object.fromEntries(settings),
       fetch: (request) => this.#fetch(request),
       websocket: this.#sockets.handler,
     });
-    this.#addBindings = bindingsOf(this.#server);
+    this.#addBindings = createBindingsAdder(this.#server);
     this.addresses = [hostPort(this.#server.address.address, this.#server.address.port)];
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    // The connections close at once. On Bun 1.4, the promise would also wait for a route that never responds.
+    // Do not wait for `stop`: the connections close at once, but on Bun 1.4 its promise would also wait for a route
+    // that never responds.
     void this.#server.stop(true);
     return Promise.resolve();
   }
 
   #fetch(request: Request): Promise<Response> {
     const server = this.#server;
-    // A running request may be silent for longer than an idle connection.
+    // Turn off Bun's idle timeout for this request, because a running request may send nothing for longer than an idle
+    // connection is allowed to.
     server.timeout(request, 0);
-    const from = server.requestIP(request);
+    const clientAddress = server.requestIP(request);
     const connection: NativeConnection = {
-      addBindings: (env, given) =>
-        given === request ? this.#addBindings(env) : bindingsOf(forCopies(server, request))(env),
+      addBindings: (env, appRequest) =>
+        appRequest === request
+          ? this.#addBindings(env)
+          : createBindingsAdder(serverAcceptingCopies(server, request))(env),
       upgrade: ({ headers, open }) =>
         server.upgrade(request, { headers, data: new MethodSocket(headers, open) })
           ? new Response(null, { status: 101 })
           : new Response("Cannot upgrade to a WebSocket", { status: 400 }),
-      // Bun forgets the client of a request that is upgraded or closed.
+      // Treat a request without a client address as upgraded: Bun forgets the address once a request is upgraded or
+      // closed.
       afterUpgrade: async (response) =>
         await response ??
           (server.requestIP(request) === null ? new Response(null, { status: 101 }) : undefined),
     };
-    // Without the header `Host`, the URL is only a path.
-    const whole = request.url.startsWith("/") ? new WebRequest(request).forFetch : request;
-    const peer = { address: from === null ? "" : addressOf(from) };
-    return RESETS_UPLOADS && isLastUpload(whole)
-      ? serveLastUpload(whole, (copy) => this.respond(copy, peer, connection), this.#clock)
-      : this.respond(whole, peer, connection);
+    // Rebuild the request with an absolute URL if needed: without a `Host` header, Bun's `request.url` is only a path.
+    const absoluteRequest = request.url.startsWith("/") ? new WebRequest(request).forFetch : request;
+    const peer = { address: clientAddress === null ? "" : addressOf(clientAddress) };
+    return LOSES_EARLY_RESPONSES && isLastUpload(absoluteRequest)
+      ? serveLastUpload(absoluteRequest, (copy) => this.respond(copy, peer, connection), this.#clock)
+      : this.respond(absoluteRequest, peer, connection);
   }
 }
 
-function bindingsOf(server: Server): AddBindings {
-  const [upgrade, requestIP, timeout, publish, subscriberCount] = METHODS.map((name) =>
+function createBindingsAdder(server: Server): AddBindings {
+  const [upgrade, requestIP, timeout, publish, subscriberCount] = SERVER_METHODS.map((name) =>
     Reflect.get(server, name).bind(server)
   );
-  // Assignments by name cost much less than `Object.assign`.
+  // Assign each property by name, because that is much faster than `Object.assign`.
   return (env) => {
     env.server = server;
     env.upgrade = upgrade;
@@ -106,21 +115,27 @@ function bindingsOf(server: Server): AddBindings {
   };
 }
 
-/** As `hostPort`, which costs more so that a lasting address takes less memory. */
+/**
+ * Formats `host:port` like `hostPort`, but faster. `hostPort` does extra work so that a long-lived address string takes
+ * less memory.
+ */
 function addressOf({ address, port }: Server["address"]): string {
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** Bun knows only its own request. Returns a server that also takes the copy that muon has made. */
-function forCopies(server: Server, original: Request): Server {
+/**
+ * Returns a proxy of the server whose methods accept muon's copy of a request. The proxy passes `original` instead,
+ * because Bun recognizes only the request object that it has created.
+ */
+function serverAcceptingCopies(server: Server, original: Request): Server {
   return new Proxy(server, {
     get(_, name): unknown {
       const member: unknown = Reflect.get(server, name);
       if (typeof member !== "function") return member;
-      return (...given: unknown[]): unknown =>
+      return (...args: unknown[]): unknown =>
         member.apply(
           server,
-          name !== "fetch" && given[0] instanceof Request ? given.with(0, original) : given,
+          name !== "fetch" && args[0] instanceof Request ? args.with(0, original) : args,
         );
     },
   });

@@ -1,5 +1,6 @@
 /**
- * `Bun.serve` has one handler for all its WebSockets. This one serves those of a site's methods and those of its application.
+ * `Bun.serve` has a single handler for all its WebSockets. The handler in this file serves both the sockets of a site's
+ * methods and the sockets that the application opens itself.
  *
  * @module
  */
@@ -11,9 +12,9 @@ import { BunSocket } from "./host.ts";
 type Socket = BunServerSocket<unknown>;
 
 /** Bun's default for `maxPayloadLength`, in bytes. */
-const LARGEST = 16_777_216;
+const BUN_DEFAULT_MAX_PAYLOAD = 16_777_216;
 
-/** The data of a socket that belongs to a method. */
+/** The `data` of a WebSocket that belongs to a service method and not to the application, until the socket opens. */
 export class MethodSocket {
   readonly subprotocol: string;
   readonly text = true;
@@ -33,31 +34,32 @@ function countFrame({ data }: Socket): void {
 export class SiteSockets {
   /** The option `websocket` of `Bun.serve`. */
   readonly handler: BunSocketHandler<unknown>;
-  readonly #ofApp = new Set<Socket>();
+  readonly #appSockets = new Set<Socket>();
 
   /**
    * @param app The application's handler.
    * @param maxMessage The largest message for a method, in bytes.
    */
   constructor(app: Partial<BunSocketHandler<unknown>>, maxMessage: number) {
-    const ofApp = this.#ofApp;
-    const { maxPayloadLength = app.message === undefined ? 0 : LARGEST } = app;
+    const appSockets = this.#appSockets;
+    const { maxPayloadLength = app.message === undefined ? 0 : BUN_DEFAULT_MAX_PAYLOAD } = app;
     this.handler = {
-      // Bun drops messages beyond this limit. A method waits for its client instead.
+      // Turn off `backpressureLimit` unless the application handles sockets itself: Bun drops messages beyond that
+      // limit, whereas a method waits for its slow client.
       ...app.message === undefined && { backpressureLimit: 0 },
       ...app,
       maxPayloadLength: Math.max(maxPayloadLength, maxMessage),
       open(socket) {
         const { data } = socket;
         if (data instanceof MethodSocket) {
-          const opened = socket.data = new BunSocket(socket, data);
-          if (app.idleTimeout !== undefined) opened.received = undefined;
-          return data.open(opened);
+          const bunSocket = socket.data = new BunSocket(socket, data);
+          if (app.idleTimeout !== undefined) bunSocket.received = undefined;
+          return data.open(bunSocket);
         }
         if (app.message === undefined) {
           return socket.close(1011, "the site needs the option websocket of defineWeb");
         }
-        ofApp.add(socket);
+        appSockets.add(socket);
         return app.open?.(socket);
       },
       message(socket, message) {
@@ -70,18 +72,18 @@ export class SiteSockets {
       },
       drain: (socket) => socket.data instanceof BunSocket ? socket.data.drained() : app.drain?.(socket),
       close(socket, code, reason) {
-        ofApp.delete(socket);
+        appSockets.delete(socket);
         return socket.data instanceof BunSocket
           ? socket.data.end(code, reason)
           : app.close?.(socket, code, reason);
       },
-      ping: (socket, data) => ofApp.has(socket) ? app.ping?.(socket, data) : countFrame(socket),
-      pong: (socket, data) => ofApp.has(socket) ? app.pong?.(socket, data) : countFrame(socket),
+      ping: (socket, data) => appSockets.has(socket) ? app.ping?.(socket, data) : countFrame(socket),
+      pong: (socket, data) => appSockets.has(socket) ? app.pong?.(socket, data) : countFrame(socket),
     };
   }
 
-  /** Tells the clients of the application's sockets that the server goes away, as `Deno.serve` does. */
+  /** Closes the application's own WebSockets with code 1001 (going away), as `Deno.serve` does. */
   closeThoseOfApp(): void {
-    for (const socket of this.#ofApp) socket.close(1001);
+    for (const socket of this.#appSockets) socket.close(1001);
   }
 }

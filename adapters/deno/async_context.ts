@@ -1,6 +1,6 @@
 /**
- * Async contexts on Deno. Deno gives the events of sockets and of `Deno.serve` the context of the latest `import()`, which
- * may be that of another user's request.
+ * Async contexts on Deno. Deno runs the events of sockets and of `Deno.serve` in the context of the latest `import()`,
+ * which may be the context of another user's request.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import type { RunInContext } from "../../runtime/system/platform.ts";
 import { captureContext as captureWithNode } from "../machine/async_context.ts";
 
 /** The functions with which Deno's own modules switch contexts. */
-interface Core {
+interface DenoCore {
   readonly getAsyncContext?: () => unknown;
   readonly setAsyncContext?: (context: unknown) => void;
 }
@@ -18,35 +18,37 @@ interface Core {
 export function captureContext(): RunInContext {
   const { getAsyncContext: get, setAsyncContext: set } = coreOfDeno() ?? {};
   if (get === undefined || set === undefined) return captureWithNode();
-  const held = get();
+  const captured = get();
   return (callback, ...args) => {
-    const before = get();
-    set(held);
+    const previous = get();
+    set(captured);
     try {
       return callback(...args);
     } finally {
-      set(before);
+      set(previous);
     }
   };
 }
 
 /**
- * Returns a function that gives an event the current context, also for Deno's own code after the callback. No public API
- * can do that, so the result is `undefined` if Deno lacks its internal functions.
+ * Captures the current context, and returns a function that an event handler calls to switch to that context. The
+ * switch also holds for Deno's own code that runs after the handler. No public API can do this, so the result is
+ * `undefined` if Deno lacks its internal functions.
  *
- * @param keepsEmpty Whether an event without any values stays so, because other servers inherit the context, too.
+ * @param keepsEmptyContext Whether to leave the context of an event unchanged if it is empty. This is needed because other
+ *   servers inherit the context, too.
  */
-export function contextResetter(keepsEmpty = false): (() => void) | undefined {
+export function contextResetter(keepsEmptyContext = false): (() => void) | undefined {
   const { getAsyncContext: get, setAsyncContext: set } = coreOfDeno() ?? {};
-  const held = get?.();
-  return get && set && (() => keepsEmpty && get() === undefined ? undefined : set(held));
+  const captured = get?.();
+  return get && set && (() => keepsEmptyContext && get() === undefined ? undefined : set(captured));
 }
 
-/** Returns the current context itself, which Deno replaces at each change. */
+/** Returns Deno's context object as the only value. Deno replaces that object whenever a value in the context changes. */
 export function contextValues(): readonly unknown[] {
   return [coreOfDeno()?.getAsyncContext?.()];
 }
 
-function coreOfDeno(): Core | undefined {
+function coreOfDeno(): DenoCore | undefined {
   return Reflect.get(Deno, Reflect.get(Deno, "internal"))?.core;
 }

@@ -19,9 +19,9 @@ import { captureContext, contextResetter } from "./async_context.ts";
 import { addressOf, takeServeAddress } from "./serve_address.ts";
 
 /** Delay before a failed server is replaced, in ms. */
-const LISTEN_AGAIN = 50;
+const RELISTEN_DELAY = 50;
 
-/** What Deno passes with a request. */
+/** The connection information that `Deno.serve` passes to its handler with each request. */
 export type Info = Deno.ServeHandlerInfo<Deno.NetAddr>;
 
 /** The host that uses a {@link DenoListener}. */
@@ -33,23 +33,29 @@ export interface ListenerOwner {
   readonly socketClosed?: () => void;
 }
 
-/** Listens with `Deno.serve`. Disposing it closes the port, and all connections unless a shutdown has begun. */
+/** Listens with `Deno.serve`. Disposal closes the port. It also closes all connections, unless a shutdown has begun. */
 export class DenoListener implements AsyncDisposable {
-  /** `host:port`. */
+  /** The address on which the server listens, as `host:port`. */
   readonly address: string;
-  /** Whether it has the address in `DENO_SERVE_ADDRESS`. */
+  /** Whether this server has been given the address in `DENO_SERVE_ADDRESS`. */
   readonly hasServeAddress: boolean;
-  /** The open sockets of {@link DenoListener.upgrade}, each with Deno's own socket. */
+  /** The open sockets that {@link DenoListener.upgrade} has accepted, each mapped to Deno's underlying `WebSocket`. */
   readonly sockets: Map<WebMessageSocket, WebSocket> = new Map();
   readonly #options: HostOptions;
   readonly #owner: ListenerOwner;
-  readonly #end = new AbortController();
-  /** `Deno.serve` may run a request in the async context of the one before it. */
-  readonly #run = captureContext();
-  /** Deno reads and cancels a body in the context in which the handler has returned. */
-  readonly #reset = contextResetter(true);
+  readonly #abortController = new AbortController();
+  /**
+   * Runs a handler in the listener's own async context, because `Deno.serve` may run a request in the context of the
+   * previous request.
+   */
+  readonly #runInContext = captureContext();
+  /**
+   * Switches to the listener's async context beyond the handler's return, because Deno reads and cancels a body in the
+   * context in which the handler has returned.
+   */
+  readonly #resetContext = contextResetter(true);
   #server: Deno.HttpServer<Deno.NetAddr>;
-  #shut = false;
+  #isShutDown = false;
 
   /** @throws {Error} If it cannot listen on the address. The message names the address and says what to do. */
   constructor(options: HostOptions, owner: ListenerOwner) {
@@ -64,7 +70,7 @@ export class DenoListener implements AsyncDisposable {
     this.address = addressOf(addr);
     this.hasServeAddress = takeServeAddress(addr);
     if (addr.hostname === undefined && options.exposed !== true) {
-      this.#end.abort();
+      this.#abortController.abort();
       throw new StartError(
         "DENO_SERVE_ADDRESS has replaced an inner port with a socket that other services cannot call: " +
           'start with denoDeploy of "@muon/muon/deno", which serves only the site',
@@ -73,7 +79,7 @@ export class DenoListener implements AsyncDisposable {
   }
 
   /**
-   * Starts a server, and another one on the same port if it fails. `Deno.serve` ends when it cannot accept a
+   * Starts a server, and restarts it on the same port if it fails. `Deno.serve` ends when it cannot accept a
    * connection, for example with too many open files.
    */
   #listen(hostname: string, port: number): Deno.HttpServer<Deno.NetAddr> {
@@ -83,43 +89,48 @@ export class DenoListener implements AsyncDisposable {
       hostname,
       port,
       tcpBacklog: BACKLOG,
-      signal: this.#end.signal,
+      signal: this.#abortController.signal,
       onListen: () => {},
       ...(tls === undefined ? {} : { cert: tls.cert, key: tls.key }),
     }, this.#handler());
     server.finished.catch((error) => {
-      if (this.#ended) return;
+      if (this.#isClosed) return;
       reporter(this.#options)(`cannot accept connections on ${this.address}; trying again`, error);
-      // While the port is closed, only this timer keeps the process alive.
-      const later = (): void => void clock.after(LISTEN_AGAIN, again, { background: false });
-      const again = (): void => {
-        if (this.#ended) return;
+      // This must not be a background timer: while the port is closed, nothing else keeps the process alive.
+      const scheduleRetry = (): void => void clock.after(RELISTEN_DELAY, retryListen, { background: false });
+      const retryListen = (): void => {
+        if (this.#isClosed) return;
         try {
           this.#server = this.#listen(hostname, server.addr.port);
         } catch {
-          later();
+          scheduleRetry();
         }
       };
-      later();
+      scheduleRetry();
     });
     return server;
   }
 
-  /** Returns the handler for `Deno.serve`. Of a request's async context, it keeps only the span that `OTEL_DENO` has begun. */
+  /**
+   * Returns the handler for `Deno.serve`. The handler drops the async context that comes with a request, except for the
+   * span that `OTEL_DENO` has started.
+   */
   #handler(): ListenerOwner["answer"] {
     const { answer } = this.#owner;
-    if (!hasTelemetry()) return (request, info) => (this.#reset?.(), this.#run(answer, request, info));
+    if (!hasTelemetry()) {
+      return (request, info) => (this.#resetContext?.(), this.#runInContext(answer, request, info));
+    }
     const contexts = Deno.telemetry.contextManager;
     return (request, info) => {
-      const ofRequest = contexts.active();
-      this.#run(() => contexts.with(ofRequest, () => contextResetter(true)))?.();
-      return this.#run(() => contexts.with(ofRequest, () => answer(request, info)));
+      const requestSpanContext = contexts.active();
+      this.#runInContext(() => contexts.with(requestSpanContext, () => contextResetter(true)))?.();
+      return this.#runInContext(() => contexts.with(requestSpanContext, () => answer(request, info)));
     };
   }
 
   /** Whether the port is closed or closing. */
-  get #ended(): boolean {
-    return this.#shut || this.#end.signal.aborted;
+  get #isClosed(): boolean {
+    return this.#isShutDown || this.#abortController.signal.aborted;
   }
 
   /** Accepts a WebSocket, and returns the response that opens it. */
@@ -130,15 +141,15 @@ export class DenoListener implements AsyncDisposable {
   ): Response {
     let upgraded: Deno.WebSocketUpgrade;
     try {
-      // `protocol` is not passed: Deno refuses offers that are joined without a space, as npm `ws` sends them.
-      // muon.v1 has its own pings.
+      // Do not pass `protocol`: Deno refuses a list of subprotocols that is joined without spaces, as npm `ws` sends
+      // it. Turn off Deno's pings for muon.v1, which has its own.
       upgraded = Deno.upgradeWebSocket(request, { idleTimeout: text ? DENO_IDLE_TIMEOUT : 0 });
     } catch (error) {
       return new Response(`Cannot upgrade to a WebSocket: ${(error as Error).message}`, { status: 400 });
     }
     const { socket, response } = upgraded;
     if (subprotocol !== "") response.headers.set("sec-websocket-protocol", subprotocol);
-    const forget = (): void => {
+    const removeSocket = (): void => {
       this.sockets.delete(accepted);
       this.#owner.socketClosed?.();
     };
@@ -151,18 +162,19 @@ export class DenoListener implements AsyncDisposable {
       // Deno cannot close a socket at once: a peer that does not read gets the close frame after what is buffered.
       terminate: () => {
         if (socket.readyState <= WebSocket.OPEN) socket.close(1011, "terminated");
-        forget();
+        removeSocket();
       },
     });
     this.sockets.set(accepted, socket);
     socket.addEventListener("open", () => open(accepted));
-    socket.addEventListener("close", forget);
+    socket.addEventListener("close", removeSocket);
     return response;
   }
 
   /**
-   * Whether a socket is open or still sends. The others may never end: a client that is asleep confirms no close, and
-   * Deno does not report a client that has left during the handshake.
+   * Whether any WebSocket is open or still has data to send. Other sockets do not count, because they may never finish
+   * closing: a sleeping client does not confirm a close, and Deno does not report a client that has disconnected during
+   * the handshake.
    */
   get hasSocketsInUse(): boolean {
     return [...this.sockets.values()].some(({ readyState, bufferedAmount }) =>
@@ -172,15 +184,16 @@ export class DenoListener implements AsyncDisposable {
 
   /** Closes the port and all WebSockets. Resolves when the running requests have ended. */
   shutdown(): Promise<void> {
-    this.#shut = true;
+    this.#isShutDown = true;
     return this.#server.shutdown();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const socket of this.sockets.keys()) socket.terminate();
-    // Aborting a server that was shut down throws from an event listener, where nobody can catch it.
-    if (this.#shut) return;
-    this.#end.abort();
-    await this.#server.finished.catch(() => {}); // It may have failed before.
+    // Do not abort a server that was shut down: Deno would throw from an event listener, where nobody can catch the
+    // error.
+    if (this.#isShutDown) return;
+    this.#abortController.abort();
+    await this.#server.finished.catch(() => {}); // The server may have failed earlier.
   }
 }

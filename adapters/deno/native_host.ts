@@ -19,9 +19,10 @@ export class DenoNativeHost extends NativeHost {
   readonly addresses: readonly string[];
   protected readonly stop: GracefulStop = new GracefulStop({
     prepare: () => this.#uploads.watchBodies(),
-    // A shutdown would cut these bodies, and the calls on these sockets.
+    // Wait for uploads and WebSockets: Deno's shutdown would cut off unread request bodies and the calls on open
+    // sockets.
     canClosePort: () => this.#uploads.isEmpty && !this.#listener.hasSocketsInUse,
-    // Without a pause, even the first requests could wait unnoticed.
+    // Close the port only in a pause between requests. Otherwise even the first requests could be waiting unnoticed.
     waitsForPause: true,
     closePort: () => void this.#listener.shutdown().catch(() => {}).then(() => this.#isIdle = true),
     isIdle: () => this.#isIdle,
@@ -54,9 +55,9 @@ export class DenoNativeHost extends NativeHost {
     return this.respond(request, { address: addressOf(remoteAddr) }, {
       addBindings(env) {
         env.remoteAddr = remoteAddr;
-        env.completed = new Completion(info);
+        env.completed = new LazyCompletedPromise(info);
       },
-      upgrade: (how) => this.#upgrade(request, how),
+      upgrade: (acceptance) => this.#upgrade(request, acceptance),
     });
   }
 
@@ -70,8 +71,11 @@ export class DenoNativeHost extends NativeHost {
   }
 }
 
-/** Deno's promise `completed`, once somebody waits for it. Asking Deno for that promise slows a request down. */
-class Completion implements Omit<Promise<void>, symbol> {
+/**
+ * A lazy stand-in for Deno's promise `info.completed`. The real promise is requested only when somebody waits for it,
+ * because requesting it slows a request down.
+ */
+class LazyCompletedPromise implements Omit<Promise<void>, symbol> {
   readonly #info: Info;
 
   constructor(info: Info) {

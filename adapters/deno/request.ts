@@ -10,7 +10,10 @@ import { WebRequest } from "../web/web_request.ts";
 /** A header as it was received. Several may have the same name. */
 type Header = readonly [name: string, value: string];
 
-/** The key of Deno's internal state of a request; `null` if this version has no such key. */
+/**
+ * The symbol under which Deno stores the internal state of a request; `null` if this version of Deno has no such
+ * symbol.
+ */
 let stateKey: symbol | null | undefined;
 
 /**
@@ -21,12 +24,12 @@ export class DenoRequest extends WebRequest {
   readonly #names: string[] = [];
   readonly #values: string[] = [];
 
-  constructor(web: Request) {
-    super(web);
-    for (const header of headerListOf(web)) {
+  constructor(request: Request) {
+    super(request);
+    for (const header of headerListOf(request)) {
       const name = header[0].toLowerCase();
-      const earlier = this.#names.indexOf(name);
-      if (earlier >= 0) this.#values[earlier] += `, ${header[1]}`;
+      const existingIndex = this.#names.indexOf(name);
+      if (existingIndex >= 0) this.#values[existingIndex] += `, ${header[1]}`;
       else {
         this.#names.push(name);
         this.#values.push(header[1]);
@@ -35,24 +38,28 @@ export class DenoRequest extends WebRequest {
   }
 
   override header(name: string): string | null {
-    const at = this.#names.indexOf(name.toLowerCase());
-    return at < 0 ? null : this.#values[at]!;
+    const index = this.#names.indexOf(name.toLowerCase());
+    return index < 0 ? null : this.#values[index]!;
   }
 
   override get(name: string): string | null {
     return this.header(name);
   }
 
-  override forEach(told: (value: string, name: string) => void): void {
-    this.#names.forEach((name, at) => told(this.#values[at]!, name));
+  override forEach(callback: (value: string, name: string) => void): void {
+    this.#names.forEach((name, index) => callback(this.#values[index]!, name));
   }
 }
 
-/** Returns Deno's internal list if it is there, because `Headers` would copy and sort that list first. */
-function headerListOf(web: Request): readonly Header[] {
+/**
+ * Returns the headers of a request. Uses Deno's internal header list if available, because `Headers` would copy and
+ * sort that list first.
+ */
+function headerListOf(request: Request): readonly Header[] {
   if (stateKey === undefined) {
-    stateKey = Object.getOwnPropertySymbols(web).find(({ description }) => description === "request") ?? null;
+    stateKey = Object.getOwnPropertySymbols(request).find(({ description }) => description === "request") ??
+      null;
   }
-  const list: unknown = stateKey && Reflect.get(web, stateKey)?.headerList;
-  return Array.isArray(list) && Array.isArray(list[0]) ? list : [...web.headers];
+  const list: unknown = stateKey && Reflect.get(request, stateKey)?.headerList;
+  return Array.isArray(list) && Array.isArray(list[0]) ? list : [...request.headers];
 }

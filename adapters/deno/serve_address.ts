@@ -7,23 +7,30 @@
 
 import { hostPort } from "../web/address.ts";
 
-const VARIABLE = "DENO_SERVE_ADDRESS";
-let isTaken = false;
+const SERVE_ADDRESS_VARIABLE = "DENO_SERVE_ADDRESS";
+let isAddressTaken = false;
 
 /**
- * Returns whether a server that has just started has got the platform's address. Deno does not report a duplicate, so
- * muon's first server counts as its owner, even if the program has started a server of its own before.
+ * Returns whether a server that has just started listens on the address in `DENO_SERVE_ADDRESS`. Deno does not report
+ * which server got a `duplicate,` address. So muon assumes that its own first server did, even if the program has
+ * started another server before.
  */
 export function takeServeAddress({ hostname, port }: Deno.NetAddr): boolean {
-  if (isTaken || Deno.permissions.querySync({ name: "env", variable: VARIABLE }).state !== "granted") {
+  if (
+    isAddressTaken ||
+    Deno.permissions.querySync({ name: "env", variable: SERVE_ADDRESS_VARIABLE }).state !== "granted"
+  ) {
     return false;
   }
-  const address = Deno.env.get(VARIABLE) ?? "";
-  const isUnknown = address.startsWith("duplicate,") || address.endsWith(":0");
-  return isTaken = isUnknown || hostname === undefined || address.endsWith(`:${port}`);
+  const address = Deno.env.get(SERVE_ADDRESS_VARIABLE) ?? "";
+  const isPortUnknown = address.startsWith("duplicate,") || address.endsWith(":0");
+  return isAddressTaken = isPortUnknown || hostname === undefined || address.endsWith(`:${port}`);
 }
 
-/** Returns `host:port`, or only the kind of a socket without a host: the platform may have chosen `unix` or `vsock`. */
+/**
+ * Returns `host:port`. For a socket without a host, returns only the transport: the hosting platform may have chosen
+ * `unix` or `vsock`.
+ */
 export function addressOf({ transport, hostname, port }: Deno.NetAddr): string {
   return hostname === undefined ? transport : hostPort(hostname, port);
 }

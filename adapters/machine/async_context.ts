@@ -8,42 +8,46 @@ import type { AsyncResource } from "node:async_hooks";
 import process from "node:process";
 import type { RunInContext } from "../../runtime/system/platform.ts";
 
-let hooks: typeof import("node:async_hooks") | undefined;
-let entersResource: boolean | undefined;
+let asyncHooks: typeof import("node:async_hooks") | undefined;
+let enterWithChangesResource: boolean | undefined;
 
 /** Captures the current context. Returns a function that runs callbacks in it. */
 export function captureContext(): RunInContext {
-  const held = capture();
-  entersResource ??= changesResource();
-  const scope = entersResource ? () => held.runInAsyncScope(capture) : () => held;
+  const captured = capture();
+  enterWithChangesResource ??= changesResource();
+  const resourceForCall = enterWithChangesResource ? () => captured.runInAsyncScope(capture) : () => captured;
   return (callback, ...args) =>
-    scope().runInAsyncScope(callback as Callback<typeof callback>, undefined, ...args);
+    resourceForCall().runInAsyncScope(callback as Callback<typeof callback>, undefined, ...args);
 }
 
 /**
- * Returns the value of each `AsyncLocalStorage` that has one. Node has no public way to list them. A resource holds them in
- * one map from Node 24 on, and before that each under a symbol of its own.
+ * Returns the current value of each `AsyncLocalStorage` that has a value. Node has no public way to list them, so they
+ * are read from an `AsyncResource`. From Node 24 on, the resource holds all values in one map; earlier versions hold
+ * each value under its own symbol.
  */
 export function contextValues(): readonly unknown[] {
   const resource = capture();
   return Object.getOwnPropertySymbols(resource).flatMap((key): unknown[] => {
-    const held = Reflect.get(resource, key);
-    if (key.description === "context_frame") return [...held?.values() ?? []];
-    return key.description === "kResourceStore" ? [held] : [];
+    const stored = Reflect.get(resource, key);
+    if (key.description === "context_frame") return [...stored?.values() ?? []];
+    return key.description === "kResourceStore" ? [stored] : [];
   }).filter((value) => value !== undefined);
 }
 
 /** Creates a resource that holds the current context. `AsyncLocalStorage.snapshot` does the same but is much slower. */
 function capture(): AsyncResource {
-  // Loaded when first needed: Deno has its own functions.
-  hooks ??= process.getBuiltinModule("node:async_hooks");
-  return new hooks.AsyncResource("muon", { requireManualDestroy: true });
+  // Load `node:async_hooks` only when first needed, because Deno uses its own functions instead.
+  asyncHooks ??= process.getBuiltinModule("node:async_hooks");
+  return new asyncHooks.AsyncResource("muon", { requireManualDestroy: true });
 }
 
-/** Whether `enterWith` changes the resource in whose scope it is called, as on Node 22. Later calls would see the change. */
+/**
+ * Whether `enterWith` modifies the `AsyncResource` in whose scope it is called, as on Node 22. Later callbacks that run
+ * in the same resource would then see the change.
+ */
 export function changesResource(): boolean {
   const resource = capture();
-  const storage = new hooks!.AsyncLocalStorage<boolean>();
+  const storage = new asyncHooks!.AsyncLocalStorage<boolean>();
   resource.runInAsyncScope(() => storage.enterWith(true));
   const hasChanged = resource.runInAsyncScope(() => storage.getStore()) === true;
   storage.disable();

@@ -33,11 +33,12 @@ export async function importModule(
   },
 ): Promise<Module | undefined> {
   const isPath = /^(?:\.{1,2}[\\/]|\/|[A-Za-z]:[\\/])/.test(specifier);
-  for (const folder of startingPoints()) {
+  for (const folder of searchFolders()) {
     const file = isPath
-      ? fileAt(resolve(folder, specifier))
+      ? pathIfFile(resolve(folder, specifier))
       : fileOfPackage(specifier, { folder, conditions: new Set([...conditions, "import", "default"]) });
-    // webpack and Turbopack would replace this import by one that finds only bundled files.
+    // The comments in this `import()` make bundlers leave it alone. webpack and Turbopack would otherwise replace it by
+    // an import that finds only bundled files.
     if (file !== undefined) {
       return await import(/* webpackIgnore: true */ /* @vite-ignore */ pathToFileURL(file).href) as Module;
     }
@@ -45,66 +46,81 @@ export async function importModule(
   return isPath ? undefined : await importMapped?.(specifier);
 }
 
-function startingPoints(): Set<string> {
+function searchFolders(): Set<string> {
   const [, main] = process.argv;
   const { realpathSync } = process.getBuiltinModule("node:fs");
-  const beside = main === undefined ? undefined : unlessThrown(() => dirname(realpathSync(main)));
-  return new Set([process.cwd(), ...(beside === undefined ? [] : [beside])]);
+  const mainFolder = main === undefined ? undefined : tryOrUndefined(() => dirname(realpathSync(main)));
+  return new Set([process.cwd(), ...(mainFolder === undefined ? [] : [mainFolder])]);
 }
 
-function fileAt(path: string): string | undefined {
+function pathIfFile(path: string): string | undefined {
   const { statSync } = process.getBuiltinModule("node:fs");
   return statSync(path, { throwIfNoEntry: false })?.isFile() === true ? path : undefined;
 }
 
-/** Source: {@link https://nodejs.org/api/esm.html#resolution-algorithm-specification | Node's resolution of packages}. */
+/**
+ * Returns the file that a package specifier refers to, following
+ * {@link https://nodejs.org/api/esm.html#resolution-algorithm-specification | Node's resolution of packages}.
+ */
 function fileOfPackage(
   specifier: string,
   { folder, conditions }: { readonly folder: string; readonly conditions: ReadonlySet<string> },
 ): string | undefined {
   const { readFileSync } = process.getBuiltinModule("node:fs");
-  const [, name = "", inside = ""] = /^((?:@[^/]+\/)?[^/]+)(.*)$/.exec(specifier) ?? [];
-  for (let at = folder;; at = dirname(at)) {
-    const home = join(at, "node_modules", name);
-    if (fileAt(join(home, "package.json")) !== undefined) {
-      const { exports, main = "index.js" } = JSON.parse(readFileSync(join(home, "package.json"), "utf8")) as {
+  const [, name = "", subpath = ""] = /^((?:@[^/]+\/)?[^/]+)(.*)$/.exec(specifier) ?? [];
+  for (let ancestor = folder;; ancestor = dirname(ancestor)) {
+    const packageFolder = join(ancestor, "node_modules", name);
+    if (pathIfFile(join(packageFolder, "package.json")) !== undefined) {
+      const { exports, main = "index.js" } = JSON.parse(
+        readFileSync(join(packageFolder, "package.json"), "utf8"),
+      ) as {
         readonly exports?: unknown;
         readonly main?: string;
       };
       const target = exports === undefined
-        ? inside.slice(1) || main
-        : targetOf(exports, `.${inside}`, conditions);
-      const file = target === undefined ? undefined : fileAt(join(home, target));
-      if (file === undefined) throw new Error(`${home} has no module "${specifier}" that can be imported`);
+        ? subpath.slice(1) || main
+        : exportTargetOf(exports, `.${subpath}`, conditions);
+      const file = target === undefined ? undefined : pathIfFile(join(packageFolder, target));
+      if (file === undefined) {
+        throw new Error(`${packageFolder} has no module "${specifier}" that can be imported`);
+      }
       return file;
     }
-    if (dirname(at) === at) return undefined;
+    if (dirname(ancestor) === ancestor) return undefined;
   }
 }
 
-function targetOf(exports: unknown, entry: string, conditions: ReadonlySet<string>): string | undefined {
-  const isMap = typeof exports === "object" && exports !== null && !Array.isArray(exports) &&
+function exportTargetOf(
+  exports: unknown,
+  entry: string,
+  conditions: ReadonlySet<string>,
+): string | undefined {
+  const isSubpathMap = typeof exports === "object" && exports !== null && !Array.isArray(exports) &&
     Object.keys(exports).some((key) => key.startsWith("."));
-  if (isMap) return conditional((exports as Readonly<Record<string, unknown>>)[entry], conditions);
-  return entry === "." ? conditional(exports, conditions) : undefined;
+  if (isSubpathMap) {
+    return resolveConditionalExport((exports as Readonly<Record<string, unknown>>)[entry], conditions);
+  }
+  return entry === "." ? resolveConditionalExport(exports, conditions) : undefined;
 }
 
-function conditional(target: unknown, conditions: ReadonlySet<string>): string | undefined {
+function resolveConditionalExport(target: unknown, conditions: ReadonlySet<string>): string | undefined {
   if (typeof target === "string") return target;
   if (Array.isArray(target)) {
-    return target.map((one) => conditional(one, conditions)).find((found) => found !== undefined);
+    return target.map((alternative) => resolveConditionalExport(alternative, conditions)).find((found) =>
+      found !== undefined
+    );
   }
   for (const [condition, inner] of Object.entries(target ?? {})) {
-    const found = conditions.has(condition) ? conditional(inner, conditions) : undefined;
+    const found = conditions.has(condition) ? resolveConditionalExport(inner, conditions) : undefined;
     if (found !== undefined) return found;
   }
   return undefined;
 }
 
-function unlessThrown<T>(work: () => T): T | undefined {
+function tryOrUndefined<T>(work: () => T): T | undefined {
   try {
     return work();
   } catch {
-    return undefined; // It does not exist, or there is no permission to read it.
+    return undefined; // The file does not exist, or there is no permission to read it.
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the installer of the program's project. The runtime does not tell: Deno also runs the packages of npm, and
- * `deno add` would replace a muon that npm has installed from a file by a broken link.
+ * Finds the package manager of the program's project. The runtime is no reliable sign: Deno also runs packages that npm
+ * has installed. If npm has installed muon from a file, `deno add` would replace that muon by a broken link.
  *
  * @module
  */
@@ -8,8 +8,8 @@
 import { dirname, join, sep } from "node:path";
 import process from "node:process";
 
-/** The command that adds a package, by the lock file of its installer. */
-const BY_LOCK_FILE: Readonly<Record<string, string>> = {
+/** Maps the name of a lock file to its package manager's command for adding a package. */
+const ADD_COMMAND_BY_LOCK_FILE: Readonly<Record<string, string>> = {
   "bun.lock": "bun add",
   "bun.lockb": "bun add",
   "pnpm-lock.yaml": "pnpm add",
@@ -18,15 +18,15 @@ const BY_LOCK_FILE: Readonly<Record<string, string>> = {
 };
 
 /** The part of a path that shows that the program is an installed `muon` command. */
-const INSTALLED_MUON = ["", "node_modules", "@muon", "muon", ""].join(sep);
+const INSTALLED_MUON_PATH = ["", "node_modules", "@muon", "muon", ""].join(sep);
 
-/** The program for which a command is chosen. */
+/** The program for which an install command is chosen. */
 export interface Program {
-  /** The real path of its main file; `undefined` in a binary. */
+  /** The real path of the program's main file; `undefined` in a compiled binary. */
   readonly main: string | undefined;
-  /** Its working directory. */
+  /** The program's working directory. */
   readonly cwd: string;
-  /** The installer if no file shows another. */
+  /** The install command to use if no file in the project identifies a package manager. */
   readonly fallback: "npm install" | "bun add";
 }
 
@@ -42,30 +42,36 @@ export function machineInstallCommand(
     const fallback = process.versions.bun === undefined ? "npm install" : "bun add";
     return installCommandOf({ main, cwd: process.cwd(), fallback }, { packages, isDev });
   } catch {
-    // The project cannot be read, and a wrong command could damage it.
+    // Name no specific command: the project cannot be read, and a wrong command could damage it.
     return `the command of your project's installer that adds ${packages.join(" ")}`;
   }
 }
 
-/** Returns the command that adds packages to a program's project. It names the folder if the user is elsewhere. */
+/**
+ * Returns the command that adds packages to a program's project. If the working directory is outside the project, the
+ * text also names the project's folder.
+ */
 export function installCommandOf(
   { main, cwd, fallback }: Program,
   { packages, isDev }: { readonly packages: readonly string[]; readonly isDev: boolean },
 ): string {
-  // muon imports a package from beside itself. Tools for development are looked up in the working directory.
-  const isCommand = !isDev && main?.includes(INSTALLED_MUON) === true;
-  const [home = cwd, inModules] = main?.split(`${sep}node_modules${sep}`) ?? [];
-  const start = isCommand
-    ? home
-    : isDev || main === undefined || inModules !== undefined
+  // An installed `muon` command imports packages from the project in which it is installed. Development tools are
+  // looked up in the working directory instead.
+  const isInstalledCli = !isDev && main?.includes(INSTALLED_MUON_PATH) === true;
+  const [installRoot = cwd, pathInNodeModules] = main?.split(`${sep}node_modules${sep}`) ?? [];
+  const start = isInstalledCli
+    ? installRoot
+    : isDev || main === undefined || pathInNodeModules !== undefined
     ? cwd
     : dirname(main);
-  // npm's global folder has no manifest.
-  if (isCommand && !["package.json", "deno.json", "deno.jsonc"].some((name) => has(home, name))) {
+  // A folder without `package.json` or `deno.json` is taken to be npm's global folder.
+  if (
+    isInstalledCli && !["package.json", "deno.json", "deno.jsonc"].some((name) => hasFile(installRoot, name))
+  ) {
     return `npm install -g ${packages.join(" ")}`;
   }
-  const { add = fallback, folder = cwd } = projectAbove(start) ??
-    (isCommand ? { folder: home } : projectAbove(cwd)) ?? {};
+  const { add = fallback, folder = cwd } = findEnclosingProject(start) ??
+    (isInstalledCli ? { folder: installRoot } : findEnclosingProject(cwd)) ?? {};
   const flags = !isDev ? [] : add === "npm install" ? ["--save-dev"] : ["-D"];
   const command = [add, ...flags, ...packages.map((name) => add === "deno add" ? `npm:${name}` : name)].join(
     " ",
@@ -73,27 +79,35 @@ export function installCommandOf(
   return `${cwd}${sep}`.startsWith(join(folder, sep)) ? command : `${command} (in ${folder})`;
 }
 
-/** Returns the project that has a folder, and its installer if a lock file or a `deno.json` shows that. */
-function projectAbove(start: string): { readonly add?: string; readonly folder: string } | undefined {
-  let namingMuon: string | undefined;
+/**
+ * Searches upwards from `start` for the project's root folder. Also returns the install command, if a lock file or a
+ * `deno.json` identifies it.
+ */
+function findEnclosingProject(start: string): { readonly add?: string; readonly folder: string } | undefined {
+  let folderDependingOnMuon: string | undefined;
   for (let folder = start;; folder = dirname(folder)) {
-    const lockFile = Object.keys(BY_LOCK_FILE).find((name) => has(folder, name));
-    if (lockFile !== undefined) return { add: BY_LOCK_FILE[lockFile]!, folder };
-    if (dependsOnMuon(folder)) namingMuon ??= folder;
-    // Deno cannot install the git URL or the packed file with which a package.json names muon.
-    if (namingMuon === undefined && (has(folder, "deno.json") || has(folder, "deno.jsonc"))) {
+    const lockFile = Object.keys(ADD_COMMAND_BY_LOCK_FILE).find((name) => hasFile(folder, name));
+    if (lockFile !== undefined) return { add: ADD_COMMAND_BY_LOCK_FILE[lockFile]!, folder };
+    if (dependsOnMuon(folder)) folderDependingOnMuon ??= folder;
+    // Choose `deno add` only if no package.json depends on muon: Deno cannot install the git URL or the tarball that a
+    // package.json gives for muon.
+    if (
+      folderDependingOnMuon === undefined && (hasFile(folder, "deno.json") || hasFile(folder, "deno.jsonc"))
+    ) {
       return { add: "deno add", folder };
     }
-    if (dirname(folder) === folder) return namingMuon === undefined ? undefined : { folder: namingMuon };
+    if (dirname(folder) === folder) {
+      return folderDependingOnMuon === undefined ? undefined : { folder: folderDependingOnMuon };
+    }
   }
 }
 
 function dependsOnMuon(folder: string): boolean {
   const { readFileSync } = process.getBuiltinModule("node:fs");
-  return has(folder, "package.json") &&
+  return hasFile(folder, "package.json") &&
     readFileSync(join(folder, "package.json"), "utf8").includes('"@muon/muon"');
 }
 
-function has(folder: string, name: string): boolean {
+function hasFile(folder: string, name: string): boolean {
   return process.getBuiltinModule("node:fs").existsSync(join(folder, name));
 }

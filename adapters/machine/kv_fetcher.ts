@@ -1,25 +1,32 @@
 /**
- * The `fetch` of one client of a remote Deno KV. A silent client is replaced, and its successor must not get the dead connections
- * that the runtime still has in its pool. Node drops idle connections within seconds.
+ * The `fetch` of one client of a remote Deno KV. A client that gets no responses is replaced, and the new client must
+ * not reuse the dead connections in the runtime's pool. Node needs no workaround, because it drops idle connections
+ * within seconds.
  *
  * @module
  */
 
 import { machineClock } from "./clock.ts";
 
-/** Longer than Bun keeps an idle connection, in ms. */
-const BUN_IDLE = 360_000;
-/** A little less than the silence after which the store opens a further client, in ms. */
-const SUSPICIOUS = 4_000;
+/** How long an address bypasses the connection pool, in ms. This is longer than Bun keeps an idle connection. */
+const POOL_BYPASS_DURATION = 360_000;
+/**
+ * A request that takes this long suggests dead connections in the pool, in ms. This is a little less than the time
+ * without a response after which the store opens another client.
+ */
+const SLOW_REQUEST_THRESHOLD = 4_000;
 
-/** Bun has only one pool. Until when each address goes without it, on the steady clock. */
-const UNPOOLED = new Map<string, number>();
+/**
+ * For each address, the time on the monotonic clock until which its requests bypass the connection pool. Bun needs this
+ * because it has only one pool.
+ */
+const BYPASS_POOL_UNTIL = new Map<string, number>();
 
-/** The requests of one client. */
+/** Sends the HTTP requests of one Deno KV client. */
 export interface KvFetcher {
-  /** The package's option `fetcher`. */
+  /** The function to pass as the option `fetcher` of the KV client package. */
   readonly fetch: (url: string, init: RequestInit) => Promise<Response>;
-  /** Ends the requests, which would keep the process alive. */
+  /** Aborts the pending requests, which would otherwise keep the process alive. */
   close(): void;
 }
 
@@ -29,31 +36,31 @@ export function kvFetcher(address: string): KvFetcher {
     readonly Deno?: { createHttpClient?(options: object): { close(): void } };
   };
   const client = deno?.createHttpClient?.({});
-  const waiting = new Set<AbortController>();
-  const avoidPool = (): unknown => UNPOOLED.set(address, machineClock.now() + BUN_IDLE);
+  const pendingRequests = new Set<AbortController>();
+  const avoidPool = (): unknown => BYPASS_POOL_UNTIL.set(address, machineClock.now() + POOL_BYPASS_DURATION);
   let isClosed = false;
   return {
     async fetch(url, init): Promise<Response> {
-      // The package repeats some requests for a minute.
+      // Fail after `close`, because the KV client package keeps retrying some requests for a minute.
       if (isClosed) throw new Error("the client is closed");
       const request = new AbortController();
-      const pooling = machineClock.now() < (UNPOOLED.get(address) ?? 0) && { keepalive: false };
-      const timer = machineClock.after(SUSPICIOUS, avoidPool);
-      waiting.add(request);
+      const poolOptions = machineClock.now() < (BYPASS_POOL_UNTIL.get(address) ?? 0) && { keepalive: false };
+      const timer = machineClock.after(SLOW_REQUEST_THRESHOLD, avoidPool);
+      pendingRequests.add(request);
       try {
         return await fetch(
           url,
-          { ...init, ...client && { client }, ...pooling, signal: request.signal } as RequestInit,
+          { ...init, ...client && { client }, ...poolOptions, signal: request.signal } as RequestInit,
         );
       } finally {
         timer.cancel();
-        waiting.delete(request);
+        pendingRequests.delete(request);
       }
     },
     close(): void {
       isClosed = true;
-      if (waiting.size > 0) avoidPool();
-      for (const request of waiting) request.abort();
+      if (pendingRequests.size > 0) avoidPool();
+      for (const request of pendingRequests) request.abort();
       client?.close();
     },
   };

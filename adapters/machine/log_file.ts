@@ -12,29 +12,33 @@ import { lostNote } from "./output_writer.ts";
 
 const NEWLINE = 10;
 /** How long another process may take to finish a line that it has begun, in ms. */
-const UNFINISHED_LINE = 100;
+const UNFINISHED_LINE_TIMEOUT = 100;
 
-/** The files of this process by path, so that its loggers count lost lines together. */
+/**
+ * The log files of this process by path. Loggers with the same path share an entry, so that they count lost lines
+ * together.
+ */
 const files = new Map<string, LogFile>();
 
 /**
- * Returns a function that appends a line of JSON before it returns. Lines that cannot be written are counted: `report`
- * gets the reason, and the file gets their number before its next line. If the process ends first, `report` gets that, too.
+ * Returns a function that synchronously appends a line of JSON to the file. Lines that cannot be written are counted.
+ * `report` gets the reason for the first failure, and the number of lost lines is written to the file before the next
+ * line. If the process exits before that, `report` gets the number instead.
  *
  * @param report Writes to stderr.
  * @throws The system's error, if the file cannot be opened or created.
  */
 export function logFileWriter(path: string, report: (line: string) => void): (line: string) => void {
-  const whole = resolve(path);
-  process.getBuiltinModule("node:fs").closeSync(open(whole));
-  const file = files.get(whole) ?? new LogFile(whole, report);
-  files.set(whole, file);
+  const absolutePath = resolve(path);
+  process.getBuiltinModule("node:fs").closeSync(openForAppend(absolutePath));
+  const file = files.get(absolutePath) ?? new LogFile(absolutePath, report);
+  files.set(absolutePath, file);
   return (line) => file.write(line);
 }
 
 /**
- * Returns 1 or 2 if a path leads to the pipe, socket or terminal of stdout or stderr, as `/dev/stdout` does. Their readers
- * may be slow, so lines must be able to wait.
+ * Returns the file descriptor 1 or 2 if a path leads to the pipe, socket or terminal of stdout or stderr, as
+ * `/dev/stdout` does. The reader of such an output may be slow, so lines for it must be queued.
  */
 export function standardOutputAt(path: string): 1 | 2 | undefined {
   const { statSync } = process.getBuiltinModule("node:fs");
@@ -46,12 +50,12 @@ export function standardOutputAt(path: string): 1 | 2 | undefined {
       return dev === target.dev && ino === target.ino;
     });
   } catch {
-    // The path is then opened as a file, which reports what is wrong with it.
+    // The caller then opens the path as a regular file, and that attempt reports what is wrong with the path.
     return undefined;
   }
 }
 
-function open(path: string): number {
+function openForAppend(path: string): number {
   const { constants: { O_APPEND, O_CREAT, O_NONBLOCK = 0, O_RDWR }, openSync } = process.getBuiltinModule(
     "node:fs",
   );
@@ -61,11 +65,11 @@ function open(path: string): number {
 class LogFile {
   readonly #path: string;
   readonly #report: (line: string) => void;
-  #lost = 0;
-  /** Size of the file after the last line that was written whole. */
-  #end = 0;
-  /** Size of the file when its last line was found to be cut. */
-  #cutAt = 0;
+  #lostLines = 0;
+  /** The size of the file after the last line that this process wrote completely. */
+  #sizeAfterLastLine = 0;
+  /** The size of the file when its last line was found to be truncated. */
+  #sizeWhenTruncated = 0;
 
   constructor(path: string, report: (line: string) => void) {
     this.#path = path;
@@ -74,13 +78,14 @@ class LogFile {
 
   write(line: string): void {
     try {
-      // One write for both: a note alone could fit where lines do not, and would then be repeated.
-      this.#append(this.#lost === 0 ? line : lostNote(this.#lost, true) + line);
-      if (this.#lost > 0) process.off("exit", this.#atExit);
-      this.#lost = 0;
+      // Write the notice about lost lines and the new line in one call. On a nearly full disk, the notice alone could
+      // fit where lines do not, and would then be repeated.
+      this.#append(this.#lostLines === 0 ? line : lostNote(this.#lostLines, true) + line);
+      if (this.#lostLines > 0) process.off("exit", this.#reportLostLinesAtExit);
+      this.#lostLines = 0;
     } catch (error) {
-      if (this.#lost++ > 0) return;
-      process.on("exit", this.#atExit);
+      if (this.#lostLines++ > 0) return;
+      process.on("exit", this.#reportLostLinesAtExit);
       this.#report(`${
         JSON.stringify({
           time: new Date().toISOString(),
@@ -93,37 +98,44 @@ class LogFile {
     }
   }
 
-  readonly #atExit = (): void => this.#report(lostNote(this.#lost, true));
+  readonly #reportLostLinesAtExit = (): void => this.#report(lostNote(this.#lostLines, true));
 
-  /** Opens the file for each line. So rotation needs no signal, and no descriptor keeps a deleted file on the disk. */
+  /**
+   * Appends text, and reopens the file each time. So log rotation needs no signal, and no open descriptor keeps a
+   * deleted file on the disk.
+   */
   #append(text: string): void {
     const { closeSync, fstatSync, writeSync } = process.getBuiltinModule("node:fs");
-    const fd = open(this.#path);
+    const fd = openForAppend(this.#path);
     try {
       const { size } = fstatSync(fd);
-      const bytes = utf8(this.#endsInCutLine(fd, size) ? `\n${text}` : text);
-      for (let done = 0; done < bytes.length;) done += writeSync(fd, bytes.subarray(done));
-      this.#end = size + bytes.length;
+      const bytes = utf8(this.#endsInTruncatedLine(fd, size) ? `\n${text}` : text);
+      for (let written = 0; written < bytes.length;) written += writeSync(fd, bytes.subarray(written));
+      this.#sizeAfterLastLine = size + bytes.length;
     } finally {
       closeSync(fd);
     }
   }
 
-  /** A full disk may have cut the last line, also one of another process. */
-  #endsInCutLine(fd: number, size: number): boolean {
-    if (size === 0 || size === this.#end) return false;
+  /**
+   * Whether the file ends in a truncated line. A full disk may have truncated a line of this process or of another
+   * process.
+   */
+  #endsInTruncatedLine(fd: number, size: number): boolean {
+    if (size === 0 || size === this.#sizeAfterLastLine) return false;
     const { fstatSync, readSync } = process.getBuiltinModule("node:fs");
-    const last = Uint8Array.of(NEWLINE);
-    readSync(fd, last, 0, 1, size - 1);
-    if (last[0] === NEWLINE) return false;
-    if (size === this.#cutAt) return true;
-    // A file grows page by page during a write, so a line that another process is writing looks cut, too.
-    const pause = new Int32Array(new SharedArrayBuffer(4));
-    for (let waited = 0; waited < UNFINISHED_LINE; waited++) {
+    const lastByte = Uint8Array.of(NEWLINE);
+    readSync(fd, lastByte, 0, 1, size - 1);
+    if (lastByte[0] === NEWLINE) return false;
+    if (size === this.#sizeWhenTruncated) return true;
+    // Wait to see whether the file grows. A file grows page by page during a write, so a line that another process is
+    // still writing looks truncated, too.
+    const sleepBuffer = new Int32Array(new SharedArrayBuffer(4));
+    for (let waited = 0; waited < UNFINISHED_LINE_TIMEOUT; waited++) {
       if (fstatSync(fd).size !== size) return false;
-      Atomics.wait(pause, 0, 0, 1);
+      Atomics.wait(sleepBuffer, 0, 0, 1);
     }
-    this.#cutAt = size;
+    this.#sizeWhenTruncated = size;
     return true;
   }
 }

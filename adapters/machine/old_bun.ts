@@ -6,7 +6,7 @@
 
 import process from "node:process";
 
-/** Whether this is a release of Bun 1.4 before the one that has fixed a fault. */
+/** Whether the runtime is Bun 1.4 in a release older than `fixed`, which is the release that fixed some fault. */
 export function isBunBefore(fixed: `1.4.${number}`): boolean {
   const { bun = "" } = process.versions;
   const patchOf = (version: string): number => parseInt(version.slice("1.4.".length));

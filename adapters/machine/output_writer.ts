@@ -1,5 +1,6 @@
 /**
- * Writes to stdout and stderr. Neither a slow or missing reader nor a full disk can block or end the process.
+ * Writes to stdout and stderr in a way that cannot block or end the process, even if the reader is slow or gone, or the
+ * disk is full.
  *
  * @module
  */
@@ -7,20 +8,23 @@
 import process from "node:process";
 import { utf8 } from "../../runtime/util/bytes.ts";
 
-/** Number of bytes written to the original descriptor. A pipe has room for that many, so these writes do not block. */
-const UNGUARDED = 16_384;
-/** Maximum number of bytes that wait for a slow reader. Later lines are lost. */
-const MOST_WAITING = 1_048_576;
+/**
+ * How many bytes are written to the original descriptor before switching to a non-blocking one. A pipe's buffer holds
+ * that many bytes, so these writes do not block.
+ */
+const PIPE_BUFFER_BYTES = 16_384;
+/** The maximum number of bytes that are queued for a slow reader. Further lines are dropped. */
+const MAX_QUEUED_BYTES = 1_048_576;
 /** Time between two attempts to write to a full pipe, in ms. */
-const RETRY = 50;
+const RETRY_DELAY = 50;
 /** How long the exit of the process waits for a slow reader, in ms. */
-const LAST_WAIT = 1_000;
+const EXIT_FLUSH_TIMEOUT = 1_000;
 
 /** Options of {@link outputWriter}. */
 export interface OutputWriterOptions {
   /**
-   * Writes bytes and returns how many. Used for the first bytes, as `node:fs` loads slowly on Deno. @default
-   * {writeSync}
+   * Writes bytes and returns the number written. Used only for the first bytes of output, because `node:fs` loads
+   * slowly on Deno. @default {writeSync}
    */
   readonly write?: (bytes: Uint8Array) => number;
 }
@@ -29,8 +33,9 @@ export interface OutputWriterOptions {
  * Returns a function that writes text to stdout or stderr. It does not use the runtime's stream, which is slow to
  * create.
  *
- * It writes before it returns, unless the reader is slow: then up to 1 MiB waits, and later lines are lost. Lines are
- * also lost while the reader is gone or the disk is full. The next line that can be written says how many.
+ * The function writes synchronously, unless the reader is slow: then up to 1 MiB is queued, and further lines are
+ * dropped. Lines are also dropped while the reader is gone or the disk is full. Once writing works again, a notice says
+ * how many lines were lost.
  *
  * @param fd 1 for stdout, 2 for stderr.
  *
@@ -47,10 +52,10 @@ export function outputWriter(fd: 1 | 2, options: OutputWriterOptions = {}): (tex
 class Output {
   readonly #fd: 1 | 2;
   #write: ((bytes: Uint8Array) => number) | undefined;
-  #unguarded = UNGUARDED;
-  #waiting: Uint8Array[] = [];
-  #size = 0;
-  #lost = 0;
+  #bytesUntilNonBlocking = PIPE_BUFFER_BYTES;
+  #queue: Uint8Array[] = [];
+  #queuedBytes = 0;
+  #lostLines = 0;
 
   constructor(fd: 1 | 2, write: ((bytes: Uint8Array) => number) | undefined) {
     this.#fd = fd;
@@ -58,18 +63,18 @@ class Output {
   }
 
   write(text: string): void {
-    const json = text.startsWith("{");
-    if (this.#waiting.length > 0) {
-      if (this.#size + text.length > MOST_WAITING) this.#lost++;
-      else this.#wait(utf8(text));
+    const isJson = text.startsWith("{");
+    if (this.#queue.length > 0) {
+      if (this.#queuedBytes + text.length > MAX_QUEUED_BYTES) this.#lostLines++;
+      else this.#enqueue(utf8(text));
       return;
     }
-    if (this.#lost > 0) {
-      const note = utf8(lostNote(this.#lost, json));
-      if (!this.#send(note)) return void this.#lost++;
-      this.#lost = 0;
+    if (this.#lostLines > 0) {
+      const notice = utf8(lostNote(this.#lostLines, isJson));
+      if (!this.#send(notice)) return void this.#lostLines++;
+      this.#lostLines = 0;
     }
-    if (!this.#send(utf8(text))) this.#lost++;
+    if (!this.#send(utf8(text))) this.#lostLines++;
   }
 
   /** Writes bytes, or queues them if the output is full. Returns `false` if they are lost. */
@@ -78,24 +83,24 @@ class Output {
     try {
       while (rest.length > 0) rest = rest.subarray(this.#writer(rest.length)(rest));
     } catch (error) {
-      if (!isFull(error)) return false;
-      if (this.#waiting.length === 0) {
+      if (!isWouldBlock(error)) return false;
+      if (this.#queue.length === 0) {
         process.on("exit", this.#flushAtExit);
-        setTimeout(this.#flush, RETRY).unref();
+        setTimeout(this.#flush, RETRY_DELAY).unref();
       }
-      this.#wait(rest);
+      this.#enqueue(rest);
     }
     return true;
   }
 
-  #wait(bytes: Uint8Array): void {
-    this.#waiting.push(bytes);
-    this.#size += bytes.length;
+  #enqueue(bytes: Uint8Array): void {
+    this.#queue.push(bytes);
+    this.#queuedBytes += bytes.length;
   }
 
   #writer(length: number): (bytes: Uint8Array) => number {
-    if (this.#unguarded > 0 && (this.#unguarded -= length) <= 0) {
-      const fd = nonBlocking(this.#fd);
+    if (this.#bytesUntilNonBlocking > 0 && (this.#bytesUntilNonBlocking -= length) <= 0) {
+      const fd = openNonBlocking(this.#fd);
       const { writeSync } = process.getBuiltinModule("node:fs");
       // On Deno a socket cannot be made non-blocking without breaking `console.error`.
       this.#write = (bytes) => writeSync(fd, bytes);
@@ -104,69 +109,70 @@ class Output {
   }
 
   readonly #flush = (): void => {
-    if (this.#waiting.length === 0) return;
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    this.#size = 0;
+    if (this.#queue.length === 0) return;
+    const queued = this.#queue;
+    this.#queue = [];
+    this.#queuedBytes = 0;
     process.off("exit", this.#flushAtExit);
-    for (const [index, bytes] of waiting.entries()) {
-      if (!this.#send(bytes)) this.#lost++;
-      if (this.#waiting.length === 0) continue;
-      for (const later of waiting.slice(index + 1)) this.#wait(later);
+    for (const [index, bytes] of queued.entries()) {
+      if (!this.#send(bytes)) this.#lostLines++;
+      if (this.#queue.length === 0) continue;
+      for (const remaining of queued.slice(index + 1)) this.#enqueue(remaining);
       return;
     }
   };
 
   readonly #flushAtExit = (): void => {
-    const pause = new Int32Array(new SharedArrayBuffer(4));
-    for (let waited = 0; waited < LAST_WAIT && this.#waiting.length > 0; waited += RETRY / 5) {
+    const sleepBuffer = new Int32Array(new SharedArrayBuffer(4));
+    for (let waited = 0; waited < EXIT_FLUSH_TIMEOUT && this.#queue.length > 0; waited += RETRY_DELAY / 5) {
       this.#flush();
-      if (this.#waiting.length > 0) Atomics.wait(pause, 0, 0, RETRY / 5);
+      if (this.#queue.length > 0) Atomics.wait(sleepBuffer, 0, 0, RETRY_DELAY / 5);
     }
   };
 }
 
 /**
- * Returns a descriptor for the same output whose writes fail instead of blocking. Pipes and terminals are opened again:
- * setting the flag on the original descriptor would change it for every process that shares it.
+ * Returns a descriptor for the same output whose writes fail instead of blocking. Pipes and terminals are reopened,
+ * because setting `O_NONBLOCK` on the original descriptor would affect every process that shares it.
  */
-function nonBlocking(fd: 1 | 2): number {
+function openNonBlocking(fd: 1 | 2): number {
   const { constants, fstatSync, openSync } = process.getBuiltinModule("node:fs");
   try {
     const stat = fstatSync(fd);
-    // Writing to a file does not block, and a second descriptor would have a position of its own.
+    // Keep the descriptor of a regular file: writing to a file does not block, and a second descriptor would have its
+    // own file position.
     if (stat.isFile()) return fd;
     if (stat.isFIFO() || stat.isCharacterDevice()) {
       const { O_NOCTTY, O_NONBLOCK, O_WRONLY } = constants;
       return openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
     }
   } catch {
-    // Not Linux, or the pipe belongs to another user.
+    // Reopening failed: this is not Linux, or the pipe belongs to another user.
   }
-  // Node and Bun make sockets and pipes non-blocking when they create the stream.
+  // Access the stream to create it: Node and Bun then make its socket or pipe non-blocking.
   void (fd === 1 ? process.stdout : process.stderr);
   return fd;
 }
 
 /** Whether a write failed because the reader is slow. */
-function isFull(error: unknown): boolean {
+function isWouldBlock(error: unknown): boolean {
   const { code, name } = error as { readonly code?: string; readonly name?: string };
   return code === "EAGAIN" || name === "WouldBlock";
 }
 
-/** Returns the log line that says how many were lost. */
-export function lostNote(lines: number, json: boolean): string {
-  return warningLine("log lines were lost, as they could not be written", { lines }, json);
+/** Returns the log line that reports how many log lines were lost. */
+export function lostNote(lines: number, isJson: boolean): string {
+  return warningLine("log lines were lost, as they could not be written", { lines }, isJson);
 }
 
-/** Formats a warning of the platform, which has no logger. */
+/** Formats a warning as a log line, for platform code, which has no logger. */
 export function warningLine(
   message: string,
   fields: Readonly<Record<string, string | number>>,
-  json: boolean,
+  isJson: boolean,
 ): string {
   const time = new Date().toISOString();
-  if (json) return `${JSON.stringify({ time, level: "warn", message, ...fields })}\n`;
+  if (isJson) return `${JSON.stringify({ time, level: "warn", message, ...fields })}\n`;
   const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
   return `${time.slice(11)} warn  ${message} ${pairs.join(" ")}\n`;
 }
@@ -176,9 +182,9 @@ export function warningLine(
  * and the streams on all runtimes emit an `error` event, which would otherwise end the process.
  */
 export function surviveLostOutput(): void {
-  if (guarded) return;
-  guarded = true;
+  if (hasErrorListeners) return;
+  hasErrorListeners = true;
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
 }
 
-let guarded = false;
+let hasErrorListeners = false;

@@ -10,7 +10,7 @@ import type { Processes } from "../../runtime/system/platform.ts";
 
 /** Reads `/proc`. */
 export interface ProcFiles {
-  /** Whether this process may read about others. @default {true} */
+  /** Whether this process is permitted to read information about other processes. @default {true} */
   permitted?(): boolean;
   /** Returns the text of a file. */
   read(path: string): string;
@@ -19,37 +19,41 @@ export interface ProcFiles {
 }
 
 /**
- * Returns the processes of this machine. An id distinguishes a process from a later one with the same pid. It contains
- * the boot, the pid namespace (containers count their processes separately), the pid and the start time.
+ * Returns an object that identifies this process and checks whether other processes of this machine have ended. Its
+ * process ids distinguish a process from a later one with the same pid. An id contains the boot id, the pid namespace
+ * (containers number their processes separately), the pid and the start time.
  *
  * @param proc Reads `/proc`. @default {by `node:fs`}
  */
 export function machineProcesses(proc: ProcFiles = nodeProcFiles): Processes {
-  let own: { readonly scope: string; readonly id: string } | undefined;
-  let asked = false;
-  const self = () => {
-    if (asked) return own;
-    asked = true;
+  let identity: { readonly scope: string; readonly id: string } | undefined;
+  let hasLookedUp = false;
+  const ownIdentity = () => {
+    if (hasLookedUp) return identity;
+    hasLookedUp = true;
     if (proc.permitted?.() === false) return undefined;
     try {
-      const linux = process.platform === "linux";
-      const scope = linux
+      const isLinux = process.platform === "linux";
+      const scope = isLinux
         ? `${proc.read("/proc/sys/kernel/random/boot_id").trim()}/${proc.readLink("/proc/self/ns/pid")}`
         : hostname();
-      own = { scope, id: `${scope}/${process.pid}/${linux ? statusOf(proc, process.pid).started : ""}` };
+      identity = {
+        scope,
+        id: `${scope}/${process.pid}/${isLinux ? statusOf(proc, process.pid).started : ""}`,
+      };
     } catch {
-      // No permission, or no /proc.
+      // This process gets no id: it has no permission to read /proc, or there is no /proc.
     }
-    return own;
+    return identity;
   };
   return {
     get own() {
-      return self()?.id;
+      return ownIdentity()?.id;
     },
     hasEnded(id) {
-      const known = self();
-      if (known === undefined || id === known.id || !id.startsWith(`${known.scope}/`)) return false;
-      const [pid, started] = id.slice(known.scope.length + 1).split("/");
+      const self = ownIdentity();
+      if (self === undefined || id === self.id || !id.startsWith(`${self.scope}/`)) return false;
+      const [pid, started] = id.slice(self.scope.length + 1).split("/");
       if (!/^[1-9]\d*$/.test(pid!)) return false;
       try {
         if (process.platform !== "linux") return !process.kill(Number(pid), 0);
@@ -63,10 +67,13 @@ export function machineProcesses(proc: ProcFiles = nodeProcFiles): Processes {
   };
 }
 
-/** Source: {@link https://man7.org/linux/man-pages/man5/proc_pid_stat.5.html | proc_pid_stat(5)}. */
+/**
+ * Reads the start time of a process, and whether it is dead. Source:
+ * {@link https://man7.org/linux/man-pages/man5/proc_pid_stat.5.html | proc_pid_stat(5)}.
+ */
 function statusOf(proc: ProcFiles, pid: number): { readonly started: string; readonly dead: boolean } {
   const text = proc.read(`/proc/${pid}/stat`);
-  // The second field is the program's name, which may contain spaces and brackets.
+  // Split only after the last `)`: the second field is the program's name, which may contain spaces and parentheses.
   const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
   return { started: fields[19]!, dead: fields[0] === "Z" || fields[0] === "X" };
 }

@@ -20,12 +20,14 @@ const { accessSync, constants, closeSync, fdatasync, openSync, writeSync } = pro
     "node:fs",
   );
 
-const BYTE = new Uint8Array(1);
+const WAKE_BYTE = new Uint8Array(1);
 
 /** The open connections of this process. */
-const OPEN = new Set<{ readonly inode: number | undefined; hasLostLog(): boolean; close(): void }>();
+const OPEN_CONNECTIONS = new Set<
+  { readonly inode: number | undefined; hasLostLog(): boolean; close(): void }
+>();
 
-/** Loads the module without the ExperimentalWarning that Node 22 and 24 print. */
+/** Loads `node:sqlite` without the ExperimentalWarning that Node 22 and 24 print. */
 export function loadSqlite(): typeof import("node:sqlite") {
   const { emitWarning } = process;
   process.emitWarning = ((warning: string | Error, ...rest: unknown[]) => {
@@ -44,12 +46,15 @@ function connect(path: string): Connection {
   return isBunBefore("1.4.4") ? finalizingOnClose(database) : database;
 }
 
-/** A statement may be the first to open SQLite's log, so its errors need their cause, too. */
-function adapted(statement: SqlStatement, path: string): SqlStatement {
+/**
+ * Wraps a statement so that it converts its parameters and adds the system's reason to its errors. Statements need that
+ * reason too, because a statement may be the first to open SQLite's write-ahead log.
+ */
+function wrapStatement(statement: SqlStatement, path: string): SqlStatement {
   return {
-    run: (...values) => withCause(path, () => statement.run(...values.map(bindable))),
-    get: (...values) => withCause(path, () => statement.get(...values.map(bindable))),
-    all: (...values) => withCause(path, () => statement.all(...values.map(bindable))),
+    run: (...values) => withOpenFailureCause(path, () => statement.run(...values.map(bindable))),
+    get: (...values) => withOpenFailureCause(path, () => statement.get(...values.map(bindable))),
+    all: (...values) => withOpenFailureCause(path, () => statement.all(...values.map(bindable))),
   };
 }
 
@@ -57,7 +62,10 @@ function flush(file: number): Promise<void> {
   return new Promise((resolve, reject) => fdatasync(file, (error) => error ? reject(error) : resolve()));
 }
 
-/** Flushes a directory. A new file survives a power failure only if its name is on disk. Windows does this itself. */
+/**
+ * Flushes a directory to disk, because a new file survives a power failure only if its directory entry is on disk.
+ * Windows does this itself.
+ */
 async function flushDirectory(path: string): Promise<void> {
   if (process.platform === "win32") return;
   const directory = openSync(path, constants.O_RDONLY);
@@ -74,130 +82,143 @@ async function flushDirectory(path: string): Promise<void> {
  * @throws The errors of `node:sqlite`.
  */
 export function openSqlite(path: string): SqlDatabase {
-  // The connections of a process to one file share the index of its log, so a new one would inherit a stale index.
-  for (const other of OPEN) if (other.inode === inodeOf(path) && other.hasLostLog()) other.close();
-  const database = withCause(path, () => connect(path));
-  const own = inodeOf(path);
-  /** The inodes of SQLite's log and its index, once they exist. */
-  let logs: readonly (number | undefined)[] | undefined;
-  const logsNow = () => [inodeOf(`${path}-wal`), inodeOf(`${path}-shm`)];
-  const noteLogs = () => {
-    const found = logs ?? logsNow();
-    if (!found.includes(undefined)) logs = found;
+  // Close other connections to this file whose write-ahead log was deleted or replaced. All connections of a process to
+  // one file share the log's index, so the new connection would inherit a stale index.
+  for (const other of OPEN_CONNECTIONS) {
+    if (other.inode === inodeOf(path) && other.hasLostLog()) other.close();
+  }
+  const database = withOpenFailureCause(path, () => connect(path));
+  const inode = inodeOf(path);
+  /** The inodes of SQLite's write-ahead log and its index, once both exist. */
+  let logInodes: readonly (number | undefined)[] | undefined;
+  const currentLogInodes = () => [inodeOf(`${path}-wal`), inodeOf(`${path}-shm`)];
+  const recordLogInodes = () => {
+    const inodes = logInodes ?? currentLogInodes();
+    if (!inodes.includes(undefined)) logInodes = inodes;
   };
-  const hasLostLog = () => logs !== undefined && logsNow().join() !== logs.join();
-  const checkpoints = new Checkpoints(path, () => [own, ...logs ?? []]);
-  // Written after a commit, to notify watchers. SQLite's own files change before the commit can be read.
-  const bell = `${path}-wake`;
-  let ringer: number | undefined;
-  let log: number | undefined;
-  let isNameOnDisk = false;
+  const hasLostLog = () => logInodes !== undefined && currentLogInodes().join() !== logInodes.join();
+  const checkpoints = new Checkpoints(path, () => [inode, ...logInodes ?? []]);
+  // A file that is written after each commit, to notify watchers. They cannot watch SQLite's own files, which change
+  // before the commit can be read.
+  const wakePath = `${path}-wake`;
+  let wakeFd: number | undefined;
+  let logFd: number | undefined;
+  let isDirectoryFlushed = false;
   const open = (file: string) => openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
-  const connection = { inode: own, hasLostLog, close };
-  OPEN.add(connection);
+  const connection = { inode, hasLostLog, close };
+  OPEN_CONNECTIONS.add(connection);
 
   function close(): void {
-    if (!OPEN.delete(connection)) return;
+    if (!OPEN_CONNECTIONS.delete(connection)) return;
     checkpoints.close();
-    // The last connection copies its log into the file when it closes. After a restore, that would damage the backup.
-    // A connection that only reads does not, so one of those is made the last.
-    const guard = inodeOf(path) === own && hasLostLog() ? openToRead(path) : undefined;
+    // If the log was deleted or replaced, open a read-only connection and close it last. The last connection to close
+    // copies its log into the database file, which would damage a restored backup. A read-only connection does not
+    // copy.
+    const readOnlyConnection = inodeOf(path) === inode && hasLostLog() ? openReadOnly(path) : undefined;
     database.close();
-    guard?.close();
-    for (const file of [ringer, log]) if (file !== undefined) closeSync(file);
-    ringer = log = undefined;
+    readOnlyConnection?.close();
+    for (const file of [wakeFd, logFd]) if (file !== undefined) closeSync(file);
+    wakeFd = logFd = undefined;
   }
 
   return {
     exec(sql) {
-      withCause(path, () => database.exec(sql));
-      noteLogs();
+      withOpenFailureCause(path, () => database.exec(sql));
+      recordLogInodes();
     },
     prepare(sql) {
-      const statement = withCause(path, () => database.prepare(sql));
-      noteLogs();
-      return adapted(statement, path);
+      const statement = withOpenFailureCause(path, () => database.prepare(sql));
+      recordLogInodes();
+      return wrapStatement(statement, path);
     },
     async sync() {
       checkpoints.whenQuiet();
-      if (log === undefined) {
-        // SQLite locks no range of this file, so it is safe to open it here, too.
-        log = openSync(`${path}-wal`, constants.O_RDWR);
+      if (logFd === undefined) {
+        // It is safe to open the write-ahead log here too, because SQLite holds no locks on that file.
+        logFd = openSync(`${path}-wal`, constants.O_RDWR);
       }
-      if (!isNameOnDisk) {
+      if (!isDirectoryFlushed) {
         await flushDirectory(dirname(path));
-        isNameOnDisk = true;
+        isDirectoryFlushed = true;
       }
-      await flush(log);
+      await flush(logFd);
     },
     checkpoint: () => checkpoints.run(),
     notify() {
       checkpoints.whenQuiet();
-      writeSync(ringer ??= open(bell), BYTE, 0, 1, 0);
+      writeSync(wakeFd ??= open(wakePath), WAKE_BYTE, 0, 1, 0);
       if (process.platform === "linux") return;
-      // Windows and macOS may report a write only when the file is closed.
-      closeSync(ringer);
-      ringer = undefined;
+      // Close the file after each write, because Windows and macOS may report a write only when the file is closed.
+      closeSync(wakeFd);
+      wakeFd = undefined;
     },
     watch(changed) {
       try {
-        ringer ??= open(bell);
+        wakeFd ??= open(wakePath);
       } catch {
-        // The process may be out of files. Watchers also poll.
+        // Ignore the error: the process may be out of file descriptors, and watchers also poll.
       }
-      // Bun drops a notification that follows another one within about a millisecond, so each is repeated.
-      let repeat: ReturnType<typeof setTimeout> | undefined;
-      const watching = watchPath(bell, () => {
-        clearTimeout(repeat);
-        if ("Bun" in globalThis) repeat = setTimeout(changed, 2);
+      // On Bun, repeat each notification, because Bun drops a notification that follows another one within about a
+      // millisecond.
+      let repeatTimer: ReturnType<typeof setTimeout> | undefined;
+      const watcher = watchPath(wakePath, () => {
+        clearTimeout(repeatTimer);
+        if ("Bun" in globalThis) repeatTimer = setTimeout(changed, 2);
         changed();
       });
       return {
         [Symbol.dispose]() {
-          clearTimeout(repeat);
-          watching[Symbol.dispose]();
+          clearTimeout(repeatTimer);
+          watcher[Symbol.dispose]();
         },
       };
     },
-    // Once it is closed, new files can get its inodes.
-    replaced: () => !OPEN.has(connection) || inodeOf(path) !== own || hasLostLog(),
+    // A closed connection counts as replaced, because new files can then reuse its inodes.
+    replaced: () => !OPEN_CONNECTIONS.has(connection) || inodeOf(path) !== inode || hasLostLog(),
     close,
   };
 }
 
-/** SQLite says only that it is "unable to open" a file. This adds the system's reason and its code. */
-function withCause<T>(path: string, work: () => T): T {
+/**
+ * Runs `work`. If SQLite fails with only "unable to open", adds the operating system's reason and error code to the
+ * error.
+ */
+function withOpenFailureCause<T>(path: string, work: () => T): T {
   try {
     return work();
   } catch (error) {
-    const cause = sqlFailure(error) === "missing" ? obstacleIn(dirname(path)) : undefined;
+    const cause = sqlFailure(error) === "missing" ? findOpenError(dirname(path)) : undefined;
     if (cause === undefined) throw error;
     throw Object.assign(new Error(`${messageOf(error)}: ${cause.message}`, { cause }), { code: cause.code });
   }
 }
 
-/** Returns why no file can be opened in a folder. Closing the database file itself would release SQLite's locks. */
-function obstacleIn(folder: string): NodeJS.ErrnoException | undefined {
-  const opened: number[] = [];
+/**
+ * Returns the error that prevents opening files in a folder, if there is one. The check opens the folder and not the
+ * database file, because closing that file would release SQLite's locks.
+ */
+function findOpenError(folder: string): NodeJS.ErrnoException | undefined {
+  const descriptors: number[] = [];
   try {
     accessSync(folder, constants.W_OK);
-    // SQLite needs the file, its log and the index of the log.
-    while (opened.length < 3) opened.push(openSync(folder, constants.O_RDONLY));
+    // Open three descriptors, as SQLite does: for the database file, its log and the log's index.
+    while (descriptors.length < 3) descriptors.push(openSync(folder, constants.O_RDONLY));
   } catch (error) {
     if (hasCode(error, ["EACCES", "EROFS", "EMFILE", "ENFILE"])) return error as NodeJS.ErrnoException;
   } finally {
-    for (const file of opened) closeSync(file);
+    for (const file of descriptors) closeSync(file);
   }
 }
 
-/** Opens a connection that holds a shared lock on a file. */
-function openToRead(path: string): Pick<SqlDatabase, "close"> | undefined {
+/** Opens a read-only connection that holds a shared lock on the database file. */
+function openReadOnly(path: string): Pick<SqlDatabase, "close"> | undefined {
   let database: DatabaseSync | undefined;
   try {
     database = new (loadSqlite().DatabaseSync)(path, { readOnly: true });
     database.exec("BEGIN; PRAGMA user_version");
   } catch {
-    // It reads by the stale index of the log, but has the lock by then.
+    // Ignore the error: the read uses the log's stale index and may fail, but the connection already holds the lock by
+    // then.
   }
   return database;
 }

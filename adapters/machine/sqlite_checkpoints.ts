@@ -7,16 +7,17 @@
 import process from "node:process";
 import type { Worker } from "node:worker_threads";
 
-/** Time without a checkpoint after which the thread ends, in ms. */
-const IDLE = 10_000;
-/** Time without a write after which a checkpoint runs, and the shortest time between two such, in ms. */
-const QUIET = { after: 5_000, every: 60_000 } as const;
+/** The worker thread ends after this long without a checkpoint, in ms. */
+const WORKER_IDLE_TIMEOUT = 10_000;
+/** When a checkpoint of an idle file runs, in ms: `after` this long without a write, but at most once in `every` ms. */
+const IDLE_CHECKPOINT_TIMING = { after: 5_000, every: 60_000 } as const;
 
 /**
- * As text, so that it is part of a bundle. PASSIVE copies most of the log while writers go on. FULL copies the rest,
- * and lets no writer add to it: only then SQLite starts the log again.
+ * The worker's code, as a string so that it is included in a bundle. The PASSIVE checkpoint copies most of the log
+ * while writers continue. The FULL checkpoint copies the rest while it blocks writers: only then does SQLite restart
+ * the log from its beginning.
  */
-const SOURCE = `
+const WORKER_SOURCE = `
 const { parentPort, workerData: path } = process.getBuiltinModule("node:worker_threads");
 process.emitWarning = () => {};
 const { DatabaseSync } = process.getBuiltinModule("node:sqlite");
@@ -34,76 +35,90 @@ parentPort.on("message", (inodes) => {
   }
 });`;
 
-/** The checkpoints of one file. The thread starts with the first one. */
+/** Runs the checkpoints of one database file. The worker thread starts with the first checkpoint. */
 export class Checkpoints {
   readonly #path: string;
   readonly #inodes: () => readonly (number | undefined)[];
   #worker: Worker | undefined;
-  #running: PromiseWithResolvers<void> | undefined;
-  #idle: NodeJS.Timeout | undefined;
-  #failed = false;
-  #quiet: NodeJS.Timeout | undefined;
-  #written = 0;
-  #lastQuiet = -Infinity;
+  #runningCheckpoint: PromiseWithResolvers<void> | undefined;
+  #workerIdleTimer: NodeJS.Timeout | undefined;
+  #hasFailed = false;
+  #idleCheckpointTimer: NodeJS.Timeout | undefined;
+  #lastWriteAt = 0;
+  #lastIdleCheckpointAt = -Infinity;
 
-  /** @param inodes Returns those of the file, its log and the log's index. If they differ at the path, nothing is copied. */
+  /**
+   * @param inodes Returns the expected inodes of the database file, its log and the log's index. If the files at `path`
+   *   have other inodes, the checkpoint is skipped.
+   */
   constructor(path: string, inodes: () => readonly (number | undefined)[]) {
     this.#path = path;
     this.#inodes = inodes;
   }
 
-  /** Notes a write. After the last of a series, a checkpoint runs, so that a copy of an idle file has all data. */
+  /**
+   * Records a write, and schedules a checkpoint for when the writes have stopped. So a copy of an idle database file
+   * has all data.
+   */
   whenQuiet(): void {
-    this.#written = performance.now();
-    this.#quiet ??= setTimeout(() => this.#ifQuiet(), QUIET.after).unref();
+    this.#lastWriteAt = performance.now();
+    this.#idleCheckpointTimer ??= setTimeout(() => this.#checkpointIfIdle(), IDLE_CHECKPOINT_TIMING.after)
+      .unref();
   }
 
-  #ifQuiet(): void {
-    const left = Math.max(this.#written + QUIET.after, this.#lastQuiet + QUIET.every) - performance.now();
-    this.#quiet = left > 0 ? setTimeout(() => this.#ifQuiet(), left).unref() : undefined;
-    if (left > 0) return;
-    this.#lastQuiet = performance.now();
+  #checkpointIfIdle(): void {
+    const remainingDelay = Math.max(
+      this.#lastWriteAt + IDLE_CHECKPOINT_TIMING.after,
+      this.#lastIdleCheckpointAt + IDLE_CHECKPOINT_TIMING.every,
+    ) - performance.now();
+    this.#idleCheckpointTimer = remainingDelay > 0
+      ? setTimeout(() => this.#checkpointIfIdle(), remainingDelay).unref()
+      : undefined;
+    if (remainingDelay > 0) return;
+    this.#lastIdleCheckpointAt = performance.now();
     void this.run().then(() => this.#endThread());
   }
 
   /** Runs a checkpoint, unless one is running. Never rejects: SQLite's automatic checkpoint is the fallback. */
   async run(): Promise<void> {
-    if (this.#failed || this.#running !== undefined) return await this.#running?.promise;
-    clearTimeout(this.#idle);
-    this.#running = Promise.withResolvers();
+    if (this.#hasFailed || this.#runningCheckpoint !== undefined) {
+      return await this.#runningCheckpoint?.promise;
+    }
+    clearTimeout(this.#workerIdleTimer);
+    this.#runningCheckpoint = Promise.withResolvers();
     try {
-      const worker = this.#worker ??= this.#start();
+      const worker = this.#worker ??= this.#startWorker();
       worker.ref();
       worker.postMessage(this.#inodes());
-      await this.#running.promise;
+      await this.#runningCheckpoint.promise;
       worker.unref();
-      this.#idle = setTimeout(() => this.#endThread(), IDLE).unref();
+      this.#workerIdleTimer = setTimeout(() => this.#endThread(), WORKER_IDLE_TIMEOUT).unref();
     } catch {
-      this.#failed = true;
+      this.#hasFailed = true;
     } finally {
-      this.#running = undefined;
+      this.#runningCheckpoint = undefined;
     }
   }
 
-  /** Ends the thread, and the wait for a quiet time. */
+  /** Ends the worker thread, and cancels the checkpoint that is scheduled for an idle file. */
   close(): void {
-    clearTimeout(this.#quiet);
+    clearTimeout(this.#idleCheckpointTimer);
     this.#endThread();
   }
 
   #endThread(): void {
-    clearTimeout(this.#idle);
+    clearTimeout(this.#workerIdleTimer);
     void this.#worker?.terminate();
     this.#worker = undefined;
-    this.#running?.resolve();
+    this.#runningCheckpoint?.resolve();
   }
 
-  #start(): Worker {
+  #startWorker(): Worker {
     const threads = process.getBuiltinModule("node:worker_threads");
-    return new threads.Worker(SOURCE, { eval: true, execArgv: [], workerData: this.#path })
-      .on("message", () => this.#running?.resolve())
+    return new threads.Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData: this.#path })
+      .on("message", () => this.#runningCheckpoint?.resolve())
       .on("error", () => {
-        this.#failed = true;
+        this.#hasFailed = true;
         this.close();
       });
   }

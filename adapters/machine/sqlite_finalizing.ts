@@ -1,6 +1,7 @@
 /**
- * Closes SQLite's connections on Bun before 1.4.4. There, a closed connection stays open until the garbage collector has
- * finalized its statements. So its log would be missing in a copy of the file, or be written into a restored backup.
+ * Makes `close` really close an SQLite connection on Bun before 1.4.4. There, a closed connection stays open until the
+ * garbage collector has finalized its statements. The data in its write-ahead log would then be missing from a copy of
+ * the file, or be written into a restored backup.
  *
  * @module
  */
@@ -14,7 +15,7 @@ export type Connection = Pick<SqlDatabase, "exec" | "prepare" | "close">;
 
 /** Wraps a connection, so that `close` finalizes its statements, even those that callers still hold. Needs Bun. */
 export function finalizingOnClose(connection: Connection): Connection {
-  /** The only references to Bun's statements, by their wrappers. */
+  /** Maps each wrapper to Bun's statement. This map holds the only references to those statements. */
   let statements = new WeakMap<SqlStatement, SqlStatement>();
 
   function unwrap(wrapper: SqlStatement): SqlStatement {

@@ -12,41 +12,51 @@ import type { Platform } from "../../runtime/system/platform.ts";
 import { isMissing, lacksPermission, withCure } from "../../runtime/system/system_error.ts";
 import { warningLine } from "./output_writer.ts";
 
-/** The directory for each value of `XDG_STATE_HOME`. A process must not move while it has files open. */
-const chosen = new Map<string, string>();
+/**
+ * Caches the directory chosen for each value of `XDG_STATE_HOME`, because a process must not switch directories while
+ * it has files open.
+ */
+const chosenDirectories = new Map<string, string>();
 
 /**
- * Returns `XDG_STATE_HOME`, or else the system's own directory. Earlier releases ignore the variable on macOS and
- * Windows. So there, the system's directory stays in use, with a warning, if only that directory has muon's data.
+ * Returns `XDG_STATE_HOME`, or else the operating system's default directory. Earlier releases of muon ignore the
+ * variable on macOS and Windows. So on those systems, if only the default directory has muon's data, that directory is
+ * returned, with a warning.
  *
  * @throws {Error} If the user has no home directory, or if a directory that may have the data cannot be read.
  */
 export function stateDirectory(
   { env, writeError, isTerminal }: Pick<Platform, "env" | "writeError" | "isTerminal">,
 ): string {
-  const wanted = env("XDG_STATE_HOME");
-  if (!wanted) {
-    const usual = directoryOfSystem(env);
-    if (usual !== undefined) return usual;
+  const configured = env("XDG_STATE_HOME");
+  if (!configured) {
+    const defaultDirectory = systemDefaultDirectory(env);
+    if (defaultDirectory !== undefined) return defaultDirectory;
     throw new Error("this user has no home directory: set XDG_STATE_HOME to a directory for muon's files");
   }
-  if (process.platform !== "win32" && process.platform !== "darwin") return wanted;
-  if (!chosen.has(wanted)) {
-    const former = hasState(wanted) ? undefined : formerDirectory(env);
-    chosen.set(wanted, former ?? wanted);
-    if (former !== undefined) {
+  if (process.platform !== "win32" && process.platform !== "darwin") return configured;
+  if (!chosenDirectories.has(configured)) {
+    const legacyDirectory = hasState(configured) ? undefined : defaultDirectoryWithData(env);
+    chosenDirectories.set(configured, legacyDirectory ?? configured);
+    if (legacyDirectory !== undefined) {
       const message = "XDG_STATE_HOME is not used, because muon's data is in another folder; " +
         "to use the variable, stop all services and move that folder";
-      writeError(warningLine(message, { from: join(former, "muon"), to: join(wanted, "muon") }, !isTerminal));
+      writeError(
+        warningLine(
+          message,
+          { from: join(legacyDirectory, "muon"), to: join(configured, "muon") },
+          !isTerminal,
+        ),
+      );
     }
   }
-  return chosen.get(wanted)!;
+  return chosenDirectories.get(configured)!;
 }
 
-/** Returns the system's directory if muon has data there. */
-function formerDirectory(env: Platform["env"]): string | undefined {
+/** Returns the operating system's default directory if muon has data there. */
+function defaultDirectoryWithData(env: Platform["env"]): string | undefined {
   try {
-    const directory = directoryOfSystem(env);
+    const directory = systemDefaultDirectory(env);
     return directory !== undefined && hasState(directory) ? directory : undefined;
   } catch (error) {
     if (lacksPermission(error)) return undefined;
@@ -57,10 +67,10 @@ function formerDirectory(env: Platform["env"]): string | undefined {
 function hasState(directory: string): boolean {
   const folder = join(directory, "muon");
   try {
-    // The Finder leaves a hidden file in a folder that it has shown.
+    // Ignore `.DS_Store`, which the Finder of macOS leaves in any folder that it has shown.
     return process.getBuiltinModule("node:fs").readdirSync(folder).some((name) => name !== ".DS_Store");
   } catch (cause) {
-    // A program on Deno has no data in a folder that its permissions hide.
+    // A folder that Deno's permissions hide counts as empty: the program cannot have stored data there.
     if (isMissing(cause) || lacksPermission(cause)) return false;
     const reason = withCure(
       cause,
@@ -70,15 +80,20 @@ function hasState(directory: string): boolean {
   }
 }
 
-function directoryOfSystem(env: Platform["env"]): string | undefined {
-  if (process.platform === "win32") return env("LOCALAPPDATA") ?? inHome("AppData", "Local");
-  return process.platform === "darwin" ? inHome("Library", "Application Support") : inHome(".local", "state");
+function systemDefaultDirectory(env: Platform["env"]): string | undefined {
+  if (process.platform === "win32") return env("LOCALAPPDATA") ?? pathInHome("AppData", "Local");
+  return process.platform === "darwin"
+    ? pathInHome("Library", "Application Support")
+    : pathInHome(".local", "state");
 }
 
-/** A container may run as a user that the system does not know. */
-function inHome(...names: readonly string[]): string | undefined {
+/**
+ * Returns a path in the user's home directory, or `undefined` if there is none: a container may run as a user that the
+ * system does not know.
+ */
+function pathInHome(...names: readonly string[]): string | undefined {
   try {
-    // Deno returns null.
+    // On Deno, `homedir` returns null if there is no home directory.
     const home = homedir();
     return home ? join(home, ...names) : undefined;
   } catch (error) {

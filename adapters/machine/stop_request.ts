@@ -10,23 +10,30 @@ import type { Platform } from "../../runtime/system/platform.ts";
 import { STOP_FILE } from "../../runtime/system/stop_file.ts";
 import { warningLine } from "./output_writer.ts";
 
-/** Time between two looks at the file, in ms. */
-const INTERVAL = 50;
+/** The interval at which the stop file is polled, in ms. */
+const POLL_INTERVAL = 50;
 /** The exit code with which a shell reports SIGTERM. */
-const TERMINATED = 143;
+const SIGTERM_EXIT_CODE = 143;
 
-/** Returns the event of `process` that stands for SIGTERM. On Windows, Deno drops all listeners of that signal. */
+/**
+ * Returns the name of the `process` event to listen to for SIGTERM. Deno on Windows drops all listeners of the real
+ * signal, so muon uses an event of its own there.
+ */
 export function terminationEvent(): string {
   return process.platform === "win32" && "Deno" in globalThis ? "muon:SIGTERM" : "SIGTERM";
 }
 
-/** Waits for the request in the background, if the parent has named a file. */
+/**
+ * If the parent process has named a stop file, polls that file in the background, and emits SIGTERM once the file has
+ * content.
+ */
 export function acceptStopRequest(
   { env, writeError, isTerminal }: Pick<Platform, "env" | "writeError" | "isTerminal">,
 ): void {
   const file = env(STOP_FILE);
   if (!file) return;
-  // Like a signal, the request is not meant for the children of this process.
+  // Remove the variable so that child processes do not inherit it: like a signal, the stop request is only for this
+  // process.
   delete process.env[STOP_FILE];
   const { appendFileSync, stat } = process.getBuiltinModule("node:fs");
   try {
@@ -37,10 +44,10 @@ export function acceptStopRequest(
     return writeError(warningLine(message, { error: messageOf(error) }, !isTerminal));
   }
   const { setTimeout } = process.getBuiltinModule("node:timers");
-  const look = (): void =>
-    stat(file, (error, found) => {
-      if (error || found.size === 0) setTimeout(look, INTERVAL).unref();
-      else if (!process.emit(terminationEvent() as "SIGTERM", "SIGTERM")) process.exit(TERMINATED);
+  const poll = (): void =>
+    stat(file, (error, stats) => {
+      if (error || stats.size === 0) setTimeout(poll, POLL_INTERVAL).unref();
+      else if (!process.emit(terminationEvent() as "SIGTERM", "SIGTERM")) process.exit(SIGTERM_EXIT_CODE);
     });
-  look();
+  poll();
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps the unhandled rejections of some user code from ending the process. Only a listener of the process can do that: the
- * promises of the user's own async functions are out of muon's reach.
+ * Keeps the unhandled rejections of certain user code from ending the process. Only an `unhandledRejection` listener
+ * can do that, because muon cannot reach the promises of the user's own async functions.
  *
  * @module
  */
@@ -13,76 +13,91 @@ import type { ContainedTurn } from "../../runtime/system/platform.ts";
 
 type Report = ContainedTurn["report"];
 
-/** Marks the listener of each copy of muon in the process. Otherwise each copy would leave a rejection to the other. */
-const OWN_LISTENER = Symbol.for("muon.rejectionListener");
+/**
+ * Marks the rejection listener of every copy of muon in the process. Without the mark, each copy would take the other's
+ * listener for the user's, and leave the rejection to it.
+ */
+const MUON_LISTENER_MARK = Symbol.for("muon.rejectionListener");
 
 const ignoredErrors = new WeakSet<object>();
 let ignoredCount = 0;
-let reports: AsyncLocalStorage<Report> | undefined;
+let reportStorage: AsyncLocalStorage<Report> | undefined;
 let latestReport: Report | undefined;
-let openTurns = 0;
+let activeContainments = 0;
 let ignoresCutStreams = false;
 let isListening = false;
 
-/** See `Platform.containRejections`. Bun does not say where a rejection comes from, so there all of a turn are reported. */
+/**
+ * Implements `Platform.containRejections`. Bun does not reveal where a rejection comes from, so on Bun every rejection
+ * in the same tick of the event loop is reported.
+ */
 export async function containRejections(
   work: () => void,
   { endOfTurn, report }: ContainedTurn,
 ): Promise<void> {
-  reports ??= new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)();
+  reportStorage ??= new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)();
   latestReport = report;
-  openTurns++;
-  listen(true);
+  activeContainments++;
+  setListening(true);
   try {
-    reports.run(report, work);
+    reportStorage.run(report, work);
     await endOfTurn();
   } finally {
-    openTurns--;
-    listen(needsListener());
+    activeContainments--;
+    setListening(needsListener());
   }
 }
 
-/** See `IgnoresCutStreams`. It has no end, because a loop that is busy with an item gets its error at any later time. */
+/**
+ * Implements `IgnoresCutStreams`. The effect lasts for the life of the process, because a loop that is busy with a
+ * stream's item may get the stream's error at any later time.
+ */
 export function ignoreCutStreams(): void {
   ignoresCutStreams = true;
-  listen(true);
+  setListening(true);
 }
 
-/** Keeps unhandled rejections with an error from ending the process, until the returned function is called once. */
+/**
+ * Keeps unhandled rejections with this `error` from ending the process. Returns a function that undoes this, and must
+ * be called only once.
+ */
 export function ignoreRejection(error: unknown): () => void {
   ignoredErrors.add(Object(error));
   ignoredCount++;
-  listen(true);
+  setListening(true);
   return () => {
     ignoredErrors.delete(Object(error));
     ignoredCount--;
-    listen(needsListener());
+    setListening(needsListener());
   };
 }
 
 function needsListener(): boolean {
-  return ignoresCutStreams || openTurns > 0 || ignoredCount > 0;
+  return ignoresCutStreams || activeContainments > 0 || ignoredCount > 0;
 }
 
-function listen(wanted: boolean): void {
-  if (wanted === isListening) return;
-  isListening = wanted;
-  const change = wanted ? "on" : "off";
-  process[change]("unhandledRejection", Object.assign(onUnhandled, { [OWN_LISTENER]: true }));
-  process[change]("rejectionHandled", preventWarning);
+function setListening(shouldListen: boolean): void {
+  if (shouldListen === isListening) return;
+  isListening = shouldListen;
+  const method = shouldListen ? "on" : "off";
+  process[method]("unhandledRejection", Object.assign(onUnhandled, { [MUON_LISTENER_MARK]: true }));
+  process[method]("rejectionHandled", preventWarning);
 }
 
 function onUnhandled(reason: unknown): void {
   if (isCutStream(reason) || ignoredErrors.has(reason as object)) return;
-  const report = process.versions.bun === undefined ? reports?.getStore() : latestReport;
-  if (openTurns > 0 && report !== undefined) return report(reason);
-  if (process.listeners("unhandledRejection").some((listener) => !(OWN_LISTENER in listener))) return;
-  // The runtime decides what happens without a listener.
-  listen(false);
+  const report = process.versions.bun === undefined ? reportStorage?.getStore() : latestReport;
+  if (activeContainments > 0 && report !== undefined) return report(reason);
+  if (process.listeners("unhandledRejection").some((listener) => !(MUON_LISTENER_MARK in listener))) return;
+  // Remove muon's listener and reject again, so that the runtime applies its default behavior.
+  setListening(false);
   void Promise.reject(reason);
-  // The process may survive that.
-  if (ignoresCutStreams || ignoredCount > 0) setImmediate(() => listen(needsListener()));
+  // Restore the listener afterwards, because the process may survive the rejection.
+  if (ignoresCutStreams || ignoredCount > 0) setImmediate(() => setListening(needsListener()));
 }
 
-/** Without a listener, Node warns when a reported promise is awaited after all. */
+/**
+ * An empty `rejectionHandled` listener. Without a listener, Node warns when a promise that was reported as unhandled is
+ * awaited later.
+ */
 function preventWarning(): void {}

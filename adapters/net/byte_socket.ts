@@ -16,11 +16,11 @@ import { noConnection } from "../web/dial_error.ts";
 /** A connected socket. */
 export class NetSocket implements ByteSocket {
   readonly #socket: Socket;
-  #reason = "the peer has closed the connection";
+  #closeReason = "the peer has closed the connection";
 
   constructor(socket: Socket) {
     this.#socket = socket;
-    socket.on("error", (error) => this.#reason = `the connection is lost: ${error.message}`);
+    socket.on("error", (error) => this.#closeReason = `the connection is lost: ${error.message}`);
   }
 
   get buffered(): number {
@@ -32,7 +32,7 @@ export class NetSocket implements ByteSocket {
     socket.on("data", (chunk: Uint8Array) => events.data(plainBytes(chunk)));
     socket.on("drain", () => events.drain());
     socket.on("end", () => socket.destroySoon());
-    socket.on("close", () => events.close(this.#reason));
+    socket.on("close", () => events.close(this.#closeReason));
     socket.resume();
   }
 
@@ -54,14 +54,17 @@ export class NetSocket implements ByteSocket {
   }
 }
 
-const UNIX = "unix://";
-/** After how long an idle connection is probed, in ms. NAT gateways forget connections that are quiet for minutes. */
-const KEEP_ALIVE = 30_000;
+const UNIX_SCHEME = "unix://";
+/**
+ * The idle time after which TCP keep-alive probes a connection, in ms. NAT gateways drop connections that are idle for
+ * minutes.
+ */
+const KEEP_ALIVE_DELAY = 30_000;
 
 /**
  * Connects to `host:port`, or to `unix:///path`.
  *
- * @throws {MuonError} `unavailable` with `notProcessed`, if that fails.
+ * @throws {MuonError} `unavailable` with `notProcessed`, if the connection cannot be made.
  * @throws The signal's reason, if it is aborted first.
  */
 export async function dialSocket(
@@ -71,14 +74,14 @@ export async function dialSocket(
   signal?.throwIfAborted();
   const net = process.getBuiltinModule("node:net");
   const colon = address.lastIndexOf(":");
-  const isUnix = address.startsWith(UNIX);
-  const to = isUnix ? { host: "localhost", path: address.slice(UNIX.length) } : {
+  const isUnix = address.startsWith(UNIX_SCHEME);
+  const target = isUnix ? { host: "localhost", path: address.slice(UNIX_SCHEME.length) } : {
     host: address.slice(0, colon).replace(/^\[|\]$/g, ""),
     port: Number(address.slice(colon + 1)),
   };
-  const socket = tls === undefined ? net.connect(to) : process.getBuiltinModule("node:tls").connect({
-    ...to,
-    ...nodeTlsOptions(to.host, tls),
+  const socket = tls === undefined ? net.connect(target) : process.getBuiltinModule("node:tls").connect({
+    ...target,
+    ...nodeTlsOptions(target.host, tls),
     ...(alpn === undefined ? {} : { ALPNProtocols: [alpn] }),
   });
   const connected = new Promise((resolve, reject) => {
@@ -93,5 +96,5 @@ export async function dialSocket(
     socket.destroy();
     throw error;
   });
-  return new NetSocket(socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE));
+  return new NetSocket(socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_DELAY));
 }

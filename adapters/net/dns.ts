@@ -1,5 +1,6 @@
 /**
- * A DNS client. `node:dns` cannot be told to use TCP, and the runtimes differ in how it treats a server that fails.
+ * A DNS client. muon does not use `node:dns`, which cannot be made to use TCP, and which treats a failing server
+ * differently on each runtime.
  *
  * @module
  */
@@ -14,15 +15,18 @@ import { dnsError, exchange, type ExchangeOptions } from "./dns_exchange.ts";
 const { Resolver } = process.getBuiltinModule("node:dns/promises");
 
 /** How long a server may take at the first and the second attempt, in ms. */
-const TIMEOUTS = [1_000, 2_000];
+const ATTEMPT_TIMEOUTS = [1_000, 2_000];
 /** For how long a server is avoided after a timeout, in ms. */
-const AVOIDED = 30_000;
+const AVOID_DURATION = 30_000;
 /** Response codes. Source: RFC 1035 §4.1.1. */
-const CODE = { success: 0, noSuchName: 3, refused: 5 } as const;
+const RESPONSE_CODE = { success: 0, noSuchName: 3, refused: 5 } as const;
 
-type Route = Pick<ExchangeOptions, "server" | "over">;
+type ServerAndTransport = Pick<ExchangeOptions, "server" | "over">;
 
-/** Creates a client of these servers, each `ip:port`; without any, of the machine's. */
+/**
+ * Creates a DNS client for `servers`, each given as `ip:port`. If the list is empty, the machine's DNS servers are
+ * used.
+ */
 export function createDns(servers: readonly string[], options: DnsOptions = {}): Dns {
   return new DnsClient(servers.length > 0 ? servers : serversOfMachine(), options);
 }
@@ -31,7 +35,7 @@ function serversOfMachine(): readonly string[] {
   try {
     return new Resolver().getServers();
   } catch {
-    // Deno tells them only with --allow-sys.
+    // Fall back to /etc/resolv.conf: Deno reveals the servers only with --allow-sys.
     const text = process.getBuiltinModule("node:fs").readFileSync("/etc/resolv.conf", "utf8");
     return [...text.matchAll(/^nameserver\s+([^\s#;]+)/gm)].map((match) => match[1]!);
   }
@@ -41,8 +45,8 @@ class DnsClient implements Dns {
   readonly #servers: readonly string[];
   readonly #options: DnsOptions;
   /** The time of each server's last timeout. */
-  readonly #timeouts = { udp: new Map<string, number>(), tcp: new Map<string, number>() };
-  #canceling = new AbortController();
+  readonly #lastTimeoutAt = { udp: new Map<string, number>(), tcp: new Map<string, number>() };
+  #abortController = new AbortController();
 
   constructor(servers: readonly string[], options: DnsOptions) {
     this.#servers = servers;
@@ -50,32 +54,32 @@ class DnsClient implements Dns {
   }
 
   async services(name: string): Promise<readonly SrvRecord[]> {
-    const records = await this.#ask({ name, type: TYPE.SRV });
+    const records = await this.#query({ name, type: TYPE.SRV });
     return records.filter((record) => record.type === TYPE.SRV)
       .map(({ target, port, priority, weight }) => ({ name: target, port, priority, weight }));
   }
 
   async addresses(name: string, family: 4 | 6): Promise<readonly string[]> {
     const type = family === 4 ? TYPE.A : TYPE.AAAA;
-    const records = await this.#ask({ name, type });
+    const records = await this.#query({ name, type });
     return records.flatMap((record) => record.type === type ? [textOfIp(record.address)] : []);
   }
 
   cancel(): void {
-    this.#canceling.abort(dnsError("ECANCELLED"));
-    this.#canceling = new AbortController();
+    this.#abortController.abort(dnsError("ECANCELLED"));
+    this.#abortController = new AbortController();
   }
 
-  /** Returns the answers of the first server that can tell. */
-  async #ask(question: Question): Promise<readonly DnsRecord[]> {
-    const { signal } = this.#canceling;
+  /** Queries the servers in turn, and returns the answer records of the first server that gives a usable response. */
+  async #query(question: Question): Promise<readonly DnsRecord[]> {
+    const { signal } = this.#abortController;
     const rank = (server: string): number => Number(this.#isAvoided({ server, over: "udp" }));
     const servers = new Set(this.#servers.toSorted((a, b) => rank(a) - rank(b)));
     let failure: unknown;
-    for (const timeout of TIMEOUTS) {
+    for (const timeout of ATTEMPT_TIMEOUTS) {
       for (const server of servers) {
         try {
-          return await this.#askServer(question, { server, timeout, signal });
+          return await this.#queryServer(question, { server, timeout, signal });
         } catch (error) {
           failure = error;
           if (!isTimeout(error)) servers.delete(server);
@@ -85,8 +89,11 @@ class DnsClient implements Dns {
     throw failure ?? dnsError("ENOSERVER");
   }
 
-  /** Consul cuts a list to three records over UDP, and does not say so. Therefore, each list is read again over TCP. */
-  async #askServer(
+  /**
+   * Queries one server over UDP. If the answer is a list, repeats the query over TCP, because Consul cuts a list to
+   * three records over UDP without marking the response as truncated.
+   */
+  async #queryServer(
     question: Question,
     options: Omit<ExchangeOptions, "over">,
   ): Promise<readonly DnsRecord[]> {
@@ -95,9 +102,9 @@ class DnsClient implements Dns {
     const isList = answers.length > (question.type === TYPE.SRV ? 0 : 1);
     if (!truncated && (!isList || this.#isAvoided(tcp))) return answers;
     try {
-      const whole = await this.#exchange(question, tcp);
-      if (whole.truncated) throw dnsError("EMSGSIZE");
-      return whole.answers;
+      const tcpResponse = await this.#exchange(question, tcp);
+      if (tcpResponse.truncated) throw dnsError("EMSGSIZE");
+      return tcpResponse.answers;
     } catch (error) {
       if (truncated || options.signal.aborted) throw error;
       this.#options.onUnconfirmed?.(options.server, error);
@@ -107,15 +114,17 @@ class DnsClient implements Dns {
 
   async #exchange(question: Question, options: ExchangeOptions): Promise<DnsResponse> {
     const response = await exchange(question, options).catch((error) => {
-      if (isTimeout(error)) this.#timeouts[options.over].set(options.server, performance.now());
+      if (isTimeout(error)) this.#lastTimeoutAt[options.over].set(options.server, performance.now());
       throw error;
     });
-    if (response.code === CODE.success || response.code === CODE.noSuchName) return response;
-    throw dnsError(response.code === CODE.refused ? "EREFUSED" : "ESERVFAIL");
+    if (response.code === RESPONSE_CODE.success || response.code === RESPONSE_CODE.noSuchName) {
+      return response;
+    }
+    throw dnsError(response.code === RESPONSE_CODE.refused ? "EREFUSED" : "ESERVFAIL");
   }
 
-  #isAvoided({ server, over }: Route): boolean {
-    return performance.now() - (this.#timeouts[over].get(server) ?? -Infinity) < AVOIDED;
+  #isAvoided({ server, over }: ServerAndTransport): boolean {
+    return performance.now() - (this.#lastTimeoutAt[over].get(server) ?? -Infinity) < AVOID_DURATION;
   }
 }
 
@@ -125,6 +134,6 @@ function isTimeout(error: unknown): boolean {
 
 function textOfIp(bytes: Uint8Array): string {
   if (bytes.length === 4) return bytes.join(".");
-  // A URL has the shortest form of an IPv6 address.
+  // Use `URL` to get the shortest notation of an IPv6 address.
   return new URL(`http://[${toHex(bytes).match(/.{4}/g)!.join(":")}]`).hostname.slice(1, -1);
 }

@@ -1,5 +1,5 @@
 /**
- * Asks one DNS server one question, over UDP or TCP. Source: RFC 1035 §4.2.
+ * Sends one query to one DNS server, over UDP or TCP. Source: RFC 1035 §4.2.
  *
  * @module
  */
@@ -21,13 +21,13 @@ const { connect } = process.getBuiltinModule("node:net");
 
 /** Options of {@link exchange}. */
 export interface ExchangeOptions {
-  /** `ip` or `ip:port`. */
+  /** The DNS server's address: `ip` or `ip:port`. */
   readonly server: string;
   /** The transport. */
   readonly over: "udp" | "tcp";
   /** How long the server may take, in ms. */
   readonly timeout: number;
-  /** Ends the wait. */
+  /** Aborts the wait for the response. */
   readonly signal: AbortSignal;
 }
 
@@ -45,9 +45,9 @@ export function dnsError(code: string): Error {
 }
 
 /**
- * Returns the server's response, whatever its code is.
+ * Sends a DNS query, and returns the server's response, whatever its response code is.
  *
- * @throws {Error} With the `code` `ETIMEOUT`, or that of the socket's error.
+ * @throws {Error} With the `code` `ETIMEOUT`, or with the `code` of the socket's error.
  */
 export async function exchange(
   question: Question,
@@ -58,7 +58,7 @@ export async function exchange(
   const host = bracketed ?? plain ?? server;
   const id = randomInt(0x10000);
   const { promise, resolve, reject } = Promise.withResolvers<DnsResponse>();
-  const isAsked = ({ name, type }: Question): boolean =>
+  const matchesQuestion = ({ name, type }: Question): boolean =>
     type === question.type && name.toLowerCase() === question.name.toLowerCase();
   const close = (over === "udp" && mayUseUdp(host) ? sendUdp : sendTcp)({
     host,
@@ -66,13 +66,13 @@ export async function exchange(
     bytes: encodeQuery(id, question),
     receive(message) {
       const response = decodeResponse(message);
-      if (response?.id === id && response.questions.every(isAsked)) resolve(response);
+      if (response?.id === id && response.questions.every(matchesQuestion)) resolve(response);
     },
     fail: reject,
   });
   const timer = setTimeout(() => reject(dnsError("ETIMEOUT")), timeout);
   try {
-    // With a signal for each exchange, Node does not warn of many listeners on the shared signal.
+    // Derive a new signal for each query, so that Node does not warn about too many listeners on the shared signal.
     return await untilAborted(promise, AbortSignal.any([signal]));
   } finally {
     clearTimeout(timer);
@@ -80,13 +80,19 @@ export async function exchange(
   }
 }
 
-/** On Deno, a UDP socket needs the permission for its local address. Without that, the query goes over TCP. */
+/**
+ * Whether a UDP socket may be opened. On Deno, that needs the permission for the socket's local address. Without the
+ * permission, the query goes over TCP.
+ */
 function mayUseUdp(server: string): boolean {
   const host = server.includes(":") ? "[::]" : "0.0.0.0";
   return !("Deno" in globalThis) || Deno.permissions.querySync({ name: "net", host }).state === "granted";
 }
 
-/** The socket is connected, so that it takes datagrams only from the server. Returns a function that closes it. */
+/**
+ * Sends a query over UDP, and returns a function that closes the socket. The socket is connected, so that it accepts
+ * datagrams only from the server.
+ */
 function sendUdp({ host, port, bytes, receive, fail }: Query): () => void {
   const socket = createSocket(host.includes(":") ? "udp6" : "udp4");
   socket.on("error", fail).on("message", receive).on("connect", () => socket.send(bytes));
@@ -94,13 +100,16 @@ function sendUdp({ host, port, bytes, receive, fail }: Query): () => void {
   return () => void socket.close();
 }
 
-/** Over TCP, two bytes with its length precede each message. Returns a function that closes the connection. */
+/**
+ * Sends a query over TCP, where each message has a two-byte length prefix. Returns a function that closes the
+ * connection.
+ */
 function sendTcp({ host, port, bytes, receive, fail }: Query): () => void {
   const socket = connect({ host, port });
   let received = Buffer.alloc(0);
   socket.on("error", fail).on("close", () => fail(dnsError("ECONNRESET")));
-  socket.on("data", (part: Uint8Array) => {
-    received = Buffer.concat([received, part]);
+  socket.on("data", (chunk: Uint8Array) => {
+    received = Buffer.concat([received, chunk]);
     if (received.length < 2 || received.length < 2 + received.readUInt16BE(0)) return;
     receive(received.subarray(2));
     socket.destroy();

@@ -16,8 +16,9 @@ declare const __webpack_require__: unknown;
 /**
  * Imports `ws`.
  *
- * With webpack, Next.js replaces a missing optional package by an empty module. `ws` takes that module for its native
- * addon `bufferutil`, and throws at the first long message. A bundle cannot contain the addon, so it is turned off.
+ * With webpack, Next.js replaces a missing optional package by an empty module. `ws` mistakes that module for its
+ * native addon `bufferutil`, and throws at the first long message. A bundle cannot contain the addon anyway, so this
+ * function turns the addon off.
  */
 export function importWs(): Promise<typeof Ws> {
   if (isBunBefore("1.4.4")) return importInstalledWs();
@@ -26,8 +27,9 @@ export function importWs(): Promise<typeof Ws> {
 }
 
 /**
- * Bun replaces `ws` by a built-in module, which before 1.4.4 cannot upgrade a socket of `node:net`. With a query after
- * the name, Bun loads the installed package. No bundler can resolve such a name, so it is computed.
+ * Imports the installed `ws` package on Bun. Bun replaces `ws` by a built-in module, which before 1.4.4 cannot upgrade
+ * a `node:net` socket. A query string after the name makes Bun load the installed package instead. The specifier is
+ * computed, because no bundler could resolve it.
  */
 async function importInstalledWs(): Promise<typeof Ws> {
   const { bun } = process.versions;

@@ -1,7 +1,7 @@
 /**
- * Ends requests whose response is sent while their body still arrives. Closing a socket with unread bytes resets the
- * connection, and the client, or a proxy, then loses the response. So the rest of the body is read and ignored.
- * Source: {@link https://www.rfc-editor.org/rfc/rfc9112#section-9.6 | RFC 9112, tear-down}.
+ * Handles requests whose response is sent while their body is still arriving. Closing a socket with unread bytes resets
+ * the connection, and the client, or a proxy, then loses the response. So the rest of the body is read and discarded
+ * first. Source: {@link https://www.rfc-editor.org/rfc/rfc9112#section-9.6 | RFC 9112, tear-down}.
  *
  * @module
  */
@@ -10,9 +10,13 @@ import type { ServerResponse } from "node:http";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { LINGER } from "../web/bounds.ts";
 
-/** Keeps the connection open for reading after a response, until its request has arrived or {@link LINGER} has passed. */
+/**
+ * Keeps the connection open for reading after a response, until the whole request has arrived or {@link LINGER} has
+ * passed.
+ */
 export function lingerAfter(response: ServerResponse, clock: Clock): void {
-  // Before the listener of `node:http`, which closes the connection unless it is kept alive.
+  // Prepend the listener, so that it runs before the listener of `node:http`, which closes a connection without
+  // keep-alive.
   response.prependOnceListener("finish", () => {
     const message = response.req;
     const { socket } = message;

@@ -1,6 +1,6 @@
 /**
- * Serves the HTTP/1.1 connections of the net host. A connection begins on the fast path, and moves to `node:http` with the
- * first request that the fast path cannot read, or that is for an application.
+ * Serves the HTTP/1.1 connections of the net host. A connection begins on the fast path, muon's own HTTP parser. It
+ * moves to `node:http` with the first request that the fast path cannot parse, or that is for a web application.
  *
  * @module
  */
@@ -37,21 +37,27 @@ import { ignoringOffers, Upgrades, type UpgradesOptions } from "./upgrade.ts";
 
 /** A connection of the net host. */
 export interface Connection extends FastPathConnection {
-  /** Number of sweeps since the last request began. Not counted while a request is served. */
+  /**
+   * How many sweeps for idle connections have run since the last request began. Sweeps during a request are not
+   * counted.
+   */
   quiet: number;
-  /** Requests that `node:http` is handling. */
+  /** The number of this connection's requests that `node:http` is handling. */
   requests: number;
-  /** The last of them. */
+  /** The latest request that `node:http` is handling. */
   message: IncomingMessage | undefined;
   /** Serves the connection until a request needs `node:http`. */
   fastPath: FastPath | undefined;
-  /** Whether it is a WebSocket or speaks HTTP/2. Those close themselves when they are idle. */
+  /**
+   * Whether the connection has become a WebSocket or speaks HTTP/2. Such connections close themselves when they are
+   * idle.
+   */
   detached: boolean;
 }
 
 /** Options of {@link NetHttp1}. */
 export interface NetHttp1Options extends UpgradesOptions {
-  /** Limits how long the rest of a body is read after its response. */
+  /** The clock for the timeout on reading the rest of a request's body after its response. */
   readonly clock: Clock;
   /** Whether the connections have TLS. */
   readonly secure: boolean;
@@ -63,25 +69,31 @@ export interface NetHttp1Options extends UpgradesOptions {
   readonly leaving: () => boolean;
   /** Whether new requests get status 503. */
   readonly refuses: () => boolean;
-  /** Begins a request in an async context of its own. */
+  /** Runs a callback that handles a request in a new async context for that request. */
   readonly asOwnRequest: FastPathHost["asOwnRequest"];
-  /** Gives the requests of `node:http` their async context. @default {that of their socket's events} */
+  /**
+   * Runs a callback in the async context of the host's start, so that the requests of `node:http` inherit that context.
+   * @default {that of their socket's events}
+   */
   readonly inStartContext: RunInContext | undefined;
-  /** Enters the context of the start in `node:http`, which reads without the socket's events. @default {not needed} */
+  /**
+   * Switches to the async context of the host's start when `node:http` creates a request. Needed where `node:http`
+   * reads without using the socket's events. @default {not needed}
+   */
   readonly resetContext?: (() => void) | undefined;
 }
 
 /** Reads the requests of connections, and passes them to the mounted protocols. */
 export class NetHttp1 {
   readonly #options: NetHttp1Options;
-  readonly #fastPath: FastPathHost;
+  readonly #fastPathHost: FastPathHost;
   readonly #upgrades: Upgrades;
-  #http: HttpServer | undefined;
+  #httpServer: HttpServer | undefined;
 
   constructor(options: NetHttp1Options) {
     const { mounts, report, keepAlive, asOwnRequest } = this.#options = options;
     this.#upgrades = new Upgrades(options);
-    this.#fastPath = {
+    this.#fastPathHost = {
       asOwnRequest,
       get draining(): boolean {
         return options.draining();
@@ -92,23 +104,24 @@ export class NetHttp1 {
       keepAlive,
       find(head): AnswerProtocol | undefined {
         const protocol: SiteProtocol | undefined = options.refuses() ? undefined : mounts.http(head);
-        // Tracers and error trackers learn of an application's requests only from `node:http`.
+        // Leave the requests of a web application to `node:http`, because tracers and error trackers see requests only
+        // there.
         return protocol?.answer === undefined || protocol.hasApp ? undefined : protocol as AnswerProtocol;
       },
       failed: (error, { head, protocol }) => toAnswer(broken(error, { report, protocol, request: head })),
     };
   }
 
-  /** Serves a connection, whose first bytes were read already. */
+  /** Serves a connection. `first` holds the bytes that were already read from its socket. */
   accept(connection: Connection, first: Buffer): void {
     const { socket } = connection;
     if (this.#options.secure && process.versions.deno !== undefined) writeBytes(socket);
     connection.fastPath = serveShortRequests(connection, {
-      host: this.#fastPath,
+      host: this.#fastPathHost,
       leave: () => {
         connection.fastPath = undefined;
         if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
-        const http = this.#http ??= this.#makeHttp();
+        const http = this.#httpServer ??= this.#createHttpServer();
         if (this.#options.inStartContext === undefined) http.emit("connection", socket);
         else this.#options.inStartContext(() => http.emit("connection", socket));
       },
@@ -116,30 +129,35 @@ export class NetHttp1 {
     socket.emit("data", first);
   }
 
-  /** Created for the first request that the fast path cannot serve, as loading `node:http` slows down the start. */
-  #makeHttp(): HttpServer {
+  /**
+   * Creates the `node:http` server. This happens only at the first request that the fast path cannot serve, because
+   * loading `node:http` slows down the start.
+   */
+  #createHttpServer(): HttpServer {
     const options = {
       keepAliveTimeout: this.#options.keepAlive,
       requestTimeout: 0,
       noDelay: true,
       maxHeaderSize: LONGEST_HEAD,
-      // By default, only the first of two `authorization` headers is kept. All other hosts join them.
+      // Join repeated headers, as all other hosts do. By default, `node:http` keeps only the first of two
+      // `authorization` headers.
       joinDuplicateHeaders: true,
       ...beforeEachRequest(ignoringOffers(this.#options.mounts), this.#options.resetContext),
     };
-    const request = (message: IncomingMessage, response: ServerResponse): void =>
-      void this.#options.asOwnRequest(() => this.#answer(message, response));
+    const onRequest = (message: IncomingMessage, response: ServerResponse): void =>
+      void this.#options.asOwnRequest(() => this.#respond(message, response));
     const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
       continueUnlessRefused(response);
-      request(message, response);
+      onRequest(message, response);
     };
     const http = isBunBefore("1.4.3")
-      ? createOldBunServer(options, { request, checkContinue })
-      : process.getBuiltinModule("node:http").createServer(options, request).on(
+      ? createOldBunServer(options, { request: onRequest, checkContinue })
+      : process.getBuiltinModule("node:http").createServer(options, onRequest).on(
         "checkContinue",
         checkContinue,
       );
-    // Deno's `node:http` closes connections after the response if its server is not listening.
+    // Pretend that the server listens until it drains, because Deno's `node:http` otherwise closes each connection
+    // after its response.
     Object.defineProperty(http, "listening", { get: () => !this.#options.draining() });
     http.on("upgrade", (message, socket, head) => {
       const connection = this.#options.connections.get(socket);
@@ -149,7 +167,7 @@ export class NetHttp1 {
     return http;
   }
 
-  async #answer(message: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(message: IncomingMessage, response: ServerResponse): Promise<void> {
     const { connections, clock, mounts, report, secure, draining: isDraining, leaving } = this.#options;
     const connection = connections.get(message.socket);
     if (connection === undefined) return void response.destroy();
@@ -163,14 +181,15 @@ export class NetHttp1 {
       if (--connection.requests === 0) connection.message = undefined;
       if (!response.writableFinished) request.abort();
       if (!isDraining()) return;
-      // Browsers keep their end of a connection open, so close both. If the request is still arriving, that could lose
-      // the response.
+      // Close both directions, because browsers keep their side of a connection open. But only half-close if the
+      // request is still arriving, because a full close could lose the response.
       if (message.complete) connection.socket.destroySoon();
       else connection.socket.end();
     });
     dropEqualRepeats(message);
     const head = headOf(message);
-    // The server closes connections only while it stops, or at their maximum age. Otherwise that is up to the client.
+    // Turn off keep-alive only while the server stops, or when the connection has reached its maximum age. Otherwise
+    // the client decides when to close.
     if (isDraining() || leaving() || connection.aged) response.shouldKeepAlive = false;
     if (this.#options.refuses()) return sendRefusal(draining(head), response);
     const protocol = mounts.http(head);
@@ -178,20 +197,24 @@ export class NetHttp1 {
     try {
       const answer = await answerBy(protocol, request, connection.peer);
       const isLast = isDraining() || leaving() || connection.aged;
-      await sendAnswer(isLast ? asLast(answer) : answer, response);
+      await sendAnswer(isLast ? withConnectionClose(answer) : answer, response);
     } catch (error) {
       if (response.destroyed) return;
       const refusal = broken(error, { report, protocol, request: head });
       if (!response.headersSent) return sendRefusal(refusal, response);
-      // Only HTTP/1.1 has chunks. Otherwise a usual close would look like the end of the body. A TLS socket has no reset.
+      // Reset an HTTP/1.0 connection: without chunked encoding, a normal close would look like the end of the body. A
+      // TLS socket cannot be reset.
       if (message.httpVersion !== "1.1" && !secure) connection.socket.resetAndDestroy();
       response.destroy();
     }
   }
 }
 
-/** Hono's streams say `keep-alive` themselves, which `node:http` would obey. */
-function asLast(answer: SettledAnswer): SettledAnswer {
+/**
+ * Sets `connection: close` on a response, replacing any `connection` header. Hono's streams set `keep-alive`
+ * themselves, which `node:http` would obey.
+ */
+function withConnectionClose(answer: SettledAnswer): SettledAnswer {
   const headers = answer.headers.filter(([name]) => name !== "connection");
   return { ...answer, headers: [["connection", "close"], ...headers] };
 }
@@ -204,7 +227,10 @@ function sendRefusal(refusal: Refusal, response: ServerResponse): void {
   }
 }
 
-/** Lets a server call a function when it creates a request. A listener would run only after a tracer has opened its span. */
+/**
+ * Returns server options that call `prepare` whenever `node:http` creates a request. A `request` listener would be too
+ * late: it runs after a tracer has opened its span.
+ */
 function beforeEachRequest(options: ServerOptions, prepare: (() => void) | undefined): ServerOptions {
   if (prepare === undefined) return options;
   class Message extends (options.IncomingMessage ?? process.getBuiltinModule("node:http").IncomingMessage) {

@@ -1,5 +1,5 @@
 /**
- * HTTP/2 on the net host. Its code is loaded with the first connection that speaks it.
+ * HTTP/2 on the net host. The HTTP/2 code is loaded only when the first HTTP/2 connection arrives.
  *
  * @module
  */
@@ -15,13 +15,13 @@ import type { RunInContext } from "../../runtime/system/platform.ts";
 export class NetHttp2 {
   readonly #options: Http2ServerOptions;
   #server: Http2Server | undefined;
-  #leaving = false;
+  #isGoingAway = false;
 
   constructor(options: Omit<Http2ServerOptions, "platform">, captureContext: () => RunInContext) {
     this.#options = { ...options, platform: { endOfTurn, captureContext } };
   }
 
-  /** Serves a connection. `first`: bytes that were already read from it. */
+  /** Serves a connection. `first` holds the bytes that were already read from its socket. */
   async accept(socket: Socket, peer: Peer, first: Uint8Array): Promise<void> {
     socket.pause();
     try {
@@ -29,7 +29,7 @@ export class NetHttp2 {
       const { NetSocket } = await import("./byte_socket.ts");
       if (this.#server === undefined) {
         this.#server = new Http2Server(this.#options);
-        if (this.#leaving) void this.#server.goAway();
+        if (this.#isGoingAway) void this.#server.goAway();
       }
       if (socket.readable) return this.#server.accept(new NetSocket(socket), peer, plainBytes(first));
     } catch (error) {
@@ -38,9 +38,9 @@ export class NetHttp2 {
     socket.destroy();
   }
 
-  /** As {@link Http2Server.goAway}. */
+  /** Calls {@link Http2Server.goAway} on the server, or does so as soon as the server is created. */
   async goAway(): Promise<void> {
-    this.#leaving = true;
+    this.#isGoingAway = true;
     await this.#server?.goAway();
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Completes the server of `node:http` on Bun before 1.4.3. On a socket of `node:net`, that server ignores
+ * Works around the faults of the `node:http` server on Bun before 1.4.3. On a `node:net` socket, that server ignores
  * `joinDuplicateHeaders`, loses the head of a request with many headers, fails at a pipelined request, and in 1.4.0
  * stays open after `connection: close`.
  *
@@ -10,12 +10,12 @@ import type { IncomingMessage, Server, ServerOptions, ServerResponse } from "nod
 import type { Socket } from "node:net";
 import process from "node:process";
 
-/** A connection with more unanswered requests is closed, to bound memory. */
+/** The maximum number of pipelined requests that wait for a response. A connection with more is closed, to bound memory. */
 const MAX_PIPELINED = 1_024;
 
 type Listener = (message: IncomingMessage, response: ServerResponse) => void;
 
-/** The HTTP parser of a connection. Its class has the indexes of its callbacks. */
+/** The HTTP parser of a connection. Its callbacks are stored under numeric keys, which are static members of its class. */
 interface Parser {
   readonly constructor: Record<"kOnHeaders" | "kOnHeadersComplete" | "kOnMessageComplete", number>;
   [callback: number]: (...args: unknown[]) => unknown;
@@ -31,42 +31,48 @@ export function createOldBunServer(
   /** For each connection, the functions that start its requests. The first request is running. */
   const queues = new WeakMap<Socket, (() => void)[]>();
 
-  class JoiningMessage extends http.IncomingMessage {
+  class HeaderJoiningMessage extends http.IncomingMessage {
     readonly joinDuplicateHeaders = options.joinDuplicateHeaders;
   }
 
-  class WaitingResponse extends http.ServerResponse {
-    /** Bun calls this at once, which would throw while an earlier response has the socket. */
+  class QueuedResponse extends http.ServerResponse {
+    /**
+     * Does nothing. Bun calls this method as soon as a request arrives, and the original would throw while an earlier
+     * response still uses the socket.
+     */
     override assignSocket(): void {}
   }
 
-  const inTurn = (listener: Listener): Listener => (message, response) => {
+  const oneAtATime = (listener: Listener): Listener => (message, response) => {
     const { socket } = message;
     const queue = queues.get(socket) ?? [];
     queues.set(socket, queue);
     if (queue.length >= MAX_PIPELINED) return void socket.destroy();
     response.once("finish", () => {
-      const saysClose = /\bclose\b/i.test(String(response.getHeader("connection")));
-      if (!response.shouldKeepAlive || saysClose) return socket.destroySoon();
+      const hasCloseHeader = /\bclose\b/i.test(String(response.getHeader("connection")));
+      if (!response.shouldKeepAlive || hasCloseHeader) return socket.destroySoon();
       queue.shift();
       if (socket.writable) queue[0]?.();
     });
-    // Otherwise the request would inherit the async context of the previous response.
-    const inOwnContext = AsyncLocalStorage.snapshot();
+    // Capture the async context, because a queued request would otherwise inherit the context of the previous response.
+    const runInRequestContext = AsyncLocalStorage.snapshot();
     queue.push(() => {
       http.ServerResponse.prototype.assignSocket.call(response, socket);
-      inOwnContext(listener, message, response);
+      runInRequestContext(listener, message, response);
     });
     if (queue.length === 1) queue[0]!();
   };
 
-  const classes = { IncomingMessage: JoiningMessage, ServerResponse: WaitingResponse } as ServerOptions;
-  return http.createServer({ ...options, ...classes }, inTurn(request))
-    .on("checkContinue", inTurn(checkContinue))
+  const classes = { IncomingMessage: HeaderJoiningMessage, ServerResponse: QueuedResponse } as ServerOptions;
+  return http.createServer({ ...options, ...classes }, oneAtATime(request))
+    .on("checkContinue", oneAtATime(checkContinue))
     .on("connection", (socket) => collectHeaders((socket as Socket & { parser: Parser }).parser));
 }
 
-/** The parser passes a head with 32 or more headers in parts, to a callback that Bun does not set. */
+/**
+ * Collects the headers of a request with 32 or more headers. The parser passes those in parts, to a callback that Bun
+ * does not set.
+ */
 function collectHeaders(parser: Parser): void {
   const { kOnHeaders, kOnHeadersComplete, kOnMessageComplete } = parser.constructor;
   const onHead = parser[kOnHeadersComplete]!;
@@ -81,7 +87,7 @@ function collectHeaders(parser: Parser): void {
     return onHead(major, minor, headers ?? collected.headers, method, url ?? collected.url, ...rest);
   };
   parser[kOnMessageComplete] = () => {
-    // Trailers are collected too, and must not become headers of the next request.
+    // Reset the collected headers: they also include trailers, which must not become headers of the next request.
     collected = { headers: [], url: "" };
     return onEnd();
   };

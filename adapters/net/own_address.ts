@@ -1,5 +1,5 @@
 /**
- * The address under which other machines reach this one.
+ * Finds the address at which other machines can reach this machine.
  *
  * @module
  */
@@ -20,16 +20,17 @@ export interface InterfaceAddress {
 }
 
 /** Private networks, including the shared address space of carriers and clouds. Source: Go Micro, `util/addr`. */
-const PRIVATE =
+const PRIVATE_ADDRESS =
   /^(?:10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7])\.|f[cd])/i;
 /** Link-local addresses. IPv6 ones are useless without the name of an interface. */
 const LINK_LOCAL = /^(?:169\.254\.|fe[89ab])/i;
 /** Networks for containers and virtual machines on this host. */
-const BRIDGE = /^(?:docker|br-|veth|virbr|podman|cni|lxc|lxd|vmnet|vboxnet)/;
+const BRIDGE_INTERFACE = /^(?:docker|br-|veth|virbr|podman|cni|lxc|lxd|vmnet|vboxnet)/;
 
 /**
- * Chooses the address that other machines use: a private one before a public one, as Go Micro does. Among equals, the
- * interface of the default route wins, then the first one.
+ * Chooses the address at which other machines can reach this machine. Private addresses are preferred to public ones,
+ * as in Go Micro. Among equally good addresses, the interface of the default route wins, and otherwise the first
+ * address.
  *
  * @param addresses The machine's addresses.
  * @param options `listensOn`: the unspecified address that the server listens on. `0.0.0.0` accepts only IPv4, `::`
@@ -47,23 +48,25 @@ export function chooseAddress(
   { listensOn, defaultRoute }: { readonly listensOn: string; readonly defaultRoute?: string | undefined },
 ): string | undefined {
   const rank = ({ name, address, family }: InterfaceAddress) =>
-    (family === "IPv6" ? 16 : 0) + (LINK_LOCAL.test(address) ? 8 : 0) + (BRIDGE.test(name) ? 4 : 0) +
-    (PRIVATE.test(address) ? 0 : 2) + (name === defaultRoute ? 0 : 1);
+    (family === "IPv6" ? 16 : 0) + (LINK_LOCAL.test(address) ? 8 : 0) +
+    (BRIDGE_INTERFACE.test(name) ? 4 : 0) +
+    (PRIVATE_ADDRESS.test(address) ? 0 : 2) + (name === defaultRoute ? 0 : 1);
   const usable = addresses.filter(({ address, family, internal }) =>
     !internal && (family === "IPv4" || (listensOn === "::" && !LINK_LOCAL.test(address)))
   );
-  return usable.toSorted((one, other) => rank(one) - rank(other))[0]?.address;
+  return usable.toSorted((a, b) => rank(a) - rank(b))[0]?.address;
 }
 
 /**
- * Returns the address at which other machines reach this one. `undefined`: it has only loopback addresses.
+ * Returns the address at which other machines can reach this machine, or `undefined` if it has only loopback addresses.
  *
- * @param listensOn `0.0.0.0` or `::`; or an earlier result, which is returned again if the machine still has it.
+ * @param listensOn `0.0.0.0` or `::`. It may also be an earlier result of this function, which is returned again if the
+ *   machine still has that address.
  * @throws {Error} If there is no permission to read the network interfaces.
  */
 export function ownAddress(listensOn: string): string | undefined {
-  const addresses = Object.entries(networkInterfaces()).flatMap(([name, each]) =>
-    (each ?? []).map(({ address, family, internal }) => ({ name, address, family, internal }))
+  const addresses = Object.entries(networkInterfaces()).flatMap(([name, interfaceAddresses]) =>
+    (interfaceAddresses ?? []).map(({ address, family, internal }) => ({ name, address, family, internal }))
   );
   if (addresses.some(({ address }) => address === listensOn)) return listensOn;
   return chooseAddress(addresses, { listensOn, defaultRoute: defaultRoute() });

@@ -24,9 +24,9 @@ const { lookup } = process.getBuiltinModule("node:dns/promises");
 const { once } = process.getBuiltinModule("node:events");
 const { connect, createServer } = process.getBuiltinModule("node:net");
 
-const TAG = 16;
-/** How often to ask for a free TCP port whose number is also free for UDP. */
-const ATTEMPTS = 10;
+const AUTH_TAG_BYTES = 16;
+/** How many times to try to find a free TCP port whose number is also free for UDP. */
+const MAX_BIND_ATTEMPTS = 10;
 
 /** The sockets and the cipher of this machine. */
 export const machinePeers: Peers = {
@@ -35,7 +35,7 @@ export const machinePeers: Peers = {
       try {
         return await bind(options);
       } catch (error) {
-        if (options.port !== 0 || attempt === ATTEMPTS) throw error;
+        if (options.port !== 0 || attempt === MAX_BIND_ATTEMPTS) throw error;
       }
     }
   },
@@ -46,10 +46,10 @@ export const machinePeers: Peers = {
       return concat([cipher.update(data), cipher.final(), cipher.getAuthTag()]);
     },
     decrypt(data, { key, nonce, associated }) {
-      if (data.length < TAG) return undefined;
+      if (data.length < AUTH_TAG_BYTES) return undefined;
       const cipher = createDecipheriv(algorithmOf(key), key, nonce).setAAD(associated);
-      cipher.setAuthTag(data.subarray(-TAG));
-      const plain = cipher.update(data.subarray(0, -TAG));
+      cipher.setAuthTag(data.subarray(-AUTH_TAG_BYTES));
+      const plain = cipher.update(data.subarray(0, -AUTH_TAG_BYTES));
       try {
         return concat([plain, cipher.final()]);
       } catch {
@@ -67,7 +67,7 @@ async function bind(options: PeerPortOptions): Promise<PeerPort> {
   const { ip } = options;
   const server = createServer((socket) => {
     const from = { ip: socket.remoteAddress ?? "", port: socket.remotePort ?? 0 };
-    wrap(socket, (connection) => options.accept(connection, from));
+    toPeerConnection(socket, (connection) => options.accept(connection, from));
   });
   await once(server.listen({ host: ip, port: options.port, exclusive: true }), "listening");
   const { port } = server.address() as AddressInfo;
@@ -84,7 +84,7 @@ async function bind(options: PeerPortOptions): Promise<PeerPort> {
     close();
     throw error;
   }
-  // A connection that cannot be accepted looks like packet loss to the peer, which tries again.
+  // Ignore accept errors: to the peer they look like packet loss, and it tries again.
   server.on("error", () => {}).unref();
   udp.on("message", (data, from) => options.datagram(plainBytes(data), { ip: from.address, port: from.port }))
     .unref();
@@ -94,42 +94,43 @@ async function bind(options: PeerPortOptions): Promise<PeerPort> {
       try {
         udp.send(data, to.port, to.ip, () => {});
       } catch {
-        // The address is invalid, such as port 0 in a forged packet.
+        // Drop the datagram: its target address is invalid, such as port 0 from a forged packet.
       }
     },
     connect(to, events) {
-      // Bun also reports ECONNREFUSED if the network is down.
-      const certain = process.versions.bun === undefined || isLoopback(to.ip);
-      return wrap(connect({ host: to.ip, port: to.port }), () => ({
+      // On Bun, trust ECONNREFUSED only for a loopback address, because Bun also reports that error if the network is
+      // down.
+      const isRefusalReliable = process.versions.bun === undefined || isLoopback(to.ip);
+      return toPeerConnection(connect({ host: to.ip, port: to.port }), () => ({
         data: (chunk) => events.data(chunk),
-        closed: (refused) => events.closed(refused && certain),
+        closed: (refused) => events.closed(refused && isRefusalReliable),
       }));
     },
     close,
   };
 }
 
-function wrap(
+function toPeerConnection(
   socket: Socket,
   eventsOf: (connection: PeerConnection) => PeerConnectionEvents,
 ): PeerConnection {
-  let open = true;
+  let isOpen = true;
   const connection: PeerConnection = {
     write: (data) => void socket.write(data),
     close() {
-      open = false;
+      isOpen = false;
       socket.destroy();
     },
   };
   const events = eventsOf(connection);
-  const closed = (refused: boolean) => {
-    if (!open) return;
+  const onClosed = (refused: boolean) => {
+    if (!isOpen) return;
     connection.close();
     events.closed(refused);
   };
-  socket.on("data", (chunk: Uint8Array) => open && events.data(plainBytes(chunk)));
-  socket.on("error", ({ code }: NodeJS.ErrnoException) => closed(code === "ECONNREFUSED"));
-  socket.on("close", () => closed(false));
+  socket.on("data", (chunk: Uint8Array) => isOpen && events.data(plainBytes(chunk)));
+  socket.on("error", ({ code }: NodeJS.ErrnoException) => onClosed(code === "ECONNREFUSED"));
+  socket.on("close", () => onClosed(false));
   socket.unref();
   return connection;
 }

@@ -9,18 +9,21 @@ import process from "node:process";
 import { StartError } from "../../runtime/system/start_error.ts";
 
 /**
- * A runtime may ignore `reusePort`, which would show only at the next upgrade. So this shares a free port with itself.
+ * Checks that `reusePort` works, by listening twice on one free port. A runtime may silently ignore the option, which
+ * would otherwise be noticed only at the next upgrade of the service.
  *
  * @throws {StartError} If this system or runtime cannot share a port.
  */
 export async function checkPortSharing(): Promise<void> {
-  const refusal = (reason: string, cause?: unknown): StartError =>
+  const sharingError = (reason: string, cause?: unknown): StartError =>
     new StartError(
       `Cannot share the public port: ${reason}; leave out publicReusePort (--public_reuse_port), and upgrade behind a proxy`,
       { cause },
     );
   // macOS accepts the option, but gives all connections to one process.
-  if (process.platform !== "linux") throw refusal(`that needs Linux, and this system is ${process.platform}`);
+  if (process.platform !== "linux") {
+    throw sharingError(`that needs Linux, and this system is ${process.platform}`);
+  }
   const { once } = process.getBuiltinModule("node:events");
   const { createServer } = process.getBuiltinModule("node:net");
   const servers = [createServer(), createServer()];
@@ -31,7 +34,7 @@ export async function checkPortSharing(): Promise<void> {
       ({ port } = server.address() as AddressInfo);
     }
   } catch (cause) {
-    throw refusal(`SO_REUSEPORT does not work here (${(cause as Error).message})`, cause);
+    throw sharingError(`SO_REUSEPORT does not work here (${(cause as Error).message})`, cause);
   } finally {
     for (const server of servers) server.close();
   }

@@ -1,6 +1,6 @@
 /**
- * Closes the connections of clients whose requests do not arrive in time. One check of all connections now and then
- * costs less than a timer for each request.
+ * Closes the connections of clients whose requests do not arrive in time. All connections are checked periodically,
+ * which costs less than a timer for each request.
  *
  * @module
  */
@@ -11,11 +11,11 @@ import type { Limits } from "../../runtime/model/policy.ts";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 
 /** Longest interval between checks, in ms. */
-const LONGEST_INTERVAL = 15_000;
+const MAX_CHECK_INTERVAL = 15_000;
 
 /** A connection of HTTP/1.1. */
 export interface WatchedConnection {
-  /** Its socket. */
+  /** The connection's socket. */
   readonly socket: Socket;
   /** Number of requests whose headers have arrived. */
   readonly served: number;
@@ -23,12 +23,12 @@ export interface WatchedConnection {
   readonly message: IncomingMessage | undefined;
 }
 
-/** What the last check saw of a connection. */
-interface Seen {
+/** The state of a connection at the previous check. */
+interface ConnectionSnapshot {
   readonly served: number;
   readonly bytes: number;
   readonly busy: boolean;
-  /** Since when the client is known to owe headers or more of a body. */
+  /** The time since which the server has been waiting for the client to send headers or more of a body. */
   readonly since: number | undefined;
 }
 
@@ -36,32 +36,34 @@ interface Seen {
 export interface SlowClientOptions<C> {
   /** Clock for the checks. */
   readonly clock: Clock;
-  /** The timeouts. A connection is closed up to half of the shorter one later. */
+  /** The timeouts. A connection may be closed late, by up to half of the shorter timeout. */
   readonly limits: Pick<Required<Limits>, "headersTimeout" | "bodyTimeout">;
   /** Whether a connection is serving a request, or no longer speaks HTTP/1.1. */
   readonly isBusy: (connection: C) => boolean;
 }
 
-/** Checks connections until the result is canceled. */
+/** Checks the connections periodically, until `cancel` is called on the returned object. */
 export function watchSlowClients<C extends WatchedConnection>(
   connections: () => Iterable<C>,
   { clock, limits: { headersTimeout, bodyTimeout }, isBusy }: SlowClientOptions<C>,
 ): Pick<Timer, "cancel"> {
-  const interval = Math.min(LONGEST_INTERVAL, headersTimeout / 4, bodyTimeout / 4);
-  const seen = new WeakMap<C, Seen>();
+  const interval = Math.min(MAX_CHECK_INTERVAL, headersTimeout / 4, bodyTimeout / 4);
+  const snapshots = new WeakMap<C, ConnectionSnapshot>();
   const check = (connection: C, now: number) => {
     const { socket, served, message } = connection;
     const bytes = socket.bytesRead;
     const busy = isBusy(connection);
-    const last = seen.get(connection);
-    const same = last?.served === served && last.busy === busy ? last : undefined;
-    const owes = busy
-      // If a part of the body waits for the handler, the client is not the slow one.
-      ? message?.complete === false && message.readableLength === 0 && same?.bytes === bytes
-      : served === 0 || same !== undefined && (same.since !== undefined || same.bytes < bytes);
-    const since = owes ? same?.since ?? now : undefined;
+    const previous = snapshots.get(connection);
+    const previousInSamePhase = previous?.served === served && previous.busy === busy ? previous : undefined;
+    const isWaitingForClient = busy
+      // If received body data is still unread, the handler is slow and not the client.
+      ? message?.complete === false && message.readableLength === 0 && previousInSamePhase?.bytes === bytes
+      : served === 0 ||
+        previousInSamePhase !== undefined &&
+          (previousInSamePhase.since !== undefined || previousInSamePhase.bytes < bytes);
+    const since = isWaitingForClient ? previousInSamePhase?.since ?? now : undefined;
     if (since !== undefined && now - since >= (busy ? bodyTimeout : headersTimeout)) socket.destroy();
-    else seen.set(connection, { served, bytes, busy, since });
+    else snapshots.set(connection, { served, bytes, busy, since });
   };
   const checkAll = () => {
     const now = clock.now();

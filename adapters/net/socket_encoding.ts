@@ -7,11 +7,12 @@
 import type { Socket } from "node:net";
 
 /**
- * Makes a TLS socket write strings as bytes when several chunks wait. Deno otherwise writes `latin1` strings as UTF-8,
- * also those of `node:http`.
+ * Makes a TLS socket convert strings to bytes when it writes several chunks at once. Deno otherwise writes `latin1`
+ * strings as UTF-8, including the headers from `node:http`.
  */
 export function writeBytes(socket: Socket): void {
-  // Deno never completes an empty write, with which `node:http` ends a streamed response of known length.
+  // Complete empty writes here, because Deno never completes them. `node:http` ends a streamed response of known length
+  // with an empty write.
   const write = socket._write;
   socket._write = (chunk, encoding, done) =>
     chunk.length === 0 ? done() : write.call(socket, chunk, encoding, done);
@@ -20,7 +21,7 @@ export function writeBytes(socket: Socket): void {
   socket._writev = (chunks, done) => {
     const bytes = chunks.map(({ chunk, encoding }) => ({
       chunk: typeof chunk === "string" ? Buffer.from(chunk, encoding) : chunk,
-      encoding: "buffer" as BufferEncoding, // The name that streams use for bytes.
+      encoding: "buffer" as BufferEncoding, // Node's streams use this encoding name for chunks that are bytes.
     }));
     writev.call(socket, bytes, done);
   };
@@ -34,6 +35,6 @@ export function writeHeadsAsBytes(socket: Socket): void {
   const write = socket.write.bind(socket) as (chunk: Uint8Array | string, ...rest: unknown[]) => boolean;
   socket.write = ((chunk: Uint8Array | string, ...rest: unknown[]) => {
     if (typeof chunk !== "string") return write(chunk, ...rest);
-    return write(Buffer.from(chunk, "latin1"), ...rest.filter((each) => typeof each !== "string"));
+    return write(Buffer.from(chunk, "latin1"), ...rest.filter((arg) => typeof arg !== "string"));
   }) as typeof socket.write;
 }

@@ -1,5 +1,5 @@
 /**
- * Responds to upgrade requests. After one, `node:http` no longer handles the connection.
+ * Responds to HTTP upgrade requests. After an upgrade request, `node:http` no longer handles the connection.
  *
  * @module
  */
@@ -24,15 +24,15 @@ import { dropEqualRepeats, headOf } from "./http_bridge.ts";
 import { importWs } from "./import_ws.ts";
 import { WsSocket } from "./ws_socket.ts";
 
-/** Silence after which TCP checks that the client of a tunnel is still there, in ms. */
-const PROBE_AFTER = 60_000;
+/** The idle time after which TCP keepalive checks that the client of a tunnel is still there, in ms. */
+const TUNNEL_KEEP_ALIVE_DELAY = 60_000;
 
-/** How to open a WebSocket, and who gets it. */
+/** The settings for opening a WebSocket, and the callback that receives the open socket. */
 interface Handshake {
   /** Bytes that have arrived after the request. */
   readonly head: Uint8Array;
   readonly subprotocol: string;
-  /** Whether its messages are text. */
+  /** Whether the WebSocket's messages are text instead of binary. */
   readonly text: boolean | undefined;
   /** Further headers of the response. @default {none} */
   readonly headers?: Headers;
@@ -41,7 +41,7 @@ interface Handshake {
 
 /** Options of {@link Upgrades}. */
 export interface UpgradesOptions {
-  /** The protocols. */
+  /** The router that finds the mounted protocol for a request. */
   readonly mounts: ProtocolRouter;
   /** Reports errors that no client receives. */
   readonly report: Report;
@@ -53,7 +53,7 @@ export interface UpgradesOptions {
 
 /** A connection on which an upgrade request has arrived. */
 export interface UpgradedConnection {
-  /** Its socket. */
+  /** The connection's socket. */
   readonly socket: Socket;
   /** The client. */
   readonly peer: Peer;
@@ -64,7 +64,7 @@ export interface UpgradedConnection {
 /** Passes upgrade requests to the mounted protocols, and opens their WebSockets. */
 export class Upgrades {
   readonly #options: UpgradesOptions;
-  readonly #sockets = loadOnce(() => webSocketServer(this.#options.maxMessage));
+  readonly #loadWebSocketServer = loadOnce(() => createWebSocketServer(this.#options.maxMessage));
 
   constructor(options: UpgradesOptions) {
     this.#options = options;
@@ -77,10 +77,10 @@ export class Upgrades {
     dropEqualRepeats(message);
     const request = headOf(message);
     if (this.#options.draining()) return writeRefusal(draining(request), socket);
-    const found = mounts.socket(request);
-    if ("refusal" in found) {
+    const route = mounts.socket(request);
+    if ("refusal" in route) {
       const protocol = mounts.http(request);
-      if (protocol?.upgrade === undefined) return writeRefusal(found.refusal, socket);
+      if (protocol?.upgrade === undefined) return writeRefusal(route.refusal, socket);
       connection.detached = true;
       const accept = (handshake: Handshake): void => this.#openSocket(message, socket, handshake);
       const upgrade = { socket, head, protocol, peer: connection.peer, accept };
@@ -89,13 +89,13 @@ export class Upgrades {
       ).finally(() => connection.detached = false);
     }
     connection.detached = true;
-    const { protocol } = found;
+    const { protocol } = route;
     const { subprotocol, text } = protocol;
     this.#openSocket(message, socket, {
       head,
       subprotocol,
       text,
-      opened: (one) => protocol.socket(one, connection.peer),
+      opened: (webSocket) => protocol.socket(webSocket, connection.peer),
     });
   }
 
@@ -105,16 +105,18 @@ export class Upgrades {
     { head, subprotocol, text, headers, opened }: Handshake,
   ): void {
     const { maxMessage, report } = this.#options;
-    this.#sockets().then((sockets) => {
+    this.#loadWebSocketServer().then((server) => {
       if (this.#options.draining()) return writeRefusal(draining(headOf(message)), socket);
-      // Without `verifyClient`, `handleUpgrade` is synchronous, so no other upgrade can change these options in between.
-      sockets.options.handleProtocols = () => subprotocol;
-      sockets.removeAllListeners("headers")
+      // It is safe to set per-request options on the shared server: without `verifyClient`, `handleUpgrade` is
+      // synchronous, so no other upgrade can change them in between.
+      server.options.handleProtocols = () => subprotocol;
+      server.removeAllListeners("headers")
         .on("headers", (lines) => headers?.forEach((value, name) => lines.push(`${name}: ${value}`)));
-      sockets.handleUpgrade(message, socket, head as Buffer, (accepted) => {
+      server.handleUpgrade(message, socket, head as Buffer, (accepted) => {
         const wrapped = new WsSocket(accepted, { copies: false, maxMessage, text });
         if (text) {
-          // Count chunks, not frames: a large message on a slow line may take minutes.
+          // Count received chunks instead of frames as signs of life, because a large message on a slow network may
+          // take minutes.
           wrapped.received = 0;
           socket.on("data", () => wrapped.received!++);
         }
@@ -131,8 +133,8 @@ export class Upgrades {
   }
 }
 
-/** The package `ws` is loaded with the first WebSocket, to keep startup fast. */
-async function webSocketServer(maxMessage: number): Promise<WebSocketServer> {
+/** Creates the server of the package `ws`. The package is loaded only for the first WebSocket, to keep startup fast. */
+async function createWebSocketServer(maxMessage: number): Promise<WebSocketServer> {
   const { WebSocketServer } = await importWs();
   return new WebSocketServer({
     noServer: true,
@@ -143,29 +145,30 @@ async function webSocketServer(maxMessage: number): Promise<WebSocketServer> {
 }
 
 /**
- * Returns the options with which a server ignores an offer to upgrade that no protocol can take. Java's clients and
- * `curl --http2` add such offers to ordinary requests.
- * Source: {@link https://www.rfc-editor.org/rfc/rfc9110#section-7.8 | RFC 9110 §7.8}.
+ * Returns server options that make `node:http` ignore an `Upgrade` header that no protocol can accept. Java's clients
+ * and `curl --http2` add such headers to ordinary requests. Source:
+ * {@link https://www.rfc-editor.org/rfc/rfc9110#section-7.8 | RFC 9110 §7.8}.
  */
 export function ignoringOffers(mounts: ProtocolRouter): ServerOptions {
   const http = process.getBuiltinModule("node:http");
   const shouldUpgradeCallback = (message: IncomingMessage): boolean => {
     const offer = message.headers.upgrade?.toLowerCase();
-    // `CONNECT` has no offer.
+    // A `CONNECT` request has no `Upgrade` header, but counts as an upgrade.
     if (offer === undefined || offer === "websocket") return true;
     const protocol: SiteProtocol | undefined = mounts.http(headOf(message));
     return offer !== "h2c" && protocol?.upgrade !== undefined && !protocol.upgradesOnlySockets;
   };
   if ("shouldUpgradeCallback" in http.createServer()) return { shouldUpgradeCallback } as ServerOptions;
-  // Node 22.18 and 24.2 lack that option, and decide by this property of the request.
-  const offers = new WeakSet<IncomingMessage>();
+  // Node 22.18 and 24.2 lack `shouldUpgradeCallback`, and decide by the request's `upgrade` property. So override that
+  // property.
+  const upgradeRequests = new WeakSet<IncomingMessage>();
   class Message extends http.IncomingMessage {
     get upgrade(): boolean {
-      return offers.has(this) && shouldUpgradeCallback(this);
+      return upgradeRequests.has(this) && shouldUpgradeCallback(this);
     }
     set upgrade(isOffered: boolean) {
-      if (isOffered) offers.add(this);
-      else offers.delete(this);
+      if (isOffered) upgradeRequests.add(this);
+      else upgradeRequests.delete(this);
     }
   }
   return { IncomingMessage: Message };
@@ -179,8 +182,9 @@ function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
 }
 
 /**
- * Passes a request to {@link Protocol.upgrade}, and sends the response. Rejects only if nothing was sent.
- * The client closes the connection: closing it while the client sends would reset it, and lose the last bytes.
+ * Passes a request to {@link Protocol.upgrade}, and sends the response. Rejects only if nothing was sent. Closing the
+ * connection is left to the client: if the server closed it while the client is sending, the connection would be reset
+ * and the last bytes lost.
  *
  * @param connection `head`: bytes that arrived together with the request. `accept`: opens a WebSocket.
  */
@@ -200,29 +204,36 @@ async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, 
     closed.abort();
     input.end();
   });
-  const leave = () => socket.destroy();
+  const disconnect = () => socket.destroy();
   input.write(head);
-  // Read at once, to notice a client that leaves. The two pipes need more listeners than the default of 10.
-  socket.setMaxListeners(20).once("end", leave).pipe(input);
+  // Start reading at once, to notice a client that disconnects. Raise the listener limit, because the two pipes need
+  // more than the default of 10.
+  socket.setMaxListeners(20).once("end", disconnect).pipe(input);
   const { status, headers, body, cookies = [], tunnel, opened } = await protocol.upgrade!(request, peer);
-  const all = new Headers(headers);
-  for (const cookie of cookies) all.append("set-cookie", cookie);
+  const responseHeaders = new Headers(headers);
+  for (const cookie of cookies) responseHeaders.append("set-cookie", cookie);
   if (opened !== undefined) {
     if (socket.destroyed) return;
-    socket.off("end", leave).unpipe(input);
-    const subprotocol = all.get("sec-websocket-protocol") ?? "";
-    all.delete("sec-websocket-protocol");
-    accept({ head: input.read() ?? Buffer.alloc(0), subprotocol, text: true, headers: all, opened });
+    socket.off("end", disconnect).unpipe(input);
+    const subprotocol = responseHeaders.get("sec-websocket-protocol") ?? "";
+    responseHeaders.delete("sec-websocket-protocol");
+    accept({
+      head: input.read() ?? Buffer.alloc(0),
+      subprotocol,
+      text: true,
+      headers: responseHeaders,
+      opened,
+    });
     return await new Promise((resolve) => socket.once("close", () => resolve()));
   }
-  writeHead(socket, { status, headers: all });
+  writeHead(socket, { status, headers: responseHeaders });
   if (tunnel === undefined) input.resume();
-  else socket.off("end", leave).setKeepAlive(true, PROBE_AFTER);
-  // The signal cancels a body that is silent when the client disconnects.
+  else socket.off("end", disconnect).setKeepAlive(true, TUNNEL_KEEP_ALIVE_DELAY);
+  // Pass the signal so that a disconnect also cancels a response body that is not producing data.
   const output = tunnel?.(input) ??
     new Response(body as BodyInit | null).body?.pipeThrough(new TransformStream(), { signal: closed.signal });
   // An error means that one side has disconnected.
-  await pipeline(output ?? [], socket).catch(leave);
+  await pipeline(output ?? [], socket).catch(disconnect);
 }
 
 function writeHead(socket: Duplex, { status, headers }: Pick<Response, "status" | "headers">): void {

@@ -1,5 +1,6 @@
 /**
- * Finds the moment at which a port can close. The system resets the connections that still wait to be accepted then.
+ * Finds a safe moment to close a port. When a port closes, the operating system resets the connections that are still
+ * waiting to be accepted.
  *
  * @module
  */
@@ -11,61 +12,78 @@ import { BACKLOG } from "./bounds.ts";
 import { lateRequests } from "./late_requests.ts";
 
 /** How often {@link pollUntil} checks its condition, in ms. */
-const POLL = 10;
-/** How long a port waits for a pause between arrivals, in ms. */
-const LONGEST_HOLD = 40;
+const POLL_INTERVAL = 10;
+/** The longest time to wait for a pause between incoming connections or requests before the port closes, in ms. */
+const MAX_WAIT_FOR_PAUSE = 40;
 
 /** Counts the connections or requests that arrive at a port. */
 export class Arrivals {
-  /** How many have arrived. */
+  /** How many connections or requests have arrived. */
   count: number = 0;
-  /** While this is set, an arrival must wait for it. A server that is busy with new work would never empty its queue. */
+  /**
+   * While this promise is set, new connections or requests must wait for it before they are handled. A server that is
+   * busy with new work would never empty its accept queue.
+   */
   hold: Promise<void> | undefined;
   readonly #mayHaveClients: () => boolean;
 
-  /** @param mayHaveClients Whether it is worth waiting for a pause between arrivals. */
+  /**
+   * @param mayHaveClients Returns whether clients may be connecting. Only then is it worth waiting for a pause between
+   *   them.
+   */
   constructor(mayHaveClients: () => boolean) {
     this.#mayHaveClients = mayHaveClients;
   }
 
-  /** Lets the event loop take all that waits at the port, unless the signal is aborted. Then calls `close` at once. */
+  /**
+   * Lets the event loop accept everything that is waiting at the port, and then calls `close` immediately. Aborting
+   * `signal` cuts the wait short.
+   */
   async whenNoneWaits(signal: AbortSignal, close: () => void): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.hold = promise;
     const count = (): number => this.count;
-    await takeInTurns(count, signal);
+    await acceptWaitingConnections(count, signal);
     const mayHaveClients = this.#mayHaveClients();
     if (mayHaveClients) {
-      // Connections come in bursts. And Deno notices new ones only when its event loop sleeps.
-      await lateRequests(count, { clock: machineClock, signal, most: LONGEST_HOLD });
-      await takeInTurns(count, signal);
+      // Also wait for a pause in real time: connections come in bursts, and Deno notices new connections only when its
+      // event loop sleeps.
+      await lateRequests(count, { clock: machineClock, signal, most: MAX_WAIT_FOR_PAUSE });
+      await acceptWaitingConnections(count, signal);
     }
     close();
-    // Deno closes the port in a later turn, which the work that is held must not delay.
+    // Hold new work back a little longer: Deno closes the port in a later tick of the event loop, and the held work
+    // must not delay that.
     if (mayHaveClients) await sleep(machineClock, 1);
     this.hold = undefined;
     resolve();
   }
 }
 
-async function takeInTurns(count: () => number, signal: AbortSignal): Promise<void> {
-  // A count, not a time: a busy machine may need long for those that wait already.
-  const most = count() + BACKLOG;
-  let before: number;
+async function acceptWaitingConnections(count: () => number, signal: AbortSignal): Promise<void> {
+  // Limit the loop by a count and not by time, because a busy machine may take long to accept the connections that are
+  // already waiting.
+  const maxCount = count() + BACKLOG;
+  let countBefore: number;
   do {
-    before = count();
-    // One turn ends the current one, the next accepts a connection, and the third reads its request.
-    for (let turn = 0; turn < 3; turn++) await new Promise<void>((next) => endOfTurn(next));
-  } while (count() > before && count() <= most && !signal.aborted);
+    countBefore = count();
+    // Wait three ticks of the event loop: the first ends the current tick, the second accepts a connection, and the
+    // third reads its request.
+    for (let tick = 0; tick < 3; tick++) await new Promise<void>((next) => endOfTurn(next));
+  } while (count() > countBefore && count() <= maxCount && !signal.aborted);
 }
 
-/** Waits for a condition, for the signal, or for `longest` ms. Sockets live in real time, also beside a virtual clock. */
+/**
+ * Polls until `isDone` returns true, `signal` is aborted, or `longest` ms have passed. Uses the machine's clock,
+ * because sockets work in real time even if the service has a virtual clock.
+ */
 export async function pollUntil(
   isDone: () => boolean,
   { signal, longest = Infinity }: { readonly signal?: AbortSignal; readonly longest?: number },
 ): Promise<void> {
-  // Time in which the process did not run does not count.
-  for (let waited = 0; !isDone() && !signal?.aborted && waited < longest; waited += POLL) {
-    await sleep(machineClock, POLL, { signal }).catch(() => {});
+  // Add up the poll intervals instead of reading the clock, so that time in which the process did not run does not
+  // count.
+  for (let waited = 0; !isDone() && !signal?.aborted && waited < longest; waited += POLL_INTERVAL) {
+    await sleep(machineClock, POLL_INTERVAL, { signal }).catch(() => {});
   }
 }

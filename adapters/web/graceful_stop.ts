@@ -1,6 +1,6 @@
 /**
- * Stops `Bun.serve` or `Deno.serve`. A public port serves until it closes, because a proxy tries another
- * server after a refused connection, but not after status 503.
+ * Stops `Bun.serve` or `Deno.serve` gracefully. A public port keeps serving until it closes, because a proxy tries
+ * another server after a refused connection, but not after status 503.
  *
  * @module
  */
@@ -11,12 +11,12 @@ import { asksForSocket, draining, toResponse } from "../../runtime/system/protoc
 import { Arrivals, pollUntil } from "./arrivals.ts";
 import { HANDOVER } from "./bounds.ts";
 
-/** If the port was open until the time ran out, the requests that came last get this long to finish, in ms. */
-const OVERTIME = 500;
-/** How long the requests that came last have to reach their handlers before the stop goes on, in ms. */
-const HEAD_START = 10;
+/** If the port was still open when the stop timed out, the last requests get this much extra time to finish, in ms. */
+const LAST_REQUESTS_GRACE_PERIOD = 500;
+/** How long the stop waits for the last requests to reach their handlers before it continues, in ms. */
+const HANDLER_START_TIMEOUT = 10;
 
-/** What differs between the servers. */
+/** The operations in which `Bun.serve` and `Deno.serve` differ during a stop. */
 export interface StoppableServer {
   /** Called once, when the stop begins. */
   prepare?(): void;
@@ -30,14 +30,17 @@ export interface StoppableServer {
   isIdle(): boolean;
 }
 
-/** Serves with `Connection: close`, takes what has arrived, closes the port, and waits for the running requests. */
+/**
+ * Stops a server in steps: responds with `Connection: close`, accepts the connections that are already waiting, closes
+ * the port, and waits for the running requests.
+ */
 export class GracefulStop {
   readonly #server: StoppableServer;
   readonly #arrivals: Arrivals;
   #state: "serving" | "leaving" | "draining" = "serving";
   #isPortOpen = true;
   /** How many requests that arrived during the stop have no response yet. */
-  #late = 0;
+  #pendingLateRequests = 0;
 
   constructor(server: StoppableServer) {
     this.#server = server;
@@ -57,34 +60,40 @@ export class GracefulStop {
 
   /** Serves a request that has arrived during the stop. */
   async serveLate(head: RequestHead, respond: () => Promise<Response> | Response): Promise<Response> {
-    // New WebSockets would prolong the stop, and a load balancer must learn of it although the port is open.
+    // While draining, refuse new WebSockets, which would prolong the stop. Also refuse `/healthz`, so that a load
+    // balancer learns of the stop although the port is still open.
     if (this.#state !== "leaving" && (asksForSocket(head) || head.path.split("?")[0] === "/healthz")) {
       return asLast(toResponse(draining(head)));
     }
-    this.#late++;
+    this.#pendingLateRequests++;
     try {
       await this.#arrivals.hold;
       return asLast(await respond());
     } finally {
-      this.#late--;
+      this.#pendingLateRequests--;
     }
   }
 
-  /** As `Host.handOver`, but the port stays open meanwhile: closing it would close the idle connections, too. */
+  /**
+   * Implements `Host.handOver`. The port stays open while clients move away, because closing it would close the idle
+   * connections, too.
+   */
   async handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
     this.#begin();
-    // These servers do not tell how many connections they have, so any earlier client may still be connected.
+    // Wait if any request has ever arrived: these servers do not report their number of connections, so any earlier
+    // client may still be connected.
     await pollUntil(() => this.#arrivals.count === 0, {
       signal,
       longest: isBrief ? LAST_REQUESTS : HANDOVER,
     });
     if (!isBrief || signal.aborted || !this.#canClose()) return;
-    // The signal `stopping` follows. It ends long polls, whose clients would come again at once.
+    // Close the port before the signal `stopping` is aborted. That signal ends long polls, whose clients would
+    // reconnect at once.
     await this.#closePortIf(() => this.#canClose(), signal);
-    await pollUntil(() => this.#late === 0, { signal, longest: HEAD_START });
+    await pollUntil(() => this.#pendingLateRequests === 0, { signal, longest: HANDLER_START_TIMEOUT });
   }
 
-  /** As `Host.drain`. */
+  /** Implements `Host.drain`. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#begin();
     this.#state = "draining";
@@ -93,7 +102,9 @@ export class GracefulStop {
       await pollUntil(mayClose, { signal });
       await this.#closePortIf(mayClose, signal);
     }
-    if (signal.aborted) await pollUntil(() => this.#late === 0, { longest: OVERTIME });
+    if (signal.aborted) {
+      await pollUntil(() => this.#pendingLateRequests === 0, { longest: LAST_REQUESTS_GRACE_PERIOD });
+    }
     await pollUntil(() => this.#server.isIdle(), { signal });
   }
 
@@ -116,10 +127,13 @@ export class GracefulStop {
   }
 }
 
-/** Returns the response as the last one of its connection. A further request could cross the connection's close. */
+/**
+ * Returns the response with `Connection: close`, so that the client sends no further request on the connection. A
+ * further request could be in transit while the connection closes.
+ */
 export function asLast(response: Response): Response {
   if (response.status === 101 || response.headers.get("connection") === "close") return response;
-  const last = new Response(response.body, response);
-  last.headers.set("connection", "close");
-  return last;
+  const closingResponse = new Response(response.body, response);
+  closingResponse.headers.set("connection", "close");
+  return closingResponse;
 }

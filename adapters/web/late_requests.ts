@@ -7,35 +7,35 @@
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 
 /** The wait ends when no request has arrived for this long, in ms. */
-const QUIET = 10;
+const REQUIRED_IDLE_TIME = 10;
 /**
- * The quiet time is counted in steps of this length, in ms. On a busy machine, a single timer can expire before the
- * process has read its connections even once.
+ * The idle time is counted in timer steps of this length, in ms. A single long timer would not do: on a busy machine,
+ * it can expire before the process has read its connections even once.
  */
-const STEP = 2;
+const POLL_INTERVAL = 2;
 /** Maximum wait, in ms. A client that keeps sending requests must not keep the server running. */
-const MOST = 250;
+const DEFAULT_MAX_WAIT = 250;
 
 /**
- * Waits until requests that are on their way have arrived. The server can then serve or refuse them.
- * If the connection were closed instead, they would fail.
+ * Waits until requests that are in transit have arrived. The server can then serve or refuse them. If their connections
+ * were closed instead, the requests would fail.
  *
  * @param count Returns how many requests have arrived so far.
  */
 export async function lateRequests(
   count: () => number,
-  { clock, signal, most = MOST }: {
+  { clock, signal, most = DEFAULT_MAX_WAIT }: {
     readonly clock: Clock;
     readonly signal: AbortSignal;
     readonly most?: number;
   },
 ): Promise<void> {
   let waited = 0;
-  let quiet = 0;
+  let idleTime = 0;
   do {
-    const before = count();
-    await sleep(clock, STEP, { signal }).catch(() => {});
-    quiet = count() > before ? 0 : quiet + STEP;
-    waited += STEP;
-  } while (quiet < QUIET && waited < most && !signal.aborted);
+    const countBefore = count();
+    await sleep(clock, POLL_INTERVAL, { signal }).catch(() => {});
+    idleTime = count() > countBefore ? 0 : idleTime + POLL_INTERVAL;
+    waited += POLL_INTERVAL;
+  } while (idleTime < REQUIRED_IDLE_TIME && waited < most && !signal.aborted);
 }

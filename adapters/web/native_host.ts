@@ -60,7 +60,10 @@ export abstract class NativeHost implements Host {
   }
 }
 
-/** The head of a request, with its path on demand: a site takes all paths. */
+/**
+ * The head of a request, whose path is parsed only on demand. The path is rarely needed, because a site accepts all
+ * paths.
+ */
 class LazyHead implements RequestHead {
   readonly method: string;
   readonly #url: string;

@@ -1,5 +1,5 @@
 /**
- * Chooses between a runtime's own server and the net host, which slows down the start.
+ * Chooses between the runtime's built-in server and muon's net host. The net host slows down the start.
  *
  * @module
  */
@@ -7,9 +7,9 @@
 import type { HostOptions } from "../../runtime/system/host.ts";
 
 /**
- * Whether `Deno.serve` and `Bun.serve` can do what a host needs. They cannot send trailers, hand over a connection, renew
- * their certificate, report a client's, limit or renew connections, or leave a shared port.
- * Deno's silently ignores client certificates.
+ * Whether `Deno.serve` and `Bun.serve` support everything that the host options ask for. They cannot send trailers,
+ * hand a raw connection to a protocol, renew their certificate, report a client's certificate, limit or renew
+ * connections, or leave a shared port. `Deno.serve` silently ignores client certificates.
  */
 export function fitsOwnServer(
   { http2, upgrades, exposed, reusePort, tls, connectionTimes }: HostOptions,

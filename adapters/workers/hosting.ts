@@ -1,10 +1,13 @@
 /**
- * Tells hosted platforms from a runtime on somebody's own machine.
+ * Detects whether the code runs on a hosted platform or on somebody's own machine.
  *
  * @module
  */
 
-/** Whether this is workerd. Only it has this global, with every compatibility date. */
+/**
+ * Whether the runtime is workerd. Only workerd has the global `WebSocketPair`, and has it with every compatibility
+ * date.
+ */
 export function isWorkerd(): boolean {
   return "WebSocketPair" in globalThis;
 }
@@ -21,7 +24,7 @@ export function canWarmUp(): boolean {
   }
 }
 
-/** Whether this is workerd or Deno Deploy. */
+/** Whether the code runs on workerd or Deno Deploy. */
 export function isHosted(environment: Readonly<Record<string, unknown>>): boolean {
   return isWorkerd() || Boolean(environment.DENO_DEPLOY || environment.DENO_DEPLOYMENT_ID);
 }

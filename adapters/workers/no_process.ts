@@ -1,6 +1,6 @@
 /**
- * What stands in for a process in the package's build for the edge, so that a service file bundles as it is. See
- * `tools/build/edge.ts`.
+ * Stubs for the parts of muon that need a process. The package's edge build uses them, so that a service file can be
+ * bundled unchanged. See `tools/build/edge.ts`.
  *
  * @module
  */
@@ -9,25 +9,28 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { createSystem } from "./mod.ts";
 
-/** For `system()`. */
+/** The edge build's replacement for the module behind `system()`. It creates the system of the edge. */
 export const assembler = { system: (): Promise<System> => Promise.resolve(createSystem()) };
 
-/** For `createService` and `run`. */
+/** The stub behind `createService` and `run`. Its constructor always throws. */
 export class ServiceCore {
   constructor() {
-    throw needsProcess("createService and run", 'export default edge(YourService), from "@muon/muon/edge"');
+    throw needsProcessError(
+      "createService and run",
+      'export default edge(YourService), from "@muon/muon/edge"',
+    );
   }
 }
 
-/** For `connect`. */
+/** The stub behind `connect`. It always rejects. */
 export function connectMesh(): Promise<never> {
-  return Promise.reject(needsProcess("connect", "call through the context of a handler"));
+  return Promise.reject(needsProcessError("connect", "call through the context of a handler"));
 }
 
-function needsProcess(what: string, instead: string): MuonError {
+function needsProcessError(feature: string, alternative: string): MuonError {
   return new MuonError(
     "unimplemented",
-    `This is muon's build for the edge, which lacks ${what}: ${instead}`,
+    `This is muon's build for the edge, which lacks ${feature}: ${alternative}`,
     {
       id: "muon.platform",
       notProcessed: true,

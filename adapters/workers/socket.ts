@@ -1,5 +1,6 @@
 /**
- * Opens WebSockets, and accepts them on workerd and Deno. Bun needs a handler of its own for that, which `edge` does not return.
+ * Opens WebSockets, and accepts them on workerd and Deno. Bun cannot accept them here: it needs a separate `websocket`
+ * handler, which `edge` does not return.
  *
  * @module
  */
@@ -10,8 +11,8 @@ import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
 import { WebMessageSocket } from "../web/web_socket.ts";
 import { webClock } from "./clock.ts";
 
-/** How to accept a WebSocket, and who gets it. */
-interface Acceptance {
+/** The settings for accepting a WebSocket, and the callback that receives the open socket. */
+interface WebSocketAcceptOptions {
   readonly subprotocol: string;
   readonly maxMessage: number;
   readonly text?: boolean;
@@ -31,29 +32,29 @@ const { WebSocketPair, Deno: deno } = globalThis as {
 /** Whether this runtime accepts WebSockets. */
 export const acceptsSockets: boolean = (WebSocketPair ?? deno) !== undefined;
 
-/** Returns the function that accepts the WebSocket of a request; `undefined`: this runtime has none. */
-export function upgradeOf(request: Request): ((how: Acceptance) => Response) | undefined {
+/** Returns a function that upgrades the request to a WebSocket, or `undefined` if this runtime cannot accept WebSockets. */
+export function upgradeOf(request: Request): ((options: WebSocketAcceptOptions) => Response) | undefined {
   if (WebSocketPair !== undefined) {
-    return (how) => {
+    return (options) => {
       const { 0: client, 1: server } = new WebSocketPair();
       server.accept();
-      how.open(wrap(server, how));
-      const headers = how.subprotocol === "" ? {} : { "sec-websocket-protocol": how.subprotocol };
+      options.open(toMessageSocket(server, options));
+      const headers = options.subprotocol === "" ? {} : { "sec-websocket-protocol": options.subprotocol };
       return new Response(null, { status: 101, webSocket: client, headers } as ResponseInit);
     };
   }
-  return deno && ((how) => {
+  return deno && ((options) => {
     const { socket, response } = deno.upgradeWebSocket(request, {
-      idleTimeout: how.text ? DENO_IDLE_TIMEOUT : 0,
+      idleTimeout: options.text ? DENO_IDLE_TIMEOUT : 0,
     });
-    if (how.subprotocol !== "") response.headers.set("sec-websocket-protocol", how.subprotocol);
-    const wrapped = wrap(socket, how);
-    socket.addEventListener("open", () => how.open(wrapped));
+    if (options.subprotocol !== "") response.headers.set("sec-websocket-protocol", options.subprotocol);
+    const wrapped = toMessageSocket(socket, options);
+    socket.addEventListener("open", () => options.open(wrapped));
     return response;
   });
 }
 
-/** Opens a WebSocket. The web's class takes neither headers nor certificates. */
+/** Opens a WebSocket. The standard `WebSocket` class supports neither headers nor certificates. */
 export function dialWebSocket(
   url: string,
   { protocol, maxMessage = 4_194_304, signal }: DialWebSocketOptions,
@@ -61,7 +62,7 @@ export function dialWebSocket(
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
     const socket = protocol === "" ? new WebSocket(url) : new WebSocket(url, protocol);
-    const wrapped = wrap(socket, { subprotocol: protocol, maxMessage });
+    const wrapped = toMessageSocket(socket, { subprotocol: protocol, maxMessage });
     const fail = (): void => reject(new Error(`the WebSocket to ${new URL(url).host} was not opened`));
     const abort = (): void => (wrapped.terminate(), reject(signal!.reason));
     signal?.addEventListener("abort", abort);
@@ -71,9 +72,9 @@ export function dialWebSocket(
   });
 }
 
-function wrap(
+function toMessageSocket(
   socket: WebSocket,
-  { subprotocol: protocol, maxMessage, text }: Omit<Acceptance, "open">,
+  { subprotocol: protocol, maxMessage, text }: Omit<WebSocketAcceptOptions, "open">,
 ): MessageSocket {
   return new WebMessageSocket(socket, {
     protocol,

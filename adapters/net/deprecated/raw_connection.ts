@@ -8,43 +8,46 @@ import type { Socket } from "node:net";
 import type { ByteStream, Peer, Protocol, RequestHead } from "../../../runtime/system/host.ts";
 import { LONGEST_HEAD } from "../../web/bounds.ts";
 
-const END = "\r\n\r\n";
-/** Bytes that are held for a slow reader. */
-const WINDOW = 65_536;
+const HEAD_END = "\r\n\r\n";
+/** How many bytes are buffered for a slow reader before the socket is paused. */
+const READ_BUFFER_BYTES = 65_536;
 
-/** Returns whether a protocol matched the first request and took the socket. If not, the socket is unread and paused. */
+/**
+ * Offers a socket to the protocols, and returns whether one of them matched the first request and took the socket. If
+ * none did, the socket is paused and all its bytes can still be read.
+ */
 export async function offerConnection(
   { socket, peer }: { readonly socket: Socket; readonly peer: Peer },
   protocols: readonly Protocol[],
 ): Promise<boolean> {
   const head = await new Promise<RequestHead | undefined>((resolve) => peekHead(socket, resolve));
-  const protocol = head && protocols.find((one) => one.matches(head));
+  const protocol = head && protocols.find((candidate) => candidate.matches(head));
   protocol?.connection?.(streamOf(socket), peer);
   return protocol !== undefined;
 }
 
 /**
- * Calls back with the head of the first request, or `undefined` if there is none. Puts back what it read.
- * HTTP/2's preface is a request for this purpose: method `PRI`, path `*`.
+ * Calls `done` with the head of the first request, or with `undefined` if there is no valid head. Puts the bytes that
+ * it has read back into the socket. The HTTP/2 preface counts as a request here, with method `PRI` and path `*`.
  */
 function peekHead(socket: Socket, done: (head: RequestHead | undefined) => void): void {
   const chunks: Uint8Array[] = [];
-  const read = (chunk: Uint8Array) => {
+  const onData = (chunk: Uint8Array) => {
     chunks.push(chunk);
     const bytes = Buffer.concat(chunks);
-    const end = bytes.indexOf(END);
-    // What is longer is left to `node:http` to refuse.
+    const end = bytes.indexOf(HEAD_END);
+    // Keep reading only up to the maximum length of a head. `node:http` will refuse a longer head.
     if (end < 0 && bytes.length < LONGEST_HEAD && looksLikeRequest(bytes)) return;
-    socket.off("data", read);
-    socket.off("end", gone);
+    socket.off("data", onData);
+    socket.off("end", onEarlyEnd);
     socket.pause();
     socket.unshift(bytes);
     done(end < 0 ? undefined : parseHead(bytes.toString("latin1", 0, end)));
   };
   // The client closed its side before it sent a request.
-  const gone = (): void => void socket.destroy();
-  socket.on("data", read);
-  socket.on("end", gone);
+  const onEarlyEnd = (): void => void socket.destroy();
+  socket.on("data", onData);
+  socket.on("end", onEarlyEnd);
 }
 
 /** Whether bytes may be the start of a request: a method in upper-case letters, then a space. */
@@ -57,8 +60,8 @@ function looksLikeRequest(bytes: Uint8Array): boolean {
 }
 
 function parseHead(text: string): RequestHead | undefined {
-  const [first = "", ...lines] = text.split("\r\n");
-  const [method, path, version] = first.split(" ");
+  const [requestLine = "", ...lines] = text.split("\r\n");
+  const [method, path, version] = requestLine.split(" ");
   if (!method || !path || !version?.startsWith("HTTP/")) return undefined;
   const headers = new Map<string, string>();
   for (const line of lines) {
@@ -66,25 +69,28 @@ function parseHead(text: string): RequestHead | undefined {
     if (colon <= 0) continue;
     const name = line.slice(0, colon).toLowerCase();
     const value = line.slice(colon + 1).trim();
-    const before = headers.get(name);
-    headers.set(name, before === undefined ? value : `${before}, ${value}`);
+    const previous = headers.get(name);
+    headers.set(name, previous === undefined ? value : `${previous}, ${value}`);
   }
   return { method, path, header: (name) => headers.get(name) ?? null };
 }
 
-/** Both halves of a socket; back-pressure works both ways, and cancelling one half leaves the other open. */
+/**
+ * Wraps a socket in a readable and a writable stream. Back-pressure works in both directions, and cancelling one stream
+ * leaves the other open.
+ */
 function streamOf(socket: Socket): ByteStream {
-  let open = true;
+  let isReadable = true;
   const readable = new ReadableStream<Uint8Array>({
     start(controller) {
       socket.on("data", (chunk: Uint8Array) => {
-        if (!open) return;
+        if (!isReadable) return;
         controller.enqueue(new Uint8Array(chunk.buffer as ArrayBuffer, chunk.byteOffset, chunk.length));
         if ((controller.desiredSize ?? 0) <= 0) socket.pause();
       });
       const end = (error?: unknown) => {
-        if (!open) return;
-        open = false;
+        if (!isReadable) return;
+        isReadable = false;
         if (error === undefined) controller.close();
         else controller.error(error);
       };
@@ -96,10 +102,10 @@ function streamOf(socket: Socket): ByteStream {
       socket.resume();
     },
     cancel() {
-      open = false;
+      isReadable = false;
       socket.resume();
     },
-  }, { highWaterMark: WINDOW, size: (chunk) => chunk?.byteLength ?? 0 });
+  }, { highWaterMark: READ_BUFFER_BYTES, size: (chunk) => chunk?.byteLength ?? 0 });
   const writable = new WritableStream<Uint8Array>({
     write: (chunk) =>
       new Promise((resolve, reject) => socket.write(chunk, (error) => error ? reject(error) : resolve())),

@@ -6,74 +6,77 @@
 
 import type { SettledAnswer } from "../../../runtime/system/settled_answer.ts";
 
-const NAME = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/;
-const NO_VALUE = /[^\t\x20-\x7e\x80-\xff]/;
+const HEADER_NAME = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/;
+const INVALID_VALUE_CHARACTER = /[^\t\x20-\x7e\x80-\xff]/;
 
 /** The head of a response. */
 export interface HeadText {
-  /** All its lines, with one character for each byte. */
+  /** The status line and the headers, with one character for each byte. */
   readonly text: string;
   /** Whether the connection closes after the response. */
   readonly isLast: boolean;
 }
 
 /**
- * Returns the head of a response. A handler may have set the headers about the connection itself.
+ * Formats the head of a response. Takes into account the `connection` and `keep-alive` headers that a handler may have
+ * set itself.
  *
- * @param keepAlive How long the idle connection is kept, in ms; `undefined` if the server closes it.
- * @throws {TypeError} As {@link checkHead}.
+ * @param keepAlive How long the connection stays open while idle, in ms; `undefined` if the server closes it after this
+ *   response.
+ * @throws {TypeError} If {@link checkHead} rejects the response.
  */
-export function responseHead(answer: SettledAnswer, keepAlive: number | undefined): HeadText {
-  checkHead(answer);
-  const { status, statusText, headers, isChunked } = answer;
-  const own = (wanted: string): string | undefined => headers.find(([name]) => name === wanted)?.[1];
-  const connection = own("connection");
+export function responseHead(response: SettledAnswer, keepAlive: number | undefined): HeadText {
+  checkHead(response);
+  const { status, statusText, headers, isChunked } = response;
+  const headerValue = (wantedName: string): string | undefined =>
+    headers.find(([name]) => name === wantedName)?.[1];
+  const connection = headerValue("connection");
   const isLast = keepAlive === undefined || connection !== undefined && /\bclose\b/i.test(connection);
-  let text = `HTTP/1.1 ${status} ${statusText || (REASONS[status] ?? "unknown")}\r\n`;
-  let length = "";
+  let text = `HTTP/1.1 ${status} ${statusText || (REASON_PHRASES[status] ?? "unknown")}\r\n`;
+  let contentLengthLine = "";
   for (const [name, value] of headers) {
-    if (name === "content-length") length = `${name}: ${value}\r\n`;
+    if (name === "content-length") contentLengthLine = `${name}: ${value}\r\n`;
     else if (!(name === "connection" && isLast)) text += `${name}: ${value}\r\n`;
   }
-  if (own("date") === undefined) text += date();
+  if (headerValue("date") === undefined) text += dateHeader();
   if (isLast) text += "connection: close\r\n";
   else if (connection === undefined) {
     text += "connection: keep-alive\r\n";
-    if (own("keep-alive") === undefined) text += `keep-alive: timeout=${keepAlive! / 1_000}\r\n`;
+    if (headerValue("keep-alive") === undefined) text += `keep-alive: timeout=${keepAlive! / 1_000}\r\n`;
   }
-  if (isChunked && own("transfer-encoding") === undefined) text += "transfer-encoding: chunked\r\n";
-  return { text: `${text}${length}\r\n`, isLast };
+  if (isChunked && headerValue("transfer-encoding") === undefined) text += "transfer-encoding: chunked\r\n";
+  return { text: `${text}${contentLengthLine}\r\n`, isLast };
 }
 
 /** @throws {TypeError} If HTTP/1.1 does not allow the status or a header of a response. */
 export function checkHead({ status, statusText, headers }: SettledAnswer): void {
-  if (!(status >= 100 && status <= 999) || NO_VALUE.test(statusText)) {
+  if (!(status >= 100 && status <= 999) || INVALID_VALUE_CHARACTER.test(statusText)) {
     throw new TypeError(`A response has a status that HTTP cannot carry: ${status}`);
   }
   for (const [name, value] of headers) {
-    if (NAME.test(name) && !NO_VALUE.test(value)) continue;
+    if (HEADER_NAME.test(name) && !INVALID_VALUE_CHARACTER.test(value)) continue;
     throw new TypeError(`A response has a header that HTTP cannot carry: ${JSON.stringify(name)}`);
   }
 }
 
-let second = 0;
-let written = "";
+let cachedSecond = 0;
+let cachedDateHeader = "";
 
 /** Returns the `date` header. It is created once per second. */
-function date(): string {
+function dateHeader(): string {
   const now = Math.floor(Date.now() / 1_000);
-  if (now !== second) {
-    second = now;
-    written = `date: ${new Date(now * 1_000).toUTCString()}\r\n`;
+  if (now !== cachedSecond) {
+    cachedSecond = now;
+    cachedDateHeader = `date: ${new Date(now * 1_000).toUTCString()}\r\n`;
   }
-  return written;
+  return cachedDateHeader;
 }
 
 /**
- * The reason phrases. They do not come from `node:http`: Deno runs microtasks while it loads that module, and a response in
- * one of them could not load it again.
+ * The reason phrase of each status. The table is not taken from `node:http`: Deno runs microtasks while it loads that
+ * module, and a response that is sent in one of those microtasks could not load the module again.
  */
-const REASONS: Readonly<Record<number, string>> = {
+const REASON_PHRASES: Readonly<Record<number, string>> = {
   200: "OK",
   201: "Created",
   202: "Accepted",
