@@ -22,11 +22,11 @@ import { StoreAuth } from "./store.ts";
 
 /** An account that can log in. */
 export interface ServiceAccount {
-  /** Its id. */
+  /** The account's id. */
   readonly id: string;
-  /** The scopes that it may ask for. */
+  /** The scopes that the account may request. */
   readonly scopes: readonly string[];
-  /** Its secret. It is returned once, when it is created. */
+  /** The account's secret. It is returned only once, when it is created. */
   readonly secret?: string;
 }
 
@@ -34,7 +34,7 @@ export interface ServiceAccount {
 export interface ClientRequest {
   /** Id of the account. */
   readonly client_id?: string;
-  /** Its secret. */
+  /** The account's secret. */
   readonly client_secret?: string;
 }
 
@@ -42,34 +42,40 @@ export interface ClientRequest {
 export interface TokenRequest extends ClientRequest {
   /** `client_credentials` or `refresh_token`. */
   readonly grant_type?: string;
-  /** Scopes, separated by spaces. `offline_access` asks for a refresh token. @default {all of the account} */
+  /**
+   * The requested scopes, separated by spaces. `offline_access` requests a refresh token.
+   * @default {all scopes of the account}
+   */
   readonly scope?: string;
-  /** For the grant `refresh_token`. It works once. */
+  /** The refresh token, for the grant type `refresh_token`. Each refresh token works only once. */
   readonly refresh_token?: string;
 }
 
 /** A new token. */
 export interface TokenResponse {
-  /** The token. */
+  /** The access token. */
   readonly access_token: string;
-  /** How to send it. */
+  /** The scheme with which the token is sent in `authorization`. */
   readonly token_type: "Bearer";
-  /** Its lifetime, in s. */
+  /** The token's lifetime, in s. */
   readonly expires_in: number;
-  /** Its scopes, separated by spaces. */
+  /** The token's scopes, separated by spaces. */
   readonly scope: string;
-  /** Gets the next token. */
+  /** A refresh token, which can be exchanged for the next access token. */
   readonly refresh_token?: string;
 }
 
 /** Whether a token is valid, and if so, its claims. */
 export type Introspection = { readonly active: boolean } & Readonly<Record<string, unknown>>;
 
-/** What a refresh token stands for. */
+/** The account and the scopes for which a refresh token was issued. */
 interface Grant {
   readonly id: string;
   readonly scopes: readonly string[];
-  /** The claim `sid` of the account's tokens. A change of the account revokes it. */
+  /**
+   * The session id: the claim `sid` in the account's tokens. Changing the account revokes the session, and so its
+   * tokens.
+   */
   readonly session: string;
 }
 
@@ -79,13 +85,13 @@ interface StoredAccount extends Grant {
 }
 
 /** Lifetime of a refresh token, in ms: 30 days. */
-const REFRESH_TTL = 2_592_000_000;
-const OFFLINE = "offline_access";
+const REFRESH_TOKEN_TTL = 2_592_000_000;
+const OFFLINE_SCOPE = "offline_access";
 
-/** Type of the detail that has the OAuth error code. */
+/** The type of the error detail that holds the OAuth error code. */
 export const OAUTH_ERROR = "muon.auth.OAuthError";
 
-/** Returns an error with a code of RFC 6749 §5.2. */
+/** Returns an error that carries an OAuth error code of RFC 6749 §5.2. */
 export function oauthError(code: string, message: string): MuonError {
   const status = code === "invalid_client" || code === "invalid_grant"
     ? "unauthenticated"
@@ -93,13 +99,13 @@ export function oauthError(code: string, message: string): MuonError {
   return new MuonError(status, message, { id: "muon.auth", details: [{ type: OAUTH_ERROR, value: code }] });
 }
 
-/** The accounts in the store. */
+/** Manages the service accounts in the store, and grants them tokens. */
 export class Accounts {
-  /** Signs their tokens. */
+  /** The provider that signs the accounts' tokens. */
   readonly signer: StoreAuth;
   readonly #entropy: Entropy;
   readonly #accounts: Documents<StoredAccount>;
-  readonly #grants: Documents<Grant>;
+  readonly #refreshGrants: Documents<Grant>;
   readonly #changes: Changes;
 
   constructor({ use, system, log }: ResourceContext, signer: StoreAuth) {
@@ -107,7 +113,7 @@ export class Accounts {
     this.signer = signer;
     this.#entropy = system.entropy;
     this.#accounts = new Documents(store, ACCOUNTS);
-    this.#grants = new Documents(store, REFRESH_TOKENS);
+    this.#refreshGrants = new Documents(store, REFRESH_TOKENS);
     this.#changes = new Changes({ system, log }, { store, topic: authChanged });
   }
 
@@ -126,7 +132,7 @@ export class Accounts {
   }
 
   async read(id: string): Promise<ServiceAccount> {
-    return { id, scopes: (await this.#existing(id)).value.scopes };
+    return { id, scopes: (await this.#getOrThrow(id)).value.scopes };
   }
 
   async search(page: { readonly after?: string; readonly limit: number }): Promise<ServiceAccount[]> {
@@ -139,7 +145,7 @@ export class Accounts {
   ): Promise<ServiceAccount> {
     const secret = change.newSecret ? this.#newSecret() : undefined;
     for (;;) {
-      const { value: old, revision } = await this.#existing(id);
+      const { value: old, revision } = await this.#getOrThrow(id);
       const { scopes = old.scopes } = change;
       const account = {
         id,
@@ -147,16 +153,17 @@ export class Accounts {
         hash: secret === undefined ? old.hash : hashOf(secret),
         session: uuid(this.#entropy),
       };
-      // First, so that no old token survives if this process dies between the two writes.
+      // Revoke the old session before the update, so that no old token survives if this process dies between the two
+      // writes.
       await this.signer.revokeId(old.session, TOKEN_TTL);
-      const done = await this.#changes.commit(this.#accounts.step(id, account, { revision }), {
+      const isCommitted = await this.#changes.commit(this.#accounts.step(id, account, { revision }), {
         action: "account.updated",
         id,
         author: change.author,
         before: { scopes: old.scopes },
         after: { scopes, rotated: secret !== undefined },
       });
-      if (done) {
+      if (isCommitted) {
         return { id, scopes, ...(secret === undefined ? {} : { secret }) };
       }
     }
@@ -164,7 +171,7 @@ export class Accounts {
 
   async delete(id: string, { author }: AuthorOptions = {}): Promise<void> {
     for (;;) {
-      const { value: { session, scopes }, revision } = await this.#existing(id);
+      const { value: { session, scopes }, revision } = await this.#getOrThrow(id);
       await this.signer.revokeId(session, TOKEN_TTL);
       const step = this.#accounts.step(id, null, { revision });
       if (await this.#changes.commit(step, { action: "account.deleted", id, author, before: { scopes } })) {
@@ -177,12 +184,12 @@ export class Accounts {
   async authenticate({ client_id: id = "", client_secret: secret = "" }: ClientRequest): Promise<Grant> {
     const hash = hashOf(secret);
     const account = ID.test(id) ? (await this.#accounts.get(id))?.value : undefined;
-    // The time of this comparison can reveal a part of the hash, but nothing of the secret.
+    // A constant-time comparison is not needed: the timing can reveal a part of the hash, but nothing about the secret.
     if (account?.hash !== hash) throw oauthError("invalid_client", "The account's id or secret is wrong");
     return { id, scopes: account.scopes, session: account.session };
   }
 
-  /** @param issuer The claim `iss`, if it is not the signer's. */
+  /** @param issuer The claim `iss`, if it differs from the signer's own issuer. */
   async token(request: TokenRequest, issuer?: string): Promise<TokenResponse> {
     const { grant_type: type, scope = "", refresh_token = "" } = request;
     if (type !== "client_credentials" && type !== "refresh_token") {
@@ -192,12 +199,12 @@ export class Accounts {
       );
     }
     const account = await this.authenticate(request);
-    const asked = new Set(scope.split(" ").filter((one) => one !== ""));
-    const offline = asked.delete(OFFLINE) || type === "refresh_token";
+    const requestedScopes = new Set(scope.split(" ").filter((name) => name !== ""));
+    const wantsRefreshToken = requestedScopes.delete(OFFLINE_SCOPE) || type === "refresh_token";
     const grant = type === "refresh_token"
-      ? await this.#redeem(refresh_token, { account, asked })
-      : { ...account, scopes: narrow(account, asked) };
-    const scopes = narrow(grant, asked);
+      ? await this.#redeem(refresh_token, { account, asked: requestedScopes })
+      : { ...account, scopes: narrowScopes(account, requestedScopes) };
+    const scopes = narrowScopes(grant, requestedScopes);
     const claims = {
       client_id: grant.id,
       sid: grant.session,
@@ -210,57 +217,57 @@ export class Accounts {
       expires_in: TOKEN_TTL / 1_000,
       scope: scopes.join(" "),
     } as const;
-    if (!offline) return response;
-    const next = this.#newSecret();
-    await this.#grants.write(hashOf(next), grant, { ttl: REFRESH_TTL });
-    return { ...response, refresh_token: next };
+    if (!wantsRefreshToken) return response;
+    const refreshToken = this.#newSecret();
+    await this.#refreshGrants.write(hashOf(refreshToken), grant, { ttl: REFRESH_TOKEN_TTL });
+    return { ...response, refresh_token: refreshToken };
   }
 
   async introspect(token: string): Promise<Introspection> {
-    const found = await this.signer.inspect(token);
-    return { ...found?.account.claims, active: found !== undefined };
+    const verified = await this.signer.inspect(token);
+    return { ...verified?.account.claims, active: verified !== undefined };
   }
 
-  /** Revokes an access token or a refresh token. With `of`, only if it belongs to that account. */
+  /** Revokes an access token or a refresh token. If `of` is given, the token must belong to the account with that id. */
   async revoke(
     token: string,
     { of, author = of }: AuthorOptions & { readonly of?: string } = {},
   ): Promise<void> {
     const hash = hashOf(token);
-    const grant = (await this.#grants.get(hash))?.value;
+    const grant = (await this.#refreshGrants.get(hash))?.value;
     const holder = grant ?? (await this.signer.inspect(token))?.account.claims;
     if (holder === undefined) return;
     if (of !== undefined && of !== ("client_id" in holder ? holder.client_id : grant?.id)) {
       throw oauthError("unauthorized_client", "The token belongs to another account");
     }
     if (grant === undefined) return await this.signer.revoke(token, { author });
-    await this.#changes.commit(this.#grants.step(hash, null), {
+    await this.#changes.commit(this.#refreshGrants.step(hash, null), {
       action: "token.revoked",
       id: grant.id,
       author,
     });
   }
 
-  /** Uses up a refresh token. Of two requests with the same one, one fails. */
+  /** Redeems a refresh token, which deletes it. If two requests use the same token, one of them fails. */
   async #redeem(
     token: string,
-    { account, asked }: { readonly account: Grant; readonly asked: ReadonlySet<string> },
+    { account, asked: requestedScopes }: { readonly account: Grant; readonly asked: ReadonlySet<string> },
   ): Promise<Grant> {
     const hash = hashOf(token);
-    const found = await this.#grants.get(hash);
-    if (found?.value.session === account.session) {
-      narrow(found.value, asked);
-      if (await this.#grants.write(hash, null, { revision: found.revision })) return found.value;
+    const stored = await this.#refreshGrants.get(hash);
+    if (stored?.value.session === account.session) {
+      narrowScopes(stored.value, requestedScopes);
+      if (await this.#refreshGrants.write(hash, null, { revision: stored.revision })) return stored.value;
     }
     throw oauthError("invalid_grant", "The refresh token is unknown, used, expired or revoked");
   }
 
-  async #existing(id: string): Promise<{ readonly value: StoredAccount; readonly revision: number }> {
-    const found = await this.#accounts.get(id);
-    if (found === undefined) {
+  async #getOrThrow(id: string): Promise<{ readonly value: StoredAccount; readonly revision: number }> {
+    const stored = await this.#accounts.get(id);
+    if (stored === undefined) {
       throw new MuonError("not_found", `There is no account "${id}"`, { id: "muon.auth" });
     }
-    return found;
+    return stored;
   }
 
   #newSecret(): string {
@@ -268,25 +275,31 @@ export class Accounts {
   }
 }
 
-/** Returns the scopes that were asked for, or all of the grant. Throws if the grant lacks one. */
-function narrow(grant: Grant, asked: ReadonlySet<string>): readonly string[] {
-  const missing = [...asked].find((scope) => !grant.scopes.includes(scope));
+/**
+ * Returns the requested scopes, or all scopes of the grant if none were requested. Throws if the grant lacks a
+ * requested scope.
+ */
+function narrowScopes(grant: Grant, requestedScopes: ReadonlySet<string>): readonly string[] {
+  const missing = [...requestedScopes].find((scope) => !grant.scopes.includes(scope));
   if (missing !== undefined) {
     throw oauthError("invalid_scope", `The scope ${missing} was not granted to ${grant.id}`);
   }
-  return asked.size === 0 ? grant.scopes : [...asked];
+  return requestedScopes.size === 0 ? grant.scopes : [...requestedScopes];
 }
 
 function hashOf(secret: string): string {
   return toHex(sha256(utf8(secret)));
 }
 
-/** The accounts. It rejects with `unimplemented` if another provider than `store:` issues the tokens. */
+/**
+ * The resource that manages service accounts. It rejects with `unimplemented` if a provider other than `store:` issues
+ * the tokens.
+ */
 export const accounts: Resource<Promise<Accounts>> = {
   name: "accounts",
   async open(context) {
-    const chosen = await context.use(provider);
-    if (chosen instanceof StoreAuth) return new Accounts(context, chosen);
+    const authProvider = await context.use(provider);
+    if (authProvider instanceof StoreAuth) return new Accounts(context, authProvider);
     throw unsupported("manage accounts, tokens and keys");
   },
 };

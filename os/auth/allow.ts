@@ -20,10 +20,13 @@ import { OWNER, OWNER_PROOF } from "./owner.ts";
 import { resourcesOf } from "./rule_resources.ts";
 import { reasonOf, type Rule } from "./rules.ts";
 
-const PROOF_PROBLEM = valueKey<string | undefined>("proof problem", undefined);
-/** A rule may admit callers without a token. */
-const BY_RULES: GuardDescription = { accepts: ["token"], optional: true, denies: true };
-const FOR_ANYONE: GuardDescription = { accepts: ["token"], optional: true };
+const OWNER_PROOF_PROBLEM = valueKey<string | undefined>("proof problem", undefined);
+/**
+ * Describes a guard that follows the access rules. The token is optional, because a rule may admit callers without a
+ * token.
+ */
+const RULE_GUARD_DESCRIPTION: GuardDescription = { accepts: ["token"], optional: true, denies: true };
+const ANYONE_GUARD_DESCRIPTION: GuardDescription = { accepts: ["token"], optional: true };
 
 /** Returns the caller's account; `undefined` if the call has no token, or the method has no {@link allow}. */
 export function accountOf(context: Pick<Context, "values">): Account | undefined {
@@ -54,148 +57,178 @@ export function authorOf(context: Pick<Context, "values">): { readonly author: s
  */
 export function allow(...scopes: readonly string[]): Interceptor {
   checkScopes(scopes);
-  if (scopes.length === 0) return guard(withRules, BY_RULES, byRules);
-  const needed = scopes.filter((scope) => scope !== "*");
-  return guard(
+  if (scopes.length === 0) return createGuard(withRules, RULE_GUARD_DESCRIPTION, authorizeByRules);
+  const requiredScopes = scopes.filter((scope) => scope !== "*");
+  return createGuard(
     authenticator,
-    { accepts: ["token"], ...needed.length > 0 && { scopes: needed } },
+    { accepts: ["token"], ...requiredScopes.length > 0 && { scopes: requiredScopes } },
     (account, call, next) => {
-      if (account !== undefined && needed.every((scope) => account.scopes.includes(scope))) return next(call);
-      const missing = needed.filter((scope) => !account?.scopes.includes(scope));
-      throw refusal(
+      if (account !== undefined && requiredScopes.every((scope) => account.scopes.includes(scope))) {
+        return next(call);
+      }
+      const missingScopes = requiredScopes.filter((scope) => !account?.scopes.includes(scope));
+      throw accessDeniedError(
         account,
         call,
-        missing.length === 0 ? "it needs an account" : `it needs the scope ${missing.join(" and ")}`,
+        missingScopes.length === 0
+          ? "it needs an account"
+          : `it needs the scope ${missingScopes.join(" and ")}`,
       );
     },
   );
 }
 
 /** Admits everybody. If a call has a token, it must be valid, and {@link accountOf} returns its account. */
-export const allowAnyone: Interceptor = /* @__PURE__ */ guard(
+export const allowAnyone: Interceptor = /* @__PURE__ */ createGuard(
   authenticator,
-  FOR_ANYONE,
+  ANYONE_GUARD_DESCRIPTION,
   (_, call, next) => next(call),
 );
 
-/** `allow()` for the services of the OS, which also admit the owner of the key file. */
-export const allowInOs: Interceptor = /* @__PURE__ */ guard(withOwner, BY_RULES, byRulesInOs);
-
-/** {@link allowAnyone} for those services. */
-export const allowAnyoneInOs: Interceptor = /* @__PURE__ */ guard(
+/**
+ * The variant of `allow()` for the services of `muon os`. It also admits the owner: a caller who proves that it can
+ * read the user's key file.
+ */
+export const allowInOs: Interceptor = /* @__PURE__ */ createGuard(
   withOwner,
-  FOR_ANYONE,
+  RULE_GUARD_DESCRIPTION,
+  authorizeByRulesInOs,
+);
+
+/**
+ * The variant of {@link allowAnyone} for the services of `muon os`. It also recognizes the owner of the user's key
+ * file.
+ */
+export const allowAnyoneInOs: Interceptor = /* @__PURE__ */ createGuard(
+  withOwner,
+  ANYONE_GUARD_DESCRIPTION,
   (_, call, next) => next(call),
 );
 
-/** Calls `next`, or throws. */
+/** Decides whether an account may make a call: calls `next` if so, and otherwise throws. */
 type Authorize = (account: Account | undefined, call: Invocation, next: Handler) => unknown;
 
-/** Creates a guard. A call with a known token passes it without a promise. */
-function guard(
+/** Creates a guard. If a call's token is already cached, the guard runs synchronously. */
+function createGuard(
   checksWith: Guard["checksWith"],
   guardDescription: GuardDescription,
   authorize: Authorize,
 ): Guard {
   const interceptor: Interceptor = (next) => {
-    // A watch of the store may carry secrets, so not one item passes after its token or its rule has ended.
-    const stream: Handler = async (call) => {
+    // Check the token and the rules again for each item of a stream. A watch of the store may carry secrets, so no item
+    // may pass once the token or the rule is no longer valid.
+    const recheckEachItem: Handler = async (call) => {
       const output = await next(call);
       return isStream(output)
-        ? new MappedStream(output, async (item) => authorize(await byToken(call), call, () => item))
+        ? new MappedStream(
+          output,
+          async (item) => authorize(await authenticateByToken(call), call, () => item),
+        )
         : output;
     };
-    const enter = (account: Account | undefined, call: Invocation) => {
+    const proceedAs = (account: Account | undefined, call: Invocation) => {
       call.values.set(ACCOUNT, account);
       if (account === OWNER) return next(call);
       if (call.kind !== "unary" && call.kind !== "event") addRecheck(account, call, authorize);
-      return authorize(account, call, call.kind === "server" && isOsService(call.service) ? stream : next);
+      return authorize(
+        account,
+        call,
+        call.kind === "server" && isOsService(call.service) ? recheckEachItem : next,
+      );
     };
-    return (given) => {
-      const call = wholeCall(given);
+    return (invocation) => {
+      const call = wholeCall(invocation);
       const proof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
-      const account = proof === undefined ? byToken(call) : byProof(call, proof);
-      return isPromise(account) ? account.then((found) => enter(found, call)) : enter(account, call);
+      const account = proof === undefined ? authenticateByToken(call) : authenticateByOwnerProof(call, proof);
+      return isPromise(account)
+        ? account.then((resolved) => proceedAs(resolved, call))
+        : proceedAs(account, call);
     };
   };
   return Object.assign(interceptor, { checksWith, guardDescription });
 }
 
-/** Leaves the server a check to repeat, in case the call has a stream. */
-function addRecheck(admitted: Account | undefined, call: Invocation, authorize: Authorize): void {
-  // A later interceptor may replace the metadata.
+/** Registers a check of the token and its permissions, which the server repeats while the call has an open stream. */
+function addRecheck(admittedAccount: Account | undefined, call: Invocation, authorize: Authorize): void {
+  // Save the metadata now, because a later interceptor may replace it.
   const { metadata } = call;
   recheck(call, async () => {
-    const account = admitted &&
-      await call.use(authenticator).recheck(metadata.get("authorization")!, admitted, call.service);
+    const account = admittedAccount &&
+      await call.use(authenticator).recheck(metadata.get("authorization")!, admittedAccount, call.service);
     await authorize(account, call, () => {});
   });
 }
 
-function byToken(call: Invocation): Account | Promise<Account> | undefined {
-  const carried = call.kind === "event" ? call.values.get(CARRIED) : undefined;
-  if (carried !== undefined) return call.use(authenticator).carried(carried.account);
+function authenticateByToken(call: Invocation): Account | Promise<Account> | undefined {
+  const publisherAccount = call.kind === "event" ? call.values.get(CARRIED) : undefined;
+  if (publisherAccount !== undefined) return call.use(authenticator).carried(publisherAccount.account);
   const authorization = call.metadata.get("authorization");
   return hasToken(authorization) ? call.use(authenticator).authenticate(authorization) : undefined;
 }
 
-async function byProof(call: Invocation, proof: string): Promise<Account | undefined> {
+async function authenticateByOwnerProof(call: Invocation, proof: string): Promise<Account | undefined> {
   const problem = await call.use(authenticator).proofProblem(proof, call.service);
   if (problem === undefined) return OWNER;
-  // A client on another machine has another key file, and may have a token.
-  call.values.set(PROOF_PROBLEM, problem);
-  return await byToken(call);
+  // Fall back to the token: a client on another machine has a different key file, but may have a token.
+  call.values.set(OWNER_PROOF_PROBLEM, problem);
+  return await authenticateByToken(call);
 }
 
-function byRules(account: Account | undefined, call: Invocation, next: Handler): unknown {
+function authorizeByRules(account: Account | undefined, call: Invocation, next: Handler): unknown {
   const rule = call.use(authenticator).decide(account, call);
-  return isPromise(rule) ? rule.then((found) => follow(found, call, next)) : follow(rule, call, next);
+  return isPromise(rule)
+    ? rule.then((resolved) => applyRule(resolved, call, next))
+    : applyRule(rule, call, next);
 }
 
-/** Each resource that a call uses needs a grant. */
-function byRulesInOs(account: Account | undefined, call: Invocation, next: Handler): unknown {
+/** Authorizes a call to a service of `muon os`. A rule must grant access to each resource that the call uses. */
+function authorizeByRulesInOs(account: Account | undefined, call: Invocation, next: Handler): unknown {
   const rules = call.use(authenticator);
   const resources = rules.hasResources ? resourcesOf(call) : undefined;
-  if (resources === undefined) return byRules(account, call, next);
+  if (resources === undefined) return authorizeByRules(account, call, next);
   const { service, endpoint, definition } = call;
   return rules.decider().then((decide) => {
     for (const resource of resources) {
       const rule = decide(account, { service, endpoint, definition, resource });
       if (rule?.access === "granted") continue;
-      throw refusal(account, call, `${reasonOf(rule)}${resource && ` for ${resource.slice(0, 200)}`}`);
+      throw accessDeniedError(
+        account,
+        call,
+        `${reasonOf(rule)}${resource && ` for ${resource.slice(0, 200)}`}`,
+      );
     }
     return next(call);
   });
 }
 
-function follow(rule: Rule | undefined, call: Invocation, next: Handler): unknown {
+function applyRule(rule: Rule | undefined, call: Invocation, next: Handler): unknown {
   if (rule?.access === "granted") return next(call);
-  throw refusal(accountOf(call), call, reasonOf(rule));
+  throw accessDeniedError(accountOf(call), call, reasonOf(rule));
 }
 
-function refusal(
+function accessDeniedError(
   account: Account | undefined,
   { kind, endpoint, values }: Invocation,
-  why: string,
+  reason: string,
 ): MuonError {
   const options = { id: "muon.auth" };
   if (account !== undefined) {
-    return new MuonError("permission_denied", `"${account.id}" may not call ${endpoint}: ${why}`, options);
+    return new MuonError("permission_denied", `"${account.id}" may not call ${endpoint}: ${reason}`, options);
   }
   if (kind === "event") {
     return new MuonError(
       "unauthenticated",
-      `The event on ${endpoint} has no account: ${why}. Its publisher needs a guard, and forward: ["authorization"]`,
+      `The event on ${endpoint} has no account: ${reason}. Its publisher needs a guard, and forward: ["authorization"]`,
       options,
     );
   }
-  const problem = values.get(PROOF_PROBLEM);
+  const problem = values.get(OWNER_PROOF_PROBLEM);
   const advice = problem === undefined
     ? "Send one as authorization: Bearer TOKEN"
     : `The key file was not accepted: ${problem}. Call the node's advertised address as the user who runs it, or set MUON_AUTH_TOKEN`;
   return new MuonError(
     "unauthenticated",
-    `Cannot call ${endpoint} without a token: ${why}. ${advice}`,
+    `Cannot call ${endpoint} without a token: ${reason}. ${advice}`,
     options,
   );
 }

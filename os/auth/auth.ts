@@ -10,7 +10,7 @@ import type { AuthorOptions } from "../changes.ts";
 
 /** A person or a service whose token was verified. */
 export interface Account {
-  /** Its id: the claim `sub` of the token. */
+  /** The account's id: the claim `sub` of the token. */
   readonly id: string;
   /** What the token permits, such as `orders:write`. */
   readonly scopes: readonly string[];
@@ -23,7 +23,7 @@ export type NewAccount = Pick<Account, "id"> & Partial<Account>;
 
 /** Options of a new token. */
 export interface IssueOptions {
-  /** Time after which it expires, in ms; at least 1000. @default {3_600_000} */
+  /** The token's lifetime, in ms; at least 1000. @default {3_600_000} */
   readonly ttl?: number | undefined;
 }
 
@@ -33,17 +33,20 @@ export interface VerifiedToken {
   readonly account: Account;
   /** When the token expires, in ms since 1970. muon caches the result until then. */
   readonly expires: number;
-  /** Called at each use of the cached result. `false`: verify the token again. @default {always true} */
+  /**
+   * Called at each use of the cached result. If it returns `false`, muon verifies the token again.
+   * @default {always true}
+   */
   isCurrent?(): boolean;
 }
 
 /** The credentials of a service. */
 export interface Login {
-  /** Id of its account. */
+  /** The id of the service's account. */
   readonly id: string;
-  /** Secret of its account. */
+  /** The secret of the service's account. */
   readonly secret: string;
-  /** Scopes to ask for; none: the provider's default. */
+  /** The scopes to request. An empty list means the provider's default. */
   readonly scopes: readonly string[];
 }
 
@@ -51,20 +54,21 @@ export interface Login {
 export interface IssuedToken {
   /** The access token. */
   readonly token: string;
-  /** Time until it expires, in ms. */
+  /** The time until the token expires, in ms. */
   readonly ttl: number;
 }
 
-/** What a plugin of the kind `auth` creates. */
+/** Verifies tokens, and may issue them. A plugin of the kind `auth` creates such a provider. */
 export interface AuthProvider extends Partial<AsyncDisposable> {
   /**
    * Verifies a token.
    *
-   * @throws {MuonError} `unauthenticated` if it is not valid. Callers see any other error as `unavailable`.
+   * @throws {MuonError} `unauthenticated` if the token is not valid. Callers see any other error as `unavailable`.
    */
   verify(token: string): Promise<VerifiedToken>;
   /**
-   * Verifies all but the times of a token. muon calls it for open streams, once the claim `exp` has passed.
+   * Verifies a token, but ignores its time claims. muon calls this method for open streams, once the claim `exp` has
+   * passed.
    *
    * @throws {MuonError} As {@link AuthProvider.verify}.
    * @default {an expired token can no longer be revoked}
@@ -73,20 +77,24 @@ export interface AuthProvider extends Partial<AsyncDisposable> {
   /**
    * Returns the account for the claims of a token that the publisher of an event has verified.
    *
-   * @throws {MuonError} `unauthenticated` if this process does not accept such a token, as one for another audience.
+   * @throws {MuonError} `unauthenticated` if this process would not accept a token with these claims, for example
+   *   because of another audience.
    * @default {the account that the publisher found}
    */
   accountOf?(claims: Account["claims"]): Account;
-  /** Rejects if tokens cannot be verified now: at the start, and for `/readyz`. @default {always ready} */
+  /**
+   * Rejects if tokens cannot be verified at the moment. muon calls this method at the start, and for `/readyz`.
+   * @default {always ready}
+   */
   ready?(): Promise<void>;
-  /** Signs a token. @default {the provider cannot} */
+  /** Signs a token. @default {the provider cannot issue tokens} */
   issue?(account: NewAccount, options?: IssueOptions): Promise<string>;
-  /** Revokes a token. @default {the provider cannot} */
+  /** Revokes a token. @default {the provider cannot revoke tokens} */
   revoke?(token: string, options?: AuthorOptions): Promise<void>;
   /**
    * Exchanges the credentials of a service for a token.
    *
-   * @throws {MuonError} `unauthenticated` if they are wrong.
+   * @throws {MuonError} `unauthenticated` if the credentials are wrong.
    * @default {the provider cannot}
    */
   login?(login: Login): Promise<IssuedToken>;
@@ -101,10 +109,10 @@ export const audience: Resource<string> = {
   open: ({ setting }) => setting("auth_audience", "muon"),
 };
 
-/** A scope, by {@link https://www.rfc-editor.org/rfc/rfc6749#section-3.3 | RFC 6749 §3.3}. */
+/** Matches a valid scope, as defined in {@link https://www.rfc-editor.org/rfc/rfc6749#section-3.3 | RFC 6749 §3.3}. */
 export const SCOPE = /^[!#-[\]-~]{1,256}$/;
 
-/** @throws {TypeError} If a scope is not valid. With a space in it, one scope would become two in a token. */
+/** @throws {TypeError} If a scope is not valid. For example, a scope with a space would become two scopes in a token. */
 export function checkScopes(scopes: readonly unknown[]): void {
   if (!Array.isArray(scopes)) {
     throw new TypeError(`scopes must be an array: current value is ${valueText(scopes)}`);
@@ -118,11 +126,11 @@ export function checkScopes(scopes: readonly unknown[]): void {
 }
 
 /** Returns the error for a token that is not valid. */
-export function invalidToken(why: string, cause?: unknown): MuonError {
-  return new MuonError("unauthenticated", `the token is not valid: ${why}`, { id: "muon.auth", cause });
+export function invalidToken(reason: string, cause?: unknown): MuonError {
+  return new MuonError("unauthenticated", `the token is not valid: ${reason}`, { id: "muon.auth", cause });
 }
 
-/** The response header in which one of muon's services warns of a call that has succeeded. */
+/** The response header in which one of muon's own services adds a warning to a successful call. */
 export const WARNING = "muon-warning";
 
 /** Whether a service is one of muon's own. */

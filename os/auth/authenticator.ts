@@ -38,7 +38,7 @@ import { type Called, decide, parseRule, type Rule, sortRules } from "./rules.ts
 import { remember, TokenCache } from "./token_cache.ts";
 import { withWarmUp } from "../warm_ups.ts";
 
-/** Tokens and rules. */
+/** Verifies, issues and revokes tokens, and manages the access rules. */
 export interface Auth {
   /**
    * Returns the account of a token.
@@ -47,43 +47,55 @@ export interface Auth {
    */
   verify(token: string): Promise<Account>;
   /**
-   * Signs a token with the key in the store. Every such token is a login, which passes `allow("*")`: do not put one into a
-   * link that invites or confirms.
+   * Signs a token with the key in the store. Every issued token counts as a login and passes `allow("*")`, so do not
+   * use a token in an invitation link or a confirmation link.
    *
    * @throws {MuonError} `unimplemented` if `--auth` names an OpenID provider.
    */
   issue(account: NewAccount, options?: IssueOptions): Promise<string>;
-  /** Revokes a token of {@link Auth.issue} in all processes, and ends its streams, also if it has expired. Ignores other tokens. */
+  /**
+   * Revokes a token from {@link Auth.issue} in all processes, and ends the streams that were opened with it, even if
+   * the token has expired. Other tokens are ignored.
+   */
   revoke(token: string, options?: AuthorOptions): Promise<void>;
-  /** Returns the rule that decides about a call. Without one, the call is denied. */
+  /**
+   * Returns the rule that decides whether a call is allowed. If no rule matches, the result is `undefined` and the call
+   * is denied.
+   */
   decide(account: Account | undefined, called: Called): Rule | undefined | Promise<Rule | undefined>;
-  /** Creates or replaces a rule. It applies in each process as soon as its watch of the store reports it. The log warns if its service lacks the endpoint. */
+  /**
+   * Creates or replaces a rule. Each process applies the rule as soon as its watch of the store reports the change. A
+   * warning is logged if the rule's service has no such endpoint.
+   */
   setRule(rule: Rule, options?: AuthorOptions): Promise<void>;
-  /** Deletes a rule. Does nothing if there is none. */
+  /** Deletes a rule. Does nothing if no rule has this id. */
   deleteRule(id: string, options?: AuthorOptions): Promise<void>;
 }
 
-/** How long a valid proof is accepted without reading the key file again, in ms. */
-const PROOF_CACHE = 1_000;
+/** How long a valid owner proof is accepted without reading the key file again, in ms. */
+const PROOF_CACHE_TTL = 1_000;
 /** How long the check of a new rule waits for the registry, in ms. */
 const REGISTRY_TIMEOUT = 2_000;
-/** Minimum time between two log lines about callers that cannot be checked, in ms. */
-const LOG_PAUSE = 10_000;
+/** The minimum time between two "cannot check callers" log lines, in ms. */
+const ERROR_LOG_INTERVAL = 10_000;
 
-/** Implements {@link Auth}, and what `allow` needs besides. */
+/** Implements {@link Auth}, and the internal methods that `allow` needs. */
 export class Authenticator implements Auth, Disposable {
   /** The rules in the store. */
   readonly rules: RuleStore;
-  /** Whether an open stream ends when its token expires: `--auth_expired_streams end`. `undefined`: the edition decides. */
+  /**
+   * Whether an open stream ends when its token expires, as set by `--auth_expired_streams`. If `undefined`, the
+   * service's edition decides.
+   */
   readonly endsExpiredStreams: boolean | undefined;
   readonly #context: ResourceContext;
-  readonly #mirror: Mirror<Rule>;
+  readonly #rulesMirror: Mirror<Rule>;
   readonly #tokens: TokenCache;
-  /** When each proof must be checked again. */
-  readonly #proofs = new Map<string, number>();
-  #sorted: readonly Rule[] = [];
-  #logged = -Infinity;
-  #warned = false;
+  /** For each valid owner proof, the time at which it must be checked again. */
+  readonly #proofExpiries = new Map<string, number>();
+  #sortedRules: readonly Rule[] = [];
+  #lastErrorLoggedAt = -Infinity;
+  #hasWarnedOfPackage = false;
 
   constructor(context: ResourceContext) {
     const store = context.use(stores).of(BUCKET);
@@ -97,11 +109,11 @@ export class Authenticator implements Auth, Disposable {
     }, context.system.clock);
     context.use(eventCredentials).verify = (authorization) => this.authenticate(authorization);
     this.rules = new RuleStore(context);
-    this.#mirror = new Mirror(context, {
+    this.#rulesMirror = new Mirror(context, {
       store,
       prefix: RULES,
       parse: parseStoredRule,
-      changed: () => this.#sorted = sortRules(this.#mirror.entries.values()),
+      changed: () => this.#sortedRules = sortRules(this.#rulesMirror.entries.values()),
     });
   }
 
@@ -110,18 +122,20 @@ export class Authenticator implements Auth, Disposable {
     this.#context.use(stores).of(BUCKET).throwIfEmptied();
   }
 
-  /** Like `ready`, but only warns of a missing package. */
+  /** Like `ready`, but a missing package only causes a warning, because the owner of the key file needs no token. */
   async readyForOwner(): Promise<void> {
     await this.ready().catch((error) => {
       if (!(error instanceof PackageError)) throw error;
-      if (!this.#warned) this.#context.log.warn("calls with a token will fail", { reason: error.message });
-      this.#warned = true;
+      if (!this.#hasWarnedOfPackage) {
+        this.#context.log.warn("calls with a token will fail", { reason: error.message });
+      }
+      this.#hasWarnedOfPackage = true;
     });
   }
 
   /** For readiness checks: waits until the rules are known. */
   loadRules(): Promise<void> {
-    return this.#mirror.ready();
+    return this.#rulesMirror.ready();
   }
 
   report(): ResourceFact[] {
@@ -138,22 +152,26 @@ export class Authenticator implements Auth, Disposable {
     return await this.authenticate(`Bearer ${token}`);
   }
 
-  /** Returns the account for a value of `authorization`; without a promise, if the token is known. */
+  /** Returns the account for the value of an `authorization` header. The result is synchronous if the token is cached. */
   authenticate(authorization: string): Account | Promise<Account> {
     return this.#tokens.authenticate(authorization);
   }
 
   /**
-   * As {@link TokenCache.recheck}.
+   * Checks the token of an open stream again. See {@link TokenCache.recheck}.
    *
-   * @param service The service of this process that has the stream, so that its edition counts.
+   * @param service The name of the service in this process that serves the stream. Its edition decides whether an
+   *   expired token ends the stream.
    */
   recheck(authorization: string, admitted: Account, service = ""): Promise<Account> {
     const refusal = this.refusalByEdition(admitted, serviceIn(this.#context, service));
     return refusal === undefined ? this.#tokens.recheck(authorization, admitted) : Promise.reject(refusal);
   }
 
-  /** As {@link TokenCache.refusalByEdition}. */
+  /**
+   * Returns the error with which the service's edition ends a stream whose token has expired. See
+   * {@link TokenCache.refusalByEdition}.
+   */
   refusalByEdition(
     admitted: Pick<Account, "claims">,
     service: HasEdition | undefined,
@@ -173,7 +191,7 @@ export class Authenticator implements Auth, Disposable {
     try {
       const verified = await (await this.#context.use(provider)).verify(token);
       const { id, scopes } = verified.account;
-      // `includes` of a string would accept any part of a scope.
+      // Insist on an array: if `scopes` were a string, `includes` would accept any substring as a scope.
       if (typeof id !== "string" || !Array.isArray(scopes)) {
         throw new TypeError("The auth provider must return an account with an id and an array of scopes");
       }
@@ -183,79 +201,89 @@ export class Authenticator implements Auth, Disposable {
     }
   }
 
-  /** Returns the account in the header of an event. Its token has been valid when the event was published. */
+  /**
+   * Returns the publisher's account from the header of an event. The publisher's token was valid when the event was
+   * published.
+   */
   async carried(header: string): Promise<Account> {
     const account = decodeAccount(header);
     if (account === undefined) throw invalidToken("the account of the event is damaged");
-    const chosen = await this.#context.use(provider);
-    return deepFreeze(chosen.accountOf?.(account.claims) ?? account);
+    const authProvider = await this.#context.use(provider);
+    return deepFreeze(authProvider.accountOf?.(account.claims) ?? account);
   }
 
-  /** Returns what a caller gets to know of a provider's error. */
+  /**
+   * Converts a provider's error into the error that the caller may see. Any error except `unauthenticated` is logged
+   * and becomes `unavailable`.
+   */
   forCaller(error: unknown): MuonError {
     return error instanceof MuonError && error.status === "unauthenticated" ? error : this.unavailable(error);
   }
 
-  /** Returns why a proof of the owner is not valid for a service of this node; `undefined` if it is valid. */
+  /**
+   * Checks a caller's proof that it can read the user's key file. Returns why the proof is not valid for a service of
+   * this node, or `undefined` if it is valid.
+   */
   async proofProblem(proof: string, service: string): Promise<string | undefined> {
     const { system, address } = this.#context;
-    const here = address();
-    if (here === undefined) return "this node has no address";
+    const nodeAddress = address();
+    if (nodeAddress === undefined) return "this node has no address";
     const key = `${service} ${proof}`;
-    if (system.clock.now() < (this.#proofs.get(key) ?? -Infinity)) return undefined;
+    if (system.clock.now() < (this.#proofExpiries.get(key) ?? -Infinity)) return undefined;
     const { subjectOf, UserKey } = await importApart(
       () => import("../../runtime/system/user_key.ts"),
       system.clock,
     );
-    const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, here))
+    const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, nodeAddress))
       .catch((error) => this.unavailable(error).detail);
-    if (problem === undefined) remember(this.#proofs, key, system.clock.now() + PROOF_CACHE);
+    if (problem === undefined) remember(this.#proofExpiries, key, system.clock.now() + PROOF_CACHE_TTL);
     return problem;
   }
 
-  async issue(given: NewAccount, options?: IssueOptions): Promise<string> {
-    const account = takeOptions(given);
+  async issue(input: NewAccount, options?: IssueOptions): Promise<string> {
+    const account = takeOptions(input);
     warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "auth.issue" });
-    const chosen = await this.#context.use(provider);
-    if (chosen.issue === undefined) throw unsupported("issue tokens");
-    return await chosen.issue(account, options);
+    const authProvider = await this.#context.use(provider);
+    if (authProvider.issue === undefined) throw unsupported("issue tokens");
+    return await authProvider.issue(account, options);
   }
 
   async revoke(token: string, options?: AuthorOptions): Promise<void> {
     warnOfNames(options, { names: ["author"], of: "auth.revoke" });
-    const chosen = await this.#context.use(provider);
-    if (chosen.revoke === undefined) throw unsupported("revoke tokens");
-    await chosen.revoke(token, options);
+    const authProvider = await this.#context.use(provider);
+    if (authProvider.revoke === undefined) throw unsupported("revoke tokens");
+    await authProvider.revoke(token, options);
   }
 
   decide(account: Account | undefined, called: Called): Rule | undefined | Promise<Rule | undefined> {
-    if (this.#mirror.loaded) return decide(this.#sorted, account, called);
-    return this.decider().then((loaded) => loaded(account, called));
+    if (this.#rulesMirror.loaded) return decide(this.#sortedRules, account, called);
+    return this.decider().then((decideNow) => decideNow(account, called));
   }
 
   /**
-   * Waits until the rules are known, and returns {@link Auth.decide} without promises.
+   * Waits until the rules are loaded, and returns a synchronous version of {@link Auth.decide}.
    *
-   * @param only Selects the rules that count. @default {all}
+   * @param filter Selects the rules that count. @default {all}
    */
   async decider(
-    only?: (rule: Rule) => boolean,
+    filter?: (rule: Rule) => boolean,
   ): Promise<(account: Account | undefined, called: Called) => Rule | undefined> {
-    await this.#mirror.load().catch((error) => Promise.reject(this.unavailable(error)));
-    return (account, called) => decide(only ? this.#sorted.filter(only) : this.#sorted, account, called);
+    await this.#rulesMirror.load().catch((error) => Promise.reject(this.unavailable(error)));
+    return (account, called) =>
+      decide(filter ? this.#sortedRules.filter(filter) : this.#sortedRules, account, called);
   }
 
-  /** Whether a rule names a resource. If none does, nobody needs to find out what a call uses. */
+  /** Whether any rule names a resource. If none does, guards need not find out which resources a call uses. */
   get hasResources(): boolean {
-    return !this.#mirror.loaded || this.#sorted.some(({ resource }) => resource !== undefined);
+    return !this.#rulesMirror.loaded || this.#sortedRules.some(({ resource }) => resource !== undefined);
   }
 
-  async setRule(given: Rule, options?: AuthorOptions): Promise<void> {
+  async setRule(input: Rule, options?: AuthorOptions): Promise<void> {
     warnOfNames(options, { names: ["author"], of: "auth.setRule" });
-    const rule = parseRule(given);
+    const rule = parseRule(input);
     await this.rules.change(rule.id, () => rule, options);
-    // Programs set their rules before they register, so only the endpoint of a known service is checked.
+    // Warn about the endpoint only if the service is registered, because programs set their rules before they register.
     const records = rule.endpoint === "*" || rule.service.endsWith("*")
       ? []
       : await this.registered(rule.service);
@@ -267,7 +295,10 @@ export class Authenticator implements Auth, Disposable {
     await this.rules.change(id, (): undefined => undefined, options);
   }
 
-  /** Returns the records of a service, or of all; `undefined` if the registry does not respond, which must not keep a rule from being written. */
+  /**
+   * Returns the registry's records of a service, or of all services. Returns `undefined` if the registry does not
+   * respond, because that must not prevent writing a rule.
+   */
   async registered(service?: string): Promise<readonly ServiceRecord[] | undefined> {
     const { registry, system: { clock } } = this.#context;
     using deadline = deadlineIn(clock, REGISTRY_TIMEOUT);
@@ -277,18 +308,21 @@ export class Authenticator implements Auth, Disposable {
     );
   }
 
-  /** Logs and returns why a rule matches nothing, if it does not. */
+  /** If a rule can match no call, logs a warning and returns the reason. */
   warnOf(rule: Rule, records: readonly ServiceRecord[]): string | undefined {
     const problem = ruleProblem(rule, records);
     if (problem !== undefined) this.#context.log.warn("a rule matches nothing", { rule: rule.id, problem });
     return problem;
   }
 
-  /** Logs an error, and returns one without its addresses and paths: the caller is not known yet. */
+  /**
+   * Logs an error, and returns a generic `unavailable` error for the caller. The original error may contain addresses
+   * and paths, which an unauthenticated caller must not see.
+   */
   unavailable(error: unknown): MuonError {
     const { log, system: { clock } } = this.#context;
-    if (clock.now() - this.#logged >= LOG_PAUSE) {
-      this.#logged = clock.now();
+    if (clock.now() - this.#lastErrorLoggedAt >= ERROR_LOG_INTERVAL) {
+      this.#lastErrorLoggedAt = clock.now();
       log.error("cannot check callers", { error });
     }
     return new MuonError("unavailable", "The service cannot check callers now; its log says why", {
@@ -298,40 +332,46 @@ export class Authenticator implements Auth, Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#mirror[Symbol.dispose]();
+    this.#rulesMirror[Symbol.dispose]();
   }
 }
 
 function endsExpiredStreams({ setting }: ResourceContext): boolean | undefined {
-  const chosen = setting("--auth_expired_streams", "");
-  if (chosen === "") return undefined;
-  if (chosen === "end" || chosen === "keep") return chosen === "end";
-  throw new TypeError(`The setting auth_expired_streams must be end or keep: current value is "${chosen}"`);
+  const mode = setting("--auth_expired_streams", "");
+  if (mode === "") return undefined;
+  if (mode === "end" || mode === "keep") return mode === "end";
+  throw new TypeError(`The setting auth_expired_streams must be end or keep: current value is "${mode}"`);
 }
 
-/** {@link auth} with its internal methods. */
-export const authenticator: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(refuseUnsignedToken, {
+/** The resource {@link auth}, typed with its internal methods. */
+export const authenticator: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(warmUpWithInvalidToken, {
   name: "auth",
   isBuiltIn: true,
   open: (context) => new Authenticator(context),
-  ready: (opened) => opened.ready(),
-  report: (opened) => opened.report(),
+  ready: (instance) => instance.ready(),
+  report: (instance) => instance.report(),
 });
 
-/** The same, for guards that ask the rules. A service that only checks scopes of an OpenID provider needs no store. */
-export const withRules: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(refuseUnsignedToken, {
+/**
+ * Like {@link authenticator}, but readiness also waits for the rules. Only guards that follow the rules use it, so a
+ * service that only checks the scopes of an OpenID provider needs no store.
+ */
+export const withRules: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(warmUpWithInvalidToken, {
   name: "auth rules",
   isBuiltIn: true,
   open: ({ use }) => use(authenticator),
-  ready: (opened) => Promise.all([opened.ready(), opened.loadRules()]),
-  report: (opened) => opened.report(),
+  ready: (instance) => Promise.all([instance.ready(), instance.loadRules()]),
+  report: (instance) => instance.report(),
   close() {},
 });
 
-/** The same, for the services of the OS. They start without `jose`, as callers with the key file need no token. */
+/**
+ * Like {@link withRules}, for the services of `muon os`. They can start without the package `jose`, because callers
+ * with the key file need no token.
+ */
 export const withOwner: Resource<Authenticator> = {
   ...withRules,
-  ready: (opened) => Promise.all([opened.readyForOwner(), opened.loadRules()]),
+  ready: (instance) => Promise.all([instance.readyForOwner(), instance.loadRules()]),
 };
 
 /**
@@ -344,6 +384,6 @@ export const withOwner: Resource<Authenticator> = {
  */
 export const auth: Resource<Auth> = authenticator as AnyResource;
 
-function refuseUnsignedToken(opened: Authenticator): Promise<unknown> {
-  return opened.verify(`${btoa('{"alg":"EdDSA"}')}.e30.AAAA`).catch(() => {});
+function warmUpWithInvalidToken(instance: Authenticator): Promise<unknown> {
+  return instance.verify(`${btoa('{"alg":"EdDSA"}')}.e30.AAAA`).catch(() => {});
 }

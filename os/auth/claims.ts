@@ -1,5 +1,5 @@
 /**
- * Reads the account from the claims of a token. Providers differ in where they write its audience and its roles.
+ * Reads the account from the claims of a token. Providers differ in which claims hold the audience and the roles.
  * Source: {@link https://www.rfc-editor.org/rfc/rfc9068 | RFC 9068}.
  *
  * @module
@@ -10,17 +10,20 @@ import { type Account, invalidToken } from "./auth.ts";
 
 type Claims = Account["claims"];
 
-/** For whom a token must be issued, and which claims to read. */
+/** The audiences that a token must have, and the claims from which its audience and its scopes are read. */
 export interface ClaimRules {
-  /** A token must have one of these audiences. `undefined`: any, so tokens for other programs are accepted, too. */
+  /**
+   * A token must have one of these audiences. If `undefined`, any audience is accepted, including tokens for other
+   * programs.
+   */
   readonly audiences: readonly string[] | undefined;
-  /** Of these claims, the first that a token has is its audience. @default {["aud"]} */
+  /** The claims that may hold the audience. The first of them that a token has is used. @default {["aud"]} */
   readonly audienceClaims?: readonly string[] | undefined;
-  /** The values of all these claims are scopes. @default {`scope`, else `scp`} */
+  /** The claims that hold scopes. The values of all of them are combined. @default {`scope`, else `scp`} */
   readonly scopeClaims?: readonly string[] | undefined;
 }
 
-/** Returns the items of a setting that is a list with commas; `undefined` if it has none. */
+/** Splits a comma-separated setting into its items. Returns `undefined` if there are no items. */
 export function itemsOf(setting: string | undefined): readonly string[] | undefined {
   const items = setting?.split(",").map((item) => item.trim()).filter((item) => item !== "");
   return items?.length ? items : undefined;
@@ -29,7 +32,7 @@ export function itemsOf(setting: string | undefined): readonly string[] | undefi
 /**
  * Returns the rules that an audience, `--auth_audience_claims` and `--auth_scope_claims` describe.
  *
- * @param audience One audience, or several with commas.
+ * @param audience One audience, or several separated by commas.
  */
 export function claimRules(
   audience: string | undefined,
@@ -45,7 +48,7 @@ export function claimRules(
 /**
  * Returns the account that verified claims describe.
  *
- * @throws {MuonError} `unauthenticated` if they have another audience, or no subject.
+ * @throws {MuonError} `unauthenticated` if the claims have another audience, or no subject.
  */
 export function accountIn(claims: Claims, rules: ClaimRules): Account {
   checkAudience(claims, rules);
@@ -61,14 +64,17 @@ export function isIdToken(claims: Claims): boolean {
 }
 
 function checkAudience(claims: Claims, { audiences, audienceClaims }: ClaimRules): void {
-  // Without the setting, Cognito's ID tokens are the only ones that have an audience, and programs rely on them.
+  // Refuse ID tokens only if `--auth_audience_claims` is set. Without that setting, the only Cognito tokens with an
+  // audience are ID tokens, and programs rely on them.
   if (audienceClaims !== undefined && isIdToken(claims)) {
     throw invalidToken("it is an ID token; send the access token");
   }
   if (audiences === undefined) return;
   const names = audienceClaims ?? ["aud"];
-  const name = names.find((one) => claimAt(claims, one) !== undefined);
-  if (name !== undefined && [claimAt(claims, name)].flat().some((one) => audiences.includes(one as string))) {
+  const name = names.find((item) => claimAt(claims, item) !== undefined);
+  if (
+    name !== undefined && [claimAt(claims, name)].flat().some((item) => audiences.includes(item as string))
+  ) {
     return;
   }
   const problem = name === undefined
@@ -79,20 +85,23 @@ function checkAudience(claims: Claims, { audiences, audienceClaims }: ClaimRules
 
 function scopesIn(claims: Claims, name: string): readonly string[] {
   const value = claimAt(claims, name);
-  // The role "Former admin" must not become the scope "admin".
-  const isList = typeof value === "string" && (name === "scope" || name === "scp");
-  const values: readonly unknown[] = isList ? value.split(" ") : [value].flat();
-  return values.filter((one): one is string => typeof one === "string" && one !== "");
+  // Split only `scope` and `scp` at spaces: a role such as "Former admin" must not become the scope "admin".
+  const isSpaceSeparated = typeof value === "string" && (name === "scope" || name === "scp");
+  const values: readonly unknown[] = isSpaceSeparated ? value.split(" ") : [value].flat();
+  return values.filter((item): item is string => typeof item === "string" && item !== "");
 }
 
-/** Follows a path such as `realm_access.roles`. Names may have dots themselves: `https://shop.example/roles`. */
-function claimAt(holder: unknown, path: string): unknown {
-  if (!isPlainObject(holder)) return undefined;
-  if (Object.hasOwn(holder, path)) return holder[path];
+/**
+ * Returns the claim at a dotted path such as `realm_access.roles`. A claim's name may contain dots itself, as in
+ * `https://shop.example/roles`.
+ */
+function claimAt(claims: unknown, path: string): unknown {
+  if (!isPlainObject(claims)) return undefined;
+  if (Object.hasOwn(claims, path)) return claims[path];
   for (let dot = path.lastIndexOf("."); dot > 0; dot = path.lastIndexOf(".", dot - 1)) {
     const name = path.slice(0, dot);
-    const found = Object.hasOwn(holder, name) ? claimAt(holder[name], path.slice(dot + 1)) : undefined;
-    if (found !== undefined) return found;
+    const value = Object.hasOwn(claims, name) ? claimAt(claims[name], path.slice(dot + 1)) : undefined;
+    if (value !== undefined) return value;
   }
   return undefined;
 }

@@ -16,9 +16,10 @@ import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts
 import { provider, unsupported } from "./provider.ts";
 
 /**
- * The credentials of this process for the services of `muon os`: the user's key file, and the token that
- * `MUON_AUTH_TOKEN`, or `--auth_id` and `MUON_AUTH_SECRET`, provide. On the edge, the default is the login of the
- * registry. Never use them for a call whose target a stranger chooses.
+ * The credentials with which this process calls the services of `muon os`: a proof that it can read the user's key
+ * file, and a token. The token is `MUON_AUTH_TOKEN`, or comes from a login with `--auth_id` and `MUON_AUTH_SECRET`. On
+ * the edge, the default is the login that the registry uses. Never use these credentials for a call whose target is
+ * chosen by someone you do not trust.
  *
  * @example
  * ```ts
@@ -28,10 +29,10 @@ import { provider, unsupported } from "./provider.ts";
 export const osCredentials: Resource<Credentials> = {
   name: "credentials",
   open(context) {
-    const request = configuredToken(context, []);
+    const requestToken = configuredToken(context, []);
     const { os } = partsOf(context);
-    if (request === undefined && os !== undefined) return os.credentials;
-    const source = request && new TokenSource(context, request, osCredentials);
+    if (requestToken === undefined && os !== undefined) return os.credentials;
+    const source = requestToken && new TokenSource(context, requestToken, osCredentials);
     const proofFor = ownerProofs(context);
     const credentials: Credentials = async ({ service, address }) => {
       const proof = isOsService(service) ? await proofFor(service, address) : undefined;
@@ -49,17 +50,21 @@ export const osCredentials: Resource<Credentials> = {
 export interface ServiceTokenOptions {
   /** Scopes to ask for. @default {the provider's default; none if the process signs the token itself} */
   readonly scopes?: readonly string[];
-  /** Names of the services that get the token. Each of them could use it for other calls. @default {all} */
+  /**
+   * The names of the services to which the token is sent. Each of them could reuse the token for other calls.
+   * @default {all}
+   */
   readonly to?: readonly string[];
 }
 
 /**
- * Adds the process's own token to each call that has none, and renews it in time. Events get no token.
+ * Adds the process's own token to each outgoing call that has no token, and renews the token before it expires. Events
+ * get no token.
  *
- * The token is `MUON_AUTH_TOKEN`, or the provider issues it for the secret `MUON_AUTH_SECRET`. Without both, the process
- * signs it with the key in the store.
+ * The token is `MUON_AUTH_TOKEN`, or the provider issues it for the secret `MUON_AUTH_SECRET`. If neither is set, the
+ * process signs the token with the key in the store.
  *
- * @param id The service's account. `--auth_id` overrides it.
+ * @param id The id of the service's account. `--auth_id` overrides it.
  *
  * @example
  * ```ts
@@ -76,33 +81,35 @@ export function serviceToken(id: string, options: ServiceTokenOptions = {}): Int
     throw new TypeError("serviceToken: to must be an array of service names");
   }
   checkScopes(scopes);
-  const tokens: Resource<TokenSource> = {
+  const tokenSourceResource: Resource<TokenSource> = {
     name: "service token",
     open: (context) =>
       new TokenSource(
         context,
         configuredToken(context, scopes, id) ?? (async () => {
-          const chosen = await context.use(provider);
-          if (chosen.issue === undefined) {
+          const authProvider = await context.use(provider);
+          if (authProvider.issue === undefined) {
             throw unsupported("sign a token", "Set MUON_AUTH_SECRET to the client's secret");
           }
           return {
-            token: await chosen.issue({ id: context.setting("auth_id", id), scopes }, { ttl: TOKEN_TTL }),
+            token: await authProvider.issue({ id: context.setting("auth_id", id), scopes }, {
+              ttl: TOKEN_TTL,
+            }),
             ttl: TOKEN_TTL,
           };
         }),
-        tokens,
+        tokenSourceResource,
       ),
   };
   return (next) => async (call) => {
-    // On the server, it would give the token to every caller who has none.
+    // Refuse to run as a server interceptor, which would give the service's token to every caller who has no token.
     if (call.side === "server") {
       throw new TypeError("serviceToken belongs into callInterceptors, not interceptors");
     }
     if (call.kind === "event" || call.metadata.has("authorization") || to?.includes(call.service) === false) {
       return await next(call);
     }
-    const source = call.use(tokens);
+    const source = call.use(tokenSourceResource);
     call.metadata = call.metadata.with({ authorization: `Bearer ${await source.get()}` });
     try {
       return await next(call);
@@ -113,7 +120,7 @@ export function serviceToken(id: string, options: ServiceTokenOptions = {}): Int
   };
 }
 
-/** Returns the function that gets the token which the settings describe; `undefined` if they describe none. */
+/** Returns a function that gets the token described by the settings, or `undefined` if the settings describe no token. */
 function configuredToken(
   { setting, use }: ResourceContext,
   scopes: readonly string[],
@@ -125,12 +132,15 @@ function configuredToken(
   if (secret === "") return undefined;
   const id = defaultId === undefined ? setting("auth_id") : setting("auth_id", defaultId);
   return async () => {
-    const chosen = await use(provider);
-    if (chosen.login === undefined) {
+    const authProvider = await use(provider);
+    if (authProvider.login === undefined) {
       throw unsupported("log in", "Set MUON_AUTH_TOKEN instead of MUON_AUTH_SECRET");
     }
-    // Entra gives no token without a scope, and the calls of `muon os` ask for none.
-    const asked = scopes.length > 0 ? scopes : setting("auth_login_scope", "").split(" ").filter(Boolean);
-    return await chosen.login({ id, secret, scopes: asked });
+    // Fall back to `--auth_login_scope`, because Microsoft Entra issues no token without a scope, and calls to `muon
+    // os` request no scopes.
+    const requestedScopes = scopes.length > 0
+      ? scopes
+      : setting("auth_login_scope", "").split(" ").filter(Boolean);
+    return await authProvider.login({ id, secret, scopes: requestedScopes });
   };
 }

@@ -1,5 +1,5 @@
 /**
- * Lets a guard of your own say what it asks of callers.
+ * Lets a custom guard declare which credentials it requires of callers.
  *
  * @module
  */
@@ -11,11 +11,11 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkScopes } from "./auth.ts";
 
 /** OpenAPI allows these characters in the name of a security scheme. */
-const NAME = /^[\w.-]+$/;
+const SECURITY_SCHEME_NAME = /^[\w.-]+$/;
 
 /**
- * Returns an interceptor that does the same as `guard`, and that the OpenAPI document names as a security scheme. The start
- * and `muon check` then know it as a guard. The description checks nothing.
+ * Returns an interceptor that behaves like `guard`, and that appears in the OpenAPI document as a security scheme. The
+ * checks at the start and `muon check` then recognize it as a guard. The description itself enforces nothing.
  *
  * @throws {TypeError} If the guard is no function, or the description is wrong.
  *
@@ -37,7 +37,7 @@ export function describeGuard(guard: Interceptor, description: GuardDescription)
   }
   warnOfNames(description, { names: ["accepts", "optional", "scopes", "denies"], of: "describeGuard" });
   checkScopes(scopes);
-  // A new function, because several descriptions may share one guard.
+  // Wrap the guard instead of modifying it, because several descriptions may share one guard.
   const described: Interceptor = (next) => guard(next);
   Object.defineProperty(described, "name", { value: guard.name });
   return Object.assign(described, guard, { guardDescription: { accepts, optional, scopes, denies } });
@@ -45,7 +45,8 @@ export function describeGuard(guard: Interceptor, description: GuardDescription)
 
 function isCredential(value: unknown): boolean {
   if (value === "token" || value === "basic") return true;
-  const [[place, name] = [], ...others] = Object.entries(Object(value));
-  return (place === "header" || place === "cookie") && typeof name === "string" && NAME.test(name) &&
+  const [[location, name] = [], ...others] = Object.entries(Object(value));
+  return (location === "header" || location === "cookie") && typeof name === "string" &&
+    SECURITY_SCHEME_NAME.test(name) &&
     others.length === 0;
 }

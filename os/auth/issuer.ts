@@ -1,6 +1,6 @@
 /**
- * The public keys of a provider of tokens, kept up to date.
- * Source: {@link https://openid.net/specs/openid-connect-discovery-1_0.html | OpenID Connect Discovery}.
+ * Fetches the public keys of an identity provider, and keeps them up to date. Source:
+ * {@link https://openid.net/specs/openid-connect-discovery-1_0.html | OpenID Connect Discovery}.
  *
  * @module
  */
@@ -15,57 +15,57 @@ import { type Recent, recent } from "../recent.ts";
 import type { Jwk } from "./jwt.ts";
 
 /** Age at which the keys are fetched again in the background, in ms. */
-const REFRESH = 300_000;
+const KEY_REFRESH_AGE = 300_000;
 /** Age up to which keys are used while the provider is unreachable, in ms. */
-const MAX_AGE = 3_600_000;
+const MAX_KEY_AGE = 3_600_000;
 /** Minimum time between two fetches, in ms. Without it, tokens with made-up key ids would flood the provider. */
-const PAUSE = 5_000;
+const MIN_FETCH_INTERVAL = 5_000;
 
-/** Stands for the tenant in the name of Entra's issuer for all tenants. */
+/** The placeholder for the tenant id in the issuer name that Microsoft Entra uses for all tenants. */
 export const ANY_TENANT = "{tenantid}";
 
-/** What the provider publishes. */
+/** The metadata and the public keys that an identity provider publishes. */
 export interface Published {
-  /** Its metadata; empty if only the URL of its keys is known. */
+  /** The provider's OpenID metadata; empty if only the URL of its keys is known. */
   readonly metadata: Readonly<Record<string, unknown>>;
-  /** Its keys. The array stays the same as long as they do. */
+  /** The provider's public keys. The array keeps its identity as long as the keys do not change. */
   readonly keys: readonly Jwk[];
-  /** When it was fetched, in ms on the steady clock. */
+  /** When the keys were fetched, in ms on the monotonic clock. */
   readonly fetched: number;
 }
 
 /** Options of {@link Issuer}. */
 export interface IssuerOptions {
-  /** Whether the URL is that of the keys, and not that of the issuer. */
+  /** Whether the URL points directly to a key set instead of to an issuer. */
   readonly isKeySet: boolean;
-  /** Whether the metadata must name this URL as the issuer. */
+  /** Whether the `issuer` in the provider's metadata must equal the configured URL. */
   readonly namesItself: boolean;
-  /** The origin at which it needs no TLS: `--auth_http_origin`. @default {none} */
+  /** An origin at which the provider may use plain `http:`, from `--auth_http_origin`. @default {none} */
   readonly httpOrigin?: string | undefined;
-  /** Names of the flags, for errors: `--auth` and `--auth_issuer`. */
+  /** The names of the flags that error messages mention, such as `--auth` and `--auth_issuer`. */
   readonly flags: { readonly url: string; readonly issuer: string };
-  /** On the edge, what keeps the keys for later requests. */
+  /** On the edge, the isolate whose memory caches the keys for later requests. */
   readonly isolate?: Isolate | undefined;
-  /** Clock and network. */
+  /** The system that provides the clock and the network. */
   readonly system: System;
-  /** Log. */
+  /** The logger for warnings. */
   readonly log: Logger;
 }
 
-/** One provider. */
+/** One identity provider, with its cached keys. */
 export class Issuer {
-  /** Its URL, without a query or a slash at the end. */
+  /** The provider's URL, without a query or a trailing slash. */
   readonly name: string;
   readonly #url: URL;
   readonly #options: IssuerOptions;
   readonly #fetch: ReturnType<typeof fetcher>;
-  readonly #kept: Recent<Published> | undefined;
-  /** Set for a while when a request on the edge has begun a fetch. */
-  readonly #asked: Recent<true> | undefined;
-  #known: Published | undefined;
-  #latest: Promise<Published> | undefined;
-  #nextFetch = -Infinity;
-  #failing = false;
+  readonly #isolateCache: Recent<Published> | undefined;
+  /** On the edge, marks for a short time that some request has begun to fetch the keys. */
+  readonly #recentFetchMark: Recent<true> | undefined;
+  #cached: Published | undefined;
+  #latestFetch: Promise<Published> | undefined;
+  #nextFetchAt = -Infinity;
+  #isFailing = false;
 
   /** @throws {TypeError} Unless the URL is `https:`, or `http:` on loopback or at `httpOrigin`. */
   constructor(url: string | undefined, options: IssuerOptions) {
@@ -74,110 +74,120 @@ export class Issuer {
       `in a private network, set --auth_http_origin ${origin}` +
       (httpOrigin ? "; its current value is not that origin" : "");
     this.#url = secureUrl(url, flags.url, { httpOrigin, advice });
-    this.name = withoutSlash(nameOf(this.#url));
+    this.name = withoutTrailingSlash(nameOf(this.#url));
     this.#options = options;
     this.#fetch = fetcher(options.system);
-    this.#kept = recent(options, `keys of ${this.#url}`, MAX_AGE);
-    this.#asked = recent(options, `fetch of ${this.#url}`, PAUSE);
-    this.#known = this.#kept?.get()?.value;
+    this.#isolateCache = recent(options, `keys of ${this.#url}`, MAX_KEY_AGE);
+    this.#recentFetchMark = recent(options, `fetch of ${this.#url}`, MIN_FETCH_INTERVAL);
+    this.#cached = this.#isolateCache?.get()?.value;
   }
 
-  /** Whether a claim `iss` is this URL. */
+  /** Whether the value of a claim `iss` names this provider. */
   is(issuer: unknown): boolean {
-    return typeof issuer === "string" && withoutSlash(issuer) === this.name;
+    return typeof issuer === "string" && withoutTrailingSlash(issuer) === this.name;
   }
 
-  /** What is known, unless it is too old. */
+  /**
+   * The cached metadata and keys, or `undefined` if they are missing or too old. Reading this starts a background
+   * refresh when one is due.
+   */
   get known(): Published | undefined {
-    if (this.#known === undefined) return undefined;
-    const age = this.#options.system.clock.now() - this.#known.fetched;
-    if (age >= REFRESH) void this.refresh();
-    return age < MAX_AGE ? this.#known : undefined;
+    if (this.#cached === undefined) return undefined;
+    const age = this.#options.system.clock.now() - this.#cached.fetched;
+    if (age >= KEY_REFRESH_AGE) void this.refresh();
+    return age < MAX_KEY_AGE ? this.#cached : undefined;
   }
 
   /**
    * Fetches the keys. During a fetch and shortly after it, returns the result of that fetch.
    *
-   * @throws {MuonError} `unavailable` if the provider does not respond; `failed_precondition` if it is none.
+   * @throws {MuonError} `unavailable` if the provider does not respond; `failed_precondition` if the URL does not lead
+   *   to a provider.
    */
   refresh(): Promise<Published> {
     const { log, system: { clock } } = this.#options;
-    if (clock.now() < this.#nextFetch) return this.#latest!;
-    const kept = this.#asked?.get() && this.#kept?.get();
-    if (kept) return Promise.resolve(kept.value);
-    this.#asked?.set(true);
-    this.#nextFetch = Infinity;
-    this.#latest = this.#load().finally(() => this.#nextFetch = clock.now() + PAUSE);
-    const ended = this.#latest.then((published) => {
-      this.#failing = false;
-      this.#kept?.set(published);
+    if (clock.now() < this.#nextFetchAt) return this.#latestFetch!;
+    const cached = this.#recentFetchMark?.get() && this.#isolateCache?.get();
+    if (cached) return Promise.resolve(cached.value);
+    this.#recentFetchMark?.set(true);
+    this.#nextFetchAt = Infinity;
+    this.#latestFetch = this.#load().finally(() => this.#nextFetchAt = clock.now() + MIN_FETCH_INTERVAL);
+    const settled = this.#latestFetch.then((published) => {
+      this.#isFailing = false;
+      this.#isolateCache?.set(published);
     }, (error) => {
-      if (this.#known !== undefined && !this.#failing) {
+      if (this.#cached !== undefined && !this.#isFailing) {
         log.warn("cannot fetch the issuer's keys; known keys are used for up to an hour", { error });
       }
-      this.#failing = true;
+      this.#isFailing = true;
     });
-    this.#options.isolate?.waitUntil(ended);
-    return this.#latest;
+    this.#options.isolate?.waitUntil(settled);
+    return this.#latestFetch;
   }
 
   /**
-   * Returns a URL of the issuer's metadata.
+   * Returns the URL of an endpoint that is named in the issuer's metadata.
    *
-   * @throws {TypeError} Unless it is `https:`, or `http:` on loopback or at the issuer's own origin.
+   * @throws {TypeError} Unless the URL is `https:`, or `http:` on loopback or at the issuer's own origin.
    */
   endpoint(metadata: Published["metadata"], name: "jwks_uri" | "token_endpoint"): URL {
-    // The constructor has accepted this origin. That of the option may belong to another issuer.
+    // Allow `http:` at this issuer's own origin, which the constructor has accepted. The option `httpOrigin` may belong
+    // to another issuer.
     return secureUrl(metadata[name], `The ${name} of ${this.name}`, { httpOrigin: this.#url.origin });
   }
 
   async #load(): Promise<Published> {
     const { isKeySet, system: { clock } } = this.#options;
     const metadata = isKeySet ? {} : await this.#discover();
-    const set = await this.#read(isKeySet ? this.#url : this.endpoint(metadata, "jwks_uri"));
-    if (!Array.isArray(set.keys) || !set.keys.every(isPlainObject)) {
-      throw this.#misconfigured("it publishes no keys");
+    const keySet = await this.#fetchJson(isKeySet ? this.#url : this.endpoint(metadata, "jwks_uri"));
+    if (!Array.isArray(keySet.keys) || !keySet.keys.every(isPlainObject)) {
+      throw this.#misconfigurationError("it publishes no keys");
     }
-    // Verified tokens stay in the cache as long as this array stays the same.
-    const keys = JSON.stringify(set.keys) === JSON.stringify(this.#known?.keys)
-      ? this.#known!.keys
-      : set.keys;
-    return this.#known = { metadata, keys, fetched: clock.now() };
+    // Reuse the old array if the keys are unchanged, because verified tokens stay cached only as long as the array
+    // keeps its identity.
+    const keys = JSON.stringify(keySet.keys) === JSON.stringify(this.#cached?.keys)
+      ? this.#cached!.keys
+      : keySet.keys;
+    return this.#cached = { metadata, keys, fetched: clock.now() };
   }
 
   async #discover(): Promise<Record<string, unknown>> {
     const { namesItself, flags } = this.#options;
-    const metadata = await this.#read(new URL(`${this.name}/.well-known/openid-configuration`));
+    const metadata = await this.#fetchJson(new URL(`${this.name}/.well-known/openid-configuration`));
     if (!namesItself || this.is(metadata.issuer)) return metadata;
     const advice = String(metadata.issuer).includes(ANY_TENANT)
       ? `. List the issuers of your tenants in ${flags.issuer}`
       : "";
-    throw this.#misconfigured(`it names the issuer ${JSON.stringify(metadata.issuer)}${advice}`);
+    throw this.#misconfigurationError(`it names the issuer ${JSON.stringify(metadata.issuer)}${advice}`);
   }
 
-  async #read(url: URL): Promise<Record<string, unknown>> {
+  async #fetchJson(url: URL): Promise<Record<string, unknown>> {
     const { status, body } = await this.#fetch(url);
-    const found = status === 200 ? objectOf(body) : undefined;
-    if (found !== undefined) return found;
-    throw this.#misconfigured(
+    const json = status === 200 ? objectOf(body) : undefined;
+    if (json !== undefined) return json;
+    throw this.#misconfigurationError(
       `${nameOf(url)} returns ${status === 200 ? "no JSON object" : `HTTP ${status}`}`,
     );
   }
 
-  #misconfigured(why: string): MuonError {
+  #misconfigurationError(reason: string): MuonError {
     const { isKeySet, flags } = this.#options;
-    const what = isKeySet ? "the URL of a key set" : "the issuer URL of an OpenID provider";
-    return new MuonError("failed_precondition", `${flags.url} ${this.name} is not ${what}: ${why}`, {
-      id: "muon.auth",
-    });
+    const expectation = isKeySet ? "the URL of a key set" : "the issuer URL of an OpenID provider";
+    return new MuonError(
+      "failed_precondition",
+      `${flags.url} ${this.name} is not ${expectation}: ${reason}`,
+      {
+        id: "muon.auth",
+      },
+    );
   }
 }
 
-function withoutSlash(url: string): string {
+function withoutTrailingSlash(url: string): string {
   return url.replace(/\/$/, "");
 }
 
-/** Parses the body of a response; `undefined` if it is no JSON object. */
+/** Parses the body of a response. Returns `undefined` if the body is not a JSON object. */
 export function objectOf(json: string): Record<string, unknown> | undefined {
   try {
     const value: unknown = JSON.parse(json);

@@ -4,18 +4,18 @@
  * @module
  */
 
-/** Where the keys of an identity provider are. */
+/** The location of an identity provider's keys. */
 export interface IssuerAddress {
-  /** The auth plugin that verifies its tokens. */
+  /** The auth plugin that verifies the provider's tokens. */
   readonly plugin: "oidc" | "jwks";
-  /** For `oidc`, the URLs of issuers with commas between them. For `jwks`, the URL of a key set. */
+  /** For `oidc`, the URLs of issuers, separated by commas. For `jwks`, the URL of a key set. */
   readonly address: string;
 }
 
-const KEY_SET = "jwks:";
+const KEY_SET_PREFIX = "jwks:";
 
 /** Reads `https://ISSUER` or `jwks:URL`. Returns `undefined` for any other text. */
 export function parseIssuerAddress(text: string): IssuerAddress | undefined {
-  if (text.startsWith(KEY_SET)) return { plugin: "jwks", address: text.slice(KEY_SET.length) };
+  if (text.startsWith(KEY_SET_PREFIX)) return { plugin: "jwks", address: text.slice(KEY_SET_PREFIX.length) };
   return /^https?:/i.test(text) ? { plugin: "oidc", address: text } : undefined;
 }

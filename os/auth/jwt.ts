@@ -13,13 +13,16 @@ import { invalidToken } from "./auth.ts";
 
 /** The claims of a token. */
 export interface JwtClaims {
-  /** Whom the token is about. */
+  /** The subject: the id of the account that the token is for. */
   readonly sub?: string;
   /** Further claims, as the issuer wrote them. */
   readonly [claim: string]: unknown;
 }
 
-/** Signatures with public keys. Those with a shared secret are not for tokens that anyone can verify. */
+/**
+ * The accepted signature algorithms, which all use public keys. Algorithms with a shared secret are unsuitable for
+ * tokens that anyone may verify.
+ */
 const ALGORITHMS = [
   "RS256",
   "RS384",
@@ -35,25 +38,28 @@ const ALGORITHMS = [
 ];
 /** Difference between the clocks of the issuer and this machine that is tolerated, in s. */
 export const CLOCK_TOLERANCE = 30;
-/** How long an entry of the store outlasts its tokens, in ms: expired tokens are tolerated briefly, and clocks differ. */
+/**
+ * How long a store entry is kept after its tokens have expired, in ms. The margin is needed because expired tokens are
+ * tolerated briefly, and clocks differ.
+ */
 export const EXPIRY_MARGIN = 300_000;
 
 /** A public or private key, as JSON. */
 export interface Jwk {
   /** Id of the key. */
   readonly kid?: string;
-  /** Parameters of its algorithm. */
+  /** The parameters that the key's algorithm needs. */
   readonly [parameter: string]: unknown;
 }
 
-/** Imported public keys. Importing a key costs almost as much as verifying a signature with it. */
+/** Caches imported public keys, because importing a key costs almost as much as verifying a signature with it. */
 const keySets = new WeakMap<object, ReturnType<typeof import("jose").createLocalJWKSet>>();
 
 /**
- * Verifies the signature and the times of a token, and returns its claims.
+ * Verifies the signature and the time claims of a token, and returns its claims.
  *
  * @param keysFor Returns the issuer's public keys. It gets the id of the key that the token names.
- * @param options `atAnyTime`: the times are not checked.
+ * @param options `atAnyTime`: if true, the time claims are not checked.
  * @throws {MuonError} `unauthenticated` if the token is not valid; `unavailable` if `keysFor` fails.
  */
 export async function verifyJwt(
@@ -61,25 +67,27 @@ export async function verifyJwt(
   keysFor: (kid: string | undefined) => Promise<readonly Jwk[]>,
   { clock, atAnyTime }: { readonly clock: Clock; readonly atAnyTime: boolean },
 ): Promise<JwtClaims> {
-  const { createLocalJWKSet, errors, jwtVerify } = await load();
+  const { createLocalJWKSet, errors, jwtVerify } = await loadJoseForCall();
   try {
-    const verifying: Promise<{ readonly payload: JwtClaims }> = jwtVerify(token, async (header) => {
+    const verification: Promise<{ readonly payload: JwtClaims }> = jwtVerify(token, async (header) => {
       const keys = await keysFor(typeof header.kid === "string" ? header.kid : undefined);
-      // Only from here on, because `keysFor` may wait for a virtual clock.
-      void clock.outside?.(verifying.catch(() => {}));
-      // The store returns a new list for each token, but the same key.
-      const identity = keys.length === 1 ? keys[0]! : keys;
-      if (!keySets.has(identity)) keySets.set(identity, createLocalJWKSet({ keys: [...keys] }));
-      return await keySets.get(identity)!(header);
+      // Make a virtual clock wait for the verification only from here on, because `keysFor` may itself wait for that
+      // clock.
+      void clock.outside?.(verification.catch(() => {}));
+      // Cache a single key by the key object, because the store returns a new array for each token, but the same key
+      // object.
+      const cacheKey = keys.length === 1 ? keys[0]! : keys;
+      if (!keySets.has(cacheKey)) keySets.set(cacheKey, createLocalJWKSet({ keys: [...keys] }));
+      return await keySets.get(cacheKey)!(header);
     }, {
       algorithms: ALGORITHMS,
       clockTolerance: atAnyTime ? Number.MAX_SAFE_INTEGER : CLOCK_TOLERANCE,
       requiredClaims: ["exp"],
       currentDate: new Date(atAnyTime ? 0 : clock.wall()),
     });
-    return (await verifying).payload;
+    return (await verification).payload;
   } catch (cause) {
-    const isOfToken = [
+    const isTokenError = [
       errors.JWTInvalid,
       errors.JWTExpired,
       errors.JWTClaimValidationFailed,
@@ -90,7 +98,7 @@ export async function verifyJwt(
       errors.JWKSNoMatchingKey,
       errors.JWKSMultipleMatchingKeys,
     ].some((type) => cause instanceof type);
-    if (isOfToken) throw invalidToken(messageOf(cause), cause);
+    if (isTokenError) throw invalidToken(messageOf(cause), cause);
     throw new MuonError("unavailable", "the keys of the token's issuer cannot be fetched", {
       id: "muon.auth",
       cause,
@@ -99,12 +107,12 @@ export async function verifyJwt(
 }
 
 /**
- * Returns what a token claims, which anybody can have written.
+ * Returns the claims of a token without verifying it. Anybody can have written them.
  *
- * @throws {MuonError} `unauthenticated` if it is no JSON Web Token.
+ * @throws {MuonError} `unauthenticated` if the token is not a JSON Web Token.
  */
 export async function unverifiedClaims(token: string): Promise<JwtClaims> {
-  const { decodeJwt } = await load();
+  const { decodeJwt } = await loadJoseForCall();
   try {
     return decodeJwt(token);
   } catch (cause) {
@@ -114,20 +122,20 @@ export async function unverifiedClaims(token: string): Promise<JwtClaims> {
 
 /** Creates a private Ed25519 key. Its id is its thumbprint. */
 export async function generateKey(): Promise<Jwk> {
-  const { calculateJwkThumbprint, exportJWK, generateKeyPair } = await load();
+  const { calculateJwkThumbprint, exportJWK, generateKeyPair } = await loadJoseForCall();
   const key = await exportJWK((await generateKeyPair("EdDSA", { extractable: true })).privateKey);
   return { ...key, alg: "EdDSA", use: "sig", kid: await calculateJwkThumbprint(key) };
 }
 
 /** Signs an access token with a key of {@link generateKey}. */
 export async function signJwt(claims: JwtClaims, key: Jwk): Promise<string> {
-  const { SignJWT } = await load();
+  const { SignJWT } = await loadJoseForCall();
   return await new SignJWT(claims).setProtectedHeader({ alg: "EdDSA", typ: "at+jwt", kid: key.kid! }).sign(
     key,
   );
 }
 
-/** Kept, as each readiness probe and each new token asks for it. */
+/** The cached module `jose`. Each readiness probe and each new token needs it. */
 let jose: typeof import("jose") | undefined;
 
 /** @throws {PackageError} If `jose` is not installed. */
@@ -135,7 +143,7 @@ export async function checkJose(clock?: Clock): Promise<void> {
   if (jose === undefined) await (clock?.outside?.(loadJose()) ?? loadJose());
 }
 
-// Not exported: the declarations would need the package.
+// Do not export this function: muon's type declarations would then depend on the package `jose`.
 async function loadJose(): Promise<typeof import("jose")> {
   return jose ??= await loadPackage<typeof import("jose")>("jose", {
     neededBy: "A JSON Web Token",
@@ -149,8 +157,8 @@ async function loadJose(): Promise<typeof import("jose")> {
   });
 }
 
-/** Loads `jose` for a call, whose errors have a status. */
-function load(): Promise<typeof import("jose")> {
+/** Loads `jose` during a call. A failure becomes a `MuonError`, because the errors of a call need a status. */
+function loadJoseForCall(): Promise<typeof import("jose")> {
   return loadJose().catch((cause) => {
     throw new MuonError("failed_precondition", messageOf(cause), { id: "muon.auth", cause });
   });

@@ -6,26 +6,29 @@
 
 import { changeTopic } from "../changes.ts";
 
-/** Gets an event for each change of a rule, an account or the signing key, and for each revoked token or ended session. */
+/**
+ * The topic that gets an event for each change of a rule, an account or the signing key, and for each revoked token or
+ * ended session.
+ */
 export const authChanged: ReturnType<typeof changeTopic> = /* @__PURE__ */ changeTopic("muon.auth.changed");
 
-/** Name of the bucket, as in `--kv muon.auth=URL`. */
+/** The name of auth's bucket in the store, as in `--kv muon.auth=URL`. */
 export const BUCKET = "muon.auth";
 
-/** Rules by id. */
+/** The key prefix of the rules, which are stored by id. */
 export const RULES = `${BUCKET}/rules/`;
-/** Public keys by id. */
+/** The key prefix of the public keys, which are stored by id. */
 export const PUBLIC_KEYS = `${BUCKET}/keys/`;
-/** Revoked values of the claims `jti` and `sid`. */
+/** The key prefix of the revoked values of the claims `jti` and `sid`. */
 export const REVOKED = `${BUCKET}/revoked/`;
-/** Sessions, by the hash of their account's id and their claim `sid`. */
+/** The key prefix of the sessions, which are stored by the hash of their account's id and by their claim `sid`. */
 export const SESSIONS = `${BUCKET}/sessions/`;
 
-/** What a process that only verifies tokens never reads. */
+/** The key prefix of the secrets. A process that only verifies tokens never reads them. */
 export const SECRETS = `${BUCKET}/secrets/`;
-/** The name of the private key among the secrets. */
+/** The key of the private signing key, under {@link SECRETS}. */
 export const SIGNING_KEY = "key";
-/** Accounts by id. */
+/** The key prefix of the accounts, which are stored by id. */
 export const ACCOUNTS = `${SECRETS}accounts/`;
-/** Refresh tokens by their hash. */
+/** The key prefix of the refresh tokens, which are stored by their hash. */
 export const REFRESH_TOKENS = `${SECRETS}refresh/`;

@@ -21,20 +21,23 @@ import {
 import { authenticator } from "./authenticator.ts";
 
 /** Maximum size of a request, in bytes. */
-const MAX_FORM = 32_768;
-const CLIENT_METHODS = ["client_secret_basic", "client_secret_post"];
+const MAX_FORM_BYTES = 32_768;
+const CLIENT_AUTH_METHODS = ["client_secret_basic", "client_secret_post"];
 
-/** Returns the routes `/oauth2/*` and `/.well-known/*` for a service. With another provider than `store:`, they respond with 404. */
+/**
+ * Returns the routes `/oauth2/*` and `/.well-known/*` for a service. If the auth provider is not `store:`, they respond
+ * with 404.
+ */
 export function oauthRoutes(service: Pick<Caller, "use">): Routes {
   const route =
-    (work: (all: Accounts, request: Request) => unknown) =>
+    (work: (serviceAccounts: Accounts, request: Request) => unknown) =>
     ({ req }: { readonly req: { readonly raw: Request } }) =>
-      forStrangers(service, async (all) => await work(all, req.raw)).then(
+      forStrangers(service, async (serviceAccounts) => await work(serviceAccounts, req.raw)).then(
         (body) => json(200, body ?? {}),
         errorResponse,
       );
-  const metadata = route((all, request) => {
-    const issuer = issuerOf(all, request);
+  const metadata = route((serviceAccounts, request) => {
+    const issuer = issuerOf(serviceAccounts, request);
     return {
       issuer,
       jwks_uri: `${issuer}/.well-known/jwks.json`,
@@ -43,17 +46,17 @@ export function oauthRoutes(service: Pick<Caller, "use">): Routes {
       revocation_endpoint: `${issuer}/oauth2/revoke`,
       grant_types_supported: ["client_credentials", "refresh_token"],
       response_types_supported: [],
-      token_endpoint_auth_methods_supported: CLIENT_METHODS,
-      introspection_endpoint_auth_methods_supported: CLIENT_METHODS,
-      revocation_endpoint_auth_methods_supported: CLIENT_METHODS,
+      token_endpoint_auth_methods_supported: CLIENT_AUTH_METHODS,
+      introspection_endpoint_auth_methods_supported: CLIENT_AUTH_METHODS,
+      revocation_endpoint_auth_methods_supported: CLIENT_AUTH_METHODS,
     };
   });
-  const aboutToken = (work: (all: Accounts, token: string, client: string) => unknown) =>
-    route(async (all, request) => {
+  const tokenRoute = (work: (serviceAccounts: Accounts, token: string, client: string) => unknown) =>
+    route(async (serviceAccounts, request) => {
       const form = await readForm(request);
-      const { id } = await all.authenticate(form);
+      const { id } = await serviceAccounts.authenticate(form);
       if (form.token === undefined) throw oauthError("invalid_request", "The parameter token is missing");
-      return await work(all, form.token, id);
+      return await work(serviceAccounts, form.token, id);
     });
   return (app) => {
     app.get("/.well-known/openid-configuration", metadata);
@@ -61,23 +64,31 @@ export function oauthRoutes(service: Pick<Caller, "use">): Routes {
     app.get("/.well-known/jwks.json", route(async ({ signer }) => ({ keys: await signer.publicKeys() })));
     app.post(
       "/oauth2/token",
-      route(async (all, request) => await all.token(await readForm(request), issuerOf(all, request))),
+      route(async (serviceAccounts, request) =>
+        await serviceAccounts.token(await readForm(request), issuerOf(serviceAccounts, request))
+      ),
     );
-    app.post("/oauth2/introspect", aboutToken((all, token) => all.introspect(token)));
-    app.post("/oauth2/revoke", aboutToken((all, token, client) => all.revoke(token, { of: client })));
+    app.post("/oauth2/introspect", tokenRoute((serviceAccounts, token) => serviceAccounts.introspect(token)));
+    app.post(
+      "/oauth2/revoke",
+      tokenRoute((serviceAccounts, token, client) => serviceAccounts.revoke(token, { of: client })),
+    );
   };
 }
 
-/** Uses the accounts for a caller who is not known yet. Errors of the store are logged, and not passed on. */
+/**
+ * Runs `work` with the service accounts on behalf of a caller who is not yet authenticated. Errors of the store are
+ * logged, and the caller gets only a generic error.
+ */
 export async function forStrangers<T>(
   caller: Pick<Caller, "use">,
-  work: (all: Accounts) => Promise<T>,
+  work: (serviceAccounts: Accounts) => Promise<T>,
 ): Promise<T> {
   try {
     return await work(await caller.use(accounts));
   } catch (error) {
     const isPublic = error instanceof MuonError &&
-      (codeOf(error) !== undefined || error.status === "unimplemented");
+      (oauthCodeOf(error) !== undefined || error.status === "unimplemented");
     throw isPublic ? error : caller.use(authenticator).unavailable(error);
   }
 }
@@ -91,9 +102,11 @@ async function readForm(request: Request): Promise<TokenRequest & { readonly tok
   if (!/^application\/x-www-form-urlencoded\b/i.test(request.headers.get("content-type") ?? "")) {
     throw oauthError("invalid_request", "The content type must be application/x-www-form-urlencoded");
   }
-  const body = await readBody(request, { limit: MAX_FORM, what: "input", id: "muon.auth" }).catch(() => {
-    throw oauthError("invalid_request", `The body is incomplete, or has more than ${MAX_FORM} bytes`);
-  });
+  const body = await readBody(request, { limit: MAX_FORM_BYTES, what: "input", id: "muon.auth" }).catch(
+    () => {
+      throw oauthError("invalid_request", `The body is incomplete, or has more than ${MAX_FORM_BYTES} bytes`);
+    },
+  );
   const parameters = new URLSearchParams(looseText(body));
   const form = Object.fromEntries(parameters);
   const authorization = request.headers.get("authorization");
@@ -113,12 +126,12 @@ function basicCredentials(authorization: string): ClientRequest {
   }
 }
 
-function codeOf({ details }: MuonError): unknown {
+function oauthCodeOf({ details }: MuonError): unknown {
   return details?.find(({ type }) => type === OAUTH_ERROR)?.value;
 }
 
 function errorResponse(failure: MuonError): Response {
-  const error = codeOf(failure);
+  const error = oauthCodeOf(failure);
   const error_description = failure.detail;
   if (failure.status === "unimplemented") return json(404, { error: "invalid_request", error_description });
   if (error === undefined) return json(503, { error: "temporarily_unavailable", error_description });

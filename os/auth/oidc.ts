@@ -1,5 +1,6 @@
 /**
- * Verifies the JWT access tokens of OpenID providers: for `allow` with `--auth https://issuer`, and for the servers of the command.
+ * Verifies the JWT access tokens of OpenID providers. Used by `allow` with `--auth https://issuer`, and by the servers
+ * that the `muon` command runs.
  *
  * @module
  */
@@ -26,13 +27,13 @@ import { unsupported } from "./provider.ts";
 import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
 
 /** Assumed lifetime of a token whose response has no `expires_in`, in s. */
-const UNKNOWN_LIFETIME = 60;
+const DEFAULT_TOKEN_LIFETIME = 60;
 
 /** Options of {@link OidcAuth}. */
 export interface OidcOptions extends ClaimRules, Omit<IssuerOptions, "namesItself"> {
-  /** The URL of a key set, or those of issuers with commas between them. */
+  /** The URL of a key set, or the URLs of issuers, separated by commas. */
   readonly address: string | undefined;
-  /** A token's `iss` must be one of these. @default {the URL of its issuer; for a key set, any} */
+  /** The accepted values of a token's claim `iss`. @default {the URL of its issuer; for a key set, any} */
   readonly issuers: readonly string[] | undefined;
 }
 
@@ -40,8 +41,8 @@ export interface OidcOptions extends ClaimRules, Omit<IssuerOptions, "namesItsel
 export class OidcAuth implements AuthProvider {
   readonly #options: OidcOptions;
   readonly #issuers: readonly Issuer[];
-  #warned = false;
-  #warnedOfIssuer = false;
+  #hasWarnedOfIdToken = false;
+  #hasWarnedOfIssuer = false;
 
   /** @throws {TypeError} If a URL is not secure, or it is unclear which keys belong to which issuer. */
   constructor(options: OidcOptions) {
@@ -54,7 +55,7 @@ export class OidcAuth implements AuthProvider {
     this.#issuers = urls.map((url) => new Issuer(url, { ...options, namesItself: issuers === undefined }));
   }
 
-  /** Warns if the tokens of a key set may name any issuer. */
+  /** Warns if a key set is configured without a list of issuers, because tokens with any `iss` are then accepted. */
   warnOfAnyIssuer(): void {
     const { isKeySet, issuers, flags, log } = this.#options;
     if (isKeySet && issuers === undefined) {
@@ -62,7 +63,10 @@ export class OidcAuth implements AuthProvider {
     }
   }
 
-  /** Warns of the workflows whose runs belong to an account's id, if several issuers may give out the same id. */
+  /**
+   * If several issuers are accepted, warns about each workflow with `perAccount`. Its runs belong to an account's id,
+   * and two issuers may give out the same id.
+   */
   warnOfSharedRuns(services: readonly ServiceDefinition[]): void {
     const { issuers = this.#issuers, log } = this.#options;
     if (issuers.length < 2) return;
@@ -93,7 +97,7 @@ export class OidcAuth implements AuthProvider {
 
   async #verify(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
     const issuer = await this.#issuerOf(token);
-    // What is no JWT is refused without the provider.
+    // Refuse a token that is not a JWT before contacting the provider.
     if (issuer.known === undefined) await unverifiedClaims(token);
     let published = issuer.known ?? await issuer.refresh();
     let keyId: string | undefined;
@@ -105,16 +109,16 @@ export class OidcAuth implements AuthProvider {
       return published.keys;
     }, { clock: this.#options.system.clock, atAnyTime });
     const { metadata, keys } = published;
-    // A token that names no key may have been signed with any of them.
-    const signers = keys.filter((key) => keyId === undefined || key.kid === keyId);
-    const foreignKey = signers.find((key) => !maySignFor(key, claims));
-    const isOwn = this.#options.issuers === undefined
+    // If the token has no key id, any of the keys may have signed it.
+    const candidateKeys = keys.filter((key) => keyId === undefined || key.kid === keyId);
+    const foreignKey = candidateKeys.find((key) => !maySignFor(key, claims));
+    const isFromThisIssuer = this.#options.issuers === undefined
       ? metadata.issuer === undefined || metadata.issuer === claims.iss
       : foreignKey === undefined;
-    if (!isOwn) throw this.#otherIssuer(claims.iss, foreignKey?.issuer ?? metadata.issuer);
+    if (!isFromThisIssuer) throw this.#wrongIssuerError(claims.iss, foreignKey?.issuer ?? metadata.issuer);
     const account = this.accountOf(claims);
-    if (isIdToken(claims) && !this.#warned) {
-      this.#warned = true;
+    if (isIdToken(claims) && !this.#hasWarnedOfIdToken) {
+      this.#hasWarnedOfIdToken = true;
       this.#options.log.warn(
         "an ID token was accepted; to take only access tokens, set --auth_audience_claims",
       );
@@ -124,35 +128,41 @@ export class OidcAuth implements AuthProvider {
 
   accountOf(claims: Account["claims"]): Account {
     const { issuers, isKeySet } = this.#options;
-    const isAccepted = issuers?.some((name) => namesIssuer(name, claims)) ??
+    const isAccepted = issuers?.some((name) => matchesIssuer(name, claims)) ??
       (isKeySet || this.#issuers.some((issuer) => issuer.is(claims.iss)));
-    if (!isAccepted) throw this.#otherIssuer(claims.iss);
+    if (!isAccepted) throw this.#wrongIssuerError(claims.iss);
     return accountIn(claims, this.#options);
   }
 
-  /** Each provider's keys count only for its own tokens. */
+  /** Returns the configured issuer that a token names. Each issuer's keys are valid only for its own tokens. */
   async #issuerOf(token: string): Promise<Issuer> {
     if (this.#issuers.length === 1) return this.#issuers[0]!;
     const { iss } = await unverifiedClaims(token);
-    const found = this.#issuers.find((issuer) => issuer.is(iss));
-    if (found === undefined) throw this.#otherIssuer(iss);
-    return found;
+    const namedIssuer = this.#issuers.find((issuer) => issuer.is(iss));
+    if (namedIssuer === undefined) throw this.#wrongIssuerError(iss);
+    return namedIssuer;
   }
 
-  /** Only the log has both names, and only once: anybody can send such tokens. */
-  #otherIssuer(iss: unknown, expected?: unknown): MuonError {
+  /**
+   * Returns the error for a token of another issuer. The actual and the expected issuer appear only in the log, and
+   * only once, because anybody can send such tokens.
+   */
+  #wrongIssuerError(iss: unknown, expectedIssuer?: unknown): MuonError {
     const { log, issuers = this.#issuers.map(({ name }) => name) } = this.#options;
-    if (!this.#warnedOfIssuer) {
+    if (!this.#hasWarnedOfIssuer) {
       log.warn("a token of another issuer was refused", {
         iss: typeof iss === "string" ? iss.slice(0, 200) : undefined,
-        expected: expected ?? issuers.join(", "),
+        expected: expectedIssuer ?? issuers.join(", "),
       });
     }
-    this.#warnedOfIssuer = true;
+    this.#hasWarnedOfIssuer = true;
     return invalidToken("it has another issuer (iss)");
   }
 
-  /** The client credentials grant: {@link https://www.rfc-editor.org/rfc/rfc6749#section-4.4 | RFC 6749 §4.4}. */
+  /**
+   * Logs in with the client credentials grant:
+   * {@link https://www.rfc-editor.org/rfc/rfc6749#section-4.4 | RFC 6749 §4.4}.
+   */
   async login({ id, secret, scopes }: Login): Promise<IssuedToken> {
     if (this.#options.isKeySet) {
       throw unsupported(
@@ -164,14 +174,14 @@ export class OidcAuth implements AuthProvider {
     const { metadata } = issuer.known ?? await issuer.refresh();
     const [audience = ""] = this.#options.audiences ?? [];
     const methods = metadata.token_endpoint_auth_methods_supported;
-    const basic = !Array.isArray(methods) || methods.includes("client_secret_basic");
+    const usesBasicAuth = !Array.isArray(methods) || methods.includes("client_secret_basic");
     const { status, body } = await fetcher(this.#options.system)(
       issuer.endpoint(metadata, "token_endpoint"),
       {
         method: "POST",
         headers: {
           "content-type": "application/x-www-form-urlencoded",
-          ...(basic
+          ...(usesBasicAuth
             ? {
               authorization: `Basic ${
                 toBase64(utf8(`${encodeURIComponent(id)}:${encodeURIComponent(secret)}`))
@@ -182,18 +192,19 @@ export class OidcAuth implements AuthProvider {
         body: String(
           new URLSearchParams({
             grant_type: "client_credentials",
-            // Providers take the audience under one of two names. `resource` (RFC 8707) must be a URI.
+            // Send the audience as both `audience` and `resource`, because providers differ in which they read.
+            // `resource` (RFC 8707) must be a URI.
             audience,
             ...(URL.canParse(audience) ? { resource: audience } : {}),
             ...(scopes.length === 0 ? {} : { scope: scopes.join(" ") }),
-            ...(basic ? {} : { client_id: id, client_secret: secret }),
+            ...(usesBasicAuth ? {} : { client_id: id, client_secret: secret }),
           }),
         ),
       },
     );
     const { access_token: token, expires_in: seconds, error = `HTTP ${status}` } = objectOf(body) ?? {};
     if (status === 200 && typeof token === "string") {
-      return { token, ttl: (Number(seconds) || UNKNOWN_LIFETIME) * 1_000 };
+      return { token, ttl: (Number(seconds) || DEFAULT_TOKEN_LIFETIME) * 1_000 };
     }
     throw new MuonError(
       "unauthenticated",
@@ -203,20 +214,26 @@ export class OidcAuth implements AuthProvider {
   }
 }
 
-/** Whether a name is the issuer of a token. Entra's name for all tenants stands for the tenant in the claim `tid`. */
-function namesIssuer(name: string, { iss, tid }: Account["claims"]): boolean {
+/**
+ * Whether a configured issuer name matches a token's claim `iss`. In Microsoft Entra's name for all tenants, the
+ * placeholder stands for the token's claim `tid`.
+ */
+function matchesIssuer(name: string, { iss, tid }: Account["claims"]): boolean {
   if (!name.includes(ANY_TENANT)) return name === iss;
   return typeof tid === "string" && /^[\w-]+$/.test(tid) && name.replace(ANY_TENANT, tid) === iss;
 }
 
-/** Among Entra's keys for all tenants, some name the one tenant that they belong to. */
+/**
+ * Whether a key may sign tokens with these claims. In Microsoft Entra's key set for all tenants, some keys are
+ * restricted to the one tenant that they name.
+ */
 function maySignFor(key: Jwk, { iss, tid }: Account["claims"]): boolean {
-  const owner = key.issuer;
-  return typeof owner !== "string" || owner === iss || owner.includes(ANY_TENANT) ||
-    owner.includes(`/${tid}/`) && String(iss).includes(`/${tid}/`);
+  const keyIssuer = key.issuer;
+  return typeof keyIssuer !== "string" || keyIssuer === iss || keyIssuer.includes(ANY_TENANT) ||
+    keyIssuer.includes(`/${tid}/`) && String(iss).includes(`/${tid}/`);
 }
 
-const expected: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers" | "httpOrigin">> = {
+const oidcSettings: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers" | "httpOrigin">> = {
   name: "auth claims",
   open: ({ setting, use }) => ({
     ...claimRules(use(audience), (name) => setting(`--${name}`, "")),
@@ -237,14 +254,22 @@ export function providerFor(
 ): AuthProvider {
   const flags = { url: "--auth", issuer: "--auth_issuer" };
   const isolate = resources?.isolate;
-  const created = new OidcAuth({ ...caller.use(expected), address, isKeySet, flags, system, log, isolate });
-  // The edge creates a provider for each request.
+  const provider = new OidcAuth({
+    ...caller.use(oidcSettings),
+    address,
+    isKeySet,
+    flags,
+    system,
+    log,
+    isolate,
+  });
+  // Warn only once per isolate, because the edge creates a provider for each request.
   if (!isolate?.memory.has(providerFor)) {
-    created.warnOfAnyIssuer();
-    created.warnOfSharedRuns(caller.use(ownServices));
+    provider.warnOfAnyIssuer();
+    provider.warnOfSharedRuns(caller.use(ownServices));
   }
   isolate?.memory.set(providerFor, true);
-  return created;
+  return provider;
 }
 
 export default definePlugin({

@@ -1,5 +1,6 @@
 /**
- * The owner: a caller who can read the key file of the user who runs a node. muon's services let the owner do everything.
+ * Defines the owner: a caller who can read the key file of the user who runs a node. muon's services let the owner do
+ * everything.
  *
  * @module
  */
@@ -9,5 +10,5 @@ import type { Account } from "./auth.ts";
 
 export { OWNER_PROOF } from "../../runtime/system/owner_proof.ts";
 
-/** The owner's account. Compare by identity: a token could have the same id. */
+/** The owner's account. Compare it with `===` and not by id, because a token could have the same id. */
 export const OWNER: Account = deepFreeze({ id: "muon:owner", scopes: [], claims: {} });

@@ -9,7 +9,7 @@ import type { Resource } from "../../runtime/model/resource.ts";
 import type { AuthProvider } from "./auth.ts";
 import { parseIssuerAddress } from "./issuer_address.ts";
 
-/** The providers of `--auth`. */
+/** The built-in providers that `--auth` can name. */
 export const BUILT_IN = {
   store: () => import("./store.ts"),
   oidc: () => import("./oidc.ts"),
@@ -19,7 +19,7 @@ export const BUILT_IN = {
 /** The default of `--auth`. */
 export const DEFAULT_AUTH = "store:";
 
-/** The provider, as a resource that other resources use. */
+/** The process's auth provider, as a resource that other resources use. */
 export const provider: Resource<Promise<AuthProvider>> = {
   name: "auth provider",
   open({ setting, plugin }) {
@@ -34,10 +34,10 @@ export const provider: Resource<Promise<AuthProvider>> = {
 };
 
 /** Returns the error for something that the chosen provider cannot do. */
-export function unsupported(what: string, advice = "Do that at the provider itself"): MuonError {
+export function unsupported(action: string, advice = "Do that at the provider itself"): MuonError {
   return new MuonError(
     "unimplemented",
-    `muon cannot ${what} with the provider that --auth names. ${advice}`,
+    `muon cannot ${action} with the provider that --auth names. ${advice}`,
     { id: "muon.auth" },
   );
 }

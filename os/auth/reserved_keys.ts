@@ -16,11 +16,17 @@ import { isOsService } from "./auth.ts";
 import { SECRETS } from "./layout.ts";
 import { OWNER } from "./owner.ts";
 
-/** Buckets that other callers change through the service of the same name. */
-const READ_ONLY = /^(muon\.(?:auth|config|router|event(?=\.edge\/)))[./]/;
+/**
+ * Matches the keys of buckets that only the owner may write directly. Other callers must use the service with the
+ * bucket's name.
+ */
+const RESERVED_BUCKET = /^(muon\.(?:auth|config|router|event(?=\.edge\/)))[./]/;
 
-/** The scope of callers whose events may name an account, as if they could write to the broker. */
-const TRUSTED_PUBLISHER = "muon:publisher";
+/**
+ * The scope that allows a caller to publish events that name an account, as if the caller could write to the broker
+ * directly.
+ */
+const TRUSTED_PUBLISHER_SCOPE = "muon:publisher";
 
 type Call = Pick<Context, "values">;
 
@@ -31,14 +37,14 @@ export function mayRead(call: Call, key: string): boolean {
 
 /** @throws {MuonError} `permission_denied` if the caller may not read or write the key. */
 export function checkAccess(call: Call, access: "read" | "write", key: string): void {
-  if (access === "write" && key.startsWith("muon.flow/") && !mayVouch(call)) {
+  if (access === "write" && key.startsWith("muon.flow/") && !isTrustedPublisher(call)) {
     throw new MuonError(
       "permission_denied",
-      `A service needs the scope ${TRUSTED_PUBLISHER} to keep workflows here: a run names the account that its steps act for`,
+      `A service needs the scope ${TRUSTED_PUBLISHER_SCOPE} to keep workflows here: a run names the account that its steps act for`,
       { id: "muon.auth" },
     );
   }
-  const service = READ_ONLY.exec(key)?.[1];
+  const service = RESERVED_BUCKET.exec(key)?.[1];
   if (service === undefined || accountOf(call) === OWNER || access === "read" && mayRead(call, key)) return;
   throw new MuonError(
     "permission_denied",
@@ -48,9 +54,10 @@ export function checkAccess(call: Call, access: "read" | "write", key: string): 
 }
 
 /**
- * Checks a step that may write an event to the outbox. Returns it without an account that the caller cannot vouch for.
+ * Checks a store step that may write an event to the outbox. Removes the event's account, unless the caller is the
+ * owner or a trusted publisher.
  *
- * @throws {MuonError} `permission_denied` if the topic is one of muon's.
+ * @throws {MuonError} `permission_denied` if the topic is reserved for muon.
  */
 export function checkedEvent(call: Call & Pick<Context, "log">, step: KvStep): KvStep {
   const event = eventIn(step);
@@ -60,9 +67,10 @@ export function checkedEvent(call: Call & Pick<Context, "log">, step: KvStep): K
 }
 
 /**
- * Checks an event of a caller. Returns its headers without an account that the caller cannot vouch for.
+ * Checks an event that a caller publishes, and returns its headers. Removes the account header, unless the caller is
+ * the owner or a trusted publisher.
  *
- * @throws {MuonError} `permission_denied` if the topic is one of muon's.
+ * @throws {MuonError} `permission_denied` if the topic is reserved for muon.
  */
 export function checkedHeader(
   call: Call & Pick<Context, "log">,
@@ -71,22 +79,25 @@ export function checkedHeader(
 ): Readonly<Record<string, string>> {
   const caller = accountOf(call);
   checkNotReserved(call, topic);
-  if (mayVouch(call)) return header;
-  // Some brokers change the case of names.
-  const others = Object.entries(header).filter(([name]) =>
+  if (isTrustedPublisher(call)) return header;
+  // Compare without case, because some brokers change the case of header names.
+  const headersWithoutAccount = Object.entries(header).filter(([name]) =>
     name.toLowerCase() !== ACCOUNT_HEADER.toLowerCase()
   );
-  if (others.length === Object.keys(header).length) return header;
-  call.log.warn(`the account of an event is left out: its publisher lacks the scope ${TRUSTED_PUBLISHER}`, {
-    publisher: caller?.id,
-    topic,
-  });
-  return Object.fromEntries(others);
+  if (headersWithoutAccount.length === Object.keys(header).length) return header;
+  call.log.warn(
+    `the account of an event is left out: its publisher lacks the scope ${TRUSTED_PUBLISHER_SCOPE}`,
+    {
+      publisher: caller?.id,
+      topic,
+    },
+  );
+  return Object.fromEntries(headersWithoutAccount);
 }
 
-function mayVouch(call: Call): boolean {
+function isTrustedPublisher(call: Call): boolean {
   const caller = accountOf(call);
-  return caller === OWNER || caller?.scopes.includes(TRUSTED_PUBLISHER) === true;
+  return caller === OWNER || caller?.scopes.includes(TRUSTED_PUBLISHER_SCOPE) === true;
 }
 
 /** Returns the part of a change that the caller may read, if there is any. */
@@ -101,12 +112,13 @@ export function readableChange(call: Call, change: KvChange): KvChange | undefin
 }
 
 /**
- * Checks the name of a service or topic that a caller writes to. A false `muon.auth` would receive the secrets of others.
+ * Checks the name of a service or topic that a caller writes to. Names that begin with `muon.` are reserved: a fake
+ * `muon.auth` service would receive other callers' secrets.
  *
- * @throws {MuonError} `permission_denied` if it begins with `muon.`, and the caller is not the owner.
+ * @throws {MuonError} `permission_denied` if the name begins with `muon.`, and the caller is not the owner.
  */
 export function checkNotReserved(call: Call, name: unknown): void {
-  // Some registries ignore case.
+  // Check the name in lower case, because some registries ignore case.
   if (typeof name !== "string" || !isOsService(name.toLowerCase()) || accountOf(call) === OWNER) return;
   throw new MuonError(
     "permission_denied",

@@ -1,5 +1,6 @@
 /**
- * Compares rules with the registry. A rule that denies a misspelled name leaves the method open.
+ * Checks rules against the registry to find misspelled names. A rule that denies a misspelled name leaves the real
+ * method open.
  *
  * @module
  */
@@ -13,7 +14,10 @@ export function ruleProblem(rule: Rule, records: readonly ServiceRecord[]): stri
   return scopeProblem(rule) ?? nameProblem(rule, records);
 }
 
-/** Returns why a rule's scope is hardly one that a caller has. It is no error, as OAuth allows these characters. */
+/**
+ * Returns a warning if a rule's scope looks like a list or a pattern, which no caller is likely to have. This is not an
+ * error, because OAuth allows `,` and `*` in a scope.
+ */
 export function scopeProblem({ scope }: Rule): string | undefined {
   if (scope.includes(",")) return `the scope "${scope}" is no list: write a rule for each scope`;
   if (scope === "*" || !scope.includes("*")) return undefined;
@@ -21,9 +25,10 @@ export function scopeProblem({ scope }: Rule): string | undefined {
 }
 
 function nameProblem(rule: Rule, records: readonly ServiceRecord[]): string | undefined {
-  const named = records.filter(({ name }) => matches(rule.service, name));
-  if (named.length === 0) {
-    // The gateway and sidecars also ask the rules about topics, and a sidecar has no record of its own.
+  const matchingRecords = records.filter(({ name }) => matches(rule.service, name));
+  if (matchingRecords.length === 0) {
+    // Accept a topic or `muon.sidecar` as the service: the gateway and sidecars also check topics against the rules,
+    // and a sidecar has no registry record of its own.
     const topics = records.flatMap(({ endpoints }) =>
       endpoints.flatMap(({ metadata }) => metadata.topic ?? [])
     );
@@ -32,41 +37,50 @@ function nameProblem(rule: Rule, records: readonly ServiceRecord[]): string | un
       suggestion(rule.service, records.map(({ name }) => name))
     }`;
   }
-  // A program behind a sidecar may list no methods.
-  if (rule.endpoint === "*" || named.some(({ endpoints }) => endpoints.length === 0)) return undefined;
-  const endpoints = named.flatMap((record) => record.endpoints);
-  if (endpoints.some((endpoint) => applies(rule, endpoint))) return undefined;
-  const meant = endpoints.find(({ name, metadata: { member = name } }) =>
-    [name, member].some((one) => matches(rule.endpoint.toLowerCase(), one.toLowerCase()))
+  // Skip the endpoint check if a record lists no endpoints, as may happen for a program behind a sidecar.
+  if (rule.endpoint === "*" || matchingRecords.some(({ endpoints }) => endpoints.length === 0)) {
+    return undefined;
+  }
+  const endpoints = matchingRecords.flatMap((record) => record.endpoints);
+  if (endpoints.some((endpoint) => appliesToEndpoint(rule, endpoint))) return undefined;
+  const caseInsensitiveMatch = endpoints.find(({ name, metadata: { member = name } }) =>
+    [name, member].some((candidate) => matches(rule.endpoint.toLowerCase(), candidate.toLowerCase()))
   );
   const names = endpoints.map(({ name, metadata }) => metadata.topic ?? name);
-  const close = nearest(rule.endpoint, endpoints.flatMap(({ metadata }) => metadata.member ?? []));
-  const found = meant ?? endpoints.find(({ metadata }) => close !== undefined && metadata.member === close);
-  const advice = found === undefined
+  const closestMember = nearest(rule.endpoint, endpoints.flatMap(({ metadata }) => metadata.member ?? []));
+  const suggestedEndpoint = caseInsensitiveMatch ??
+    endpoints.find(({ metadata }) => closestMember !== undefined && metadata.member === closestMember);
+  const advice = suggestedEndpoint === undefined
     ? suggestion(rule.endpoint, names)
-    : `; did you mean ${found.metadata.topic ?? found.name}?`;
+    : `; did you mean ${suggestedEndpoint.metadata.topic ?? suggestedEndpoint.name}?`;
   return `${rule.service} has no endpoint ${rule.endpoint}${advice}`;
 }
 
-/** Returns a rule with the endpoint's name in place of a method's name in the code, if that is unambiguous. */
+/**
+ * If a rule's `endpoint` is the name of a method in the code, returns the rule with that method's endpoint name
+ * instead. An ambiguous name is left unchanged.
+ */
 export function withEndpointName(rule: Rule, records: readonly ServiceRecord[]): Rule {
   if (rule.service.endsWith("*")) return rule;
   const endpoints = records.filter(({ name }) => name === rule.service).flatMap((record) => record.endpoints);
-  const [name, other] = new Set(
+  const [name, secondName] = new Set(
     endpoints.filter(({ metadata }) => metadata.member === rule.endpoint || metadata.topic === rule.endpoint)
       .map(({ name, metadata }) => metadata.topic ?? name),
   );
-  return name === undefined || other !== undefined ? rule : { ...rule, endpoint: name };
+  return name === undefined || secondName !== undefined ? rule : { ...rule, endpoint: name };
 }
 
-function applies(rule: Rule, { name, metadata: { member = name, topic } }: EndpointRecord): boolean {
+function appliesToEndpoint(
+  rule: Rule,
+  { name, metadata: { member = name, topic } }: EndpointRecord,
+): boolean {
   if (topic === undefined) return namesMethod(rule, { endpoint: name, definition: { member } });
-  // A subscription to a pattern gets the events of many topics.
+  // A subscription with a wildcard gets the events of many topics, so accept any topic that begins like its pattern.
   const wildcard = topic.search(/[*>]/);
   return matches(rule.endpoint, topic) || wildcard >= 0 && rule.endpoint.startsWith(topic.slice(0, wildcard));
 }
 
 function suggestion(wrong: string, names: readonly string[]): string {
-  const meant = nearest(wrong, names);
-  return meant === undefined ? "" : `; did you mean ${meant}?`;
+  const closestName = nearest(wrong, names);
+  return closestName === undefined ? "" : `; did you mean ${closestName}?`;
 }

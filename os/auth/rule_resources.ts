@@ -1,5 +1,5 @@
 /**
- * What a call of one of muon's services uses, for rules that name a `resource`.
+ * Determines which resources a call to one of muon's services uses, for rules that name a `resource`.
  *
  * @module
  */
@@ -7,92 +7,109 @@
 import type { Invocation } from "../../runtime/model/interceptor.ts";
 import { EVERYTHING, NOTHING } from "./rules.ts";
 
-/** A guard runs before the input is checked. */
+/** The input of a call. Its fields may have any type, because a guard runs before the input is validated. */
 type Input = Readonly<Record<string, unknown>>;
-type Resources = (input: Input) => readonly string[];
+type ResourceFinder = (input: Input) => readonly string[];
 
-/** A value that is no name must not pass as a harmless one. */
-function name(value: unknown): string {
+/**
+ * Returns a value as a resource name. Anything but a non-empty string counts as all resources, so that an invalid value
+ * cannot pass as a harmless name.
+ */
+function resourceNameOf(value: unknown): string {
   return typeof value === "string" && value !== "" ? value : EVERYTHING;
 }
 
-function range(prefix: unknown): string {
+function prefixResource(prefix: unknown): string {
   return typeof prefix === "string" ? `${prefix}*` : EVERYTHING;
 }
 
-const field = (key: string): Resources => (input) => [name(input[key])];
-const row: Resources = ({ table, key }) => [`${name(table)}/${name(key)}`];
-const rows: Resources = ({ table }) => [`${name(table)}/*`];
-const registered: Resources = ({ service }) => [name(Object(service).name)];
-const topicSet: Resources = ({ topic, topics }) =>
+const resourceInField = (key: string): ResourceFinder => (input) => [resourceNameOf(input[key])];
+const rowResource: ResourceFinder = ({ table, key }) => [`${resourceNameOf(table)}/${resourceNameOf(key)}`];
+const tableResource: ResourceFinder = ({ table }) => [`${resourceNameOf(table)}/*`];
+const registeredServiceResource: ResourceFinder = ({ service }) => [resourceNameOf(Object(service).name)];
+const topicResources: ResourceFinder = ({ topic, topics }) =>
   topic == null && Array.isArray(topics) && topics.length > 0
-    ? topics.map(name)
-    : [topics == null ? name(topic) : EVERYTHING];
-const prefixed: Resources = ({ prefix }) => [range(prefix)];
+    ? topics.map(resourceNameOf)
+    : [topics == null ? resourceNameOf(topic) : EVERYTHING];
+const keyPrefixResource: ResourceFinder = ({ prefix }) => [prefixResource(prefix)];
 
-/** What each client of a store reads, whichever buckets it uses. */
+/** Matches the keys that every client of a store reads, whichever buckets it uses. */
 const SHARED_KEY = /^muon\.(?:ready|[\w./]+\/!format)$/;
 
-function ofStep({ key, value, ttl }: Input): string {
-  // The fence of a lock that another service holds changes nothing.
-  return value === undefined && ttl === undefined && name(key).startsWith("muon.locks/")
+function resourceOfStep({ key, value, ttl }: Input): string {
+  // A step that only checks a lock's fence needs no grant, because it changes nothing. The lock may belong to another
+  // service.
+  return value === undefined && ttl === undefined && resourceNameOf(key).startsWith("muon.locks/")
     ? NOTHING
-    : name(key);
+    : resourceNameOf(key);
 }
 
-const STORE: Readonly<Record<string, Resources>> = {
+const STORE_METHOD_RESOURCES: Readonly<Record<string, ResourceFinder>> = {
   abilities: () => [NOTHING],
-  get: ({ key }) => [SHARED_KEY.test(name(key)) ? NOTHING : name(key)],
+  get: ({ key }) => [SHARED_KEY.test(resourceNameOf(key)) ? NOTHING : resourceNameOf(key)],
   commit: ({ steps }) =>
-    Array.isArray(steps) && steps.length > 0 ? steps.map((step) => ofStep(Object(step))) : [NOTHING],
-  list: prefixed,
-  watch: prefixed,
+    Array.isArray(steps) && steps.length > 0 ? steps.map((step) => resourceOfStep(Object(step))) : [NOTHING],
+  list: keyPrefixResource,
+  watch: keyPrefixResource,
 };
 
-/** A rule for `shop` covers its settings in each environment, and one for `shop/staging` those of `shop@staging`. */
-function ofConfig(name: string): string {
-  return name.replace("@", "/");
+/**
+ * Converts the name of a config into a resource name. So a rule for `shop` covers the config in every environment, and
+ * a rule for `shop/staging` covers `shop@staging`.
+ */
+function resourceOfConfig(configName: string): string {
+  return configName.replace("@", "/");
 }
 
-function each(members: string, resources: Resources): Readonly<Record<string, Resources>> {
+function forMethods(members: string, resources: ResourceFinder): Readonly<Record<string, ResourceFinder>> {
   return Object.fromEntries(members.split(" ").map((member) => [member, resources]));
 }
 
-/** By service and method. A method that is not listed uses everything. */
-const RESOURCES: Readonly<Record<string, Readonly<Record<string, Resources>>>> = {
+/**
+ * The functions that find a call's resources, by service and method. A method that is not listed counts as using all
+ * resources.
+ */
+const RESOURCE_FINDERS: Readonly<Record<string, Readonly<Record<string, ResourceFinder>>>> = {
   "muon.config": {
-    ...each("read create update delete rollback auditLog watch", (input) => [ofConfig(name(input.name))]),
-    search: ({ prefix }) => [ofConfig(range(prefix))],
+    ...forMethods(
+      "read create update delete rollback auditLog watch",
+      (input) => [resourceOfConfig(resourceNameOf(input.name))],
+    ),
+    search: ({ prefix }) => [resourceOfConfig(prefixResource(prefix))],
   },
   "muon.db": {
-    ...STORE,
-    ...each("read create update delete", row),
-    ...each("search count find index", rows),
+    ...STORE_METHOD_RESOURCES,
+    ...forMethods("read create update delete", rowResource),
+    ...forMethods("search count find index", tableResource),
   },
   "muon.discovery": {
-    ...each("register renew deregister", registered),
-    ...each("getService watch", field("service")),
-    snapshot: ({ services }) => Array.isArray(services) ? [NOTHING, ...services.map(name)] : [EVERYTHING],
+    ...forMethods("register renew deregister", registeredServiceResource),
+    ...forMethods("getService watch", resourceInField("service")),
+    snapshot: ({ services }) =>
+      Array.isArray(services) ? [NOTHING, ...services.map(resourceNameOf)] : [EVERYTHING],
   },
   "muon.event": {
-    ...each("create read publish cancel", field("topic")),
-    ...each("search stream", topicSet),
-    ...each("abilities joined", () => [NOTHING]),
+    ...forMethods("create read publish cancel", resourceInField("topic")),
+    ...forMethods("search stream", topicResources),
+    ...forMethods("abilities joined", () => [NOTHING]),
   },
-  "muon.kv": { ...STORE, ...each("put del", field("key")) },
-  "muon.log": each("read", field("service")),
-  "muon.monitor": each("status healthChecks stats watch", field("service")),
-  "muon.ring": STORE,
-  "muon.router": each("create read update delete search select stats", field("service")),
-  "muon.sync": each("acquire renew release", field("lock")),
-  "muon.trace": each("search", field("service")),
+  "muon.kv": { ...STORE_METHOD_RESOURCES, ...forMethods("put del", resourceInField("key")) },
+  "muon.log": forMethods("read", resourceInField("service")),
+  "muon.monitor": forMethods("status healthChecks stats watch", resourceInField("service")),
+  "muon.ring": STORE_METHOD_RESOURCES,
+  "muon.router": forMethods("create read update delete search select stats", resourceInField("service")),
+  "muon.sync": forMethods("acquire renew release", resourceInField("lock")),
+  "muon.trace": forMethods("search", resourceInField("service")),
 };
 
-/** Returns what a call uses, each as `resource` of a `Called`; `undefined` if its service has no resources. */
+/**
+ * Returns the resources that a call uses, in the format of `Called.resource`. Returns `undefined` if the called service
+ * has no resources.
+ */
 export function resourcesOf(
   { service, definition, input }: Pick<Invocation, "service" | "definition" | "input">,
 ): readonly string[] | undefined {
   const kind = service.startsWith("muon.ring.") ? "muon.ring" : service;
-  if (!Object.hasOwn(RESOURCES, kind)) return undefined;
-  return RESOURCES[kind]![definition?.member ?? ""]?.(Object(input)) ?? [EVERYTHING];
+  if (!Object.hasOwn(RESOURCE_FINDERS, kind)) return undefined;
+  return RESOURCE_FINDERS[kind]![definition?.member ?? ""]?.(Object(input)) ?? [EVERYTHING];
 }

@@ -13,8 +13,9 @@ import { authChanged, BUCKET, RULES } from "./layout.ts";
 import { parseRule, type Rule } from "./rules.ts";
 
 /**
- * Returns a rule as it is stored. Releases without `resource` ignore that field, and would grant the whole service. So a
- * grant has its resource in the name of the service, which matches nothing there: `muon.kv#orders`.
+ * Returns a rule in its stored format. A granting rule stores its resource inside the service name, as in
+ * `muon.kv#orders`. Releases that do not know `resource` would ignore that field and grant the whole service, whereas
+ * this name matches nothing there.
  */
 export function storedRule(rule: Rule): Rule {
   const { resource, ...rest } = rule;
@@ -28,16 +29,16 @@ export function storedRule(rule: Rule): Rule {
  * @throws {MuonError} `invalid_argument`, with the field that is wrong.
  */
 export function parseStoredRule(value: unknown): Rule {
-  return parseRule(unpacked(Object(value)));
+  return parseRule(fromStoredFormat(Object(value)));
 }
 
-function unpacked(stored: Rule): Rule {
+function fromStoredFormat(stored: Rule): Rule {
   const [, service, resource] = /^(muon\.[^#]*)#(.+)$/.exec(String(stored.service).replaceAll("%2A", "*")) ??
     [];
   return service === undefined ? stored : { ...stored, service, resource: resource! };
 }
 
-/** The rules. Each change is recorded. */
+/** Reads and changes the access rules in the store. Each change is recorded. */
 export class RuleStore {
   readonly #rules: Documents<Rule>;
   readonly #changes: Changes;
@@ -50,18 +51,19 @@ export class RuleStore {
 
   /** @throws {MuonError} `not_found` if there is no such rule. */
   async read(id: string): Promise<Rule> {
-    return existing(id, await this.#rules.get(id).then((found) => found && unpacked(found.value)));
+    return existing(id, await this.#rules.get(id).then((entry) => entry && fromStoredFormat(entry.value)));
   }
 
   /** Returns the rules in the order of their ids. */
   async list(page?: { readonly after?: string; readonly limit?: number }): Promise<Rule[]> {
-    return (await this.#rules.list(page)).map((stored) => unpacked(Object(stored)));
+    return (await this.#rules.list(page)).map((stored) => fromStoredFormat(Object(stored)));
   }
 
   /**
-   * Creates, replaces or deletes a rule, again if another writer was faster. Writes nothing if it stays the same.
+   * Creates, replaces or deletes a rule, and retries if another writer has changed it meanwhile. Writes nothing if the
+   * rule stays the same.
    *
-   * @param edit Gets the rule and returns the new one; `undefined`: there is none.
+   * @param edit Gets the current rule and returns the new one. In both cases, `undefined` means that there is no rule.
    */
   async change<T extends Rule | undefined>(
     id: string,
@@ -69,15 +71,15 @@ export class RuleStore {
     { author }: AuthorOptions = {},
   ): Promise<T> {
     for (;;) {
-      // A damaged entry can be replaced, too.
-      const found = await this.#rules.get(id).catch((error) =>
+      // Treat an entry with invalid JSON as an empty rule, so that it can be replaced, too.
+      const entry = await this.#rules.get(id).catch((error) =>
         error instanceof SyntaxError ? { value: {} as Rule, revision: undefined } : Promise.reject(error)
       );
-      const before = found && unpacked(Object(found.value));
+      const before = entry && fromStoredFormat(Object(entry.value));
       const after = await edit(before);
       const stored = after && storedRule(after);
-      if (JSON.stringify(stored) === JSON.stringify(found?.value)) return after;
-      const revision = found === undefined ? 0 : found.revision;
+      if (JSON.stringify(stored) === JSON.stringify(entry?.value)) return after;
+      const revision = entry === undefined ? 0 : entry.revision;
       const step = this.#rules.step(id, stored ?? null, revision === undefined ? {} : { revision });
       const action = before === undefined
         ? "rule.created"

@@ -7,52 +7,64 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import { type Account, isOsService, SCOPE } from "./auth.ts";
 
-/** Grants or denies calls. */
+/** An access rule, which grants or denies calls. */
 export interface Rule {
-  /** Its name: letters, digits and `._@-`. */
+  /** The rule's name: letters, digits and `._@-`. */
   readonly id: string;
-  /** The scope of the callers that it applies to. `*`: any account. `""`: everybody, also without a token. */
+  /**
+   * The scope of the callers that the rule applies to. `*` means any account, and `""` means everybody, even without a
+   * token.
+   */
   readonly scope: string;
   /** Name of the service. It may end in `*`. Only a name that begins with `muon.` grants access to muon's services. */
   readonly service: string;
-  /** Name of the endpoint, as `Orders.Place`; a rule that denies may also say `place`. It may end in `*`. */
+  /**
+   * The name of the endpoint, such as `Orders.Place`. It may end in `*`. A denying rule may also use the method's name
+   * in the code, such as `place`.
+   */
   readonly endpoint: string;
   /**
-   * For muon's services: the bucket, table, lock, topic, config or service that it applies to. It may end in `*`.
+   * For muon's services: the bucket, table, lock, topic, config or service that the rule applies to. It may end in `*`.
    *
    * @default {all}
    */
   readonly resource?: string;
-  /** What it decides. */
+  /** Whether the rule grants or denies the calls that it matches. */
   readonly access: "granted" | "denied";
-  /** The rule with the highest priority decides. */
+  /** If several rules match a call, the rule with the highest priority decides. */
   readonly priority: number;
 }
 
-/** What is called. */
+/** The target of a call, against which rules are matched. */
 export interface Called {
   /** Name of the service. */
   readonly service: string;
   /** Name of the endpoint. */
   readonly endpoint: string;
-  /** Has the name of the method in the code. @default {not known} */
+  /** The method's definition, whose `member` is the name of the method in the code. @default {not known} */
   readonly definition?: { readonly member: string } | undefined;
-  /** What a call of one of muon's services uses: `orders/42`, or all that begins so, as `orders/*`. @default {no rule with a resource applies} */
+  /**
+   * The resource that a call to one of muon's services uses, such as `orders/42`. A trailing `*`, as in `orders/*`,
+   * means all resources with that prefix. @default {no rule with a resource applies}
+   */
   readonly resource?: string | undefined;
 }
 
-/** The resource of a call that may use all. */
+/** The resource name for a call that may use all resources of its service. */
 export const EVERYTHING = "*";
-/** The resource of a call that each user of its service needs. A grant for any resource covers it. */
+/**
+ * The resource name for a call that every user of the service must be able to make. A grant for any resource covers
+ * such a call.
+ */
 export const NOTHING = "";
 
-/** The id of a rule or an account. */
+/** Matches a valid id of a rule or an account. */
 export const ID = /^[\w.@-]{1,128}$/;
-const RESOURCE = /^[^\s*%]{1,200}\*?$/;
-const PATTERN = /^(?:[^\s*]{1,256}\*?|\*)$/;
+const VALID_RESOURCE = /^[^\s*%]{1,200}\*?$/;
+const VALID_NAME_PATTERN = /^(?:[^\s*]{1,256}\*?|\*)$/;
 
 /**
- * Checks a rule, and returns it without other fields.
+ * Validates a rule, and returns a copy without unknown fields.
  *
  * @throws {MuonError} `invalid_argument`, with the field that is wrong.
  */
@@ -61,20 +73,20 @@ export function parseRule(value: unknown): Rule {
   const check = (valid: boolean, problem: string) => {
     if (!valid) throw new MuonError("invalid_argument", `The rule's ${problem}`, { id: "muon.auth" });
   };
-  const fits = (text: unknown, form: RegExp) => typeof text === "string" && form.test(text);
-  check(fits(id, ID), "id must be 1 to 128 letters, digits or ._@-");
+  const isValid = (text: unknown, format: RegExp) => typeof text === "string" && format.test(text);
+  check(isValid(id, ID), "id must be 1 to 128 letters, digits or ._@-");
   check(
-    scope === "" || fits(scope, SCOPE),
+    scope === "" || isValid(scope, SCOPE),
     `scope must be one scope, "*" for any account, or "" for everybody`,
   );
-  check(fits(service, PATTERN), "service must be a name; it may end in *");
-  check(fits(endpoint, PATTERN), "endpoint must be a name, as Orders.Place; it may end in *");
+  check(isValid(service, VALID_NAME_PATTERN), "service must be a name; it may end in *");
+  check(isValid(endpoint, VALID_NAME_PATTERN), "endpoint must be a name, as Orders.Place; it may end in *");
   check(access === "granted" || access === "denied", `access must be "granted" or "denied"`);
   check(Number.isFinite(priority), "priority must be a number");
   const rule = { id, scope, service, endpoint, access, priority };
   if (resource === EVERYTHING) return Object.freeze(rule);
   check(
-    fits(resource, RESOURCE),
+    isValid(resource, VALID_RESOURCE),
     "resource must be a name of up to 200 characters, without spaces and %; it may end in *",
   );
   check(
@@ -84,7 +96,7 @@ export function parseRule(value: unknown): Rule {
   return Object.freeze({ ...rule, resource });
 }
 
-/** Sorts rules for {@link decide}: the highest priority first, then those that deny, then by id. */
+/** Sorts rules for {@link decide}: the highest priority first, then denying rules before granting rules, then by id. */
 export function sortRules(rules: Iterable<Rule>): readonly Rule[] {
   const denies = (rule: Rule) => Number(rule.access === "denied");
   return [...rules].sort((a, b) =>
@@ -92,7 +104,7 @@ export function sortRules(rules: Iterable<Rule>): readonly Rule[] {
   );
 }
 
-/** Returns the first of the sorted rules that applies to a call. Without one, the call is denied. */
+/** Returns the first of the sorted rules that applies to a call. If no rule applies, the call is denied. */
 export function decide(
   rules: readonly Rule[],
   account: Account | undefined,
@@ -100,41 +112,48 @@ export function decide(
 ): Rule | undefined {
   const { service } = called;
   return rules.find((rule) =>
-    matches(rule.service, service) && namesMethod(rule, called) && namesResource(rule, called.resource) &&
+    matches(rule.service, service) && namesMethod(rule, called) && matchesResource(rule, called.resource) &&
     hasScope(account, rule.scope) &&
-    // A rule for "*" is written for the application. It must not open the store and the rules themselves.
+    // Only a rule that names `muon.` can grant access to muon's own services. A rule for "*" is meant for the
+    // application, and must not open the store and the rules themselves.
     (rule.access === "denied" || !isOsService(service) || isOsService(rule.service))
   );
 }
 
-/** Says why a call is denied, for the result of {@link decide}. */
+/** Returns the reason why a call is denied, given the result of {@link decide}. */
 export function reasonOf(rule: Rule | undefined): string {
   return rule === undefined ? "no rule grants it" : `the rule "${rule.id}" denies it`;
 }
 
-/** The name in the code only denies: a stored rule with such a name has granted nothing, and an upgrade admits nobody new. */
+/**
+ * Whether a rule's `endpoint` matches the called method. The method's name in the code counts only for denying rules: a
+ * stored grant with such a name has never had an effect, and upgrading muon must not admit new callers.
+ */
 export function namesMethod(rule: Rule, { endpoint, definition }: Omit<Called, "service">): boolean {
   return matches(rule.endpoint, endpoint) ||
     rule.access === "denied" && definition !== undefined && matches(rule.endpoint, definition.member);
 }
 
-/** A grant must cover all that a call uses. A denial needs to touch only a part of it. */
-function namesResource({ resource: pattern, access }: Rule, resource: string | undefined): boolean {
+/**
+ * Whether a rule's `resource` matches what a call uses. A grant must cover everything that the call uses, but a denial
+ * applies if it covers any part.
+ */
+function matchesResource({ resource: pattern, access }: Rule, resource: string | undefined): boolean {
   if (pattern === undefined) return true;
   if (resource === undefined) return false;
   if (resource === NOTHING) return access === "granted";
   if (access === "granted") return covers(pattern, resource);
-  // Some registries ignore case.
+  // Compare denials without case, because some registries ignore case.
   const [denied, used] = [pattern.toLowerCase(), resource.toLowerCase()];
   return covers(denied, used) || matches(used, denied);
 }
 
-/** `orders` covers `orders/42`, and not `orders2`. */
+/** Whether a pattern matches a resource or one of its parents: `orders` covers `orders/42`, but not `orders2`. */
 function covers(pattern: string, resource: string): boolean {
   return matches(pattern, resource) || resource.startsWith(pattern.endsWith("/") ? pattern : `${pattern}/`);
 }
 
-/** Whether a name is the pattern, or begins like a pattern that ends in `*`. */
+/** Whether a name equals the pattern. A pattern that ends in `*` matches all names with that prefix. */
 export function matches(pattern: string, name: string): boolean {
   return pattern === name || pattern.endsWith("*") && name.startsWith(pattern.slice(0, -1));
 }

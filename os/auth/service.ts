@@ -37,12 +37,12 @@ import { withEndpointName } from "./rule_check.ts";
 import { existing } from "./rule_store.ts";
 import { ID, parseRule, type Rule } from "./rules.ts";
 
-/** The scope of callers that may sign tokens, as if they could read the key. */
-const SIGNER = "muon:signer";
+/** The scope that allows a caller to have tokens signed, as if the caller could read the signing key. */
+const SIGNER_SCOPE = "muon:signer";
 
 type ById = { readonly id: string };
 type Scopes = { readonly scopes?: readonly string[] };
-/** The entries after an id; 100 by default. */
+/** Selects a page of a list: up to `limit` entries (100 by default) after the id `after`. */
 type Page = { readonly after?: string; readonly limit?: number };
 /** The methods of the service `muon.auth`. */
 export interface AuthMethods {
@@ -67,39 +67,42 @@ export interface AuthMethods {
   deleteAccount(input: ById, ctx: Context): Promise<void>;
   /** Lists the accounts. */
   searchAccounts(input: Page, ctx: Context): Promise<{ readonly accounts: readonly ServiceAccount[] }>;
-  /** Creates a rule. By default it grants all endpoints, with priority 0. The header `muon-warning` says if it matches nothing. */
+  /**
+   * Creates a rule. By default it grants all endpoints, with priority 0. If the rule matches nothing, the response
+   * header `muon-warning` says so.
+   */
   createRule(
     input: Pick<Rule, "id" | "scope" | "service"> & Partial<Rule>,
     ctx: Context,
   ): Promise<Rule>;
   /** Returns a rule. */
   readRule(input: ById, ctx: Context): Promise<Rule>;
-  /** Changes fields of a rule. The resource `*` removes its resource. */
+  /** Changes fields of a rule. Setting `resource` to `*` removes the restriction to a resource. */
   updateRule(input: ById & Partial<Rule>, ctx: Context): Promise<Rule>;
   /** Deletes a rule. */
   deleteRule(input: ById, ctx: Context): Promise<void>;
   /** Lists the rules. */
   searchRules(input: Page, ctx: Context): Promise<{ readonly rules: readonly Rule[] }>;
-  /** Replaces the signing key. Tokens of the old one stay valid for `grace` ms, by default an hour. */
+  /** Replaces the signing key. Tokens that were signed with the old key stay valid for `grace` ms, by default an hour. */
   rotateKey(input: { readonly grace?: number }, ctx: Context): Promise<void>;
 }
 
 const id = matching(ID, "1 to 128 letters, digits or ._@-");
 const scopes = optional(listOf(matching(SCOPE, "a scope without spaces"), 32));
 const token = textUpTo(16_384);
-const word = textUpTo(257);
+const shortText = textUpTo(257);
 const page = fields({ after: optional(id), limit: optional(integer(1, 1_000)) });
 const rule = {
   id,
-  scope: optional(word),
-  service: optional(word),
-  endpoint: optional(word),
-  resource: optional(word),
+  scope: optional(shortText),
+  service: optional(shortText),
+  endpoint: optional(shortText),
+  resource: optional(shortText),
   access: optional(oneOf(["granted", "denied"])),
   priority: optional(integer(-1e9, 1e9)),
 };
-const reads = { interceptors: [allowInOs] };
-const writes = { ...reads, readOnly: false };
+const readEndpoint = { interceptors: [allowInOs] };
+const writeEndpoint = { ...readEndpoint, readOnly: false };
 
 /** Definition of the service `muon.auth`. */
 export const authDefinition: ServiceDefinition<AuthMethods> = {
@@ -110,44 +113,52 @@ export const authDefinition: ServiceDefinition<AuthMethods> = {
         readOnly: false,
         interceptors: [allowAnyoneInOs],
         input: fields({
-          grant_type: word,
-          client_id: word,
-          client_secret: word,
+          grant_type: shortText,
+          client_id: shortText,
+          client_secret: shortText,
           scope: optional(token),
-          refresh_token: optional(word),
+          refresh_token: optional(shortText),
         }),
       },
-      introspect: { ...reads, input: fields({ token }) },
-      revoke: { ...writes, input: fields({ token }) },
+      introspect: { ...readEndpoint, input: fields({ token }) },
+      revoke: { ...writeEndpoint, input: fields({ token }) },
       issue: {
-        ...writes,
+        ...writeEndpoint,
         name: "Token.Issue",
         input: fields({ id: TEXT, scopes, claims: optional(OBJECT), ttl: optional(numberIn(1_000)) }),
       },
-      createAccount: { ...writes, name: "Account.Create", input: fields({ id, scopes }) },
-      readAccount: { ...reads, name: "Account.Read", input: fields({ id }) },
+      createAccount: { ...writeEndpoint, name: "Account.Create", input: fields({ id, scopes }) },
+      readAccount: { ...readEndpoint, name: "Account.Read", input: fields({ id }) },
       updateAccount: {
-        ...writes,
+        ...writeEndpoint,
         name: "Account.Update",
         input: fields({ id, scopes, newSecret: optional(BOOLEAN) }),
       },
-      deleteAccount: { ...writes, name: "Account.Delete", input: fields({ id }) },
-      searchAccounts: { ...reads, name: "Account.Search", input: page },
-      createRule: { ...writes, name: "Rule.Create", input: fields({ ...rule, scope: word, service: word }) },
-      readRule: { ...reads, name: "Rule.Read", input: fields({ id }) },
-      updateRule: { ...writes, name: "Rule.Update", input: fields(rule) },
-      deleteRule: { ...writes, name: "Rule.Delete", input: fields({ id }) },
-      searchRules: { ...reads, name: "Rule.Search", input: page },
-      rotateKey: { ...writes, name: "Key.Rotate", input: fields({ grace: optional(integer(0, 2 ** 35)) }) },
+      deleteAccount: { ...writeEndpoint, name: "Account.Delete", input: fields({ id }) },
+      searchAccounts: { ...readEndpoint, name: "Account.Search", input: page },
+      createRule: {
+        ...writeEndpoint,
+        name: "Rule.Create",
+        input: fields({ ...rule, scope: shortText, service: shortText }),
+      },
+      readRule: { ...readEndpoint, name: "Rule.Read", input: fields({ id }) },
+      updateRule: { ...writeEndpoint, name: "Rule.Update", input: fields(rule) },
+      deleteRule: { ...writeEndpoint, name: "Rule.Delete", input: fields({ id }) },
+      searchRules: { ...readEndpoint, name: "Rule.Search", input: page },
+      rotateKey: {
+        ...writeEndpoint,
+        name: "Key.Rotate",
+        input: fields({ grace: optional(integer(0, 2 ** 35)) }),
+      },
     },
   }),
-  // Each endpoint has its own guard, because one of them is public.
+  // The service has no common guard: each endpoint has its own, because `token` is public.
   interceptors: [],
 };
 
 /** Implements the service `muon.auth`. */
 export const authService: AuthMethods = {
-  token: (request, ctx) => forStrangers(ctx, (all) => all.token(request)),
+  token: (request, ctx) => forStrangers(ctx, (serviceAccounts) => serviceAccounts.token(request)),
   async introspect({ token }, ctx) {
     try {
       return { ...(await ctx.use(authenticator).verify(token)).claims, active: true };
@@ -159,9 +170,10 @@ export const authService: AuthMethods = {
   revoke: async ({ token }, ctx) => await (await ctx.use(accounts)).revoke(token, authorOf(ctx)),
   async issue({ ttl, ...account }, ctx) {
     const caller = accountOf(ctx);
-    // A rule with a pattern must not be enough to act as anybody.
-    if (caller !== OWNER && !caller?.scopes.includes(SIGNER)) {
-      throw new MuonError("permission_denied", `Signing a token needs the scope ${SIGNER}`, {
+    // Require the scope in addition to the rules, because a rule with a wildcard must not be enough to get a token for
+    // any account.
+    if (caller !== OWNER && !caller?.scopes.includes(SIGNER_SCOPE)) {
+      throw new MuonError("permission_denied", `Signing a token needs the scope ${SIGNER_SCOPE}`, {
         id: "muon.auth",
       });
     }
@@ -184,7 +196,7 @@ export const authService: AuthMethods = {
   readRule: ({ id }, ctx) => ctx.use(authenticator).rules.read(id),
   updateRule: (change, ctx) => writeRule(change, ctx, (before) => existing(change.id, before)),
   async deleteRule({ id }, ctx) {
-    // A misspelled id must not look as if access had been withdrawn.
+    // Fail if the rule does not exist, so that a misspelled id does not look as if access had been withdrawn.
     await ctx.use(authenticator).rules.change(
       id,
       (before): undefined => void existing(id, before),
@@ -198,7 +210,7 @@ export const authService: AuthMethods = {
     await (await ctx.use(accounts)).signer.rotate(grace, authorOf(ctx)),
 };
 
-/** @param base Returns the values of the fields that the input lacks. */
+/** @param base Gets the current rule, and returns the values for the fields that the input lacks. */
 async function writeRule(
   input: ById & Partial<Rule>,
   ctx: Context,
@@ -207,9 +219,10 @@ async function writeRule(
   const auth = ctx.use(authenticator);
   const records = await auth.registered();
   const rule = await auth.rules.change(input.id, (before) => {
-    const given = parseRule({ ...base(before), ...input });
-    // Only the endpoint's name grants, and only that denies in every release.
-    return input.endpoint === undefined ? given : withEndpointName(given, records ?? []);
+    const parsed = parseRule({ ...base(before), ...input });
+    // Store the endpoint's name instead of the method's name in the code: only the endpoint's name can grant, and only
+    // that name denies in every release of muon.
+    return input.endpoint === undefined ? parsed : withEndpointName(parsed, records ?? []);
   }, authorOf(ctx));
   const warning = records === undefined
     ? "it was not checked, as the registry does not respond"

@@ -14,33 +14,36 @@ import type { Account } from "./auth.ts";
 import { EXPIRY_MARGIN } from "./jwt.ts";
 import { SESSIONS } from "./layout.ts";
 
-/** Names a session. */
+/** Identifies a session. */
 export interface Session {
-  /** The id of its account. */
+  /** The id of the session's account. */
   readonly account: string;
-  /** The claim `sid` of its tokens. */
+  /** The claim `sid` of the session's tokens. */
   readonly sid: string;
 }
 
 interface SessionRecord {
   readonly sid: string;
-  /** When its last token expires, in ms since 1970. */
+  /** When the session's last token expires, in ms since 1970. */
   readonly expires: number;
-  /** Whether it gets no further token. */
+  /** Whether the session has been ended, so that it gets no further tokens. */
   readonly closed: boolean;
 }
 
-/** Service accounts and programs also write the claim `sid`, and have no record. */
+/**
+ * The prefix of the claim `sid` of muon's sessions. Service accounts and programs also set `sid`, but their values have
+ * no session record.
+ */
 const SID_PREFIX = "muon-session-";
 /** How many records one read returns. */
-const PAGE = 100;
+const PAGE_SIZE = 100;
 
 /** Returns the claim `sid` for a new session. */
 export function newSid(entropy: Entropy): string {
   return SID_PREFIX + uuid(entropy);
 }
 
-/** Returns the session that a token's account names; `undefined` if the token belongs to no session. */
+/** Returns the session to which a token's account belongs, or `undefined` if the token belongs to no session. */
 export function sessionOf({ id, claims: { sid } }: Account): Session | undefined {
   return typeof sid === "string" && sid.startsWith(SID_PREFIX) ? { account: id, sid } : undefined;
 }
@@ -70,7 +73,10 @@ export class SessionRecords {
     return record?.closed === false;
   }
 
-  /** Refuses further tokens. Returns the final {@link SessionRecords.expiryOf} the session. */
+  /**
+   * Closes a session, so that it gets no further tokens. Returns when its last token expires, as
+   * {@link SessionRecords.expiryOf} does.
+   */
   async close(session: Session): Promise<number> {
     return (await this.#update(session, (old) => ({ ...old, closed: true })))?.expires ?? 0;
   }
@@ -80,29 +86,29 @@ export class SessionRecords {
     return (await this.#records.get(keyOf(session)))?.value.expires ?? 0;
   }
 
-  /** Returns the sessions of an account, also the closed sessions. */
+  /** Yields the sessions of an account, including closed sessions. */
   async *of(account: string): AsyncIterable<Session> {
     const prefix = prefixOf(account);
     let after: string | undefined;
     for (;;) {
-      const page = await this.#records.list({ prefix, after, limit: PAGE });
+      const page = await this.#records.list({ prefix, after, limit: PAGE_SIZE });
       for (const { sid } of page) yield { account, sid };
-      if (page.length < PAGE) return;
+      if (page.length < PAGE_SIZE) return;
       after = prefix + page.at(-1)!.sid;
     }
   }
 
-  /** Changes a record unless it is closed, and returns it as it is then. */
+  /** Changes a session's record unless the session is closed. Returns the resulting record. */
   async #update(
     session: Session,
     change: (old: SessionRecord) => SessionRecord,
   ): Promise<SessionRecord | undefined> {
     const key = keyOf(session);
     for (;;) {
-      const found = await this.#records.get(key);
-      if (found === undefined || found.value.closed) return found?.value;
-      const record = change(found.value);
-      const conditions = { revision: found.revision, ttl: this.#ttlOf(record) };
+      const entry = await this.#records.get(key);
+      if (entry === undefined || entry.value.closed) return entry?.value;
+      const record = change(entry.value);
+      const conditions = { revision: entry.revision, ttl: this.#ttlOf(record) };
       if (await this.#records.write(key, record, conditions)) return record;
     }
   }
@@ -112,7 +118,10 @@ export class SessionRecords {
   }
 }
 
-/** The id of an account may have any length and any character. */
+/**
+ * Returns the key prefix of an account's sessions. The account's id is hashed, because it may have any length and any
+ * characters.
+ */
 function prefixOf(account: string): string {
   return `${toHex(sha256(utf8(account)))}/`;
 }

@@ -1,5 +1,6 @@
 /**
- * Sessions: the tokens of one login, which end together. They share the claim `sid`, whose revocation all releases honour.
+ * A session consists of the tokens of one login, which are revoked together. They share the claim `sid`, and every
+ * release of muon honours the revocation of a `sid`.
  *
  * @module
  */
@@ -18,9 +19,9 @@ import { StoreAuth } from "./store.ts";
 
 /** How the next token of a session differs from the token that is extended. */
 export interface ExtendOptions {
-  /** Time after which it expires, in ms; at least 1000. @default {the same lifetime} */
+  /** The new token's lifetime, in ms; at least 1000. @default {the same lifetime} */
   readonly ttl?: number | undefined;
-  /** Its scopes. @default {the same scopes} */
+  /** The new token's scopes. @default {the same scopes} */
   readonly scopes?: readonly string[] | undefined;
   /** Claims to add or replace. @default {none} */
   readonly claims?: Account["claims"] | undefined;
@@ -28,11 +29,11 @@ export interface ExtendOptions {
 
 /** Options of {@link Sessions.endAll}. */
 export interface EndAllOptions extends AuthorOptions {
-  /** A token whose session stays. @default {all sessions end} */
+  /** A token whose session is not ended. @default {all sessions end} */
   readonly except?: string | undefined;
 }
 
-/** Logs users in and out. Each method rejects with `unimplemented` if `--auth` names another provider than `store:`. */
+/** Logs users in and out. Each method rejects with `unimplemented` if `--auth` names a provider other than `store:`. */
 export interface Sessions {
   /** Starts a session, and returns its first token. The session lasts until its last token expires. */
   start(account: NewAccount, options?: IssueOptions): Promise<string>;
@@ -43,8 +44,8 @@ export interface Sessions {
    */
   extend(token: string | undefined, options?: ExtendOptions): Promise<string>;
   /**
-   * Ends a session with all its tokens and streams. Any of its tokens will do, also an expired token. A token of
-   * `auth.issue` is revoked, and anything else is ignored.
+   * Ends a session with all its tokens and streams. Any token of the session can be passed, even an expired one. A
+   * token from `auth.issue` is revoked, and any other value is ignored.
    */
   end(token: string | undefined, options?: AuthorOptions): Promise<void>;
   /** Ends all sessions of the account with this id. Tokens of `auth.issue` belong to no session, and stay valid. */
@@ -58,8 +59,8 @@ class StoreSessions implements Sessions {
     this.#context = context;
   }
 
-  async start(given: NewAccount, options?: IssueOptions): Promise<string> {
-    const account = takeOptions(given);
+  async start(input: NewAccount, options?: IssueOptions): Promise<string> {
+    const account = takeOptions(input);
     warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "sessions.start" });
     const { clock, entropy } = this.#context.system;
@@ -76,15 +77,19 @@ class StoreSessions implements Sessions {
     const { ttl, scopes, claims } = options;
     const signer = await this.#signer();
     if (token === undefined) throw invalidToken("it is missing");
-    const old = await this.#context.use(authenticator).verify(token);
-    const session = sessionOf(old);
+    const current = await this.#context.use(authenticator).verify(token);
+    const session = sessionOf(current);
     if (session === undefined) throw invalidToken("it belongs to no session; log in again");
-    const next = await signer.issue(
-      { id: old.id, scopes: scopes ?? old.scopes, claims: { ...old.claims, ...claims, sid: session.sid } },
-      { ttl: ttl ?? (Number(old.claims.exp) - Number(old.claims.iat)) * 1_000 },
+    const newToken = await signer.issue(
+      {
+        id: current.id,
+        scopes: scopes ?? current.scopes,
+        claims: { ...current.claims, ...claims, sid: session.sid },
+      },
+      { ttl: ttl ?? (Number(current.claims.exp) - Number(current.claims.iat)) * 1_000 },
     );
-    // This process may not have heard of a logout yet, so the store decides.
-    if (await signer.sessions.extend(session, await expiryOf(next))) return next;
+    // Let the store decide whether the session is still open, because this process may not have learnt of a logout yet.
+    if (await signer.sessions.extend(session, await expiryOf(newToken))) return newToken;
     throw invalidToken("its session has ended");
   }
 
@@ -105,15 +110,15 @@ class StoreSessions implements Sessions {
       throw new TypeError(`endAll needs the id of an account: current value is ${valueText(id)}`);
     }
     const signer = await this.#signer();
-    const kept = (await signer.signedAccount(except))?.claims.sid;
+    const exceptedSid = (await signer.signedAccount(except))?.claims.sid;
     for await (const session of signer.sessions.of(id)) {
-      if (session.sid !== kept) await signer.endSession(session, { author });
+      if (session.sid !== exceptedSid) await signer.endSession(session, { author });
     }
   }
 
   async #signer(): Promise<StoreAuth> {
-    const chosen = await this.#context.use(provider);
-    if (chosen instanceof StoreAuth) return chosen;
+    const authProvider = await this.#context.use(provider);
+    if (authProvider instanceof StoreAuth) return authProvider;
     throw unsupported("keep sessions");
   }
 }

@@ -42,7 +42,7 @@ import { authChanged, BUCKET, PUBLIC_KEYS, REVOKED, SECRETS, SIGNING_KEY } from 
 import { type Session, sessionOf, SessionRecords } from "./session_records.ts";
 import { remember } from "./token_cache.ts";
 
-const IGNORED_AUDIENCE = {
+const IGNORED_AUDIENCE_WARNING = {
   message:
     "the claim aud is ignored, and every issued token is a login; for a link, keep a random code in a bucket",
 };
@@ -52,13 +52,16 @@ type Context = PluginContext<Record<never, never>, "auth">;
 const THUMBPRINT = /^[\w-]{43}$/;
 
 /** A token whose signature is valid. */
-interface Signed {
-  /** The thumbprint of the key. */
+interface SignedToken {
+  /** The thumbprint of the key that signed the token. */
   readonly keyId: string;
   readonly claims: JwtClaims;
 }
 
-/** Issues and verifies tokens. Public keys and revocations are watched, so verifying does not wait for the store. */
+/**
+ * Issues and verifies tokens. It watches the public keys and the revocations, so that verifying a token does not wait
+ * for the store.
+ */
 export class StoreAuth implements AuthProvider {
   /** The public URL of `muon.auth`, from `--auth store:https://auth.example`. */
   readonly issuer: string | undefined;
@@ -69,37 +72,42 @@ export class StoreAuth implements AuthProvider {
   readonly #secrets: Documents<Jwk>;
   readonly #publicKeys: Documents<Jwk>;
   readonly #revocations: Documents<true>;
-  readonly #record: Changes;
-  readonly #keys: Mirror<Jwk>;
-  readonly #revoked: Mirror<true>;
-  /** On the edge, the tokens whose signatures and times earlier requests have verified. */
-  readonly #signed: Map<string, Signed> | undefined;
-  /** Counts the changes of keys and revocations. */
-  #changes = 0;
-  readonly #warned = new Map<object, unknown>();
+  readonly #changeRecorder: Changes;
+  readonly #publicKeyMirror: Mirror<Jwk>;
+  readonly #revocationMirror: Mirror<true>;
+  /** On the edge, caches the tokens whose signature and time claims earlier requests have verified. */
+  readonly #verifiedSignatures: Map<string, SignedToken> | undefined;
+  /** Counts the changes to public keys and revocations, so that a cached token is checked again only after a change. */
+  #changeCount = 0;
+  readonly #loggedWarnings = new Map<object, unknown>();
 
   constructor(context: Context) {
     const { address, caller } = context;
     this.issuer = address && secureUrl(address, "The URL in --auth store:URL").href.replace(/\/$/, "");
     const store = caller.use(stores).of(BUCKET);
-    const changed = () => void this.#changes++;
+    const changed = () => void this.#changeCount++;
     this.#context = context;
     this.#audience = caller.use(audience);
     this.#secrets = new Documents(store, SECRETS);
     this.#publicKeys = new Documents(store, PUBLIC_KEYS);
     this.#revocations = new Documents(store, REVOKED);
     this.sessions = new SessionRecords(store, context.system.clock);
-    const kept = store.recent<Map<string, Signed>>("signed tokens", Infinity);
-    if (kept?.get() === undefined) kept?.set(new Map());
-    this.#signed = kept?.get()?.value;
-    this.#record = new Changes(context, { store, topic: authChanged });
-    this.#keys = new Mirror(context, { store, prefix: PUBLIC_KEYS, parse: (key) => key as Jwk, changed });
-    this.#revoked = new Mirror(context, { store, prefix: REVOKED, parse: () => true, changed });
+    const isolateCache = store.recent<Map<string, SignedToken>>("signed tokens", Infinity);
+    if (isolateCache?.get() === undefined) isolateCache?.set(new Map());
+    this.#verifiedSignatures = isolateCache?.get()?.value;
+    this.#changeRecorder = new Changes(context, { store, topic: authChanged });
+    this.#publicKeyMirror = new Mirror(context, {
+      store,
+      prefix: PUBLIC_KEYS,
+      parse: (key) => key as Jwk,
+      changed,
+    });
+    this.#revocationMirror = new Mirror(context, { store, prefix: REVOKED, parse: () => true, changed });
   }
 
   async ready(): Promise<void> {
     await checkJose(this.#context.system.clock);
-    await Promise.all([this.#keys.ready(), this.#revoked.ready()]);
+    await Promise.all([this.#publicKeyMirror.ready(), this.#revocationMirror.ready()]);
   }
 
   async verify(token: string): Promise<VerifiedToken> {
@@ -113,13 +121,17 @@ export class StoreAuth implements AuthProvider {
     const verified = await this.#verify(token, { atAnyTime: true });
     const session = sessionOf(verified.account);
     if (session === undefined) return verified;
-    // A stream must not outlast the record by which a logout of the account finds its session.
+    // End the stream when its session expires. Otherwise the stream would outlive the session record, through which a
+    // logout of the account finds the session.
     const expiry = await this.sessions.expiryOf(session);
     if (expiry <= this.#context.system.clock.wall()) throw invalidToken("its session has expired");
     return this.#currentUntil(verified, expiry);
   }
 
-  /** Makes open streams verify a token again after a time, in ms since 1970. */
+  /**
+   * Returns a result that stops being current at `time` (ms since 1970), so that open streams then verify the token
+   * again.
+   */
   #currentUntil(verified: VerifiedToken, time: number): VerifiedToken {
     const { clock } = this.#context.system;
     return { ...verified, isCurrent: () => clock.wall() < time && verified.isCurrent!() };
@@ -127,40 +139,48 @@ export class StoreAuth implements AuthProvider {
 
   async #verify(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
     await checkJose(this.#context.system.clock);
-    await Promise.all([this.#keys.load(), this.#revoked.load()]);
+    await Promise.all([this.#publicKeyMirror.load(), this.#revocationMirror.load()]);
     const { keyId, claims } = await this.#verifySignature(token, atAnyTime);
     const account = this.accountOf(claims);
     const isRevoked = () =>
-      [claims.jti, claims.sid].some((id) => typeof id === "string" && this.#revoked.entries.has(id));
+      [claims.jti, claims.sid].some((id) => typeof id === "string" && this.#revocationMirror.entries.has(id));
     if (isRevoked()) throw invalidToken("it was revoked");
-    let checked = -1;
+    let checkedAtChangeCount = -1;
     return {
       account,
       expires: Number(claims.exp) * 1_000,
       isCurrent: () => {
-        if (!this.#keys.loaded || !this.#revoked.loaded) return false;
-        if (checked !== this.#changes && this.#keys.entries.has(keyId) && !isRevoked()) {
-          checked = this.#changes;
+        if (!this.#publicKeyMirror.loaded || !this.#revocationMirror.loaded) return false;
+        if (
+          checkedAtChangeCount !== this.#changeCount && this.#publicKeyMirror.entries.has(keyId) &&
+          !isRevoked()
+        ) {
+          checkedAtChangeCount = this.#changeCount;
         }
-        return checked === this.#changes;
+        return checkedAtChangeCount === this.#changeCount;
       },
     };
   }
 
-  async #verifySignature(token: string, atAnyTime: boolean): Promise<Signed> {
+  async #verifySignature(token: string, atAnyTime: boolean): Promise<SignedToken> {
     const { clock } = this.#context.system;
-    const known = this.#signed?.get(token);
-    if (known && this.#keys.entries.has(known.keyId) && Number(known.claims.exp) * 1_000 > clock.wall()) {
-      return known;
+    const cached = this.#verifiedSignatures?.get(token);
+    if (
+      cached && this.#publicKeyMirror.entries.has(cached.keyId) &&
+      Number(cached.claims.exp) * 1_000 > clock.wall()
+    ) {
+      return cached;
     }
     let keyId = "";
     const claims = await verifyJwt(token, async (kid = "") => {
       if (!THUMBPRINT.test(keyId = kid)) return [];
-      // The watch may not have reported a new key yet.
-      const key = this.#keys.entries.get(kid) ?? (await this.#publicKeys.get(kid))?.value;
+      // Fall back to reading the store, because the watch may not have reported a new key yet.
+      const key = this.#publicKeyMirror.entries.get(kid) ?? (await this.#publicKeys.get(kid))?.value;
       return key === undefined ? [] : [key];
     }, { clock, atAnyTime });
-    if (this.#signed !== undefined && !atAnyTime) remember(this.#signed, token, { keyId, claims });
+    if (this.#verifiedSignatures !== undefined && !atAnyTime) {
+      remember(this.#verifiedSignatures, token, { keyId, claims });
+    }
     return { keyId, claims };
   }
 
@@ -183,7 +203,8 @@ export class StoreAuth implements AuthProvider {
     checkScopes(scopes);
     this.#warnOfAudience(claims?.aud);
     const { caller, system: { clock, entropy, platform } } = this.#context;
-    // `muon.kv` gives the key only to the user who runs it, and the edge has no key file.
+    // On the edge with the store `muon.kv`, let `muon.auth` sign the token. `muon.kv` gives the signing key only to the
+    // user who runs it, and the edge has no key file to prove that.
     if (platform.runtime === "workers" && (await caller.use(stores).of(BUCKET).open()).name === "muon") {
       const input = { id, scopes, ttl, ...claims && { claims } };
       const options = { credentials: caller.use(osCredentials) };
@@ -191,7 +212,7 @@ export class StoreAuth implements AuthProvider {
     }
     const key = await this.#signingKey();
     const iat = Math.floor(clock.wall() / 1_000);
-    const own = {
+    const standardClaims = {
       sub: id,
       aud: this.#audience,
       scope: scopes.join(" "),
@@ -199,17 +220,23 @@ export class StoreAuth implements AuthProvider {
       exp: iat + Math.ceil(ttl / 1_000),
       jti: uuid(entropy),
     };
-    return await outsideOfTime(clock, signJwt({ iss: this.issuer ?? "muon", ...claims, ...own }, key));
+    return await outsideOfTime(
+      clock,
+      signJwt({ iss: this.issuer ?? "muon", ...claims, ...standardClaims }, key),
+    );
   }
 
-  /** A program that sets `aud` expects that its token is good for nothing else. */
+  /**
+   * Warns once if a program sets its own claim `aud`, which is ignored. Such a program expects that the token is valid
+   * for no other purpose.
+   */
   #warnOfAudience(aud: unknown): void {
     if ([aud ?? []].flat().every((name) => name === this.#audience)) return;
-    // The edge creates a provider for each request.
-    const warned = this.#context.resources?.isolate?.memory ?? this.#warned;
-    if (warned.has(IGNORED_AUDIENCE)) return;
-    warned.set(IGNORED_AUDIENCE, true);
-    this.#context.log.warn(IGNORED_AUDIENCE.message);
+    // On the edge, remember the warning in the isolate, because each request gets a new provider.
+    const loggedWarnings = this.#context.resources?.isolate?.memory ?? this.#loggedWarnings;
+    if (loggedWarnings.has(IGNORED_AUDIENCE_WARNING)) return;
+    loggedWarnings.set(IGNORED_AUDIENCE_WARNING, true);
+    this.#context.log.warn(IGNORED_AUDIENCE_WARNING.message);
   }
 
   /** Like {@link StoreAuth.verify}, but returns `undefined` for a token that is not valid. */
@@ -218,13 +245,13 @@ export class StoreAuth implements AuthProvider {
   }
 
   async revoke(token: string, { author }: AuthorOptions = {}): Promise<void> {
-    // An expired token may still have open streams.
-    const found = await this.#verify(token, { atAnyTime: true }).catch(ignoreInvalid);
-    if (found === undefined) return;
-    const { account: { id, claims: { jti } }, expires } = found;
-    const step = this.#revocation(String(jti), Math.max(0, expires - this.#context.system.clock.wall()));
-    await this.#record.commit(step, { action: "token.revoked", id, author, before: { jti } });
-    this.#revoked.written(String(jti), true);
+    // Revoke an expired token too, because it may still have open streams.
+    const verified = await this.#verify(token, { atAnyTime: true }).catch(ignoreInvalid);
+    if (verified === undefined) return;
+    const { account: { id, claims: { jti } }, expires } = verified;
+    const step = this.#revocationStep(String(jti), Math.max(0, expires - this.#context.system.clock.wall()));
+    await this.#changeRecorder.commit(step, { action: "token.revoked", id, author, before: { jti } });
+    this.#revocationMirror.written(String(jti), true);
   }
 
   /** Returns the account of a token that this provider has signed, even if the token is expired or revoked. */
@@ -239,33 +266,37 @@ export class StoreAuth implements AuthProvider {
   /**
    * Revokes all tokens of a session.
    *
-   * @param options `atLeastUntil`: the expiry of a known token, in case a restored store lacks the session's record.
+   * @param options `atLeastUntil`: the revocation lasts at least until this time. Pass the expiry of a known token, in
+   *   case a restored store lacks the session's record.
    */
   async endSession(
     session: Session,
     { author, atLeastUntil = 0 }: AuthorOptions & { readonly atLeastUntil?: number },
   ): Promise<void> {
     const { account: id, sid } = session;
-    await this.#revoked.load();
-    // The session is closed first, so that no token can be issued that outlasts the revocation.
+    await this.#revocationMirror.load();
+    // Close the session first, so that no new token can be issued that outlasts the revocation.
     const expiry = Math.max(await this.sessions.close(session), atLeastUntil);
-    const step = this.#revocation(sid, Math.max(0, expiry - this.#context.system.clock.wall()));
-    // A repeated logout writes and records nothing.
-    await this.#record.commit({ ...step, revision: 0 }, {
+    const step = this.#revocationStep(sid, Math.max(0, expiry - this.#context.system.clock.wall()));
+    // Require revision 0, so that a repeated logout writes and records nothing.
+    await this.#changeRecorder.commit({ ...step, revision: 0 }, {
       action: "session.ended",
       id,
       author,
       before: { sid },
     });
-    this.#revoked.written(sid, true);
+    this.#revocationMirror.written(sid, true);
   }
 
-  /** Revokes the tokens that have an id as `jti` or `sid`. They must expire within `ttl` ms. */
+  /**
+   * Revokes the tokens whose claim `jti` or `sid` equals `id`. The revocation covers only tokens that expire within
+   * `ttl` ms.
+   */
   async revokeId(id: string, ttl: number): Promise<void> {
     await this.#revocations.write(id, true, { ttl: Math.ceil(ttl) + EXPIRY_MARGIN });
   }
 
-  #revocation(id: string, ttl: number): KvStep {
+  #revocationStep(id: string, ttl: number): KvStep {
     return this.#revocations.step(id, true, { ttl: Math.ceil(ttl) + EXPIRY_MARGIN });
   }
 
@@ -283,36 +314,45 @@ export class StoreAuth implements AuthProvider {
     return { token: response.access_token, ttl: response.expires_in * 1_000 };
   }
 
-  /** Returns the public keys. Creates the first one, so that no client caches an empty list. */
+  /** Returns the public keys. If there is no key yet, creates one, so that no client caches an empty list. */
   async publicKeys(): Promise<readonly Jwk[]> {
     await this.#signingKey();
     return await this.#publicKeys.list();
   }
 
-  /** Replaces the signing key. Tokens of the previous key stay valid for `grace` ms; with 0, those of all older keys end now. */
+  /**
+   * Replaces the signing key. Tokens signed with the previous key stay valid for `grace` ms. If `grace` is 0, the
+   * tokens of all older keys become invalid at once.
+   */
   async rotate(grace: number, { author }: AuthorOptions = {}): Promise<void> {
     for (;;) {
-      const old = await this.#secrets.get(SIGNING_KEY);
-      const all = await this.#publicKeys.list();
-      if (!await this.#createKey(old?.revision ?? 0, { author, grace })) continue;
-      for (const key of all) {
+      const oldKey = await this.#secrets.get(SIGNING_KEY);
+      const oldPublicKeys = await this.#publicKeys.list();
+      if (!await this.#createKey(oldKey?.revision ?? 0, { author, grace })) continue;
+      for (const key of oldPublicKeys) {
         if (grace === 0) await this.#publicKeys.write(key.kid!, null);
-        else if (key.kid === old?.value.kid) await this.#publicKeys.write(key.kid!, key, { ttl: grace });
+        else if (key.kid === oldKey?.value.kid) await this.#publicKeys.write(key.kid!, key, { ttl: grace });
       }
       return;
     }
   }
 
-  /** Reads the key for each token, because another process may have replaced it. */
+  /**
+   * Returns the signing key, and creates it if there is none. The key is read from the store for each token, because
+   * another process may have replaced it.
+   */
   async #signingKey(): Promise<Jwk> {
     for (;;) {
-      const found = await this.#secrets.get(SIGNING_KEY);
-      if (found !== undefined) return found.value;
+      const stored = await this.#secrets.get(SIGNING_KEY);
+      if (stored !== undefined) return stored.value;
       await this.#createKey(0);
     }
   }
 
-  /** Returns `false` if another process was faster. The public key comes first, so that each token can be verified. */
+  /**
+   * Creates and stores a signing key. Returns `false` if another process has stored one first. The public key is
+   * written before the private key, so that every signed token can be verified.
+   */
   async #createKey(
     revision: number,
     rotation?: AuthorOptions & { readonly grace: number },
@@ -322,7 +362,7 @@ export class StoreAuth implements AuthProvider {
     await this.#publicKeys.write(key.kid!, publicKey);
     const written = rotation === undefined
       ? this.#secrets.write(SIGNING_KEY, key, { revision })
-      : this.#record.commit(this.#secrets.step(SIGNING_KEY, key, { revision }), {
+      : this.#changeRecorder.commit(this.#secrets.step(SIGNING_KEY, key, { revision }), {
         action: "key.rotated",
         id: key.kid!,
         author: rotation.author,
@@ -339,8 +379,8 @@ export class StoreAuth implements AuthProvider {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#keys[Symbol.dispose]();
-    this.#revoked[Symbol.dispose]();
+    this.#publicKeyMirror[Symbol.dispose]();
+    this.#revocationMirror[Symbol.dispose]();
     return Promise.resolve();
   }
 }

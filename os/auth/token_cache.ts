@@ -1,5 +1,5 @@
 /**
- * Remembers the tokens that were verified, so that a known one costs no cryptography.
+ * Caches verified tokens, so that a token that was seen before needs no cryptography.
  *
  * @module
  */
@@ -11,16 +11,22 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { deepFreeze } from "../freeze.ts";
 import { type Account, invalidToken, type VerifiedToken } from "./auth.ts";
 
-/** Maximum number of entries of a cache. A {@link TokenCache} may have more, within {@link TOKEN_BYTES}. */
-const MAX_CACHED = 10_000;
-/** A {@link TokenCache} grows beyond {@link MAX_CACHED} entries as long as its tokens have at most this many bytes. */
-const TOKEN_BYTES = 33_554_432;
-/** Least bytes that a token counts, because a short token may stand for a large account. */
-const LEAST_BYTES = 1_024;
+/**
+ * The maximum number of entries in a cache. A {@link TokenCache} may have more, as long as they fit in
+ * {@link MAX_TOKEN_BYTES}.
+ */
+const MAX_CACHE_ENTRIES = 10_000;
+/**
+ * A {@link TokenCache} may grow beyond {@link MAX_CACHE_ENTRIES} entries as long as its tokens have at most this many
+ * bytes in total.
+ */
+const MAX_TOKEN_BYTES = 33_554_432;
+/** Each token counts as at least this many bytes, because a short token may stand for a large account. */
+const MIN_BYTES_PER_TOKEN = 1_024;
 
 /** Adds an entry to a cache. A full cache drops its oldest entry. */
 export function remember<T>(cache: Map<string, T>, key: string, value: T): void {
-  if (cache.size >= MAX_CACHED) cache.delete(cache.keys().next().value!);
+  if (cache.size >= MAX_CACHE_ENTRIES) cache.delete(cache.keys().next().value!);
   cache.set(key, value);
 }
 
@@ -28,19 +34,19 @@ export function remember<T>(cache: Map<string, T>, key: string, value: T): void 
 export interface Verifier {
   /** Verifies the token of a new call. */
   verify(token: string): Promise<VerifiedToken>;
-  /** Verifies all but the times of a token; `undefined` if the provider cannot. */
+  /** Verifies a token, but ignores its time claims. Returns `undefined` if the provider cannot do that. */
   verifyExpired(token: string): Promise<VerifiedToken | undefined>;
-  /** Whether an open stream ends when its token expires. `undefined`: the edition of its service decides. */
+  /** Whether an open stream ends when its token expires. If `undefined`, the edition of the stream's service decides. */
   readonly endsExpiredStreams: boolean | undefined;
-  /** The scheme that tokens may have besides `Bearer`. */
+  /** An `authorization` scheme that is accepted in addition to `Bearer`. */
   readonly scheme: string;
 }
 
-/** Verifies each token once. */
+/** Verifies each token once, and caches the result. */
 export class TokenCache {
   readonly #verifier: Verifier;
   readonly #clock: Clock;
-  /** By the whole value of `authorization`, so that a known token needs no parsing. */
+  /** The verified tokens, keyed by the whole value of `authorization`, so that a cached token needs no parsing. */
   readonly #tokens = new Map<string, VerifiedToken>();
   #bytes = 0;
 
@@ -49,16 +55,16 @@ export class TokenCache {
     this.#clock = clock;
   }
 
-  /** Returns the account for a value of `authorization`; without a promise, if the token is known. */
+  /** Returns the account for the value of an `authorization` header. The result is synchronous if the token is cached. */
   authenticate(authorization: string): Account | Promise<Account> {
-    const known = this.#tokens.get(authorization);
-    const isValid = known !== undefined && known.expires > this.#clock.wall() &&
-      known.isCurrent?.() !== false;
-    return isValid ? known.account : this.#learn(authorization);
+    const cached = this.#tokens.get(authorization);
+    const isValid = cached !== undefined && cached.expires > this.#clock.wall() &&
+      cached.isCurrent?.() !== false;
+    return isValid ? cached.account : this.#verifyAndCache(authorization);
   }
 
   /**
-   * Returns the account of an open stream as it is now.
+   * Checks the token of an open stream again, and returns its current account.
    *
    * @param admitted The account with which the stream was opened.
    * @throws {MuonError} `unauthenticated` if the stream must end.
@@ -66,51 +72,60 @@ export class TokenCache {
   async recheck(authorization: string, admitted: Account): Promise<Account> {
     if (!this.#hasExpired(admitted)) return await this.authenticate(authorization);
     if (this.#verifier.endsExpiredStreams) throw invalidToken("it has expired");
-    const known = this.#tokens.get(authorization);
-    if (known?.isCurrent?.() === true) return known.account;
+    const cached = this.#tokens.get(authorization);
+    if (cached?.isCurrent?.() === true) return cached.account;
     const verified = await this.#verifier.verifyExpired(tokenIn(authorization, this.#verifier.scheme)!);
     if (verified === undefined) return admitted;
-    // Whatever the provider says, this entry must admit no new call.
-    this.#remember(authorization, { ...verified, expires: 0 });
+    // Cache the result as already expired, so that it admits no new call, whatever expiry the provider reports.
+    this.#add(authorization, { ...verified, expires: 0 });
     return deepFreeze(verified.account);
   }
 
-  /** Returns the error that ends an open stream because of its service's edition, once its token has expired. */
+  /**
+   * Returns the error that ends an open stream if its token has expired and its service's edition ends such streams.
+   * Otherwise returns `undefined`.
+   */
   refusalByEdition(
     admitted: Pick<Account, "claims">,
     service: HasEdition | undefined,
   ): MuonError | undefined {
-    const ends = this.#verifier.endsExpiredStreams === undefined && applies("expiringStream", service);
-    return ends && this.#hasExpired(admitted) ? invalidToken("it has expired") : undefined;
+    const editionEndsStreams = this.#verifier.endsExpiredStreams === undefined &&
+      applies("expiringStream", service);
+    return editionEndsStreams && this.#hasExpired(admitted) ? invalidToken("it has expired") : undefined;
   }
 
   #hasExpired({ claims }: Pick<Account, "claims">): boolean {
     return typeof claims?.exp === "number" && claims.exp * 1_000 <= this.#clock.wall();
   }
 
-  async #learn(authorization: string): Promise<Account> {
-    this.#forget(authorization);
+  async #verifyAndCache(authorization: string): Promise<Account> {
+    this.#delete(authorization);
     const { scheme } = this.#verifier;
     const token = tokenIn(authorization, scheme);
     if (token === undefined) throw invalidToken(`send it as authorization: ${scheme} TOKEN`);
     const verified = await this.#verifier.verify(token);
-    this.#remember(authorization, verified);
+    this.#add(authorization, verified);
     return deepFreeze(verified.account);
   }
 
-  /** Adds a token. A large cache drops its oldest tokens if they have expired, or if it needs their room. */
-  #remember(authorization: string, verified: VerifiedToken): void {
-    this.#forget(authorization);
-    this.#bytes += Math.max(authorization.length, LEAST_BYTES);
-    while (this.#tokens.size >= MAX_CACHED) {
+  /**
+   * Adds a token. Once the cache has {@link MAX_CACHE_ENTRIES} entries, it drops its oldest tokens if they have expired
+   * or the byte limit is exceeded.
+   */
+  #add(authorization: string, verified: VerifiedToken): void {
+    this.#delete(authorization);
+    this.#bytes += Math.max(authorization.length, MIN_BYTES_PER_TOKEN);
+    while (this.#tokens.size >= MAX_CACHE_ENTRIES) {
       const [oldest, { expires }] = this.#tokens.entries().next().value!;
-      if (this.#bytes <= TOKEN_BYTES && expires > this.#clock.wall()) break;
-      this.#forget(oldest);
+      if (this.#bytes <= MAX_TOKEN_BYTES && expires > this.#clock.wall()) break;
+      this.#delete(oldest);
     }
     this.#tokens.set(authorization, verified);
   }
 
-  #forget(authorization: string): void {
-    if (this.#tokens.delete(authorization)) this.#bytes -= Math.max(authorization.length, LEAST_BYTES);
+  #delete(authorization: string): void {
+    if (this.#tokens.delete(authorization)) {
+      this.#bytes -= Math.max(authorization.length, MIN_BYTES_PER_TOKEN);
+    }
   }
 }

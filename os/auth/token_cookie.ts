@@ -9,15 +9,19 @@ import type { Context } from "../../runtime/model/context.ts";
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
 import { BEARER, tokenIn, tokenScheme } from "../../runtime/model/token_scheme.ts";
 
-const ATTRIBUTES = "Path=/; Secure; HttpOnly; SameSite=Strict";
-/** Browsers silently drop a cookie whose name and value have more than 4096 bytes. */
-const LONGEST_TOKEN = 4_096 - TOKEN_COOKIE.length;
+const COOKIE_ATTRIBUTES = "Path=/; Secure; HttpOnly; SameSite=Strict";
+/**
+ * The maximum length of a token in the cookie. Browsers silently drop a cookie whose name and value have more than 4096
+ * bytes.
+ */
+const MAX_TOKEN_LENGTH = 4_096 - TOKEN_COOKIE.length;
 /** The characters that the value of a cookie may have. */
 const COOKIE_VALUE = /^[!#-+\--:<-[\]-~]+$/;
 
 /**
- * Stores a token in the caller's browser, in an `HttpOnly` cookie that expires with the token. The gateway and the routes
- * of methods then treat the cookie as `authorization: Bearer TOKEN`, unless a foreign page has caused the request.
+ * Stores a token in the caller's browser, in an `HttpOnly` cookie that expires with the token. The gateway and the
+ * routes of methods then treat the cookie as `authorization: Bearer TOKEN`, unless the request comes from another
+ * site's page.
  *
  * @throws {TypeError | RangeError} If a cookie cannot hold the token.
  *
@@ -32,19 +36,19 @@ export function setTokenCookie(context: Pick<Context, "setHeader">, token: strin
       "setTokenCookie needs a token: a string without spaces, quotes, commas or semicolons",
     );
   }
-  if (token.length > LONGEST_TOKEN) {
+  if (token.length > MAX_TOKEN_LENGTH) {
     throw new RangeError(
-      `The token has ${token.length} characters, and a cookie holds ${LONGEST_TOKEN}: issue it with fewer claims or scopes`,
+      `The token has ${token.length} characters, and a cookie holds ${MAX_TOKEN_LENGTH}: issue it with fewer claims or scopes`,
     );
   }
   const expiry = expiryOf(token);
   const expires = expiry === undefined ? "" : `; Expires=${expiry.toUTCString()}`;
-  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=${token}; ${ATTRIBUTES}${expires}` });
+  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=${token}; ${COOKIE_ATTRIBUTES}${expires}` });
 }
 
 /** Deletes the cookie of {@link setTokenCookie}. The token stays valid until it expires or is revoked. */
 export function clearTokenCookie(context: Pick<Context, "setHeader">): void {
-  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=; ${ATTRIBUTES}; Max-Age=0` });
+  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=; ${COOKIE_ATTRIBUTES}; Max-Age=0` });
 }
 
 /** Returns the token that the caller has sent in a header or in the cookie, without verifying it. */
@@ -53,11 +57,14 @@ export function tokenOf(
 ): string | undefined {
   const authorization = context.metadata.get("authorization");
   if (!hasToken(authorization)) return undefined;
-  // The context of a test may have no resources.
+  // `context.use` is optional, because the context in a test may have no resources.
   return tokenIn(authorization, BEARER) ?? tokenIn(authorization, context.use?.(tokenScheme) ?? BEARER);
 }
 
-/** Returns `undefined` if the token is no JSON Web Token. Its cookie then lasts for the browser's session. */
+/**
+ * Returns when a token expires, or `undefined` if it is not a JSON Web Token. In that case the cookie lasts for the
+ * browser's session.
+ */
 function expiryOf(token: string): Date | undefined {
   const [, payload = ""] = token.split(".");
   try {
