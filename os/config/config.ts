@@ -16,18 +16,21 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkName } from "../store/names.ts";
 import { LiveConfig } from "./live.ts";
 
-/** The settings of a name. */
+/** The live settings of one named config. */
 export interface Config<T> {
   /**
    * Returns the current settings, frozen. It waits only until all sources have been read once.
    *
-   * @throws {MuonError} Until then: `unavailable` if the store or a URL cannot be reached; `failed_precondition` if a file
-   * cannot be read, or the settings do not fit the schema.
+   * @throws {MuonError} Only before the first successful read: `unavailable` if the store or a URL cannot be reached;
+   *   `failed_precondition` if a file cannot be read, or the settings do not fit the schema.
    */
   get(): Promise<T>;
-  /** Returns the current settings, then each change. In a handler, it ends with the call. A slow reader skips to the latest. */
+  /**
+   * Yields the current settings, and then the new settings after each change. In a handler, the iteration ends with the
+   * call. A slow reader skips to the latest settings.
+   */
   watch(options?: { readonly signal?: AbortSignal }): AsyncIterable<T>;
-  /** Returns who set each setting: `{ "discount.rate": "kv muon.config/shop, by ada" }`. */
+  /** Returns the source and author of each setting, such as `{ "discount.rate": "kv muon.config/shop, by ada" }`. */
   sources(): Promise<Readonly<Record<string, string>>>;
 }
 
@@ -43,11 +46,13 @@ export interface ConfigOptions {
 }
 
 /**
- * Declares settings. Each source overrides the ones before it: the schema's defaults, the section `name` of each
- * `--config_file`, the store, its settings for this environment, and variables such as `SHOP_DISCOUNT`. A change that does not fit the schema is logged and
- * ignored.
+ * Declares a config: settings that can change while the service runs. Each source overrides the ones before it: the
+ * schema's defaults, the section `name` of each `--config_file`, the store's shared settings, the store's settings for
+ * this environment, and environment variables such as `SHOP_DISCOUNT`. A change that does not fit the schema is logged
+ * and ignored.
  *
- * @param name A config file cannot have a section with the name `settings`, or with the name of most flags.
+ * @param name The config's name. A config file cannot have a section that is named `settings`, or like most of muon's
+ *   flags.
  * @throws {TypeError} If the name or the schema is invalid.
  *
  * @example

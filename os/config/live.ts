@@ -20,12 +20,18 @@ import { type Layer, type Source, sourcesOf } from "./sources.ts";
 import { BUCKET } from "./store.ts";
 import { isEqual, isWithin, leaves } from "./tree.ts";
 
-/** In a report, the name of the fact with the URL of the store. A setting may be named `store`. */
+/**
+ * In a config's report, the name of the entry that holds the store's URL. It is not just `store`, because a setting may
+ * have that name.
+ */
 export const STORE_FACT = "config store";
-/** In a report, the name of the facts that say why a change was ignored. */
+/** In a config's report, the name of the entries that say why a change was ignored. */
 export const IGNORED_FACT = "ignored change";
 
-/** Names a stored config and the version that a node has read. The note of {@link STORE_FACT} lists these. */
+/**
+ * Formats the name of a stored config with the version that a node has read. The `note` of the {@link STORE_FACT} entry
+ * lists these texts.
+ */
 export function versionNote(layer: string, version: number | ""): string {
   return `${layer} version ${version}`;
 }
@@ -36,25 +42,25 @@ interface Options {
   readonly secrets: readonly string[];
 }
 
-/** The state of a source. */
-interface Slot {
+/** The state of one source of settings. */
+interface SourceState {
   readonly source: Source;
-  /** What the current settings are made of. */
+  /** The source's layer that the current settings use. */
   accepted: Layer;
-  /** What it set when it was last read. It differs from `accepted` while the schema refuses it. */
+  /** The layer that was last read from the source. It differs from `accepted` while the schema refuses it. */
   latest: Layer;
   /** The stored version that was last accepted or refused. @default {0} */
   version?: number | undefined;
-  /** Why it cannot be read. */
+  /** The error message, if the source cannot be read. */
   unreadable?: string | undefined;
   /** Why the schema refuses `latest`. */
   refused?: string | undefined;
 }
 
-/** How long an asynchronous schema may take, in ms. One that hangs must not block later changes. */
+/** The timeout for an asynchronous schema, in ms. A schema that hangs must not block later changes. */
 const SCHEMA_TIMEOUT = 5_000;
 
-/** Trying other settings would take as long. */
+/** Thrown when the schema times out. No fallback settings are tried then, because checking them would take just as long. */
 class SchemaTimeout extends Error {}
 
 /** Implements `Config`. */
@@ -64,12 +70,12 @@ export class LiveConfig implements Disposable {
   readonly #sources: readonly Source[];
   readonly #closing = new AbortController();
   readonly #watchers = new Set<() => void>();
-  #slots: readonly Slot[] = [];
+  #sourceStates: readonly SourceState[] = [];
   #current: Resolved | undefined;
-  #value: Promise<unknown> | undefined;
-  /** Changes are applied one after the other. */
+  #settingsPromise: Promise<unknown> | undefined;
+  /** The tail of the queue of changes, which are applied one after the other. */
   #applying: Promise<void> = Promise.resolve();
-  /** Why changes no longer arrive. */
+  /** The error that has stopped changes from arriving, if any. */
   #failure: MuonError | undefined;
 
   constructor(context: ResourceContext, options: Options) {
@@ -89,8 +95,8 @@ export class LiveConfig implements Disposable {
   }
 
   get(): Promise<unknown> {
-    return this.#value ??= this.#load().catch((cause) => {
-      this.#value = undefined;
+    return this.#settingsPromise ??= this.#load().catch((cause) => {
+      this.#settingsPromise = undefined;
       throw isUnavailable(cause) || cause?.status === "unimplemented"
         ? cause
         : new MuonError("failed_precondition", messageOf(cause), { id: "muon.config", cause });
@@ -122,9 +128,9 @@ export class LiveConfig implements Disposable {
     }
   }
 
-  /** Why the last change of a source is not in use, for each such source. */
+  /** For each source whose latest change is ignored, the reason. */
   get ignoredChanges(): ResourceFact[] {
-    return this.#slots.flatMap(({ source, refused, unreadable = refused }) =>
+    return this.#sourceStates.flatMap(({ source, refused, unreadable = refused }) =>
       unreadable === undefined ? [] : [{ name: IGNORED_FACT, value: unreadable, note: source.name }]
     );
   }
@@ -133,12 +139,12 @@ export class LiveConfig implements Disposable {
   async report(): Promise<ResourceFact[]> {
     await this.get();
     const { value, sources } = this.#current!;
-    const settings = [...leaves(value)].map(([path, one]) => ({
+    const settings = [...leaves(value)].map(([path, setting]) => ({
       name: path,
-      value: shown(path, one, this.#options.secrets),
+      value: shown(path, setting, this.#options.secrets),
       note: sources[path]!,
     }));
-    const versions = this.#slots.flatMap(({ source, version = 0 }) =>
+    const versions = this.#sourceStates.flatMap(({ source, version = 0 }) =>
       source.stored === undefined ? [] : [versionNote(source.stored().layer, version)]
     );
     const store = {
@@ -151,88 +157,102 @@ export class LiveConfig implements Disposable {
 
   async #load(): Promise<unknown> {
     const layers = await Promise.all(this.#sources.map((source) => source.read()));
-    const slots: Slot[] = this.#sources.map((source, at) => ({
+    const states: SourceState[] = this.#sources.map((source, index) => ({
       source,
-      accepted: layers[at]!,
-      latest: layers[at]!,
+      accepted: layers[index]!,
+      latest: layers[index]!,
     }));
-    this.#use(await this.#resolve(layers).catch((error) => this.#fallBack(slots, error)));
-    this.#slots = slots;
-    for (const slot of this.#slots) slot.source.watch(() => this.#check(slot));
+    this.#setCurrent(await this.#resolve(layers).catch((error) => this.#fallBack(states, error)));
+    this.#sourceStates = states;
+    for (const state of this.#sourceStates) state.source.watch(() => this.#reloadSource(state));
     return this.#current!.value;
   }
 
-  /** Leaves out the changes in the store that do not fit: of one of its layers if that is enough. Else throws the error. */
-  async #fallBack(slots: readonly Slot[], error: unknown): Promise<Resolved> {
+  /**
+   * Finds settings that fit the schema by leaving out the store's changes that do not fit. Tries each stored layer
+   * alone first, and then all of them together. Throws `error` if nothing fits.
+   */
+  async #fallBack(states: readonly SourceState[], error: unknown): Promise<Resolved> {
     if (error instanceof SchemaTimeout) throw error;
-    const histories = new Map<Slot, readonly Layer[]>();
-    // An account may lack the right to read the audit log.
-    for (const slot of slots.toReversed()) {
-      histories.set(slot, await slot.source.history?.().catch(() => []) ?? []);
+    const histories = new Map<SourceState, readonly Layer[]>();
+    // Treat an unreadable history as empty, because the account may lack the right to read the audit log.
+    for (const state of states.toReversed()) {
+      histories.set(state, await state.source.history?.().catch(() => []) ?? []);
     }
-    const stored = [...histories.keys()].filter((slot) => histories.get(slot)!.length > 0);
+    const statesWithHistory = [...histories.keys()].filter((state) => histories.get(state)!.length > 0);
     for (
-      const suspects of [...stored.map((slot) => [slot]), ...stored.length > 1 ? [stored.toReversed()] : []]
+      const suspects of [
+        ...statesWithHistory.map((state) => [state]),
+        ...statesWithHistory.length > 1 ? [statesWithHistory.toReversed()] : [],
+      ]
     ) {
-      const kept = new Map<Slot, Layer | undefined>(
-        suspects.map((slot) => [slot, { ...slot.latest, values: {} }]),
+      const salvaged = new Map<SourceState, Layer | undefined>(
+        suspects.map((state) => [state, { ...state.latest, values: {} }]),
       );
-      const resolved = () => this.#resolve(slots.map((slot) => kept.get(slot) ?? slot.latest));
-      for (const slot of suspects) {
+      const resolved = () => this.#resolve(states.map((state) => salvaged.get(state) ?? state.latest));
+      for (const state of suspects) {
         const fits = (layer: Layer) => {
-          kept.set(slot, layer);
+          salvaged.set(state, layer);
           return resolved().then(
             () => true,
             (cause) => cause instanceof SchemaTimeout && Promise.reject(cause),
           );
         };
-        kept.set(slot, await salvage(histories.get(slot)!, fits));
+        salvaged.set(state, await salvage(histories.get(state)!, fits));
       }
-      if ([...kept.values()].includes(undefined)) continue;
-      for (const slot of suspects.filter((slot) => !isEqual(kept.get(slot)!.values, slot.latest.values))) {
-        slot.accepted = kept.get(slot)!;
-        this.#logIgnored(slot, slot.refused = messageOf(error));
+      if ([...salvaged.values()].includes(undefined)) continue;
+      for (
+        const state of suspects.filter((state) => !isEqual(salvaged.get(state)!.values, state.latest.values))
+      ) {
+        state.accepted = salvaged.get(state)!;
+        this.#logIgnored(state, state.refused = messageOf(error));
       }
       return await resolved();
     }
     throw error;
   }
 
-  async #check(slot: Slot): Promise<void> {
+  async #reloadSource(state: SourceState): Promise<void> {
     try {
-      const version = slot.source.stored?.().version;
-      const layer = await slot.source.read();
-      slot.unreadable = undefined;
-      await (this.#applying = this.#applying.then(() => this.#apply(slot, layer)));
-      slot.version = version;
+      const version = state.source.stored?.().version;
+      const layer = await state.source.read();
+      state.unreadable = undefined;
+      await (this.#applying = this.#applying.then(() => this.#apply(state, layer)));
+      state.version = version;
     } catch (error) {
-      if (slot.unreadable !== messageOf(error)) this.#logIgnored(slot, slot.unreadable = messageOf(error));
+      if (state.unreadable !== messageOf(error)) this.#logIgnored(state, state.unreadable = messageOf(error));
     }
   }
 
-  async #apply(slot: Slot, layer: Layer): Promise<void> {
-    const before = slot.latest;
+  async #apply(state: SourceState, layer: Layer): Promise<void> {
+    const before = state.latest;
     try {
       if (isEqual(layer, before)) return;
-      slot.latest = layer;
-      // A change that was refused before may fit together with this one. If not, it must not block this one.
-      await this.#accept(this.#slots).catch((error) => {
-        if (this.#slots.every((other) => other === slot || other.refused === undefined)) throw error;
-        return this.#accept([slot]);
+      state.latest = layer;
+      // First try the latest layers of all sources, because a change that was refused earlier may fit together with
+      // this change. If that fails, try this source alone, so that the refused change does not block it.
+      await this.#accept(this.#sourceStates).catch((error) => {
+        if (this.#sourceStates.every((other) => other === state || other.refused === undefined)) throw error;
+        return this.#accept([state]);
       });
     } catch (error) {
-      const wasRefused = slot.refused !== undefined;
-      slot.refused = messageOf(error);
-      if (wasRefused && slot.source.history !== undefined && await this.#acceptChange(slot, before)) return;
-      this.#logIgnored(slot, slot.refused);
+      const wasRefused = state.refused !== undefined;
+      state.refused = messageOf(error);
+      if (wasRefused && state.source.history !== undefined && await this.#acceptChange(state, before)) return;
+      this.#logIgnored(state, state.refused);
     }
   }
 
-  /** Uses only the last change of a source, if it fits without those that were refused. */
-  async #acceptChange(changed: Slot, before: Layer): Promise<boolean> {
+  /**
+   * Applies only the latest change of a source, without its earlier refused changes. Returns whether the result fits
+   * the schema.
+   */
+  async #acceptChange(changed: SourceState, before: Layer): Promise<boolean> {
     try {
       const layer = withChange(changed.accepted, before, changed.latest);
-      this.#use(await this.#resolve(this.#slots.map((slot) => slot === changed ? layer : slot.accepted)));
+      this.#setCurrent(
+        await this.#resolve(this.#sourceStates.map((state) => state === changed ? layer : state.accepted)),
+      );
       changed.accepted = layer;
       return true;
     } catch {
@@ -240,12 +260,14 @@ export class LiveConfig implements Disposable {
     }
   }
 
-  /** Uses the latest layers of some sources, if they fit the schema. */
-  async #accept(slots: readonly Slot[]): Promise<void> {
-    this.#use(
-      await this.#resolve(this.#slots.map((slot) => slots.includes(slot) ? slot.latest : slot.accepted)),
+  /** Switches the given sources to their latest layers. Throws if the result does not fit the schema. */
+  async #accept(states: readonly SourceState[]): Promise<void> {
+    this.#setCurrent(
+      await this.#resolve(
+        this.#sourceStates.map((state) => states.includes(state) ? state.latest : state.accepted),
+      ),
     );
-    for (const slot of slots) Object.assign(slot, { accepted: slot.latest, refused: undefined });
+    for (const state of states) Object.assign(state, { accepted: state.latest, refused: undefined });
   }
 
   async #resolve(layers: readonly Layer[]): Promise<Resolved> {
@@ -262,23 +284,23 @@ export class LiveConfig implements Disposable {
     );
   }
 
-  #use(next: Resolved): void {
+  #setCurrent(next: Resolved): void {
     const { log } = this.#context;
     const { name: config } = this.#options;
     const old = this.#current;
-    const unknown = next.unknown.filter((one) => !old?.unknown.includes(one));
-    if (unknown.length > 0) {
-      log.warn("the schema has no such settings", { config, settings: unknown.join(", ") });
+    const newUnknownSettings = next.unknown.filter((setting) => !old?.unknown.includes(setting));
+    if (newUnknownSettings.length > 0) {
+      log.warn("the schema has no such settings", { config, settings: newUnknownSettings.join(", ") });
     }
     const isSame = old !== undefined && (isEqual(old.input, next.input) || isEqual(old.value, next.value));
     this.#current = isSame ? { ...next, value: old.value } : next;
     if (isSame) return;
-    this.#value = Promise.resolve(next.value);
+    this.#settingsPromise = Promise.resolve(next.value);
     if (old !== undefined) log.info("settings changed", { config });
     for (const wake of this.#watchers) wake();
   }
 
-  #logIgnored({ source }: Slot, error: string): void {
+  #logIgnored({ source }: SourceState, error: string): void {
     if (this.#closing.signal.aborted) return;
     this.#context.log.error("a change of settings is ignored; the previous values stay in use", {
       config: this.#options.name,
@@ -293,10 +315,13 @@ export class LiveConfig implements Disposable {
   }
 }
 
-/** Names that are secrets in settings, but not in log lines, where a `key` is that of a store. */
+/**
+ * Matches names that are secret in settings, although they are not secret in log lines, where `key` means the key of a
+ * store entry.
+ */
 const SECRET_SETTING = /(?:keys?|salt|dsn)$|webhook/i;
 
-/** Returns a setting as text for people, without secrets. The items of an array have the array's path. */
+/** Formats a setting for display, with secrets hidden. The items of an array are treated as having the array's path. */
 export function shown(path: string, value: unknown, secrets: readonly string[] = []): string {
   const isHidden = secrets.some((secret) => isWithin(path, secret)) ||
     path.split(".").some((key) => isSecret(key) || SECRET_SETTING.test(key));

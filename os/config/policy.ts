@@ -17,8 +17,8 @@ import { type Config, config } from "./config.ts";
 /** Policies by `*`, `service` or `service/Handler.Method`. */
 export type CallPolicies = Readonly<Record<string, Partial<CallPolicy>>>;
 
-/** Pause before settings that could not be loaded are read again, in ms. */
-const RETRY = 1_000;
+/** The delay before retrying to read settings that could not be loaded, in ms. */
+const RETRY_DELAY = 1_000;
 
 const SCHEMA: StandardSchemaV1<CallPolicies> = {
   "~standard": {
@@ -40,7 +40,7 @@ const SCHEMA: StandardSchemaV1<CallPolicies> = {
 /** The config `muon.calls`, which {@link livePolicy} reads. */
 const settings: Resource<Config<CallPolicies>> = /* @__PURE__ */ config("muon.calls", SCHEMA);
 
-/** Holds the current policies, because a call cannot wait for them. */
+/** Holds the current call policies in memory, because a call needs its policy synchronously. */
 class Policies implements Disposable {
   readonly #closing = new AbortController();
   readonly #config: Config<CallPolicies>;
@@ -50,7 +50,7 @@ class Policies implements Disposable {
   constructor(context: ResourceContext, defaults: CallPolicy) {
     this.#config = context.use(settings);
     this.#defaults = defaults;
-    void this.#follow(context);
+    void this.#watchSettings(context);
   }
 
   of(service: string, endpoint: string): CallPolicy {
@@ -63,25 +63,25 @@ class Policies implements Disposable {
   }
 
   #set(policies: CallPolicies): void {
-    const at = (key: string) => withoutNull(policies[key] ?? {});
+    const policyAt = (key: string) => withoutNull(policies[key] ?? {});
     this.#byName = new Map(
       Object.keys(policies).map((
         key,
-      ) => [key, { ...this.#defaults, ...at("*"), ...at(key.split("/")[0]!), ...at(key) }]),
+      ) => [key, { ...this.#defaults, ...policyAt("*"), ...policyAt(key.split("/")[0]!), ...policyAt(key) }]),
     );
   }
 
-  async #follow({ log, system: { clock } }: ResourceContext): Promise<void> {
+  async #watchSettings({ log, system: { clock } }: ResourceContext): Promise<void> {
     const { signal } = this.#closing;
-    for (let first = true; !signal.aborted; first = false) {
+    for (let isFirstAttempt = true; !signal.aborted; isFirstAttempt = false) {
       try {
         for await (const policies of this.#config.watch({ signal })) this.#set(policies);
       } catch (error) {
-        if (first && !signal.aborted) {
+        if (isFirstAttempt && !signal.aborted) {
           log.warn("cannot read muon.calls; calls use the default policy meanwhile", { error });
         }
       }
-      await sleep(clock, RETRY, { signal, background: true }).catch(() => {});
+      await sleep(clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
     }
   }
 
@@ -94,7 +94,8 @@ class Policies implements Disposable {
  * Takes timeouts and retries from the config `muon.calls`. Its keys are `*`, a service, or `service/Handler.Method`; the
  * most specific one wins, field by field. List the result in `uses` to read the settings before the first call.
  *
- * @param defaults Apply where the settings say nothing, and until they have been read.
+ * @param defaults The policy for fields that the settings leave out, and for all calls until the settings have been
+ *   read.
  *
  * @example
  * ```ts
@@ -108,7 +109,8 @@ export function livePolicy(defaults: Partial<CallPolicy> = {}): PolicyProvider &
     isBuiltIn: true,
     open: (context) => new Policies(context, fallback),
     ready: (policies) => policies.ready(),
-    // The settings may arrive through muon.kv: a wrong timeout must not block its own correction.
+    // Calls to muon's own services always use the defaults. The settings may arrive through muon.kv, and a wrong
+    // timeout must not block its own correction.
     call: (service, endpoint, mesh) =>
       mesh === undefined || isOsService(service) ? fallback : mesh.use(provider).of(service, endpoint),
   };

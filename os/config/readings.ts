@@ -1,5 +1,6 @@
 /**
- * Gives settings the types that their schema wants. `1.10` in a file or a variable may be a number or a version.
+ * Converts settings to the types that their schema expects. For example, `1.10` in a file or a variable may be a number
+ * or a version string.
  *
  * @module
  */
@@ -8,69 +9,78 @@ import { dateOf } from "../../runtime/model/schema/json_input.ts";
 import type { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { isPlainObject } from "../freeze.ts";
 
-/** A setting as its source has typed it, and as it was written if that is known. */
+/** A setting's parsed value, and its original text if that is known. */
 interface Setting {
   readonly value: unknown;
   readonly text: string | undefined;
 }
 
-/** Returns another value that a setting may mean; `undefined` if there is none. */
+/** A conversion: returns another value that a setting may mean, or `undefined` if the conversion does not apply. */
 export type Reading = (setting: Setting) => unknown;
 
 const asText: Reading = ({ text }) => text;
 
-/** What is tried, in this order, for a setting that the schema refuses. */
+/** The conversions that are tried, in this order, for a setting that the schema refuses. */
 export const READINGS: readonly Reading[] = [
   asText,
-  // As for flags.
+  // Convert to a boolean, accepting the same texts as flags do.
   ({ text = "" }) => /^(?:true|1)$/i.test(text) ? true : /^(?:false|0)$/i.test(text) ? false : undefined,
   ({ value }) =>
     /^-?\d{1,155}$/.test(String(value)) && typeof value !== "object" ? BigInt(String(value)) : undefined,
-  // Only if no digit is lost.
+  // Convert to a number, but only if no digit is lost.
   ({ text = "" }) => /^[+-]?(?:\d{1,15}(?:\.\d*)?|\.\d+)$/.test(text) ? Number(text) : undefined,
   ({ value }) =>
     typeof value === "bigint" && String(Number(value)) === String(value) ? Number(value) : undefined,
   ({ value }) => typeof value === "string" ? dateOf(value) : undefined,
 ];
 
-/** Where a value is, and how to read it. */
+/** The position of a value within the settings, and how to convert it. */
 export interface Place {
-  /** Whether it is in a protobuf message. Its fields have two names, and layers are merged by one of them. */
+  /**
+   * Whether the value is in a protobuf message. Each field of a message has two names, and layers must use the same
+   * name to be merged.
+   */
   readonly isMessage?: boolean | undefined;
-  /** What was written for it: a text, or a tree of texts. */
+  /** The value's original text, or a tree of texts if the value is nested. */
   readonly texts: unknown;
-  /** What the schema allows, as far as it says. */
+  /** What the schema allows at this position, if that is known. */
   readonly shape: Shape | undefined;
-  /** The readings that were chosen, by path. */
+  /** The conversions that were chosen, by path. */
   readonly chosen: ReadonlyMap<string, Reading>;
-  /** Its path. @default {""} */
+  /** The value's path. @default {""} */
   readonly path?: string;
 }
 
-/** Returns a value in the chosen readings. Where the schema takes only text, it is the text that was written. */
+/**
+ * Applies the chosen conversions to a value and everything in it. Where the schema accepts only strings, the result is
+ * the original text.
+ */
 export function read(value: unknown, { texts, shape, chosen, isMessage, path = "" }: Place): unknown {
   const nameOf = (key: string): string => isMessage && shape !== undefined ? shape.nameOf(key) : key;
-  const inner = (key: string | number, part: unknown, shape: Shape | undefined) =>
-    read(part, {
+  const convertChild = (key: string | number, child: unknown, shape: Shape | undefined) =>
+    read(child, {
       texts: typeof texts === "object" && texts !== null ? Reflect.get(texts, key) : undefined,
       shape,
       chosen,
       isMessage,
       path: path === "" ? nameOf(String(key)) : `${path}.${nameOf(String(key))}`,
     });
-  if (Array.isArray(value)) return value.map((item, at) => inner(at, item, shape?.item(at)));
+  if (Array.isArray(value)) return value.map((item, index) => convertChild(index, item, shape?.item(index)));
   if (isPlainObject(value)) {
-    // If a layer has both names of a field, that of the generated type wins.
+    // If a layer has both names of a protobuf field, the name in the generated type wins.
     const entries = Object.entries(value).filter(([key]) =>
       nameOf(key) === key || !Object.hasOwn(value, nameOf(key))
     );
     return Object.fromEntries(
-      entries.map(([key, part]) => [nameOf(key), inner(key, part, shape?.field(key) ?? shape?.others)]),
+      entries.map((
+        [key, child],
+      ) => [nameOf(key), convertChild(key, child, shape?.field(key) ?? shape?.others)]),
     );
   }
-  // A schema that converts to text refuses nothing, and would turn 1.10 into "1.1".
+  // Use the original text if the schema takes only strings. A schema that coerces to a string refuses nothing, and
+  // would turn 1.10 into "1.1".
   const takesOnlyText = shape?.isAny === false &&
     [...shape.types].filter((type) => type !== "null").join() === "string";
-  const reading = chosen.get(path) ?? (takesOnlyText ? asText : undefined);
-  return reading?.({ value, text: typeof texts === "string" ? texts : undefined }) ?? value;
+  const conversion = chosen.get(path) ?? (takesOnlyText ? asText : undefined);
+  return conversion?.({ value, text: typeof texts === "string" ? texts : undefined }) ?? value;
 }

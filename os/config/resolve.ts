@@ -1,5 +1,5 @@
 /**
- * Turns layers and environment variables into checked settings, and finds who set each.
+ * Merges layers and environment variables into validated settings, and finds the source of each setting.
  *
  * @module
  */
@@ -18,13 +18,13 @@ import { read, type Reading, READINGS } from "./readings.ts";
 import type { Layer } from "./sources.ts";
 import { isEqual, isWithin, jsonOrText, leaves, merge, type Tree, treeOf } from "./tree.ts";
 
-/** Checked settings. */
+/** Settings that have passed the schema. */
 export interface Resolved {
   /** What the schema returned, frozen. */
   readonly value: unknown;
   /** What the schema was given. */
   readonly input: Tree;
-  /** Who set each path. */
+  /** The source of each setting, by path. */
   readonly sources: Readonly<Record<string, string>>;
   /** Settings that the schema dropped, each with its source. They are probably misspelled. */
   readonly unknown: readonly string[];
@@ -32,9 +32,9 @@ export interface Resolved {
 
 /** What a config is resolved with, besides its layers. */
 export interface Declaration {
-  /** Its name. */
+  /** The config's name. */
   readonly name: string;
-  /** Its schema. */
+  /** The config's schema. */
   readonly schema: StandardSchemaV1;
   /** Returns the environment variables with a prefix. */
   variables(prefix: string): Readonly<Record<string, string>>;
@@ -43,68 +43,70 @@ export interface Declaration {
 /**
  * Merges layers, then the variables, and checks the result.
  *
- * @throws {Error} If it does not fit the schema. The message names the source of each wrong setting.
+ * @throws {Error} If the merged settings do not fit the schema. The message names the source of each wrong setting.
  */
 export async function resolve(layers: readonly Layer[], declaration: Declaration): Promise<Resolved> {
   const { name, schema } = declaration;
-  const described = jsonSchema(schema, "input").schema;
-  const variables = variablesOf(declaration, merge(namesIn(described), mergeAll(layers)));
-  const shape = Shape.of(described);
+  const inputJsonSchema = jsonSchema(schema, "input").schema;
+  const variables = variablesOf(declaration, merge(namesIn(inputJsonSchema), mergeAll(layers)));
+  const shape = Shape.of(inputJsonSchema);
   const isMessage = typeOf(schema) !== undefined;
-  const chosen = new Map<string, Reading>();
-  let tried: { readonly input: Tree; readonly result: StandardResult<unknown> } | undefined;
-  const attempt = async (asText: readonly string[]) => {
-    const written: Layer[] = [
+  const conversions = new Map<string, Reading>();
+  let lastValidation: { readonly input: Tree; readonly result: StandardResult<unknown> } | undefined;
+  const attempt = async (pathsAsText: readonly string[]) => {
+    const rawLayers: Layer[] = [
       ...layers,
       ...variables.map(({ source, keys, text }) => {
-        const isText = asText.some((path) => isWithin(path, keys.join(".")));
+        const isText = pathsAsText.some((path) => isWithin(path, keys.join(".")));
         const [value, texts] = isText ? [text, text] : jsonOrText(text);
         return { source, values: treeOf(keys, value), texts: treeOf(keys, texts) };
       }),
     ];
-    const all = written.map((layer) => ({
+    const convertedLayers = rawLayers.map((layer) => ({
       ...layer,
-      values: read(layer.values, { texts: layer.texts, shape, chosen, isMessage }) as Tree,
+      values: read(layer.values, { texts: layer.texts, shape, chosen: conversions, isMessage }) as Tree,
     }));
-    const input = mergeAll(all);
-    if (tried === undefined || !isEqual(input, tried.input)) {
-      // The schema gets a tree of its own, because some libraries write into their input.
-      tried = { input, result: await runSchema(schema, mergeAll(all)) };
+    const input = mergeAll(convertedLayers);
+    if (lastValidation === undefined || !isEqual(input, lastValidation.input)) {
+      // Merge again to give the schema its own copy, because some schema libraries modify their input.
+      lastValidation = { input, result: await runSchema(schema, mergeAll(convertedLayers)) };
     }
-    return { all, result: tried.result };
+    return { all: convertedLayers, result: lastValidation.result };
   };
-  let { all, result } = await attempt([]);
-  const wrong = result.issues ?? [];
-  for (const reading of READINGS) {
+  let { all: convertedLayers, result } = await attempt([]);
+  const firstIssues = result.issues ?? [];
+  for (const conversion of READINGS) {
     if (result.issues === undefined) break;
-    for (const issue of result.issues) chosen.set(pathOf(issue), reading);
-    ({ all, result } = await attempt([]));
+    for (const issue of result.issues) conversions.set(pathOf(issue), conversion);
+    ({ all: convertedLayers, result } = await attempt([]));
   }
-  // `SHOP_KEY={"a":1}` is an object in JSON, but the schema may want a string.
+  // Retry with the refused variables as plain text: `SHOP_KEY={"a":1}` parses as a JSON object, but the schema may want
+  // a string.
   if (result.issues !== undefined && variables.length > 0) {
     const paths = result.issues.map(pathOf);
-    for (const path of paths) chosen.delete(path);
-    const last = await attempt(paths);
-    if (last.result.issues === undefined) ({ all, result } = last);
+    for (const path of paths) conversions.delete(path);
+    const textAttempt = await attempt(paths);
+    if (textAttempt.result.issues === undefined) ({ all: convertedLayers, result } = textAttempt);
   }
-  const input = mergeAll(all);
-  const given = originsOf(all, input);
+  const input = mergeAll(convertedLayers);
+  const origins = originsOf(convertedLayers, input);
   const sourceOf = (path: string) =>
-    given.get(path) ?? [...given].findLast(([other]) => isWithin(path, other) || isWithin(other, path))?.[1];
+    origins.get(path) ??
+      [...origins].findLast(([other]) => isWithin(path, other) || isWithin(other, path))?.[1];
   if (result.issues !== undefined) {
     const problems = result.issues.slice(0, 5).map((issue) => {
       const path = pathOf(issue);
-      const { message } = wrong.find((first) => pathOf(first) === path) ?? issue;
+      const { message } = firstIssues.find((first) => pathOf(first) === path) ?? issue;
       return path === ""
         ? message
         : `${path}: ${withoutValue(message, leaves(input).get(path))} (${sourceOf(path) ?? "not set"})`;
     });
-    // A problem without a path may come from any setting.
+    // Suspect every source if an issue has no path, because it may come from any setting.
     const suspects = result.issues.map(pathOf).flatMap((path) =>
-      path === "" ? [...given.values()] : sourceOf(path) ?? []
+      path === "" ? [...origins.values()] : sourceOf(path) ?? []
     );
     const advice = layers.filter(({ source }) =>
-      suspects.some((one) => one === source || one.startsWith(`${source},`))
+      suspects.some((suspect) => suspect === source || suspect.startsWith(`${source},`))
     ).flatMap((
       layer,
     ) => layer.advice ?? []);
@@ -117,28 +119,33 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
     );
   }
   const paths = [...leaves(result.value).keys()].filter((path) => !path.endsWith("$typeName"));
-  const isIn = (list: readonly string[], path: string) =>
+  const overlapsAny = (list: readonly string[], path: string) =>
     list.some((other) => isWithin(path, other) || isWithin(other, path));
-  const named = [...leaves(namesIn(described)).keys()];
+  const schemaPaths = [...leaves(namesIn(inputJsonSchema)).keys()];
   const sources = new Map(
     paths.map((
       path,
-    ) => [path, sourceOf(path) ?? (named.length === 0 || isIn(named, path) ? "default" : "computed")]),
+    ) => [
+      path,
+      sourceOf(path) ?? (schemaPaths.length === 0 || overlapsAny(schemaPaths, path) ? "default" : "computed"),
+    ]),
   );
   return {
     value: deepFreeze(result.value),
     input,
     sources: Object.freeze(Object.fromEntries(sources)),
-    unknown: [...given].filter(([path]) => !sources.has(path) && !isIn(paths, path) && !isIn(named, path))
+    unknown: [...origins].filter(([path]) =>
+      !sources.has(path) && !overlapsAny(paths, path) && !overlapsAny(schemaPaths, path)
+    )
       .map(([path, source]) => `${path} (${source})`),
   };
 }
 
 function mergeAll(layers: readonly Layer[]): Tree {
-  return layers.reduce<Tree>((all, { values }) => merge(all, values), {});
+  return layers.reduce<Tree>((merged, { values }) => merge(merged, values), {});
 }
 
-/** Returns the last layer that set each path of the merged tree. */
+/** For each path of the merged tree, returns the name of the last layer that set it, with the author if known. */
 function originsOf(layers: readonly Layer[], merged: Tree): ReadonlyMap<string, string> {
   const present = leaves(merged);
   return new Map(
@@ -151,7 +158,7 @@ function originsOf(layers: readonly Layer[], merged: Tree): ReadonlyMap<string, 
   );
 }
 
-/** Returns the names in a JSON Schema as a tree. */
+/** Returns the property names in a JSON Schema as a tree. */
 function namesIn({ properties }: Tree): Tree {
   return Object.fromEntries(
     Object.entries(Object(properties)).map((
@@ -160,31 +167,37 @@ function namesIn({ properties }: Tree): Tree {
   );
 }
 
-/** What Kubernetes adds to each container for a service of the same name: `SHOP_PORT=tcp://10.0.0.1:80`. */
-const OF_KUBERNETES = /^(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_\w+)?)$/;
+/**
+ * Matches the variables that Kubernetes adds to each container for a service with the config's name, such as
+ * `SHOP_PORT=tcp://10.0.0.1:80`.
+ */
+const KUBERNETES_SERVICE_VARIABLE = /^(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_\w+)?)$/;
 
-/** `SHOP_DISCOUNT__MAX_RATE` is `discount.maxRate` of `shop`, or `discount.max_rate` if `known` has that name. */
-function variablesOf({ name, variables }: Declaration, known: Tree) {
+/**
+ * Returns a config's environment variables, each with the path that it sets. `SHOP_DISCOUNT__MAX_RATE` sets
+ * `discount.maxRate` of `shop`, or `discount.max_rate` if `knownNames` has that name.
+ */
+function variablesOf({ name, variables }: Declaration, knownNames: Tree) {
   const prefix = variableOf(name, "");
-  const all = variables(prefix);
-  const linked = /^(?:tcp|udp):\/\//.test(all[`${prefix}PORT`] ?? "");
-  const plain = (key: string) => key.replaceAll(/[._-]/g, "").toLowerCase();
-  // Sorted, so that `SHOP_A__B` overrides `SHOP_A`.
-  return Object.keys(all).sort().filter((variable) =>
-    !(linked && OF_KUBERNETES.test(variable.slice(prefix.length)))
+  const environment = variables(prefix);
+  const hasKubernetesVariables = /^(?:tcp|udp):\/\//.test(environment[`${prefix}PORT`] ?? "");
+  const normalize = (key: string) => key.replaceAll(/[._-]/g, "").toLowerCase();
+  // Sort the variables, so that `SHOP_A__B` overrides `SHOP_A`.
+  return Object.keys(environment).sort().filter((variable) =>
+    !(hasKubernetesVariables && KUBERNETES_SERVICE_VARIABLE.test(variable.slice(prefix.length)))
   ).map((variable) => {
-    let level = known;
+    let level = knownNames;
     const keys = variable.slice(prefix.length).split("__").map((part) => {
-      const key = Object.keys(level).find((key) => plain(key) === plain(part)) ??
+      const key = Object.keys(level).find((key) => normalize(key) === normalize(part)) ??
         part.toLowerCase().replaceAll(/_(.)/g, (_, letter: string) => letter.toUpperCase());
       level = Object(level[key]);
       return key;
     });
-    return { source: `variable ${variable}`, keys, text: all[variable]! };
+    return { source: `variable ${variable}`, keys, text: environment[variable]! };
   });
 }
 
-/** Returns the variable that sets a path of a config. */
+/** Returns the name of the environment variable that sets a path of a config. */
 function variableOf(config: string, path: string): string {
   const keys = path.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, "_").replaceAll(".", "__");
   return `${config}_${keys}`.replaceAll(/[.-]/g, "_").toUpperCase();
@@ -194,7 +207,10 @@ function pathOf({ path = [] }: StandardIssue): string {
   return Array.from(path, (part) => String(typeof part === "object" ? part.key : part)).join(".");
 }
 
-/** Some libraries quote a wrong string, which may be a secret. */
+/**
+ * Removes a quoted string value from an error message. Some schema libraries quote the wrong value, which may be a
+ * secret.
+ */
 function withoutValue(message: string, value: unknown): string {
   return typeof value === "string" ? message.replaceAll(`"${value}"`, "a string") : message;
 }

@@ -20,18 +20,21 @@ import {
 } from "./store.ts";
 import type { Tree } from "./tree.ts";
 
-/** A change. Its author is the caller's account: only the user who runs the service may name another. */
+/**
+ * The input of a change. The author is the caller's account; only the user who runs the service may name another
+ * author.
+ */
 type ChangeInput = { readonly name: string } & Partial<ChangeOptions>;
 
 /** The methods of the service `muon.config`. They are those of {@link ConfigStore}. */
 export interface ConfigMethods {
   /** Returns the stored settings. */
   read(input: { readonly name: string }, ctx: Context): Promise<StoredConfig>;
-  /** Writes the first settings of a name. */
+  /** Writes the first settings of a config. */
   create(input: ChangeInput & { readonly values: Tree }, ctx: Context): Promise<StoredConfig>;
   /** Merges values into the settings. */
   update(input: ChangeInput & { readonly values: Tree }, ctx: Context): Promise<StoredConfig>;
-  /** Removes all settings of a name. */
+  /** Removes all settings of a config. */
   delete(input: ChangeInput, ctx: Context): Promise<StoredConfig>;
   /** Restores an earlier version. */
   rollback(input: ChangeInput & { readonly to: number }, ctx: Context): Promise<StoredConfig>;

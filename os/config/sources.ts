@@ -17,13 +17,13 @@ import { recalled, recent } from "../recent.ts";
 import { BUCKET, configStore, parseStored } from "./store.ts";
 import type { Tree } from "./tree.ts";
 
-/** What one source sets. */
+/** The settings that one source provides. */
 export interface Layer {
-  /** Name of the source, for people. */
+  /** The display name of the source. */
   readonly source: string;
   /** The settings. */
   readonly values: Tree;
-  /** The same, with numbers and booleans as they were typed. @default {not known} */
+  /** The same settings, with numbers and booleans as their original text. @default {not known} */
   readonly texts?: unknown;
   /** Who set each path. @default {not known} */
   readonly authors?: Readonly<Record<string, string>> | undefined;
@@ -33,57 +33,66 @@ export interface Layer {
 
 /** A source of settings. */
 export interface Source {
-  /** Its name, for people. */
+  /** The source's display name. */
   readonly name: string;
-  /** Returns what it sets now. */
+  /** Returns the source's current settings. */
   read(): Promise<Layer>;
   /** Calls `check` whenever the source may have changed. */
   watch(check: () => Promise<void>): void;
-  /** Returns the name and the version of the stored config that it would read now. @default {it is no stored config} */
+  /**
+   * Returns the name and the current version of the stored config that this source reads.
+   * @default {the source is not a stored config}
+   */
   stored?(): { readonly layer: string; readonly version: number };
-  /** Returns what it has set after each recent change, the newest first. @default {it keeps no history} */
+  /** Returns the source's settings after each recent change, the newest first. @default {the source keeps no history} */
   history?(): Promise<readonly Layer[]>;
 }
 
-/** How often a source is read, in ms. Files are polled: file events miss replaced links, as in Kubernetes' volumes. */
-const INTERVAL = { file: 1_000, overlay: 1_000, url: 30_000 };
-/** Number of changes in the store that a start looks back. */
-const HISTORY = 100;
+/**
+ * The poll interval for each kind of source, in ms. Files are polled, because file events miss replaced symbolic links,
+ * as in Kubernetes' volumes.
+ */
+const POLL_INTERVALS = { file: 1_000, overlay: 1_000, url: 30_000 };
+/** How many of the store's latest changes are searched at the start for settings that fit the schema. */
+const HISTORY_LIMIT = 100;
 
-interface Section {
+interface SourceOptions {
   readonly name: string;
   /** Ends the watches. */
   readonly signal: AbortSignal;
-  /** Called if this request on the edge can no longer follow the store. */
+  /** Called if the current request on the edge can no longer watch the store. */
   readonly failed: (error: unknown) => void;
 }
 
-/** Returns the sources of a config. A later one overrides an earlier one. */
-export function sourcesOf(context: ResourceContext, section: Section): readonly Source[] {
+/** Returns the sources of a config. A later source overrides an earlier source. */
+export function sourcesOf(context: ResourceContext, options: SourceOptions): readonly Source[] {
   const environment = context.setting("environment", "");
   const files = configFiles(context.setting("config_file", ""), environment);
   return [
-    ...files.map((file) => fileSource(file, context, section)),
-    ...storeSources(context, section, environment),
+    ...files.map((file) => fileSource(file, context, options)),
+    ...storeSources(context, options, environment),
   ];
 }
 
-function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }: Section): Source {
+function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }: SourceOptions): Source {
   const { system } = context;
   const url = file.kind === "url" ? secureUrl(file.path, "A URL in --config_file") : undefined;
   const path = url === undefined ? file.path : nameOf(url);
   const source = url === undefined ? `file ${path}` : path;
   const read = url === undefined ? () => system.platform.files?.read(path) : downloader(url, context);
-  let last: { readonly bytes: Uint8Array; readonly layer: Layer } | undefined;
+  let cached: { readonly bytes: Uint8Array; readonly layer: Layer } | undefined;
   return {
     name: source,
     async read() {
       const bytes = await read();
       if (bytes === undefined && file.kind === "overlay") return { source, values: {} };
       if (bytes === undefined) throw new Error(`Cannot read ${source}: there is none`);
-      if (last?.bytes.length === bytes.length && hasAt(bytes, 0, last.bytes, bytes.length)) return last.layer;
-      // An editor empties a file before it writes it, and an empty file is valid TOML and YAML.
-      if (last !== undefined && bytes.length === 0) throw new Error(`Cannot read ${source}: it is empty`);
+      if (cached?.bytes.length === bytes.length && hasAt(bytes, 0, cached.bytes, bytes.length)) {
+        return cached.layer;
+      }
+      // Ignore a file that has become empty: an editor empties a file before it writes it, and an empty file is valid
+      // TOML and YAML.
+      if (cached !== undefined && bytes.length === 0) throw new Error(`Cannot read ${source}: it is empty`);
       const { values: content, texts } = await parseConfig(bytes, { path, what: source });
       const flag = url && Object.keys(content).find(isFlag);
       if (flag !== undefined) {
@@ -91,15 +100,15 @@ function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }
       }
       const values = Object.hasOwn(content, name) && !isFlag(name) ? content[name] ?? {} : {};
       if (!isPlainObject(values)) throw new Error(`"${name}" in ${source} must be an object of settings`);
-      return (last = { bytes, layer: { source, values, texts: texts[name] } }).layer;
+      return (cached = { bytes, layer: { source, values, texts: texts[name] } }).layer;
     },
     async watch(check) {
-      const pause = () =>
-        sleep(system.clock, INTERVAL[file.kind], { signal, background: true, routine: true }).then(
+      const waitForNextPoll = () =>
+        sleep(system.clock, POLL_INTERVALS[file.kind], { signal, background: true, routine: true }).then(
           () => true,
           () => false,
         );
-      while (await pause()) await check();
+      while (await waitForNextPoll()) await check();
     },
   };
 }
@@ -110,19 +119,22 @@ function isFlag(name: string): boolean {
 
 function downloader(url: URL, context: ResourceContext): () => Promise<Uint8Array> {
   const fetch = fetcher(context.system);
-  const last = recent<Uint8Array>(context, `config ${url}`, INTERVAL.url);
+  const cached = recent<Uint8Array>(context, `config ${url}`, POLL_INTERVALS.url);
   return () =>
-    recalled(last, async () => {
+    recalled(cached, async () => {
       const { status, body } = await fetch(url);
       if (status !== 200) throw new Error(`Cannot read ${nameOf(url)}: HTTP ${status}`);
       return utf8(body);
     });
 }
 
-/** Returns the settings that all environments share, and then those of this one. One watch follows both. */
+/**
+ * Returns the sources in the store: the settings that all environments share, and then the settings of this
+ * environment. One watch of the store serves both.
+ */
 function storeSources(
   context: ResourceContext,
-  { name, signal, failed }: Section,
+  { name, signal, failed }: SourceOptions,
   environment: string,
 ): Source[] {
   const checks: (() => unknown)[] = [];
@@ -137,9 +149,9 @@ function storeSources(
   return (environment === "" ? [""] : ["", `@${environment}`]).map((suffix) => {
     const layer = name + suffix;
     const source = `kv ${BUCKET}/${layer}`;
-    const words = suffix === "" && environment !== "" ? `${name} --shared` : layer;
+    const commandArguments = suffix === "" && environment !== "" ? `${name} --shared` : layer;
     const advice =
-      `To repair the store, run muon config set ${words} PATH=VALUE, or muon config rollback ${words} VERSION`;
+      `To repair the store, run muon config set ${commandArguments} PATH=VALUE, or muon config rollback ${commandArguments} VERSION`;
     return {
       name: source,
       async read() {
@@ -150,11 +162,11 @@ function storeSources(
       stored: () => ({ layer, version: mirror.entries.get(suffix)?.version ?? 0 }),
       watch(check) {
         checks.push(check);
-        // The store may have changed while the other sources were read.
+        // Check once right away, because the store may have changed while the other sources were read.
         void check();
       },
       async history() {
-        const changes = await context.use(configStore).auditLog(layer, { limit: HISTORY });
+        const changes = await context.use(configStore).auditLog(layer, { limit: HISTORY_LIMIT });
         const layers: Layer[] = changes.at(-1)?.version === 1 ? [{ source, values: {} }] : [];
         let authors = {};
         for (const { values, paths, author } of changes.reverse()) {

@@ -19,14 +19,14 @@ import { CONFLICT } from "../kv/turns.ts";
 import { fields, integer, listOf, matching, textUpTo } from "../service/fields.ts";
 import { isEqual, leaves, merge, type Tree } from "./tree.ts";
 
-/** Name of the bucket, as in `--kv muon.config=URL`. */
+/** The name of the config bucket in the store, as in `--kv muon.config=URL`. */
 export const BUCKET = "muon.config";
 
-/** The settings of a name in the store. */
+/** The stored settings of one config. */
 export interface StoredConfig {
   /** Name of the config, or `NAME@ENVIRONMENT` for the settings of one environment. */
   readonly name: string;
-  /** Counts its changes; 0 if it was never written. */
+  /** The number of changes to the config; 0 if it was never written. */
   readonly version: number;
   /** The settings; empty after a delete. */
   readonly values: Tree;
@@ -38,15 +38,15 @@ export interface StoredConfig {
 export interface ConfigChange {
   /** Name of the config. */
   readonly name: string;
-  /** The version that it created. */
+  /** The version that the change created. */
   readonly version: number;
-  /** When it was made, in ms since 1970. */
+  /** When the change was made, in ms since 1970. */
   readonly time: number;
-  /** Who made it. */
+  /** Who made the change. */
   readonly author: string;
-  /** Why; may be empty. */
+  /** The reason for the change; may be empty. */
   readonly comment: string;
-  /** The settings that it set or removed. */
+  /** The paths of the settings that the change set or removed. */
   readonly paths: readonly string[];
 }
 
@@ -58,32 +58,38 @@ export interface AuditEntry extends ConfigChange {
 
 /** Who changes settings, and why. */
 export interface ChangeOptions {
-  /** Who makes the change. Nothing verifies this name. Only the service `muon.config` records the caller's account instead. */
+  /**
+   * Who makes the change. This name is not verified, except that the service `muon.config` records the caller's account
+   * instead.
+   */
   readonly author: string;
-  /** Why. @default {""} */
+  /** The reason for the change. @default {""} */
   readonly comment?: string | undefined;
-  /** Fails with `aborted` unless this is the current version. @default {any} */
+  /** The expected current version. If the config has another version, the change fails with `aborted`. @default {any} */
   readonly version?: number | undefined;
 }
 
 /**
  * Reads and changes the settings in the store. A write that changes nothing creates no version and no event.
  *
- * The name `shop` has the settings of all environments. `shop@staging` has those that override them where `MICRO_ENVIRONMENT`
- * is `staging`, with versions and an audit log of their own.
+ * The config `shop` has the settings for all environments. `shop@staging` has the settings that override them where
+ * `MICRO_ENVIRONMENT` is `staging`, with its own versions and audit log.
  */
 export interface ConfigStore {
   /** Returns the stored settings. Files, variables and defaults are not part of them. */
   read(name: string): Promise<StoredConfig>;
-  /** Writes the first settings of a name. Fails with `already_exists` if it has some. */
+  /** Writes the first settings of a config. Fails with `already_exists` if the config has settings. */
   create(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig>;
   /** Merges values into the settings. `null` removes a setting. */
   update(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig>;
-  /** Removes all settings of a name. The audit log stays. */
+  /** Removes all settings of a config. The audit log stays. */
   delete(name: string, options: ChangeOptions): Promise<StoredConfig>;
-  /** Writes the settings of an earlier version as a new one. Fails with `not_found` if the audit log lacks it. */
+  /**
+   * Writes the settings of an earlier version as a new version. Fails with `not_found` if the audit log lacks the
+   * earlier version.
+   */
   rollback(name: string, to: number, options: ChangeOptions): Promise<StoredConfig>;
-  /** Returns the configs that have settings, by name. `limit` is 20 by default. */
+  /** Returns the configs that have settings, sorted by name. `limit` is 20 by default. */
   search(
     options?: { readonly prefix?: string; readonly after?: string; readonly limit?: number },
   ): Promise<StoredConfig[]>;
@@ -96,11 +102,17 @@ export interface ConfigStore {
   watch(name: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<StoredConfig>;
 }
 
-/** Limits of one config: its size in bytes with the authors, its depth, and the changes that its audit log keeps. */
-const MAX = { bytes: 131_072, depth: 32, changes: 1_000 };
-const PAGE = 20;
+/**
+ * The limits of one config: its size in bytes including the authors, its nesting depth, and the number of changes in
+ * its audit log.
+ */
+const CONFIG_LIMITS = { bytes: 131_072, depth: 32, changes: 1_000 };
+const DEFAULT_PAGE_SIZE = 20;
 
-/** Published for each change of settings in the store. It has no values, because anyone may subscribe. */
+/**
+ * The topic that gets an event for each change of settings in the store. The events contain no values, because anyone
+ * may subscribe.
+ */
 export const configChanged: Topic<StandardSchemaV1<ConfigChange>> = {
   name: "muon.config.changed",
   schema: fields<ConfigChange>({
@@ -109,7 +121,7 @@ export const configChanged: Topic<StandardSchemaV1<ConfigChange>> = {
     time: integer(0),
     author: matching(/^\P{Cc}{1,512}$/u, "a name"),
     comment: textUpTo(1_000),
-    paths: listOf(textUpTo(1_000), MAX.bytes),
+    paths: listOf(textUpTo(1_000), CONFIG_LIMITS.bytes),
   }),
 };
 
@@ -130,7 +142,7 @@ export function isLayer(name: unknown): name is string {
     name.split("@", 3).every((part, at) => at < 2 && isName(part));
 }
 
-function checkLayer(name: string): void {
+function checkLayerName(name: string): void {
   if (isLayer(name)) return;
   if (!String(name).includes("@")) checkName("config", name);
   throw new TypeError(
@@ -144,13 +156,13 @@ class KvConfigStore implements ConfigStore {
   readonly #context: ResourceContext;
   readonly #store: Store;
   readonly #configs: Documents<StoredConfig>;
-  readonly #log: Documents<AuditEntry>;
+  readonly #auditLog: Documents<AuditEntry>;
 
   constructor(context: ResourceContext) {
     this.#context = context;
     this.#store = context.use(stores).of(BUCKET);
     this.#configs = new Documents(this.#store, `${BUCKET}/`);
-    this.#log = new Documents(this.#store, `${BUCKET}.log/`);
+    this.#auditLog = new Documents(this.#store, `${BUCKET}.log/`);
   }
 
   /** Resolves if the settings can be read. */
@@ -159,20 +171,20 @@ class KvConfigStore implements ConfigStore {
   }
 
   async read(name: string): Promise<StoredConfig> {
-    checkLayer(name);
-    return parseStored((await this.#configs.get(name))?.value ?? unset(name));
+    checkLayerName(name);
+    return parseStored((await this.#configs.get(name))?.value ?? emptyConfig(name));
   }
 
-  async create(name: string, given: Tree, options: ChangeOptions): Promise<StoredConfig> {
-    const values = takeValues(given);
+  async create(name: string, input: Tree, options: ChangeOptions): Promise<StoredConfig> {
+    const values = validatedCopyOf(input);
     return await this.#change(name, options, (old) => {
       if (isEqual(old, {})) return values;
       throw new MuonError("already_exists", `The config ${name} exists: update it instead`, { id: BUCKET });
     });
   }
 
-  async update(name: string, given: Tree, options: ChangeOptions): Promise<StoredConfig> {
-    const values = takeValues(given);
+  async update(name: string, input: Tree, options: ChangeOptions): Promise<StoredConfig> {
+    const values = validatedCopyOf(input);
     return await this.#change(name, options, (old) => merge(old, values, { patch: true }));
   }
 
@@ -181,8 +193,8 @@ class KvConfigStore implements ConfigStore {
   }
 
   async rollback(name: string, to: number, options: ChangeOptions): Promise<StoredConfig> {
-    checkLayer(name);
-    const values = to === 0 ? {} : (await this.#log.get(logKey(name, to)))?.value.values;
+    checkLayerName(name);
+    const values = to === 0 ? {} : (await this.#auditLog.get(logKey(name, to)))?.value.values;
     if (values === undefined) {
       throw new MuonError("not_found", `The audit log of ${name} has no version ${to}`, { id: BUCKET });
     }
@@ -195,7 +207,7 @@ class KvConfigStore implements ConfigStore {
 
   search(options: Parameters<ConfigStore["search"]>[0] = {}): Promise<StoredConfig[]> {
     warnOfNames(options, { names: ["prefix", "after", "limit"], of: "configStore.search" });
-    const { limit = PAGE, ...range } = options;
+    const { limit = DEFAULT_PAGE_SIZE, ...range } = options;
     return this.#configs.list({ ...range, limit, keep: ({ values }) => !isEqual(values, {}) });
   }
 
@@ -204,9 +216,9 @@ class KvConfigStore implements ConfigStore {
     options: Parameters<ConfigStore["auditLog"]>[1] = {},
   ): Promise<AuditEntry[]> {
     warnOfNames(options, { names: ["before", "limit"], of: "configStore.auditLog" });
-    const { before, limit = PAGE } = options;
-    checkLayer(name);
-    return await this.#log.list({
+    const { before, limit = DEFAULT_PAGE_SIZE } = options;
+    checkLayerName(name);
+    return await this.#auditLog.list({
       prefix: `${name}/`,
       after: before === undefined ? undefined : logKey(name, before),
       limit,
@@ -218,14 +230,16 @@ class KvConfigStore implements ConfigStore {
     { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<StoredConfig, void> {
     warnOfNames(others, { names: ["signal"], of: "configStore.watch" });
-    checkLayer(name);
+    checkLayerName(name);
     const key = `${BUCKET}/${name}`;
     const kv = await this.#store.use((kv) => Promise.resolve(kv));
     for await (const change of kv.watch(key, { signal })) {
       const entries = change.type === "sync" ? change.entries : change.type === "set" ? [change.entry] : [];
-      const entry = entries.find((one) => one.key === key);
+      const entry = entries.find((candidate) => candidate.key === key);
       if (entry !== undefined) yield parseStored(JSON.parse(text(entry.value)));
-      else if (change.type === "sync" || change.type === "delete" && change.key === key) yield unset(name);
+      else if (change.type === "sync" || change.type === "delete" && change.key === key) {
+        yield emptyConfig(name);
+      }
     }
   }
 
@@ -235,15 +249,19 @@ class KvConfigStore implements ConfigStore {
     edit: (old: Tree) => Tree,
   ): Promise<StoredConfig> {
     warnOfNames(options, { names: ["author", "comment", "version"], of: "a change of a config" });
-    const { author, comment = "", version: expected } = options;
-    checkLayer(name);
+    const { author, comment = "", version: expectedVersion } = options;
+    checkLayerName(name);
     return await this.#store.turns.run(`${BUCKET}/${name}`, async () => {
-      const found = await this.#configs.get(name);
-      const old = parseStored(found?.value ?? unset(name));
-      if (expected !== undefined && expected !== old.version) {
-        throw new MuonError("aborted", `The config ${name} has version ${old.version}, not ${expected}`, {
-          id: BUCKET,
-        });
+      const entry = await this.#configs.get(name);
+      const old = parseStored(entry?.value ?? emptyConfig(name));
+      if (expectedVersion !== undefined && expectedVersion !== old.version) {
+        throw new MuonError(
+          "aborted",
+          `The config ${name} has version ${old.version}, not ${expectedVersion}`,
+          {
+            id: BUCKET,
+          },
+        );
       }
       const values = edit(old.values);
       if (isEqual(values, old.values)) return old;
@@ -259,52 +277,57 @@ class KvConfigStore implements ConfigStore {
       const change = { name, version: stored.version, time, author, comment, paths: [...paths] };
       await validate(configChanged.schema, change, `change of ${name}`);
       checkSize(stored);
-      return await this.#commit(stored, change, found?.revision ?? 0) ? stored : CONFLICT;
+      return await this.#commit(stored, change, entry?.revision ?? 0) ? stored : CONFLICT;
     });
   }
 
-  /** Writes the settings, the audit log and the event in one commit. Returns `false` if another change was faster. */
+  /**
+   * Writes the settings, the audit log entry and the event in one commit. Returns `false` if another change was
+   * committed first.
+   */
   async #commit(stored: StoredConfig, change: ConfigChange, revision: number): Promise<boolean> {
     const { name, version, values } = stored;
     return await this.#store.commitWithEvent(event(configChanged, change, { key: name }), (publication) => [
       this.#configs.step(name, stored, { revision }),
-      this.#log.step(logKey(name, version), { ...change, values }),
+      this.#auditLog.step(logKey(name, version), { ...change, values }),
       publication,
-      ...(version > MAX.changes ? [this.#log.step(logKey(name, version - MAX.changes), null)] : []),
+      ...(version > CONFIG_LIMITS.changes
+        ? [this.#auditLog.step(logKey(name, version - CONFIG_LIMITS.changes), null)]
+        : []),
     ]);
   }
 }
 
-function unset(name: string): StoredConfig {
+function emptyConfig(name: string): StoredConfig {
   return { name, version: 0, values: {}, authors: {} };
 }
 
-/** Counts down, so that the newest change is listed first. */
+/** Returns the key of an audit log entry. Keys count down as versions go up, so that the newest change is listed first. */
 function logKey(name: string, version: number): string {
   return `${name}/${Number.MAX_SAFE_INTEGER - version}`;
 }
 
-/** Returns a copy, as the caller may change its object while the write waits. */
-function takeValues(values: Tree): Tree {
+/** Validates settings and returns a copy, because the caller may change its object while the write is pending. */
+function validatedCopyOf(values: Tree): Tree {
   checkValues(values);
   return JSON.parse(JSON.stringify(values));
 }
 
 function checkValues(values: unknown): void {
-  if (isPlainObject(values) && isJson(values, MAX.depth)) return checkSize(values);
+  if (isPlainObject(values) && isJson(values, CONFIG_LIMITS.depth)) return checkSize(values);
   throw new MuonError(
     "invalid_argument",
-    `Settings must be an object of JSON values, at most ${MAX.depth} levels deep, with names of at most 256 characters other than "__proto__"`,
+    `Settings must be an object of JSON values, at most ${CONFIG_LIMITS.depth} levels deep, with names of at most 256 characters other than "__proto__"`,
     { id: BUCKET },
   );
 }
 
 function checkSize(value: unknown): void {
   const { length } = utf8(JSON.stringify(value));
-  if (length <= MAX.bytes) return;
+  if (length <= CONFIG_LIMITS.bytes) return;
   throw new MuonError(
     "invalid_argument",
-    `The settings take ${length} bytes, and the limit is ${MAX.bytes}: keep large data in a bucket`,
+    `The settings take ${length} bytes, and the limit is ${CONFIG_LIMITS.bytes}: keep large data in a bucket`,
     { id: BUCKET },
   );
 }

@@ -11,7 +11,8 @@ import { isPlainObject } from "../freeze.ts";
 export type Tree = Readonly<Record<string, unknown>>;
 
 /**
- * Merges objects at all levels. Any other value of `over`, also an array, replaces that of `base`.
+ * Merges two trees recursively. Any value in `over` that is not a plain object, including an array, replaces the value
+ * in `base`.
  *
  * @param options With `patch`, `null` removes a setting, as in JSON Merge Patch (RFC 7396).
  */
@@ -23,7 +24,8 @@ export function merge(base: Tree, over: Tree, options: { readonly patch?: boolea
     if (value === null && options.patch) merged.delete(key);
     else if (isPlainObject(value)) {
       const inner = merge(isPlainObject(old) ? old : {}, value, options);
-      // An object whose last setting was removed must not stay: its schema may require that setting.
+      // Remove an object whose last setting was removed, because the schema may require that setting wherever the
+      // object exists.
       if (options.patch && isEqual(inner, {}) && !isEqual(value, {})) merged.delete(key);
       else merged.set(key, inner);
     } else if (value !== undefined) merged.set(key, value);
@@ -31,7 +33,7 @@ export function merge(base: Tree, over: Tree, options: { readonly patch?: boolea
   return Object.fromEntries(merged);
 }
 
-/** Returns a tree with one setting. */
+/** Returns a tree that has a single setting, at the path `keys`. */
 export function treeOf(keys: readonly string[], value: unknown): Tree {
   return keys.reduceRight((inner, key) => ({ [key]: inner }), value) as Tree;
 }
@@ -45,10 +47,13 @@ export function leaves(tree: unknown, prefix = ""): Map<string, unknown> {
   );
 }
 
-/** Whether two values have the same content. The order of keys does not matter. Instances of other classes than `Date` differ. */
+/**
+ * Whether two values have the same content. The order of keys does not matter. Class instances, except dates, are equal
+ * only if they are the same object.
+ */
 export function isEqual(a: unknown, b: unknown): boolean {
   if (Array.isArray(a) && Array.isArray(b)) {
-    return a.length === b.length && a.every((one, at) => isEqual(one, b[at]));
+    return a.length === b.length && a.every((item, index) => isEqual(item, b[index]));
   }
   if (a instanceof Date && b instanceof Date) return Number(a) === Number(b);
   if (!isPlainObject(a) || !isPlainObject(b)) return Object.is(a, b);
@@ -57,12 +62,15 @@ export function isEqual(a: unknown, b: unknown): boolean {
     keys.every((key) => Object.hasOwn(b, key) && isEqual(a[key], b[key]));
 }
 
-/** Whether a path is another one, or lies below it. */
+/** Whether `path` equals `outer` or lies below it. */
 export function isWithin(path: string, outer: string): boolean {
   return path === outer || path.startsWith(`${outer}.`);
 }
 
-/** Returns the JSON value that a text stands for, or else the text; and the same with numbers as they were typed. */
+/**
+ * Parses a text as JSON, or keeps it as a string if it is not JSON. Returns the value, and a second version in which
+ * numbers keep their original text.
+ */
 export function jsonOrText(text: string): readonly [value: unknown, texts: unknown] {
   try {
     return readingsOfJson(text);
