@@ -1,5 +1,5 @@
 /**
- * The read layer of discovery: a `muon.discovery` that serves a copy of another registry, and accepts no writes.
+ * A read replica for discovery: a `muon.discovery` that serves a copy of another registry, and accepts no writes.
  *
  * @module
  */
@@ -15,15 +15,16 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { background } from "../service/service.ts";
 import { discoveryDefinition, type DiscoveryMethods, readMethods } from "./service.ts";
 
-/** Pause before the first read is tried again, in ms. */
-const RETRY = 1_000;
+/** The delay before the first read of the source registry is retried, in ms. */
+const RETRY_DELAY = 1_000;
 
 /**
- * Adds a read-only `muon.discovery` to a service that has not started yet, and returns it. It serves the records of
- * `source` from memory, also while that is unreachable. Until it has read them once, lookups fail with `unavailable`.
- * Writes fail with `unimplemented`.
+ * Adds a read-only `muon.discovery` to a service that has not started yet, and returns that service. It serves the
+ * records of `source` from memory, even while `source` is unreachable. Until the records have been read once, lookups
+ * fail with `unavailable`. Writes fail with `unimplemented`.
  *
- * @param service Give it another registry than `source`, or callers of `muon.discovery` would send it writes.
+ * @param service The service to add it to. It must register in a registry other than `source`, because callers of
+ *   `muon.discovery` would otherwise send it writes.
  * @param source The registry to copy. The caller disposes it.
  *
  * @example
@@ -33,45 +34,47 @@ const RETRY = 1_000;
  * ```
  */
 export function serveDiscoveryReader(service: Service, source: Registry): Service {
-  const copy: Resource<CachedRegistry> & BuiltIn = {
+  const registryCopy: Resource<CachedRegistry> & BuiltIn = {
     name: "copy of the registry",
     isBuiltIn: true,
     open: ({ system, log }) => createCachedRegistry({ registry: source, system, log }),
-    // An old copy counts: otherwise a load balancer would drop all readers while the writer is down.
+    // A stale copy counts as ready. Otherwise a load balancer would drop all readers while the writer is down.
     ready: (cached) =>
       cached.listServices().catch((cause) => {
         throw new MuonError("unavailable", `it has not been read yet: ${messageOf(cause)}`, { cause });
       }),
   };
-  // The source may be gone when the first client asks.
+  // Read the source right at the start, because it may be unreachable when the first client calls.
   const firstRead = background("discovery reader", async ({ use, log, system }, signal) => {
-    for (let failed = false; !signal.aborted; failed = true) {
+    for (let hasFailed = false; !signal.aborted; hasFailed = true) {
       try {
-        return void await use(copy).listServices({ signal });
+        return void await use(registryCopy).listServices({ signal });
       } catch (error) {
-        if (!failed && !signal.aborted) log.warn("cannot read the registry yet; will try again", { error });
+        if (!hasFailed && !signal.aborted) {
+          log.warn("cannot read the registry yet; will try again", { error });
+        }
       }
-      await sleep(system.clock, RETRY, { signal, background: true }).catch(() => {});
+      await sleep(system.clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
     }
   });
-  const refuse = () =>
+  const refuseWrite = () =>
     Promise.reject(
       ownError(
         "unimplemented",
         `This ${DISCOVERY} is read-only: name the writer in --registry_address, and this one in --discovery_readers`,
       ),
     );
-  const reads = readMethods((context) => context.use(copy));
+  const reads = readMethods((context) => context.use(registryCopy));
   const methods: DiscoveryMethods = {
     ...reads,
     async snapshot(input, ctx) {
       const snapshot = await reads.snapshot(input, ctx);
-      const { away } = ctx.use(copy);
-      return away === 0 ? snapshot : { ...snapshot, away: Math.ceil(away) };
+      const { away: unreachableFor } = ctx.use(registryCopy);
+      return unreachableFor === 0 ? snapshot : { ...snapshot, away: Math.ceil(unreachableFor) };
     },
-    register: refuse,
-    renew: refuse,
-    deregister: refuse,
+    register: refuseWrite,
+    renew: refuseWrite,
+    deregister: refuseWrite,
   };
-  return service.handle({ ...discoveryDefinition, uses: [copy, firstRead] }, methods);
+  return service.handle({ ...discoveryDefinition, uses: [registryCopy, firstRead] }, methods);
 }

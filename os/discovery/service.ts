@@ -1,6 +1,6 @@
 /**
- * The service `muon.discovery`, which shares the registry of its process. The interface is the core's `Registry`, and the
- * client half is the registry `muon`.
+ * The service `muon.discovery`, which gives other processes access to the registry of its own process. Its methods
+ * mirror the core's `Registry`, and its client is the registry `muon`.
  *
  * @module
  */
@@ -26,11 +26,11 @@ import { Snapshots } from "./snapshots.ts";
 
 /** A record to register. */
 export interface Registration {
-  /** The caller's namespace, which must be that of the service. @default {none} */
+  /** The caller's namespace, which must equal the namespace of `muon.discovery`. @default {none} */
   readonly namespace?: string;
-  /** The record, in Go Micro's form. */
+  /** The service record, in Go Micro's format. */
   readonly service: ServiceRecord;
-  /** Time after which its nodes expire, in ms. @default {60_000} */
+  /** The time after which the record's nodes expire, in ms. @default {60_000} */
   readonly ttl?: number;
 }
 
@@ -54,21 +54,25 @@ export interface DiscoveryMethods {
   ): Promise<{ readonly services: readonly Pick<ServiceRecord, "name" | "version">[] }>;
   /** Yields the current records, then each change. */
   watch(input: { readonly service?: string }, ctx: Context): AsyncIterable<RegistryEvent>;
-  /** Returns the records of some services, unless the caller has them already. */
+  /** Returns the records of some services, unless the caller's `tag` shows that it already has the current records. */
   snapshot(input: SnapshotRequest, ctx: Context): Promise<Snapshot>;
 }
 
-const RECORD: Field = { expected: "the record of a service", json: { type: "object" }, accepts: isObject };
-const NAMES: Field = {
+const RECORD_FIELD: Field = {
+  expected: "the record of a service",
+  json: { type: "object" },
+  accepts: isObject,
+};
+const NAMES_FIELD: Field = {
   expected: `a list of up to ${MOST_NAMES} names`,
   json: { type: "array", items: TEXT.json },
   accepts: (names) => Array.isArray(names) && names.length <= MOST_NAMES && names.every(TEXT.accepts),
 };
-const writes = { readOnly: false, idempotent: true };
+const writeEndpoint = { readOnly: false, idempotent: true };
 const namespace = optional(TEXT);
-const registers = {
-  ...writes,
-  input: fields<Registration>({ service: RECORD, ttl: optional(numberIn(1)), namespace }),
+const registerEndpoint = {
+  ...writeEndpoint,
+  input: fields<Registration>({ service: RECORD_FIELD, ttl: optional(numberIn(1)), namespace }),
 };
 
 /** Definition of the service `muon.discovery`. */
@@ -77,27 +81,33 @@ export const discoveryDefinition: ServiceDefinition<DiscoveryMethods> = defineSe
   {
     handler: "Registry",
     endpoints: {
-      register: registers,
-      renew: registers,
-      deregister: { ...writes, input: fields({ service: RECORD, namespace }) },
+      register: registerEndpoint,
+      renew: registerEndpoint,
+      deregister: { ...writeEndpoint, input: fields({ service: RECORD_FIELD, namespace }) },
       getService: { input: fields({ service: TEXT }) },
       listServices: {},
       watch: { kind: "server", input: fields({ service: optional(TEXT) }) },
       snapshot: {
-        input: fields<SnapshotRequest>({ services: optional(NAMES), tag: optional(ANY_TEXT), namespace }),
+        input: fields<SnapshotRequest>({
+          services: optional(NAMES_FIELD),
+          tag: optional(ANY_TEXT),
+          namespace,
+        }),
       },
     },
   },
 );
 
 /**
- * Implements the service `muon.discovery`. A caller who may register can claim any name that its rule covers.
+ * Implements the service `muon.discovery`. A caller who is allowed to register can register any service name that its
+ * access rule covers.
  *
  * @param host The service whose registry is shared.
  */
 export function discoveryService(host: { readonly registry: Registry }): DiscoveryMethods {
   const snapshots = snapshotsOf(() => host.registry);
-  const checkNamespace = (theirs: string | undefined) => checkSameNamespace(host.registry, theirs);
+  const checkNamespace = (callerNamespace: string | undefined) =>
+    checkSameNamespace(host.registry, callerNamespace);
   const register = async ({ service, ttl = SERVICE_DEFAULTS.registerTtl }: Registration, ctx: Context) => {
     checkNotReserved(ctx, service.name);
     await host.registry.register(checkRegistration(service, ttl), { ttl });
@@ -105,12 +115,12 @@ export function discoveryService(host: { readonly registry: Registry }): Discove
   };
   return {
     register: (input, ctx) =>
-      write(() => {
+      runWrite(() => {
         checkNamespace(input.namespace);
         return register(input, ctx);
       }),
     renew: ({ service, namespace, ttl = SERVICE_DEFAULTS.registerTtl }, ctx) =>
-      write(async () => {
+      runWrite(async () => {
         checkNamespace(namespace);
         checkNotReserved(ctx, service.name);
         if (!await host.registry.renew?.(checkRegistration(service, ttl), { ttl })) {
@@ -118,7 +128,7 @@ export function discoveryService(host: { readonly registry: Registry }): Discove
         }
       }),
     deregister: ({ service, namespace }, ctx) =>
-      write(async () => {
+      runWrite(async () => {
         checkNamespace(namespace);
         checkNotReserved(ctx, service.name);
         await host.registry.deregister(checkDeregistration(service));
@@ -128,7 +138,7 @@ export function discoveryService(host: { readonly registry: Registry }): Discove
   };
 }
 
-/** Finds the registry that a service shares. */
+/** Returns the registry that `muon.discovery` serves. */
 type RegistryOf = (context: Pick<ResourceContext, "use">) => Registry;
 
 function snapshotsOf(registryOf: RegistryOf): Resource<Snapshots> {
@@ -151,17 +161,25 @@ export function readMethods(
   };
 }
 
-function checkSameNamespace({ namespace: own }: Registry, theirs: string | undefined): void {
-  if (theirs === own) return;
-  const [service, caller] = [own, theirs].map((name) => name ? `the namespace "${name}"` : "no namespace");
+function checkSameNamespace(
+  { namespace: ownNamespace }: Registry,
+  callerNamespace: string | undefined,
+): void {
+  if (callerNamespace === ownNamespace) return;
+  const [service, caller] = [ownNamespace, callerNamespace].map((name) =>
+    name ? `the namespace "${name}"` : "no namespace"
+  );
   throw ownError(
     "invalid_argument",
     `${DISCOVERY} has ${service}, and the caller ${caller}: start both with the same --namespace`,
   );
 }
 
-/** A registry throws a `TypeError` or `RangeError` for a wrong record, which is the caller's mistake. */
-async function write(work: () => Promise<void>): Promise<object> {
+/**
+ * Runs a write to the registry. A `TypeError` or `RangeError` becomes `invalid_argument`, because a registry throws
+ * those for a wrong record, which is the caller's mistake.
+ */
+async function runWrite(work: () => Promise<void>): Promise<object> {
   try {
     await work();
     return {};

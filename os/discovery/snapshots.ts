@@ -13,24 +13,27 @@ import type { System } from "../../runtime/system/platform.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { allRecords } from "../nodes/places.ts";
 
-/** How long a read serves other clients, in ms. */
-const FRESH = 250;
-/** How long a read may take, in ms. */
-const TIMEOUT = 5_000;
-/** Names that are remembered. With more, all are forgotten: clients may ask for any name. */
-const MOST_KEPT = 10_000;
+/** How long the result of a registry read is reused for other clients, in ms. */
+const CACHE_TTL = 250;
+/** The timeout of a registry read, in ms. */
+const READ_TIMEOUT = 5_000;
+/**
+ * The maximum number of service names in the cache. A full cache is cleared. The limit is needed because clients may
+ * request any name.
+ */
+const MAX_CACHED_NAMES = 10_000;
 
-/** The records of one service, or of all. Each content has a version of its own. */
-interface Content {
+/** The records of one service, or of all services. `version` changes whenever the records change. */
+interface VersionedRecords {
   readonly records: readonly ServiceRecord[];
   readonly json: string;
   readonly version: number;
 }
 
-interface Kept {
-  content?: Content;
-  /** The latest read, and until when it serves others, in ms on the steady clock. */
-  read?: { readonly result: Promise<Content>; expires: number } | undefined;
+interface CacheEntry {
+  content?: VersionedRecords;
+  /** The latest read, and the time until which its result is reused, in ms on the monotonic clock. */
+  read?: { readonly result: Promise<VersionedRecords>; expires: number } | undefined;
 }
 
 /** Implements `Registry.Snapshot`. */
@@ -38,8 +41,8 @@ export class Snapshots {
   readonly #registry: Registry;
   readonly #system: System;
   readonly #instance: string;
-  /** By name; `undefined`: all services. */
-  readonly #kept = new Map<string | undefined, Kept>();
+  /** The cache by service name. The key `undefined` stands for all services. */
+  readonly #cache = new Map<string | undefined, CacheEntry>();
   #version = 0;
 
   constructor(registry: Registry, system: System) {
@@ -48,43 +51,43 @@ export class Snapshots {
     this.#instance = uuid(system.entropy);
   }
 
-  async get({ services, tag: known }: SnapshotRequest): Promise<Snapshot> {
+  async get({ services, tag: clientTag }: SnapshotRequest): Promise<Snapshot> {
     const contents = await Promise.all(
-      Array.from(new Set<string | undefined>(services ?? [undefined]), (name) => this.#content(name)),
+      Array.from(new Set<string | undefined>(services ?? [undefined]), (name) => this.#cachedRecords(name)),
     );
     const instance = this.#instance;
     const tag = [instance, ...contents.map(({ version }) => version)].join(".");
-    return tag === known
+    return tag === clientTag
       ? { instance, tag }
       : { instance, tag, records: contents.flatMap(({ records }) => records) };
   }
 
-  /** Call it after a write, so that the next poll sees the change. */
+  /** Invalidates the cached reads that include a service. Call it after a write, so that the next poll sees the change. */
   changed(service: string): void {
     for (const name of [service, undefined]) {
-      const kept = this.#kept.get(name);
-      if (kept !== undefined) kept.read = undefined;
+      const entry = this.#cache.get(name);
+      if (entry !== undefined) entry.read = undefined;
     }
   }
 
-  #content(name: string | undefined): Promise<Content> {
+  #cachedRecords(name: string | undefined): Promise<VersionedRecords> {
     const { clock } = this.#system;
-    if (this.#kept.size >= MOST_KEPT) this.#kept.clear();
-    const kept = this.#kept.get(name) ?? {};
-    this.#kept.set(name, kept);
-    if (kept.read !== undefined && clock.now() < kept.read.expires) return kept.read.result;
-    const result: Promise<Content> = this.#read(name).then((records) => {
+    if (this.#cache.size >= MAX_CACHED_NAMES) this.#cache.clear();
+    const entry = this.#cache.get(name) ?? {};
+    this.#cache.set(name, entry);
+    if (entry.read !== undefined && clock.now() < entry.read.expires) return entry.read.result;
+    const result: Promise<VersionedRecords> = this.#read(name).then((records) => {
       const json = JSON.stringify(records);
-      return json === kept.content?.json
-        ? kept.content
-        : kept.content = { records, json, version: ++this.#version };
-    }).finally(() => void (read.expires = clock.now() + FRESH));
-    const read = kept.read = { result, expires: Infinity };
+      return json === entry.content?.json
+        ? entry.content
+        : entry.content = { records, json, version: ++this.#version };
+    }).finally(() => void (read.expires = clock.now() + CACHE_TTL));
+    const read = entry.read = { result, expires: Infinity };
     return result;
   }
 
   async #read(name: string | undefined): Promise<readonly ServiceRecord[]> {
-    using deadline = deadlineIn(this.#system.clock, TIMEOUT);
+    using deadline = deadlineIn(this.#system.clock, READ_TIMEOUT);
     const { signal } = deadline;
     const registry = this.#registry;
     try {

@@ -1,5 +1,5 @@
 /**
- * The event history over the broker of this process.
+ * Implements the event history with the broker of this process.
  *
  * @module
  */
@@ -83,10 +83,10 @@ export class BrokerHistory implements EventHistory {
     this.#clock = clock;
   }
 
-  async create(given: NewEvent): Promise<Receipt> {
-    const { topic, event, ...options } = checked(NEW_EVENT, given, "event");
+  async create(input: NewEvent): Promise<Receipt> {
+    const { topic, event, ...options } = checked(NEW_EVENT, input, "event");
     return await this.#caller.publish(topic, event, options).catch((error) =>
-      Promise.reject(forCaller(error))
+      Promise.reject(toCallerError(error))
     );
   }
 
@@ -135,31 +135,36 @@ export class BrokerHistory implements EventHistory {
         id: "muon.event",
       });
     }
-    return readSet(query, { ...options, now: this.#clock.wall(), read: (one, how) => this.#scan(one, how) });
+    return readSet(query, {
+      ...options,
+      now: this.#clock.wall(),
+      read: (topicQuery, readOptions) => this.#scan(topicQuery, readOptions),
+    });
   }
 
   async *#scan(
     query: EventQuery,
     options: { readonly follow: boolean; readonly signal: AbortSignal | undefined },
   ): AsyncGenerator<EventRecord, void> {
-    const { topic, since = 0, until = Infinity, root: wanted } = query;
+    const { topic, since = 0, until = Infinity, root: wantedRoot } = query;
     const from = startOf(query, options.follow);
     try {
       for await (
         const { key, metadata, ...stored } of this.#caller.read(topic, { from, until, ...options })
       ) {
         const root = traceIdOf(metadata.get(TRACEPARENT));
-        if (stored.time < since || (wanted !== undefined && root !== wanted)) continue;
+        if (stored.time < since || (wantedRoot !== undefined && root !== wantedRoot)) continue;
         yield {
           ...stored,
           ...(root === undefined ? {} : { root }),
           ...(key === undefined ? {} : { key }),
-          // Publishers that keep credentials, and those of other programs, have stored some.
+          // Remove credentials, because some may have been stored: by publishers that keep credentials, or by other
+          // programs.
           metadata: withoutCredentials(metadata).toJSON(),
         };
       }
     } catch (error) {
-      throw forCaller(error);
+      throw toCallerError(error);
     }
   }
 }
@@ -170,8 +175,11 @@ function startOf({ after, since }: EventFilter, follow: boolean): ReadFrom {
   return since === 0 ? "first" : { time: since };
 }
 
-/** A wrong id, position or metadata key is the caller's mistake, and must not reach it as `internal`. */
-function forCaller(cause: unknown): unknown {
+/**
+ * Converts an error about a wrong id, position or metadata key into `invalid_argument`. It is the caller's mistake, and
+ * must not reach the caller as `internal`.
+ */
+function toCallerError(cause: unknown): unknown {
   if (cause instanceof TypeError || cause instanceof RangeError) {
     return new MuonError("invalid_argument", cause.message, { id: "muon.event", cause });
   }

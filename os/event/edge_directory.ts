@@ -1,8 +1,8 @@
 /**
- * The subscriptions that services on the edge have signed.
+ * Tracks the subscriptions that services on the edge have announced and signed.
  *
- * An idle service renews no record, and does not notice that a registry has lost it. So the store remembers each one, and
- * one whose record is missing is asked to register again.
+ * An idle service does not renew its record, and does not notice if the registry loses that record. So each service is
+ * also saved in the store, and a service whose record is missing is asked to register again.
  *
  * @module
  */
@@ -16,29 +16,32 @@ import { fields, PAIRS } from "../service/fields.ts";
 
 const DAY = 86_400_000;
 /** How long a service is remembered after its record has expired, in ms. */
-const REMEMBERED = 30 * DAY;
-/** How long a service stays in its queues without a record, in ms. */
+const RETENTION_AFTER_EXPIRY = 30 * DAY;
+/** How long a service remains a consumer of its queues after its record has left the registry, in ms. */
 export const LINGER = 60_000;
-/** Time between two requests to register again, in ms. It doubles up to the longest. */
-const WAKE = { first: 1_000, longest: 60_000 };
+/** The delay between two requests that a service register again, in ms. It doubles from `first` up to `longest`. */
+const REREGISTER_BACKOFF = { first: 1_000, longest: 60_000 };
 
-type Signed = Readonly<Record<string, string>>;
+type SignedAnnouncement = Readonly<Record<string, string>>;
 
-const remembered = kv("muon.event.edge", fields<{ readonly metadata: Signed }>({ metadata: PAIRS }));
+const savedAnnouncements = kv(
+  "muon.event.edge",
+  fields<{ readonly metadata: SignedAnnouncement }>({ metadata: PAIRS }),
+);
 
-/** A service at one address. */
+/** A service on the edge, at one address. */
 export interface EdgeEntry {
-  /** Its latest announcement. */
+  /** The service's latest announcement of its subscriptions. */
   readonly announcement: Announcement;
-  /** When the registry last had its record, on the steady clock. */
+  /** When the service's record was last seen in the registry, on the monotonic clock. */
   readonly listed: number;
 }
 
 interface Entry extends EdgeEntry {
   announcement: Announcement;
-  signed: Signed;
+  signed: SignedAnnouncement;
   listed: number;
-  /** What the store has. */
+  /** The announcement that is saved in the store. */
   stored?: Announcement;
   wake?: { readonly at: number; readonly pause: number } | undefined;
 }
@@ -48,23 +51,29 @@ export class EdgeDirectory {
   readonly #context: ResourceContext;
   readonly #key: EdgeKey;
   readonly #entries = new Map<string, Entry>();
-  /** The announcements in the registry by service, with what they say if they are valid. */
-  readonly #listed = new Map<
+  /**
+   * The announcements in the registry, by service. Each promise resolves to the verified announcement, or to
+   * `undefined` if it is not valid.
+   */
+  readonly #registryAnnouncements = new Map<
     string,
-    readonly Promise<{ announcement: Announcement; signed: Signed } | undefined>[]
+    readonly Promise<{ announcement: Announcement; signed: SignedAnnouncement } | undefined>[]
   >();
-  #loaded = false;
-  #storeFails = false;
+  #isStoreLoaded = false;
+  #isStoreFailing = false;
 
   constructor(context: ResourceContext, key: EdgeKey) {
     this.#context = context;
     this.#key = key;
   }
 
-  /** Takes the current records of a service. Returns whether they, or the earlier ones, announce anything. */
+  /**
+   * Updates the directory with the current records of a service. Returns whether the new or the previous records
+   * contain any announcement.
+   */
   changed(service: string, records: readonly ServiceRecord[]): boolean {
-    const all = announcementsOf(records).map(async (signed) => {
-      const announcement = await this.#read(signed);
+    const verifications = announcementsOf(records).map(async (signed) => {
+      const announcement = await this.#verify(signed);
       if (announcement?.service === service) return { announcement, signed };
       this.#context.log.error(
         "a record on the edge gets no events: it is not signed with this MUON_EDGE_SECRET",
@@ -72,28 +81,33 @@ export class EdgeDirectory {
       );
       return undefined;
     });
-    return all.length === 0 ? this.#listed.delete(service) : Boolean(this.#listed.set(service, all));
+    return verifications.length === 0
+      ? this.#registryAnnouncements.delete(service)
+      : Boolean(this.#registryAnnouncements.set(service, verifications));
   }
 
-  /** Returns the services, the latest announcement first, and those that should be asked to register now. */
+  /**
+   * Returns the known services, the latest announcement first. `missing` lists the services that should now be asked to
+   * register again.
+   */
   async look(): Promise<
     { readonly entries: readonly EdgeEntry[]; readonly missing: readonly Announcement[] }
   > {
     const { clock } = this.#context.system;
-    const found = await Promise.all([...this.#listed.values()].flat());
+    const results = await Promise.all([...this.#registryAnnouncements.values()].flat());
     const now = clock.now();
-    for (const one of found) {
-      if (one !== undefined && clock.wall() < one.announcement.until + PROOF_AGE) {
-        this.#add(one.announcement, one.signed).listed = now;
+    for (const result of results) {
+      if (result !== undefined && clock.wall() < result.announcement.until + PROOF_AGE) {
+        this.#add(result.announcement, result.signed).listed = now;
       }
     }
     const missing: Announcement[] = [];
     for (const [name, entry] of this.#entries) {
-      const { announcement, wake = { at: now, pause: WAKE.first } } = entry;
-      if (clock.wall() > announcement.until + REMEMBERED) this.#entries.delete(name);
+      const { announcement, wake = { at: now, pause: REREGISTER_BACKOFF.first } } = entry;
+      if (clock.wall() > announcement.until + RETENTION_AFTER_EXPIRY) this.#entries.delete(name);
       else if (entry.listed === now || announcement.subscriptions.length === 0) entry.wake = undefined;
       else if (now >= wake.at) {
-        entry.wake = { at: now + wake.pause, pause: Math.min(2 * wake.pause, WAKE.longest) };
+        entry.wake = { at: now + wake.pause, pause: Math.min(2 * wake.pause, REREGISTER_BACKOFF.longest) };
         missing.push(announcement);
       }
     }
@@ -103,35 +117,39 @@ export class EdgeDirectory {
     };
   }
 
-  /** Reads the store once, and writes what has changed. A failure is logged, and the next call tries again. */
+  /**
+   * Saves changed announcements in the store. The first call also loads the saved announcements. A failure is logged,
+   * and the next call tries again.
+   */
   async remember(): Promise<void> {
     const { use, log, system: { clock } } = this.#context;
     try {
-      const bucket = use(remembered);
-      for await (const { value: { metadata } } of this.#loaded ? [] : bucket.list()) {
-        const announcement = await this.#read(metadata);
+      const bucket = use(savedAnnouncements);
+      for await (const { value: { metadata } } of this.#isStoreLoaded ? [] : bucket.list()) {
+        const announcement = await this.#verify(metadata);
         if (announcement !== undefined) this.#add(announcement, metadata).stored = announcement;
       }
-      this.#loaded = true;
+      this.#isStoreLoaded = true;
       for (const [name, entry] of this.#entries) {
         const { announcement, stored, signed } = entry;
-        // Each new isolate signs anew.
+        // Skip the write if only the signature is new and the saved one is less than a day old, because each new
+        // isolate signs its announcement again.
         const isSame = stored !== undefined && announcement.time - stored.time < DAY &&
           JSON.stringify(stored.subscriptions) === JSON.stringify(announcement.subscriptions);
         if (isSame || (stored === undefined && announcement.subscriptions.length === 0)) continue;
         await bucket.set(name, { metadata: signed }, {
-          ttl: Math.max(1, Math.ceil(announcement.until + REMEMBERED - clock.wall())),
+          ttl: Math.max(1, Math.ceil(announcement.until + RETENTION_AFTER_EXPIRY - clock.wall())),
         });
         entry.stored = announcement;
       }
-      this.#storeFails = false;
+      this.#isStoreFailing = false;
     } catch (error) {
-      if (!this.#storeFails) log.warn("the store does not keep the subscriptions of the edge", { error });
-      this.#storeFails = true;
+      if (!this.#isStoreFailing) log.warn("the store does not keep the subscriptions of the edge", { error });
+      this.#isStoreFailing = true;
     }
   }
 
-  #add(announcement: Announcement, signed: Signed): Entry {
+  #add(announcement: Announcement, signed: SignedAnnouncement): Entry {
     const name = `${announcement.service}/${announcement.address}`;
     const entry = this.#entries.get(name) ?? { announcement, signed, listed: -Infinity };
     if (announcement.time >= entry.announcement.time) Object.assign(entry, { announcement, signed });
@@ -139,14 +157,14 @@ export class EdgeDirectory {
     return entry;
   }
 
-  async #read(signed: Signed): Promise<Announcement | undefined> {
+  async #verify(signed: SignedAnnouncement): Promise<Announcement | undefined> {
     const announcement = await verified(signed, this.#key);
     return announcement?.namespace === (this.#context.namespace ?? "") ? announcement : undefined;
   }
 }
 
-/** Returns the announcements of some records, unchecked. */
-export function announcementsOf(records: readonly ServiceRecord[]): readonly Signed[] {
+/** Returns the signed announcements in some records, without verifying them. */
+export function announcementsOf(records: readonly ServiceRecord[]): readonly SignedAnnouncement[] {
   return records.flatMap(({ nodes }) => nodes).map(({ metadata }) => announcementIn(metadata)).filter((
     signed,
   ) => signed !== undefined);

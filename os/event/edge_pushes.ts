@@ -1,5 +1,6 @@
 /**
- * Joins the queues of services on the edge, which cannot wait for events, and pushes each event to them.
+ * Consumes queues on behalf of services on the edge, which cannot wait for events, and pushes each event to the
+ * service.
  *
  * @module
  */
@@ -31,54 +32,63 @@ import { toBase64 } from "../../runtime/util/bytes.ts";
 import { announcementsOf, EdgeDirectory, LINGER } from "./edge_directory.ts";
 import { EdgeSite, type SiteContext } from "./edge_site.ts";
 
-/** How often records are checked for their age, and what has failed is tried again, in ms. */
-const LOOK = 1_000;
-/** Pause of an event that waits for its service, in ms. It doubles up to the longest. */
-const WAIT = { first: 50, longest: 2_000 };
-/** How long a new record may take to arrive, and how often that is checked, in ms. */
-const JOIN = { within: 3_000, every: 20 };
-/** How long a subscription that ends waits for the responses to its events, in ms. */
-const DRAIN = 2_000;
+/** The interval at which the age of records is checked and failed operations are retried, in ms. */
+const RECONCILE_INTERVAL = 1_000;
+/**
+ * The delay before an event is pushed again while its service is unreachable, in ms. It doubles from `first` up to
+ * `longest`.
+ */
+const PUSH_BACKOFF = { first: 50, longest: 2_000 };
+/**
+ * How long to wait for the record of a newly registered service (`within`), and how often to check for it (`every`), in
+ * ms.
+ */
+const JOIN_WAIT = { within: 3_000, every: 20 };
+/** How long a subscription that is ending waits for the responses to its pushed events, in ms. */
+const DRAIN_TIMEOUT = 2_000;
 
-/** A subscription of a service, and the addresses that have it. */
-interface Wanted {
+/** A subscription that a service has announced, and the edge addresses that serve it. */
+interface DesiredSubscription {
   readonly service: string;
   readonly announced: Announced;
   readonly sites: EdgeSite[];
 }
 
-/** A membership in a queue. */
-interface Joined {
-  wanted: Wanted;
+/** A broker subscription that this process holds on behalf of a service on the edge. */
+interface ActiveSubscription {
+  wanted: DesiredSubscription;
   readonly options: string;
   readonly subscription: Subscription;
 }
 
-/** What pushes events. */
+/** Pushes events to services on the edge. */
 export interface Pushes extends AsyncDisposable {
-  /** Waits until it has joined the queues of some subscriptions. Returns why it has not. */
+  /**
+   * Waits until the queues of a service's subscriptions are being consumed. Returns `undefined` on success, and
+   * otherwise the reason.
+   */
   joined(service: string, subscriptions: readonly string[], signal: AbortSignal): Promise<string | undefined>;
 }
 
-/** Pushes events while `muon.event` runs. */
+/** The resource that pushes events to the edge while `muon.event` runs. */
 export const edgePushes: Resource<Pushes> = {
   name: "pushes to the edge",
   open(context) {
     const { registry, log, setting, system: { clock, random } } = context;
     const secret = setting(`--${EDGE_SECRET}`, "");
     if (secret !== "") return new Pusher(context, new EdgeKey(secret, clock));
-    const told = new Set<string>();
+    const reportedServices = new Set<string>();
     const watch = new RecordWatch({
       registry,
       clock,
       random,
       log,
       changed(service, records) {
-        const subscribes = announcementsOf(records).some((signed) =>
+        const hasSubscriptions = announcementsOf(records).some((signed) =>
           Object.values(signed).join().includes('"topic"')
         );
-        if (!subscribes || told.has(service)) return;
-        told.add(service);
+        if (!hasSubscriptions || reportedServices.has(service)) return;
+        reportedServices.add(service);
         log.error("a service on the edge gets no events: set its MUON_EDGE_SECRET for muon os, too", {
           service,
         });
@@ -99,13 +109,13 @@ class Pusher implements Pushes {
   readonly #watch: RecordWatch;
   readonly #closing = new AbortController();
   readonly #running: Promise<void>;
-  readonly #joined = new Map<string, Joined>();
-  readonly #leaving = new Set<Promise<void>>();
-  /** Why subscriptions could not be joined, as the log has it. */
-  readonly #refused = new Map<string, string>();
+  readonly #activeSubscriptions = new Map<string, ActiveSubscription>();
+  readonly #pendingUnsubscribes = new Set<Promise<void>>();
+  /** For each subscription that could not be made, the last error that was logged. */
+  readonly #subscribeErrors = new Map<string, string>();
   #sites = new Map<string, EdgeSite>();
-  #changed = new AbortController();
-  #remembering: Promise<void> | undefined;
+  #wakeUp = new AbortController();
+  #storeSync: Promise<void> | undefined;
 
   constructor(context: ResourceContext, key: EdgeKey) {
     const { registry, log, system: { clock, random, platform } } = this.#context = context;
@@ -118,7 +128,7 @@ class Pusher implements Pushes {
       clock,
       random,
       log,
-      changed: (service, records) => void (directory.changed(service, records) && this.#changed.abort()),
+      changed: (service, records) => void (directory.changed(service, records) && this.#wakeUp.abort()),
     });
     this.#running = this.#run();
   }
@@ -129,131 +139,139 @@ class Pusher implements Pushes {
     signal: AbortSignal,
   ): Promise<string | undefined> {
     const { clock } = this.#context.system;
-    const names = subscriptions.map((one) => `${service} ${one}`);
-    for (const until = clock.now() + JOIN.within;; await sleep(clock, JOIN.every, { signal })) {
-      const missing = names.find((name) => !this.#joined.has(name));
+    const names = subscriptions.map((subscription) => `${service} ${subscription}`);
+    for (const deadline = clock.now() + JOIN_WAIT.within;; await sleep(clock, JOIN_WAIT.every, { signal })) {
+      const missing = names.find((name) => !this.#activeSubscriptions.has(name));
       if (missing === undefined) return undefined;
-      if (clock.now() < until) continue;
-      return this.#refused.get(missing) ??
+      if (clock.now() < deadline) continue;
+      return this.#subscribeErrors.get(missing) ??
         "muon os has no record of it that is signed with its own MUON_EDGE_SECRET";
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closing.abort();
-    this.#changed.abort();
+    this.#wakeUp.abort();
     await this.#watch[Symbol.asyncDispose]();
     await this.#running;
-    for (const joined of this.#joined.values()) this.#leave(joined);
-    await Promise.all(this.#leaving);
+    for (const joined of this.#activeSubscriptions.values()) this.#unsubscribe(joined);
+    await Promise.all(this.#pendingUnsubscribes);
   }
 
   async #run(): Promise<void> {
     const { log, system: { clock } } = this.#context;
     while (!this.#closing.signal.aborted) {
-      const { signal } = this.#changed = new AbortController();
+      const { signal } = this.#wakeUp = new AbortController();
       await this.#reconcile().catch((error) =>
         log.error("cannot follow the subscriptions of the edge", { error })
       );
-      // A slow store must not keep events back.
+      // Do not await the store, because a slow store must not delay events.
       if (!this.#closing.signal.aborted) {
-        this.#remembering ??= this.#directory.remember().finally(() => this.#remembering = undefined);
+        this.#storeSync ??= this.#directory.remember().finally(() => this.#storeSync = undefined);
       }
-      await sleep(clock, LOOK, { signal, background: true }).catch(() => {});
+      await sleep(clock, RECONCILE_INTERVAL, { signal, background: true }).catch(() => {});
     }
   }
 
   async #reconcile(): Promise<void> {
-    // Such a broker delivers to the port, which opens after the resources.
+    // Wait until the port is open if the broker delivers events to that port. The port opens only after the resources.
     if (this.#broker.protocol !== undefined && this.#context.address() === undefined) return;
     const { entries, missing } = await this.#directory.look();
     const now = this.#context.system.clock.now();
     const [before, sites] = [this.#sites, this.#sites = new Map<string, EdgeSite>()];
-    const siteOf = (place: Announcement): EdgeSite => {
-      const name = `${place.secure} ${place.address}`;
-      sites.set(name, sites.get(name) ?? before.get(name) ?? new EdgeSite(place, this.#siteContext));
+    const siteOf = (announcement: Announcement): EdgeSite => {
+      const name = `${announcement.secure} ${announcement.address}`;
+      sites.set(name, sites.get(name) ?? before.get(name) ?? new EdgeSite(announcement, this.#siteContext));
       return sites.get(name)!;
     };
-    const wanted = new Map<string, Wanted>();
+    const desired = new Map<string, DesiredSubscription>();
     const announced = new Set<string>();
     for (const { announcement, listed } of entries) {
       const { service, subscriptions } = announcement;
       const site = siteOf(announcement);
-      // A broker that keeps nothing would drop the events of a queue without members.
-      const stays = this.#broker.can.durable ? now - listed < LINGER : listed > -Infinity;
-      for (const one of subscriptions) {
-        const name = `${service} ${subscriptionName(one)}`;
+      // With a broker that stores nothing, stay subscribed even without a record, because that broker drops the events
+      // of a queue without consumers.
+      const staysSubscribed = this.#broker.can.durable ? now - listed < LINGER : listed > -Infinity;
+      for (const subscription of subscriptions) {
+        const name = `${service} ${subscriptionName(subscription)}`;
         announced.add(name);
-        if (!stays) continue;
-        if (!wanted.has(name)) wanted.set(name, { service, announced: one, sites: [] });
-        wanted.get(name)!.sites.push(site);
+        if (!staysSubscribed) continue;
+        if (!desired.has(name)) desired.set(name, { service, announced: subscription, sites: [] });
+        desired.get(name)!.sites.push(site);
       }
     }
     for (const site of new Set(missing.map(siteOf))) void site.wake();
-    for (const [name, joined] of this.#joined) {
-      if (wanted.has(name)) continue;
-      this.#joined.delete(name);
-      this.#leave(joined, { forGood: !announced.has(name) });
+    for (const [name, joined] of this.#activeSubscriptions) {
+      if (desired.has(name)) continue;
+      this.#activeSubscriptions.delete(name);
+      this.#unsubscribe(joined, { forGood: !announced.has(name) });
     }
-    await Promise.all(Array.from(wanted, ([name, one]) => this.#join(name, one)));
+    await Promise.all(Array.from(desired, ([name, subscription]) => this.#subscribe(name, subscription)));
   }
 
-  async #join(name: string, wanted: Wanted): Promise<void> {
-    const { service, announced: { topic } } = wanted;
-    const options = optionsOf(wanted);
-    const old = this.#joined.get(name);
-    if (old !== undefined) old.wanted = wanted;
+  async #subscribe(name: string, desired: DesiredSubscription): Promise<void> {
+    const { service, announced: { topic } } = desired;
+    const options = optionsOf(desired);
+    const old = this.#activeSubscriptions.get(name);
+    if (old !== undefined) old.wanted = desired;
     if (old?.options === JSON.stringify(options)) return;
     try {
-      const current = (): Wanted => (this.#joined.get(name) ?? { wanted: { ...wanted, sites: [] } }).wanted;
+      const current = (): DesiredSubscription =>
+        (this.#activeSubscriptions.get(name) ?? { wanted: { ...desired, sites: [] } }).wanted;
       const subscription = await this.#broker.subscribe(
         topic,
         (delivery) => this.#deliver(delivery, current),
         options,
       );
-      const joined = { wanted, options: JSON.stringify(options), subscription };
-      this.#joined.set(name, joined);
-      this.#refused.delete(name);
-      // The next look joins again.
-      const ended = (): unknown => this.#joined.get(name) === joined && this.#joined.delete(name);
-      Promise.resolve(subscription.closed).then(ended, ended);
-      if (old !== undefined) this.#leave(old);
+      const joined = { wanted: desired, options: JSON.stringify(options), subscription };
+      this.#activeSubscriptions.set(name, joined);
+      this.#subscribeErrors.delete(name);
+      // Forget a subscription that has closed, so that the next reconciliation subscribes again.
+      const onClosed = (): unknown =>
+        this.#activeSubscriptions.get(name) === joined && this.#activeSubscriptions.delete(name);
+      Promise.resolve(subscription.closed).then(onClosed, onClosed);
+      if (old !== undefined) this.#unsubscribe(old);
     } catch (error) {
-      if (this.#refused.get(name) === messageOf(error)) return;
-      this.#refused.set(name, messageOf(error));
+      if (this.#subscribeErrors.get(name) === messageOf(error)) return;
+      this.#subscribeErrors.set(name, messageOf(error));
       this.#context.log.error("cannot subscribe for a service on the edge", { service, topic, error });
     }
   }
 
-  /** @param how `forGood`: the service has no such subscription any more. */
-  #leave({ subscription, wanted }: Joined, { forGood = false } = {}): void {
+  /** @param how `forGood`: the service has removed the subscription, so its queue may be deleted. */
+  #unsubscribe({ subscription, wanted: desired }: ActiveSubscription, { forGood = false } = {}): void {
     const { log, system: { clock } } = this.#context;
-    const { topic, options: { queue } } = wanted.announced;
-    const leaving = (async () => {
-      using deadline = deadlineIn(clock, DRAIN);
+    const { topic, options: { queue } } = desired.announced;
+    const unsubscribing = (async () => {
+      using deadline = deadlineIn(clock, DRAIN_TIMEOUT);
       await subscription.drain(deadline.signal);
       await subscription[Symbol.asyncDispose]();
       if (!forGood || queue !== undefined) return;
-      const own = optionsOf(wanted).queue!;
-      const state = (await this.#broker.queues?.())?.find((one) => one.topic === topic && one.queue === own);
+      const queueName = optionsOf(desired).queue!;
+      const state = (await this.#broker.queues?.())?.find((queueState) =>
+        queueState.topic === topic && queueState.queue === queueName
+      );
       if (state !== undefined && state.waiting > 0) {
-        return log.warn("the queue of a removed subscription still has events", { topic, queue: own });
+        return log.warn("the queue of a removed subscription still has events", { topic, queue: queueName });
       }
-      // It fails while another node of `muon os` is a member. The last one succeeds.
-      await this.#broker.deleteQueue?.(topic, own);
+      // Deleting fails while another node of `muon os` still consumes the queue. It succeeds for the last node.
+      await this.#broker.deleteQueue?.(topic, queueName);
     })().catch((error) => log.debug("a queue of the edge was not left in order", { topic, error }))
-      .finally(() => this.#leaving.delete(leaving));
-    this.#leaving.add(leaving);
+      .finally(() => this.#pendingUnsubscribes.delete(unsubscribing));
+    this.#pendingUnsubscribes.add(unsubscribing);
   }
 
-  /** While no address takes the event, this waits. The broker would count each failure as an attempt. */
+  /**
+   * Pushes an event to its service. While no address accepts the event, waits and retries instead of failing, because
+   * the broker would count each failure as an attempt.
+   */
   async #deliver(
     { topic, attempt, message, signal }: Delivery,
-    current: () => Wanted,
+    current: () => DesiredSubscription,
   ): Promise<DeliveryResult> {
     const { id, key, header, body } = message;
     const encoded = { id, key, header, body: toBase64(body) };
-    for (let pause = WAIT.first;; pause = Math.min(2 * pause, WAIT.longest)) {
+    for (let delay = PUSH_BACKOFF.first;; delay = Math.min(2 * delay, PUSH_BACKOFF.longest)) {
       const { service, announced, sites } = current();
       const event = {
         service,
@@ -272,13 +290,16 @@ class Pusher implements Pushes {
         if (response !== undefined && response.result !== "unknown") return resultOf(response);
       }
       HELD_BACK.add(message);
-      await sleep(this.#context.system.clock, pause, { signal, background: true });
+      await sleep(this.#context.system.clock, delay, { signal, background: true });
     }
   }
 }
 
-/** A subscription without a queue gets one, so that the nodes of `muon os` share it. */
-function optionsOf({ service, announced: { member, options } }: Wanted): SubscribeOptions {
+/**
+ * Returns the options for subscribing at the broker. A subscription without a queue gets a queue of its own, so that
+ * the nodes of `muon os` share its events.
+ */
+function optionsOf({ service, announced: { member, options } }: DesiredSubscription): SubscribeOptions {
   return { ...options, queue: options.queue ?? `edge.${service}.${member}` };
 }
 

@@ -20,41 +20,41 @@ import type { Logger } from "../../runtime/system/log.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { text } from "../../runtime/util/bytes.ts";
 
-/** How long the edge may take beyond the timeout of its handlers, in ms. */
-const MARGIN = 10_000;
-/** How long an address counts as down before it is asked again, in ms. The pause doubles up to the longest. */
-const PAUSE = { first: 100, longest: 5_000 };
-const RESPONSE = { limit: 1_048_576, what: "answer", id: "muon.event" } as const;
-const RESULTS: readonly unknown[] = ["up", "handled", "unknown", "retry", "dead_letter", "failed"];
+/** The time that a request to the edge may take in addition to the timeout of its handlers, in ms. */
+const TIMEOUT_MARGIN = 10_000;
+/** How long an address counts as down before it is probed again, in ms. The time doubles from `first` up to `longest`. */
+const DOWN_BACKOFF = { first: 100, longest: 5_000 };
+const RESPONSE_READ_OPTIONS = { limit: 1_048_576, what: "answer", id: "muon.event" } as const;
+const VALID_RESULTS: readonly unknown[] = ["up", "handled", "unknown", "retry", "dead_letter", "failed"];
 
-/** What sites share. */
+/** The dependencies that all {@link EdgeSite} objects share. */
 export interface SiteContext {
   /** Makes the requests. */
   readonly fetch: typeof globalThis.fetch;
-  /** Proves them. */
+  /** The key that signs the requests. */
   readonly key: EdgeKey;
-  /** Clock. */
+  /** The clock for timeouts. */
   readonly clock: Clock;
-  /** Log. */
+  /** The logger. */
   readonly log: Logger;
-  /** Ends all requests. */
+  /** Aborts all requests. */
   readonly signal: AbortSignal;
 }
 
-/** How long the handlers of a request may take, in ms, and what ends it. */
-interface Sending {
+/** The timeout of a request's handlers, in ms, and the signal that aborts the request. */
+interface SendOptions {
   readonly timeout: number;
   readonly signal: AbortSignal;
 }
 
-/** An address on the edge. */
+/** A client that pushes events to one address on the edge. */
 export class EdgeSite {
   readonly #context: SiteContext;
   readonly #address: string;
   readonly #url: string;
-  /** Set while it is down. */
+  /** Set while the address counts as down: the current backoff, and when it ends. */
   #down: { readonly pause: number; readonly until: number } | undefined;
-  #asking: Promise<boolean> | undefined;
+  #pendingProbe: Promise<boolean> | undefined;
 
   constructor({ address, secure }: Pick<Announcement, "address" | "secure">, context: SiteContext) {
     this.#context = context;
@@ -63,42 +63,42 @@ export class EdgeSite {
   }
 
   /**
-   * Sends an event. Returns `undefined` if the site is down, which is not the event's fault. A request that fails while
-   * the site is up counts as a failed delivery: the event may be what ends the isolate.
+   * Sends an event. Returns `undefined` if the address is down, which is not the event's fault. A request that fails
+   * while the address is up counts as a failed delivery, because the event itself may be what crashes the isolate.
    *
-   * @param how `sending` is called before the event leaves.
+   * @param options `sending` is called just before the event is sent.
    */
   async push(
     event: PushedEvent,
-    how: Sending & { readonly sending: () => void },
+    options: SendOptions & { readonly sending: () => void },
   ): Promise<PushResponse | undefined> {
     if (this.#down !== undefined && !await this.#isUp()) return undefined;
-    how.sending();
+    options.sending();
     try {
-      return await this.#send({ event }, how);
+      return await this.#send({ event }, options);
     } catch (error) {
-      how.signal.throwIfAborted();
-      if (neverConnected(error)) return void this.#failed(error);
+      options.signal.throwIfAborted();
+      if (neverConnected(error)) return void this.#markDown(error);
       return await this.#isUp() ? { result: "failed", reason: messageOf(error) } : undefined;
     }
   }
 
-  /** Asks its services to register anew. It never rejects. */
+  /** Requests that the services at this address register again. Never rejects. */
   async wake(): Promise<void> {
-    await this.#ask({ register: true });
+    await this.#probe({ register: true });
   }
 
   #isUp(): boolean | Promise<boolean> {
     if (this.#down !== undefined && this.#context.clock.now() < this.#down.until) return false;
-    return this.#asking ??= this.#ask({}).finally(() => this.#asking = undefined);
+    return this.#pendingProbe ??= this.#probe({}).finally(() => this.#pendingProbe = undefined);
   }
 
-  async #ask(request: PushRequest): Promise<boolean> {
+  async #probe(request: PushRequest): Promise<boolean> {
     const { log, signal } = this.#context;
     try {
       await this.#send(request, { timeout: 0, signal });
     } catch (error) {
-      if (!signal.aborted) this.#failed(error);
+      if (!signal.aborted) this.#markDown(error);
       return false;
     }
     if (this.#down !== undefined) {
@@ -108,7 +108,7 @@ export class EdgeSite {
     return true;
   }
 
-  #failed(error: unknown): void {
+  #markDown(error: unknown): void {
     const { clock, log } = this.#context;
     const [down, now] = [this.#down, clock.now()];
     if (down === undefined) {
@@ -117,28 +117,30 @@ export class EdgeSite {
         reason: messageOf(error),
       });
     } else if (now < down.until) return;
-    const pause = down === undefined ? PAUSE.first : Math.min(2 * down.pause, PAUSE.longest);
+    const pause = down === undefined ? DOWN_BACKOFF.first : Math.min(2 * down.pause, DOWN_BACKOFF.longest);
     this.#down = { pause, until: now + pause };
   }
 
-  async #send(request: PushRequest, { timeout, signal }: Sending): Promise<PushResponse> {
+  async #send(request: PushRequest, { timeout, signal }: SendOptions): Promise<PushResponse> {
     const { fetch, key, clock } = this.#context;
-    const ms = Math.min(timeout + MARGIN, MAX_DELAY);
-    using late = abortAfter(clock, ms, `the edge has not responded within ${ms} ms`);
+    const totalTimeout = Math.min(timeout + TIMEOUT_MARGIN, MAX_DELAY);
+    using deadline = abortAfter(clock, totalTimeout, `the edge has not responded within ${totalTimeout} ms`);
     const response = await fetch(this.#url, {
       method: PUSH.method,
       headers: { "content-type": "application/json", [EDGE_PROOF]: await key.proofFor(this.#address) },
       body: JSON.stringify(request),
       redirect: "manual",
-      signal: AbortSignal.any([signal, late.signal]),
+      signal: AbortSignal.any([signal, deadline.signal]),
     });
-    const body = text(await readBody(response, RESPONSE));
+    const body = text(await readBody(response, RESPONSE_READ_OPTIONS));
     const json: unknown = response.headers.get("content-type")?.includes("json")
       ? JSON.parse(body)
       : undefined;
-    // A proxy or a parked domain may respond with 200 to anything.
-    if (response.ok && isObject(json) && RESULTS.includes(json.result)) return json as PushResponse;
-    const said = isObject(json) && typeof json.message === "string" ? `: ${json.message.slice(0, 300)}` : "";
-    throw new Error(`the edge has responded with HTTP ${response.status}${said}`);
+    // Check the body as well as the status, because a proxy or a parked domain may respond with 200 to anything.
+    if (response.ok && isObject(json) && VALID_RESULTS.includes(json.result)) return json as PushResponse;
+    const detail = isObject(json) && typeof json.message === "string"
+      ? `: ${json.message.slice(0, 300)}`
+      : "";
+    throw new Error(`the edge has responded with HTTP ${response.status}${detail}`);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The event history: stored events by topic, time and trace. The broker keeps them.
+ * The event history: finds the events that the broker has stored, by topic, time and trace.
  *
  * @module
  */
@@ -8,63 +8,66 @@ import type { Receipt } from "../../runtime/model/call.ts";
 
 /** An event to publish. */
 export interface NewEvent {
-  /** Its topic. */
+  /** The event's topic. */
   readonly topic: string;
-  /** The event. */
+  /** The event's payload. */
   readonly event: unknown;
-  /** Its id. @default {a new UUID} */
+  /** The event's id. @default {a new UUID} */
   readonly id?: string;
   /** Events with the same topic and key stay in order. @default {none} */
   readonly key?: string;
-  /** Its metadata. @default {only its trace} */
+  /** The event's metadata. @default {only the trace context} */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
 /** An event that the broker has stored. */
 export interface EventRecord {
-  /** Its id. */
+  /** The event's id. */
   readonly id: string;
-  /** An id that no other event has, as `ctx.uniqueEventId`. Missing if an earlier release serves the history. */
+  /**
+   * An id that no other event has, the same as `ctx.uniqueEventId`. Missing if an earlier release of muon serves the
+   * history.
+   */
   readonly uniqueId?: string | undefined;
-  /** Its topic. @default {the query named one `topic`} */
+  /** The event's topic. @default {missing if the query named a single `topic`} */
   readonly topic?: string;
-  /** Its position in the topic, or in the set of `topics`. Pass it as `after` to continue. */
+  /** The event's position in its topic, or in the set of `topics`. Pass it as `after` to continue from there. */
   readonly position: string;
-  /** When it was published, in ms since the epoch. */
+  /** When the event was published, in ms since the epoch. */
   readonly time: number;
-  /** Id of its trace. All events that one request has caused share it. Missing if the publisher sent no trace. */
+  /** The id of the event's trace, which all events caused by one request share. Missing if the publisher sent no trace. */
   readonly root?: string;
-  /** Its key, if it has one. */
+  /** The event's ordering key, if it has one. */
   readonly key?: string;
-  /** Its metadata, without credentials. */
+  /** The event's metadata, without credentials. */
   readonly metadata: Readonly<Record<string, string>>;
-  /** The event. */
+  /** The event's payload. */
   readonly event: unknown;
 }
 
 /** Which events to follow. */
 export interface EventFilter {
-  /** Their topic. */
+  /** The topic of the events. */
   readonly topic: string;
-  /** Only those after this position. */
+  /** Only events after this position. */
   readonly after?: string;
-  /** Only those from this time on, in ms since the epoch. */
+  /** Only events from this time on, in ms since the epoch. */
   readonly since?: number;
-  /** Only those of the trace with this id. */
+  /** Only events of the trace with this id. */
   readonly root?: string;
 }
 
 /** Which events to find. */
 export interface EventQuery extends EventFilter {
-  /** Only those before this time, in ms since the epoch. */
+  /** Only events before this time, in ms since the epoch. */
   readonly until?: number;
-  /** Most events to return. @default {all} */
+  /** The maximum number of events to return. @default {all} */
   readonly limit?: number;
 }
 
 /** Which events of several topics to follow. */
 export interface EventSetFilter extends Omit<EventFilter, "topic"> {
-  /** Their topics, 1 to 32. */
+  /** The topics of the events: 1 to 32 names. */
   readonly topics: readonly string[];
 }
 
@@ -76,24 +79,24 @@ export interface EventSetQuery extends EventSetFilter, Omit<EventQuery, "topic">
  * keeps no events, and `out_of_range` if events after `after` were already deleted.
  */
 export interface EventHistory {
-  /** Publishes an event. Subscribers get it like any other. */
+  /** Publishes an event. Subscribers receive it like any other event. */
   create(event: NewEvent): Promise<Receipt>;
   /** Returns an event, or `undefined` if it is not stored. It scans the topic, from `since` on. */
   read(key: EventKey, options?: { readonly signal?: AbortSignal }): Promise<EventRecord | undefined>;
-  /** Yields stored events, the oldest first. The signal ends it without an error. */
+  /** Yields stored events, the oldest first. Aborting the signal ends the iteration without an error. */
   search(
     query: EventQuery | EventSetQuery,
     options?: { readonly signal?: AbortSignal },
   ): AsyncIterable<EventRecord>;
-  /** Yields new events until the signal is aborted. With `after` or `since`, it begins with stored ones. */
+  /** Yields new events until the signal is aborted. With `after` or `since`, it begins with stored events. */
   stream(
     filter: EventFilter | EventSetFilter,
     options?: { readonly signal?: AbortSignal },
   ): AsyncIterable<EventRecord>;
 }
 
-/** Names one event. */
+/** Identifies one event. */
 export interface EventKey extends Pick<EventFilter, "topic" | "since"> {
-  /** Its `uniqueId`, or its `id`. If several events have that `id`, the oldest is meant. */
+  /** The event's `uniqueId` or `id`. If several events have that `id`, the oldest is meant. */
   readonly id: string;
 }

@@ -1,6 +1,6 @@
 /**
- * The resource `eventHistory`, which uses the broker itself or calls the service `muon.event`. It is apart from that
- * service, so that programs do not load the delivery of events to the edge.
+ * The resource `eventHistory`, which uses the broker directly or calls the service `muon.event`. This file is separate
+ * from that service, so that programs do not load the code that delivers events to the edge.
  *
  * @module
  */
@@ -41,17 +41,17 @@ export interface EventMethods {
   search(query: EventQuery | EventSetQuery, ctx: Context): AsyncIterable<EventRecord>;
   /** As {@link EventHistory.stream}. */
   stream(filter: EventFilter | EventSetFilter, ctx: Context): AsyncIterable<EventRecord>;
-  /** Describes the broker. */
+  /** Returns the name and the abilities of the service's broker. */
   abilities(input: void, ctx: Context): OsBroker;
-  /** Waits until the queues of a service on the edge are joined, or says why they are not. */
+  /** Waits until `muon.event` consumes the queues of a service on the edge. If that fails, `problem` says why. */
   joined(input: EdgeSubscriptions, ctx: Context): Promise<{ readonly problem: string | undefined }>;
-  /** Publishes an encoded event as it is. */
+  /** Publishes an event that is already encoded, without changing its body. */
   publish(message: RawMessage, ctx: Context): Promise<Published>;
-  /** Deletes an event that is not due yet. */
+  /** Deletes a delayed event that is not due yet. */
   cancel(name: MessageName, ctx: Context): Promise<{ readonly canceled: boolean }>;
 }
 
-/** What a client knows of the service `muon.event`. */
+/** The definition of the service `muon.event` as its clients need it, without the service's resources. */
 export const eventContract: ServiceDefinition<EventMethods> = defineService<EventMethods>("muon.event", {
   endpoints: {
     create: { input: NEW_EVENT, readOnly: false },
@@ -70,12 +70,12 @@ const wallClock: Resource<Pick<Clock, "wall">> = {
   open: ({ system: { clock } }) => ({ wall: () => clock.wall() }),
 };
 
-/** Returns the history of the broker of a call's process. */
+/** Returns an event history that uses this process's broker, and publishes within the given call. */
 export function historyOf(ctx: Context): BrokerHistory {
   return new BrokerHistory(ctx, ctx.use(wallClock));
 }
 
-function remote(client: Client<EventMethods>): EventHistory {
+function remoteHistory(client: Client<EventMethods>): EventHistory {
   return {
     create: (event) => client.create(event),
     read: async (key, { signal } = {}) => (await client.read(key, { signal })).record ?? undefined,
@@ -85,7 +85,8 @@ function remote(client: Client<EventMethods>): EventHistory {
 }
 
 /**
- * The events that the broker keeps. With `MUON_OS_SERVICES=event`, those of the service `muon.event` and its broker.
+ * The resource for finding the events that the broker stores. With `MUON_OS_SERVICES=event`, it calls the service
+ * `muon.event`, which uses its own broker.
  *
  * @example
  * ```ts
@@ -96,11 +97,11 @@ export const eventHistory: Resource<EventHistory> = {
   name: "event history",
   open: (context) =>
     usesService(context, "event")
-      ? remote(clientOf(context, eventContract))
+      ? remoteHistory(clientOf(context, eventContract))
       : new BrokerHistory(context.caller, context.system.clock),
-  // A handler's events belong to its trace.
+  // Bind the history to the call, so that the events that a handler creates belong to the handler's trace.
   bind: (opened, ctx) =>
     opened instanceof BrokerHistory
       ? counted(historyOf(ctx), ctx)
-      : counted(remote(ctx.client(eventContract, { credentials: ctx.use(osCredentials) })), ctx),
+      : counted(remoteHistory(ctx.client(eventContract, { credentials: ctx.use(osCredentials) })), ctx),
 };

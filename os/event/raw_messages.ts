@@ -1,5 +1,5 @@
 /**
- * Publishes messages as they are, for callers that cannot reach the broker, such as services on the edge.
+ * Publishes already encoded messages for callers that cannot reach the broker, such as services on the edge.
  *
  * @module
  */
@@ -18,32 +18,32 @@ import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { checkedHeader } from "../auth/reserved_keys.ts";
 import { ANY_TEXT, type Field, fields, numberIn, optional, PAIRS, textFor } from "../service/fields.ts";
 
-/** Names a message. */
+/** Identifies a message by its topic and id. */
 export interface MessageName {
-  /** Its topic. */
+  /** The message's topic. */
   readonly topic: string;
-  /** Its id. */
+  /** The message's id. */
   readonly id: string;
 }
 
 /** An encoded event. */
 export interface RawMessage extends MessageName {
-  /** Its headers. */
+  /** The message's headers. */
   readonly header: Readonly<Record<string, string>>;
-  /** Its body. */
+  /** The message's encoded body. */
   readonly body: Uint8Array;
   /** Messages with the same topic and key stay in order. @default {none} */
   readonly key?: string;
-  /** When it is due, in ms since the epoch. @default {now} */
+  /** When the message is due for delivery, in ms since the epoch. @default {now} */
   readonly at?: number;
 }
 
-const BYTES: Field = {
+const BYTES_FIELD: Field = {
   expected: "bytes",
   json: { type: "string", contentEncoding: "base64" },
   accepts: (value) => value instanceof Uint8Array,
 };
-const NAME = {
+const MESSAGE_NAME_FIELDS = {
   topic: textFor((topic) => {
     checkTopicName(topic);
     if (isPattern(topic)) throw new TypeError("a pattern");
@@ -52,13 +52,13 @@ const NAME = {
 };
 
 /** Schema of a {@link MessageName}. */
-export const MESSAGE_NAME: StandardSchemaV1<MessageName> = fields<MessageName>(NAME);
+export const MESSAGE_NAME: StandardSchemaV1<MessageName> = fields<MessageName>(MESSAGE_NAME_FIELDS);
 
 /** Schema of a {@link RawMessage}. */
 export const RAW_MESSAGE: StandardSchemaV1<RawMessage> = fields<RawMessage>({
-  ...NAME,
+  ...MESSAGE_NAME_FIELDS,
   header: PAIRS,
-  body: BYTES,
+  body: BYTES_FIELD,
   key: optional(ANY_TEXT),
   at: optional(numberIn(-8.64e15, 8.64e15)),
 });
@@ -79,28 +79,29 @@ export async function publishRaw(
   { topic, id, header, body, key, at }: RawMessage,
   ctx: Context,
 ): Promise<Published> {
-  // Subscribers read these, and the rules have checked only the fields.
-  const others = Object.entries(header).filter(([name]) => !/^micro-(topic|id)$/i.test(name));
-  const named = { ...Object.fromEntries(others), "Micro-Topic": topic, "Micro-Id": id };
-  const message = { id, header: checkedHeader(ctx, topic, named), body, key: key ?? undefined };
+  // Overwrite the topic and id headers with the request's fields: subscribers read the headers, but the access rules
+  // have checked only the fields.
+  const otherHeaders = Object.entries(header).filter(([name]) => !/^micro-(topic|id)$/i.test(name));
+  const headers = { ...Object.fromEntries(otherHeaders), "Micro-Topic": topic, "Micro-Id": id };
+  const message = { id, header: checkedHeader(ctx, topic, headers), body, key: key ?? undefined };
   const { broker } = ctx.use(ownBroker);
-  if (typeof at === "number" && broker.can.schedule !== true) throw noSchedule(broker);
+  if (typeof at === "number" && broker.can.schedule !== true) throw noSchedulingError(broker);
   try {
     return await broker.publish(topic, message, { signal: ctx.signal, ...typeof at === "number" && { at } });
   } catch (cause) {
     if (cause instanceof RefusedMessage) return { refused: cause.detail };
-    const isWrong = cause instanceof TypeError || cause instanceof RangeError;
-    throw isWrong ? ownError("invalid_argument", cause.message, { cause }) : cause;
+    const isCallerMistake = cause instanceof TypeError || cause instanceof RangeError;
+    throw isCallerMistake ? ownError("invalid_argument", cause.message, { cause }) : cause;
   }
 }
 
-/** Deletes a message that is not due yet. */
+/** Deletes a delayed message that is not due yet. */
 export async function cancelRaw({ topic, id }: MessageName, ctx: Context): Promise<boolean> {
   const { broker } = ctx.use(ownBroker);
-  if (broker.cancel === undefined) throw noSchedule(broker);
+  if (broker.cancel === undefined) throw noSchedulingError(broker);
   return await broker.cancel(topic, id);
 }
 
-function noSchedule({ name }: Broker): MuonError {
+function noSchedulingError({ name }: Broker): MuonError {
   return ownError("unimplemented", `The ${name} broker of muon.event keeps no events for later`);
 }

@@ -1,6 +1,6 @@
 /**
- * Publishes an event for each node that enters or leaves the registry. The service `muon.event` does it for all, so a
- * service needs no broker for it, and one that crashes is reported, too.
+ * Publishes an event for each node that enters or leaves the registry. The service `muon.event` does this on behalf of
+ * all services. So a service needs no broker for these events, and a service that crashes is reported, too.
  *
  * @module
  */
@@ -17,19 +17,22 @@ import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { nameOf, type NodeName, placesOf } from "../nodes/places.ts";
 import { ANY_TEXT, fields, integer, oneOf } from "../service/fields.ts";
 
-/** A node that has started or stopped. It has no metadata, which may hold secrets. */
+/** The event for a node that has started or stopped. It omits the node's metadata, which may hold secrets. */
 export interface ServiceChange extends NodeName {
   /** Whether the node has entered the registry, or left it. */
   readonly action: "service.started" | "service.stopped";
-  /** Version of its service. */
+  /** The version of the node's service. */
   readonly version: string;
-  /** Its `host:port`. */
+  /** The node's `host:port`. */
   readonly address: string;
-  /** When `muon.event` saw it, in ms since the epoch. */
+  /** When `muon.event` noticed the change, in ms since the epoch. */
   readonly time: number;
 }
 
-/** The topic to which the service `muon.event` publishes each start and stop. Its key is the id of the node. */
+/**
+ * The topic to which the service `muon.event` publishes each start and stop of a node. The key of each event is the
+ * node's id.
+ */
 export const serviceChanged: Topic<StandardSchemaV1<ServiceChange>> = {
   name: "muon.service.changed",
   schema: fields<ServiceChange>({
@@ -42,16 +45,19 @@ export const serviceChanged: Topic<StandardSchemaV1<ServiceChange>> = {
   }),
 };
 
-/** Pause before the registry or the broker is tried again, in ms. */
-const RETRY = 1_000;
+/** The delay before a failed call to the registry or the broker is retried, in ms. */
+const RETRY_DELAY = 1_000;
 /** How long a stop waits for the last changes to be published, in ms. */
-const CLOSING = 1_000;
-/** Most changes that wait for the broker. With more, the older half is dropped. */
-const MOST_WAITING = 10_000;
+const FLUSH_TIMEOUT = 1_000;
+/** The maximum number of changes that are queued for the broker. When the queue overflows, its older half is dropped. */
+const MAX_QUEUED_CHANGES = 10_000;
 
 type Instance = Omit<ServiceChange, "action" | "time">;
 
-/** Publishes the changes after its first read of the registry. The last are the stops of its own process. */
+/**
+ * The resource that publishes the starts and stops of nodes, beginning after its first read of the registry. Its last
+ * events are the stops of the nodes in its own process.
+ */
 export const serviceChanges: Resource<AsyncDisposable> = {
   name: "starts and stops",
   open(context) {
@@ -62,7 +68,7 @@ export const serviceChanges: Resource<AsyncDisposable> = {
     return {
       async [Symbol.asyncDispose]() {
         closing.abort();
-        const timer = context.system.clock.after(CLOSING, () => closed.abort());
+        const timer = context.system.clock.after(FLUSH_TIMEOUT, () => closed.abort());
         await untilAborted(publishing, closed.signal).catch(() => {});
         timer.cancel();
       },
@@ -70,7 +76,10 @@ export const serviceChanges: Resource<AsyncDisposable> = {
   },
 };
 
-/** After `closing`, it reads the registry once more, and publishes what is left until `signal` is aborted. */
+/**
+ * Watches the registry and publishes its changes. After `closing` is aborted, reads the registry once more, and
+ * publishes the remaining changes until `signal` is aborted.
+ */
 async function publishChanges(
   context: ResourceContext,
   { closing, signal }: { readonly closing: AbortSignal; readonly signal: AbortSignal },
@@ -78,15 +87,15 @@ async function publishChanges(
   const { caller, log, system: { entropy } } = context;
   const changes = new PushIterator<ServiceChange>({
     signal,
-    limit: MOST_WAITING,
+    limit: MAX_QUEUED_CHANGES,
     overflow(waiting) {
       log.error("starts and stops of services are dropped: too many wait for the broker", {
-        dropped: MOST_WAITING / 2,
+        dropped: MAX_QUEUED_CHANGES / 2,
       });
-      return waiting.slice(MOST_WAITING / 2);
+      return waiting.slice(MAX_QUEUED_CHANGES / 2);
     },
   });
-  const nodes = await persist(context, { signal: closing, doing: "watch the registry" }, async () => {
+  const nodes = await retryUntilDone(context, { signal: closing, doing: "watch the registry" }, async () => {
     const nodes = watchNodes(context, (change) => changes.push(change));
     await untilAborted(nodes.watch.first, closing).catch(async (error) => {
       await nodes.watch[Symbol.asyncDispose]();
@@ -99,9 +108,9 @@ async function publishChanges(
   if (closing.aborted) finish();
   else closing.addEventListener("abort", finish);
   for await (const change of changes) {
-    // Each attempt has the same id, in case the broker has stored an earlier one.
+    // Use the same event id for every attempt, in case the broker has stored an earlier attempt.
     const options = { id: uuid(entropy), key: change.node, signal };
-    await persist(
+    await retryUntilDone(
       context,
       { signal, doing: "publish starts and stops" },
       () => caller.publish(serviceChanged, change, options),
@@ -113,19 +122,22 @@ function watchNodes(
   { registry, log, system: { clock, random } }: ResourceContext,
   changed: (change: ServiceChange) => void,
 ): { readonly watch: RecordWatch; finish(signal: AbortSignal): Promise<void> } {
-  const known = new Map<string, ReadonlyMap<string, Instance>>();
+  const instancesByService = new Map<string, ReadonlyMap<string, Instance>>();
   const compare = (name: string, records: readonly ServiceRecord[]): void => {
     if (name === BROKER_SERVICE) return;
-    const [before, after] = [known.get(name) ?? new Map<string, Instance>(), instancesOf(records)];
-    if (after.size === 0) known.delete(name);
-    else known.set(name, after);
+    const [before, after] = [
+      instancesByService.get(name) ?? new Map<string, Instance>(),
+      instancesOf(records),
+    ];
+    if (after.size === 0) instancesByService.delete(name);
+    else instancesByService.set(name, after);
     if (!watch.known) return;
     const time = Math.round(clock.wall());
-    for (const [key, one] of before) {
-      if (!after.has(key)) changed({ action: "service.stopped", ...one, time });
+    for (const [key, instance] of before) {
+      if (!after.has(key)) changed({ action: "service.stopped", ...instance, time });
     }
-    for (const [key, one] of after) {
-      if (!before.has(key)) changed({ action: "service.started", ...one, time });
+    for (const [key, instance] of after) {
+      if (!before.has(key)) changed({ action: "service.started", ...instance, time });
     }
   };
   const watch: RecordWatch = new RecordWatch({ registry, clock, random, log, changed: compare });
@@ -134,7 +146,9 @@ function watchNodes(
     async finish(signal) {
       await watch[Symbol.asyncDispose]();
       await Promise.allSettled(
-        [...known.keys()].map(async (name) => compare(name, await registry.getService(name, { signal }))),
+        [...instancesByService.keys()].map(async (name) =>
+          compare(name, await registry.getService(name, { signal }))
+        ),
       );
     },
   };
@@ -142,26 +156,30 @@ function watchNodes(
 
 function instancesOf(records: readonly ServiceRecord[]): ReadonlyMap<string, Instance> {
   return new Map(
-    placesOf(records).map((place) => {
-      const instance = { ...nameOf(place), version: place.record.version, address: place.node.address };
+    placesOf(records).map((registeredNode) => {
+      const instance = {
+        ...nameOf(registeredNode),
+        version: registeredNode.record.version,
+        address: registeredNode.node.address,
+      };
       return [JSON.stringify(instance), instance];
     }),
   );
 }
 
-/** Tries until it succeeds. Returns `undefined` if the signal is aborted first. */
-async function persist<T>(
+/** Retries `work` until it succeeds. Returns `undefined` if the signal is aborted first. */
+async function retryUntilDone<T>(
   { log, system }: ResourceContext,
   { signal, doing }: { readonly signal: AbortSignal; readonly doing: string },
   work: () => Promise<T>,
 ): Promise<T | undefined> {
-  for (let failed = false; !signal.aborted; failed = true) {
+  for (let hasFailed = false; !signal.aborted; hasFailed = true) {
     try {
       return await work();
     } catch (error) {
-      if (!failed && !signal.aborted) log.warn(`muon.event cannot ${doing}, and keeps trying`, { error });
+      if (!hasFailed && !signal.aborted) log.warn(`muon.event cannot ${doing}, and keeps trying`, { error });
     }
-    await sleep(system.clock, RETRY, { signal, background: true }).catch(() => {});
+    await sleep(system.clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
   }
   return undefined;
 }

@@ -1,5 +1,6 @@
 /**
- * Reads several topics as one sequence. A position in it has the position in each topic, so it can be resumed.
+ * Reads several topics as one sequence. A position in that sequence contains the position in each topic, so reading can
+ * be resumed.
  *
  * @module
  */
@@ -16,95 +17,102 @@ export type TopicReader = (
   options: { readonly follow: boolean; readonly signal: AbortSignal },
 ) => AsyncIterable<EventRecord>;
 
-/** How far a set was read. */
+/** How far a set of topics has been read. */
 interface Cursor {
-  /** Where topics without a position begin, in ms since the epoch. */
+  /** The start time for topics that have no position yet, in ms since the epoch. */
   readonly since: number;
   /** Position of the last event of each topic. */
   readonly after: Map<string, string>;
 }
 
-type Source = { readonly topic: string; readonly records: AsyncIterator<EventRecord> };
-type Head = Source & { readonly record: EventRecord };
+type TopicSource = { readonly topic: string; readonly records: AsyncIterator<EventRecord> };
+type NextEvent = TopicSource & { readonly record: EventRecord };
 
 /**
- * Yields the stored events of several topics by time, and with `follow` new ones as they come.
+ * Yields the stored events of several topics in the order of time. With `follow`, then yields new events as they
+ * arrive.
  *
  * @param options `now`: the time in ms since the epoch.
- * @throws {MuonError} `invalid_argument`, if `after` is no position in a set. An error of one topic ends all.
+ * @throws {MuonError} `invalid_argument`, if `after` is not a position in a set of topics. An error in one topic ends
+ *   the reading of all topics.
  */
 export async function* readSet(
-  { topics: given, after, ...query }: Omit<EventSetQuery, "limit">,
-  { read, follow, now, signal: outer }: {
+  { topics: topicList, after, ...query }: Omit<EventSetQuery, "limit">,
+  { read, follow, now, signal: callerSignal }: {
     readonly read: TopicReader;
     readonly follow: boolean;
     readonly now: number;
     readonly signal: AbortSignal | undefined;
   },
 ): AsyncGenerator<EventRecord, void> {
-  const topics = [...new Set(given)];
+  const topics = [...new Set(topicList)];
   const onlyNew = follow && after === undefined && query.since === undefined;
   const resumed = after === undefined ? undefined : parseCursor(after);
   const cursor: Cursor = {
     since: onlyNew ? Math.floor(now) : Math.max(resumed?.since ?? 0, query.since ?? 0),
     after: resumed?.after ?? new Map(),
   };
-  const ended = new AbortController();
-  const signal = outer === undefined ? ended.signal : AbortSignal.any([outer, ended.signal]);
-  const opened: Source[] = [];
+  const abortController = new AbortController();
+  const signal = callerSignal === undefined
+    ? abortController.signal
+    : AbortSignal.any([callerSignal, abortController.signal]);
+  const openSources: TopicSource[] = [];
   const open = (follow: boolean) =>
     topics.map((topic) => {
       const position = cursor.after.get(topic);
       const start = position !== undefined ? { after: position } : onlyNew ? {} : { since: cursor.since };
       const records = read({ ...query, topic, ...start }, { follow, signal })[Symbol.asyncIterator]();
-      opened.push({ topic, records });
-      return opened.at(-1)!;
+      openSources.push({ topic, records });
+      return openSources.at(-1)!;
     });
-  const heads = async function* () {
-    if (!onlyNew) yield* byTime(open(false));
-    if (follow && !signal.aborted) yield* asTheyCome(open(true));
+  const nextEvents = async function* () {
+    if (!onlyNew) yield* mergeByTime(open(false));
+    if (follow && !signal.aborted) yield* mergeByArrival(open(true));
   };
   try {
-    for await (const { topic, record } of heads()) {
+    for await (const { topic, record } of nextEvents()) {
       if (signal.aborted) return;
       cursor.after.set(topic, record.position);
       yield { ...record, topic, position: positionOf(cursor) };
     }
   } finally {
-    ended.abort();
-    await Promise.allSettled(opened.map(({ records }) => records.return?.()));
+    abortController.abort();
+    await Promise.allSettled(openSources.map(({ records }) => records.return?.()));
   }
 }
 
-async function headOf(source: Source): Promise<Head | undefined> {
+async function readNextEvent(source: TopicSource): Promise<NextEvent | undefined> {
   const next = await source.records.next();
   return next.done ? undefined : { ...source, record: next.value };
 }
 
-async function* byTime(sources: readonly Source[]): AsyncGenerator<Head, void> {
-  const heads = await Promise.all(sources.map(headOf));
+async function* mergeByTime(sources: readonly TopicSource[]): AsyncGenerator<NextEvent, void> {
+  const nextEvents = await Promise.all(sources.map(readNextEvent));
   for (;;) {
-    const times = heads.map((head) => head?.record.time ?? Infinity);
-    const at = times.indexOf(Math.min(...times));
-    const oldest = heads[at];
+    const times = nextEvents.map((nextEvent) => nextEvent?.record.time ?? Infinity);
+    const index = times.indexOf(Math.min(...times));
+    const oldest = nextEvents[index];
     if (oldest === undefined) return;
     yield oldest;
-    heads[at] = await headOf(oldest);
+    nextEvents[index] = await readNextEvent(oldest);
   }
 }
 
-/** Reads at most one event of each topic ahead. `Promise.race` would keep memory for each event while a topic is silent. */
-async function* asTheyCome(sources: readonly Source[]): AsyncGenerator<Head, void> {
-  const arrived = new PushIterator<Head>({ limit: sources.length });
-  const pull = (source: Source) =>
-    void headOf(source).then(
-      (head) => head === undefined ? arrived.end() : arrived.push(head),
+/**
+ * Merges the topics' events in the order of arrival, reading at most one event ahead in each topic. It avoids
+ * `Promise.race`, which would leak memory for each event while one topic is idle.
+ */
+async function* mergeByArrival(sources: readonly TopicSource[]): AsyncGenerator<NextEvent, void> {
+  const arrived = new PushIterator<NextEvent>({ limit: sources.length });
+  const pull = (source: TopicSource) =>
+    void readNextEvent(source).then(
+      (nextEvent) => nextEvent === undefined ? arrived.end() : arrived.push(nextEvent),
       (error) => arrived.end(error),
     );
   sources.forEach(pull);
-  for await (const head of arrived) {
-    yield head;
-    pull(head);
+  for await (const nextEvent of arrived) {
+    yield nextEvent;
+    pull(nextEvent);
   }
 }
 
@@ -120,7 +128,7 @@ function parseCursor(position: string): Cursor {
       return { since, after: new Map(Object.entries(after as Record<string, string>)) };
     }
   } catch {
-    // Refused below.
+    // A position that cannot be decoded gets the error below.
   }
   throw new MuonError(
     "invalid_argument",
