@@ -1,5 +1,5 @@
 /**
- * Logs: the latest lines of all nodes, read where they were written.
+ * Reads the latest log lines of all nodes, directly from the nodes that wrote them.
  *
  * @module
  */
@@ -10,13 +10,13 @@ import type { UnreadNode } from "../nodes/recordings.ts";
 
 /** Which lines to read. */
 export interface LogQuery {
-  /** Only those of the processes that serve this service. @default {all} */
+  /** Only lines of the processes that serve this service. @default {all} */
   readonly service?: string;
-  /** Lowest level. @default {"debug"} */
+  /** The lowest level to include. @default {"debug"} */
   readonly level?: RecordedLine["level"];
-  /** Earliest time, in ms since the epoch. @default {all that the nodes have} */
+  /** The earliest time to include, in ms since the epoch. @default {all that the nodes have} */
   readonly since?: number;
-  /** Only those of the trace with this id. @default {all} */
+  /** Only lines of the trace with this id. @default {all} */
   readonly trace?: string;
   /** Whether to continue with new lines and new nodes, until the signal is aborted. @default {false} */
   readonly follow?: boolean;
@@ -24,22 +24,22 @@ export interface LogQuery {
 
 /** A log line of some node. */
 export interface LogEntry extends RecordedLine {
-  /** The node that wrote it. */
+  /** The node that wrote the line. */
   readonly recordedBy: NodeName;
 }
 
-/** A part of a result. */
+/** One batch of the log lines that a query finds. */
 export interface LogBatch {
   /** Up to 100 lines, the oldest first. */
   readonly lines: readonly LogEntry[];
-  /** Nodes whose lines are missing. */
+  /** The nodes that could not be read, so that their lines are missing. */
   readonly unread: readonly UnreadNode[];
 }
 
-/** Reads the log lines of all nodes. Each process keeps its latest 1,000 in memory. */
+/** Reads the log lines of all nodes. Each process keeps its latest 1,000 lines in memory. */
 export interface Logs {
   /**
-   * Yields at least one batch. The signal ends it without an error.
+   * Yields the matching lines in at least one batch. Aborting the signal ends the iteration without an error.
    *
    * @throws {MuonError} `invalid_argument` for a wrong query; `unavailable`, if the registry cannot be read.
    */

@@ -1,5 +1,5 @@
 /**
- * Reads logs by asking each node.
+ * Reads logs by querying each node.
  *
  * @module
  */
@@ -23,8 +23,8 @@ import {
 import { BOOLEAN, checked, fields, numberIn, oneOf, optional, TEXT, TRACE_ID } from "../service/fields.ts";
 import type { LogBatch, LogQuery, Logs } from "./log.ts";
 
-/** Lines in a batch. With 8,000 characters each, they fit into one message. */
-const BATCH = 100;
+/** The maximum number of lines in a batch. Even with 8,000 characters each, they fit into one message. */
+const BATCH_SIZE = 100;
 
 /** Schema of a {@link LogQuery}. */
 export const LOG_QUERY: StandardSchemaV1<LogQuery> = fields<LogQuery>({
@@ -50,11 +50,11 @@ export class NodeLogs implements Logs {
   }
 
   async *read(
-    given?: LogQuery,
+    input?: LogQuery,
     { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<LogBatch, void> {
     warnOfNames(others, { names: ["signal"], of: "logs.read" });
-    const query = checked(LOG_QUERY, given, "query");
+    const query = checked(LOG_QUERY, input, "query");
     const { service, trace } = query;
     const records = () => recordsOf(this.#context.registry, { service, signal });
     if (query.follow) {
@@ -63,14 +63,15 @@ export class NodeLogs implements Logs {
       }
       return;
     }
-    const found: Recording[] = [];
+    const recordings: Recording[] = [];
     try {
       const unread = await readRecordings(this.#context, await records(), {
         request: { what: ["lines"], trace },
         signal,
-        take: (part) => found.push({ ...part, lines: part.lines.filter((line) => matches(line, query)) }),
+        take: (recording) =>
+          recordings.push({ ...recording, lines: recording.lines.filter((line) => matches(line, query)) }),
       });
-      yield* batchesOf(linesOf(found), unread);
+      yield* batchesOf(linesOf(recordings), unread);
     } catch (error) {
       if (signal?.aborted !== true) throw error;
     }
@@ -78,10 +79,13 @@ export class NodeLogs implements Logs {
 }
 
 function* batchesOf(lines: readonly NodeLine[], unread: readonly Unread[]): Generator<LogBatch, void> {
-  for (let at = 0; at === 0 || at < lines.length; at += BATCH) {
+  for (let offset = 0; offset === 0 || offset < lines.length; offset += BATCH_SIZE) {
     yield {
-      lines: lines.slice(at, at + BATCH).map((each) => ({ ...each.line, recordedBy: nameOf(each) })),
-      unread: at === 0 ? unreadNodes(unread) : [],
+      lines: lines.slice(offset, offset + BATCH_SIZE).map((nodeLine) => ({
+        ...nodeLine.line,
+        recordedBy: nameOf(nodeLine),
+      })),
+      unread: offset === 0 ? unreadNodes(unread) : [],
     };
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The service `muon.log`, and the resource `logs`, which asks the nodes itself or calls that service.
+ * The service `muon.log`, and the resource `logs`, which queries the nodes directly or calls that service.
  *
  * @module
  */
@@ -17,7 +17,7 @@ export interface LogMethods {
   read(query: LogQuery, ctx: Context): AsyncIterable<LogBatch>;
 }
 
-const embedded: Resource<Logs> = { name: "logs", open: (context) => new NodeLogs(context) };
+const directLogs: Resource<Logs> = { name: "logs", open: (context) => new NodeLogs(context) };
 
 /** Definition of the service `muon.log`. */
 export const logDefinition: ServiceDefinition<LogMethods> = defineService<LogMethods>("muon.log", {
@@ -26,7 +26,7 @@ export const logDefinition: ServiceDefinition<LogMethods> = defineService<LogMet
 
 /** Implements the service `muon.log`. */
 export const logService: LogMethods = {
-  read: (query, ctx) => untilStopped(ctx, (signal) => ctx.use(embedded).read(query, { signal })),
+  read: (query, ctx) => untilStopped(ctx, (signal) => ctx.use(directLogs).read(query, { signal })),
 };
 
 /**
@@ -40,7 +40,7 @@ export const logService: LogMethods = {
 export const logs: Resource<Logs> = {
   name: "logs",
   open(context) {
-    if (!usesService(context, "log")) return context.use(embedded);
+    if (!usesService(context, "log")) return context.use(directLogs);
     const client = clientOf(context, logDefinition);
     return {
       read: (query = {}, { signal } = {}) => untilCanceled(signal, (options) => client.read(query, options)),

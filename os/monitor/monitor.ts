@@ -10,41 +10,45 @@ import type { NodeName } from "../nodes/places.ts";
 /**
  * State of a node.
  *
- * - `up`: it responds, and its readiness checks pass. The monitor does not run the checks of a node with `ops: false`.
- * - `not ready`: it responds, but a check fails, or it is starting or stopping.
- * - `silent`: it is registered, but did not respond to two calls in a row.
- * - `gone`: it has left the registry.
- * - `unknown`: its first check has not ended.
+ * - `up`: the node responds, and its readiness checks pass. The monitor does not run the checks of a node with `ops:
+ *   false`.
+ * - `not ready`: the node responds, but a check fails, or the node is starting or stopping.
+ * - `silent`: the node is registered, but did not respond to two calls in a row.
+ * - `gone`: the node has left the registry.
+ * - `unknown`: the node's first check has not finished.
  */
 export type NodeState = "up" | "not ready" | "silent" | "gone" | "unknown";
 
 /** What the monitor knows of a node. */
 export interface NodeHealth extends NodeName {
-  /** Version of its service. */
+  /** The version of the node's service. */
   readonly version: string;
-  /** Its `host:port`. */
+  /** The node's `host:port`. */
   readonly address: string;
-  /** Its state. */
+  /** The node's current state. */
   readonly state: NodeState;
   /** When the monitor first saw this state, in ms since the epoch. */
   readonly since: number;
-  /** The reasons by check, as in `/readyz`. A silent node has the check `response`. */
+  /**
+   * The reason for each failing check, by the check's name, as in `/readyz`. For a silent node, the failing check is
+   * named `response`.
+   */
   readonly failing: Readonly<Record<string, string>>;
 }
 
-/** A node whose state has changed, or for which other checks fail. */
+/** A node whose state has changed, or whose set of failing checks has changed. */
 export interface NodeChange extends NodeHealth {
-  /** Its state before; `unknown` for a new node, and at the start of a watch. */
+  /** The node's previous state; `unknown` for a new node, and at the start of a watch. */
   readonly previous: NodeState;
 }
 
 /** What the monitor knows of a service. */
 export interface ServiceHealth {
-  /** Its name. */
+  /** The service's name. */
   readonly service: string;
-  /** Whether all of its registered nodes are up, some, or none. */
+  /** `up` if all registered nodes of the service are up, `degraded` if only some are, and `down` if none is. */
   readonly state: "up" | "degraded" | "down";
-  /** Its nodes, by id. A node that is gone is listed for 5 minutes. */
+  /** The service's nodes, sorted by id. A node that is gone stays listed for 5 minutes. */
   readonly nodes: readonly NodeHealth[];
 }
 
@@ -52,20 +56,23 @@ export interface ServiceHealth {
 export interface NodeStats extends NodeName {
   /** The counters. `cpu` is missing if the node does not report it. */
   readonly stats?: Pick<Stats, "uptime" | "requests" | "errors" | "inflight" | "cpu">;
-  /** Why there are none. */
+  /** Why `stats` is missing. */
   readonly error?: string;
 }
 
-/** Checks every node in the registry each 10 seconds. Its methods reject with `unavailable` until it can read the registry. */
+/**
+ * Checks every node in the registry every 10 seconds. Its methods reject with `unavailable` until it can read the
+ * registry.
+ */
 export interface Monitor {
-  /** Returns all services, by name. */
+  /** Returns the health of all services, sorted by name. */
   services(): Promise<readonly ServiceHealth[]>;
-  /** Returns one service. Without nodes it is `down`. */
+  /** Returns the health of one service. A service without nodes is `down`. */
   status(service: string): Promise<ServiceHealth>;
   /** As {@link Monitor.status}, but checks the nodes now. */
   check(service: string): Promise<ServiceHealth>;
-  /** Asks the nodes of a service for their counters. */
+  /** Requests the counters of a service's nodes. */
   stats(service: string): Promise<readonly NodeStats[]>;
-  /** Yields the current state of each node, then each change. The signal ends it without an error. */
+  /** Yields the current state of each node, then each change. Aborting the signal ends the iteration without an error. */
   watch(options?: { readonly service?: string; readonly signal?: AbortSignal }): AsyncIterable<NodeChange>;
 }

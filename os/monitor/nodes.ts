@@ -1,5 +1,5 @@
 /**
- * The monitor that watches the registry and asks each node.
+ * Implements the monitor: watches the registry, and checks each node directly.
  *
  * @module
  */
@@ -18,34 +18,37 @@ import type { Monitor, NodeChange, NodeHealth, NodeStats, ServiceHealth } from "
 import { checkNode, type Finding, statsOf } from "./probe.ts";
 import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
 
-/** Longest time between two checks of a node, in ms. Up to a fifth less, at random, spreads the checks. */
-const INTERVAL = 10_000;
+/**
+ * The longest time between two checks of a node, in ms. Each wait is shortened at random by up to a fifth, to spread
+ * the checks.
+ */
+const CHECK_INTERVAL = 10_000;
 /** Time until a node that is starting is checked again, in ms. */
-const STARTING = 1_000;
+const STARTING_CHECK_INTERVAL = 1_000;
 /** How long a node that is gone stays listed, in ms. */
-const REMEMBER = 300_000;
+const GONE_NODE_RETENTION = 300_000;
 /** How long a reader waits for the registry, and then for the first checks, in ms. */
-const PATIENCE = 5_000;
-/** Checks at a time. Thousands at once would time out in this process. */
-const AT_ONCE = 64;
+const FIRST_RESULT_TIMEOUT = 5_000;
+/** The maximum number of concurrent checks. With thousands at once, this process would be so busy that they time out. */
+const MAX_CONCURRENT_CHECKS = 64;
 
-interface Tracked {
+interface TrackedNode {
   place: Place;
   health: NodeHealth;
-  /** Starts the next check, or forgets a node that is gone. */
+  /** The timer for the node's next check, or for removing a node that is gone. */
   timer?: Timer;
   checking?: Promise<void> | undefined;
 }
 
-/** Implements {@link Monitor}. It begins with the first use. */
+/** Implements {@link Monitor}. Monitoring starts with the first use. */
 export class NodeMonitor implements Monitor, AsyncDisposable {
   readonly #context: ResourceContext;
   readonly #closing = new AbortController();
-  /** By service, then by version and id. */
-  readonly #services = new Map<string, Map<string, Tracked>>();
+  /** The tracked nodes by service, and then by version and node id. */
+  readonly #services = new Map<string, Map<string, TrackedNode>>();
   readonly #watchers = new Set<(change: NodeChange) => void>();
-  readonly #queued: (() => void)[] = [];
-  #running = 0;
+  readonly #queuedChecks: (() => void)[] = [];
+  #runningChecks = 0;
   #watch: RecordWatch | undefined;
 
   constructor(context: ResourceContext) {
@@ -53,20 +56,21 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   }
 
   async services(): Promise<readonly ServiceHealth[]> {
-    await this.#checked();
+    await this.#waitForFirstChecks();
     return [...this.#services.keys()].sort(compare).map((name) => this.#healthOf(name));
   }
 
   async status(service: string): Promise<ServiceHealth> {
-    await this.#checked(service);
+    await this.#waitForFirstChecks(service);
     return this.#healthOf(service);
   }
 
   async check(service: string): Promise<ServiceHealth> {
-    await this.#begin();
+    await this.#startWatching();
     await Promise.all(
-      this.#live(service).map(async (tracked) => {
-        // A check in progress may have asked before the caller's change.
+      this.#registeredNodes(service).map(async (tracked) => {
+        // Wait for a running check and then start a new one, because the running check may predate a change that the
+        // caller has made.
         await tracked.checking;
         await this.#check(tracked);
       }),
@@ -77,40 +81,43 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   async stats(service: string): Promise<readonly NodeStats[]> {
     return await askEach(
       await this.places(service),
-      (place) => statsOf(this.#context.caller, place, this.#closing.signal),
+      (registeredNode) => statsOf(this.#context.caller, registeredNode, this.#closing.signal),
     );
   }
 
-  /** Returns the registered nodes of a service, or of all. */
+  /** Returns the registered nodes of a service, or of all services. */
   async places(service?: string): Promise<readonly Place[]> {
-    await this.#begin();
-    return this.#live(service).map(({ place }) => place);
+    await this.#startWatching();
+    return this.#registeredNodes(service).map(({ place: registeredNode }) => registeredNode);
   }
 
   async *watch(
     { service, signal, ...others }: { readonly service?: string; readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<NodeChange, void> {
     warnOfNames(others, { names: ["service", "signal"], of: "monitor.watch" });
-    await this.#begin();
+    await this.#startWatching();
     const changes = new PushIterator<NodeChange>({
       limit: 100_000,
       signal: AbortSignal.any([this.#closing.signal, ...(signal === undefined ? [] : [signal])]),
     });
     const watcher = (change: NodeChange) =>
       (service ?? change.service) === change.service && changes.push(change);
-    for (const { health } of this.#live(service)) {
+    for (const { health } of this.#registeredNodes(service)) {
       if (health.state !== "unknown") watcher({ ...health, previous: "unknown" });
     }
     this.#watchers.add(watcher);
-    // The timers of the checks do not keep a process alive, but a program that waits for changes must go on.
-    let alive: Timer | undefined;
+    // Keep the process alive while somebody watches for changes. The timers of the checks run in the background and
+    // would not.
+    let keepAliveTimer: Timer | undefined;
     const keepAlive = () =>
-      void (alive = this.#context.system.clock.after(REMEMBER, keepAlive, { background: false }));
+      void (keepAliveTimer = this.#context.system.clock.after(GONE_NODE_RETENTION, keepAlive, {
+        background: false,
+      }));
     keepAlive();
     try {
       yield* changes;
     } finally {
-      alive?.cancel();
+      keepAliveTimer?.cancel();
       this.#watchers.delete(watcher);
     }
   }
@@ -123,8 +130,8 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
     await this.#watch?.[Symbol.asyncDispose]();
   }
 
-  /** Watches the registry, and waits for its first response. If that fails, the next use tries again. */
-  async #begin(): Promise<void> {
+  /** Starts watching the registry if needed, and waits for its first response. If that fails, the next use tries again. */
+  async #startWatching(): Promise<void> {
     this.#closing.signal.throwIfAborted();
     const { registry, log, system: { clock, random } } = this.#context;
     if (this.#watch === undefined) {
@@ -133,14 +140,14 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
         clock,
         random,
         log,
-        changed: (name, records) => this.#changed(name, records.filter(hasProtocol)),
+        changed: (name, records) => this.#onRecordsChanged(name, records.filter(hasProtocol)),
       });
       this.#watch.first.catch(() => this.#watch = undefined);
     }
-    using deadline = deadlineIn(clock, PATIENCE);
+    using deadline = deadlineIn(clock, FIRST_RESULT_TIMEOUT);
     await until(deadline.signal, this.#watch.first).catch((cause) => {
-      const why = deadline.signal.aborted ? "it does not respond" : messageOf(cause);
-      throw new MuonError("unavailable", `The monitor cannot read the ${registry.name} registry: ${why}`, {
+      const reason = deadline.signal.aborted ? "it does not respond" : messageOf(cause);
+      throw new MuonError("unavailable", `The monitor cannot read the ${registry.name} registry: ${reason}`, {
         id: "muon.monitor",
         cause,
       });
@@ -148,14 +155,16 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   }
 
   /** Waits for the first checks of new nodes. */
-  async #checked(service?: string): Promise<void> {
-    await this.#begin();
-    const first = this.#live(service).map(({ health, checking }) => health.state === "unknown" && checking);
-    using deadline = deadlineIn(this.#context.system.clock, PATIENCE);
-    await until(deadline.signal, Promise.all(first)).catch(() => {});
+  async #waitForFirstChecks(service?: string): Promise<void> {
+    await this.#startWatching();
+    const firstChecks = this.#registeredNodes(service).map(({ health, checking }) =>
+      health.state === "unknown" && checking
+    );
+    using deadline = deadlineIn(this.#context.system.clock, FIRST_RESULT_TIMEOUT);
+    await until(deadline.signal, Promise.all(firstChecks)).catch(() => {});
   }
 
-  #live(service: string | undefined): readonly Tracked[] {
+  #registeredNodes(service: string | undefined): readonly TrackedNode[] {
     const names = service === undefined ? [...this.#services.keys()] : [service];
     return names.flatMap((name) => [...this.#services.get(name)?.values() ?? []]).filter(({ health }) =>
       health.state !== "gone"
@@ -164,83 +173,95 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
 
   #healthOf(service: string): ServiceHealth {
     const nodes = Array.from(this.#services.get(service)?.values() ?? [], ({ health }) => health);
-    const up = nodes.filter(({ state }) => state === "up").length;
-    const state = up === 0 ? "down" : up === this.#live(service).length ? "up" : "degraded";
+    const upCount = nodes.filter(({ state }) => state === "up").length;
+    const state = upCount === 0
+      ? "down"
+      : upCount === this.#registeredNodes(service).length
+      ? "up"
+      : "degraded";
     return { service, state, nodes: nodes.sort((a, b) => compare(a.node, b.node)) };
   }
 
-  #changed(service: string, records: readonly ServiceRecord[]): void {
+  #onRecordsChanged(service: string, records: readonly ServiceRecord[]): void {
     if (service === BROKER_SERVICE) return;
     const { clock } = this.#context.system;
-    const nodes = this.#services.get(service) ?? new Map<string, Tracked>();
-    const places = new Map(
-      placesOf(records).map((place) => [`${place.record.version} ${place.node.id}`, place]),
+    const nodes = this.#services.get(service) ?? new Map<string, TrackedNode>();
+    const registeredNodes = new Map(
+      placesOf(records).map((
+        registeredNode,
+      ) => [`${registeredNode.record.version} ${registeredNode.node.id}`, registeredNode]),
     );
     for (const [key, tracked] of nodes) {
-      if (places.has(key) || tracked.health.state === "gone") continue;
-      this.#set(tracked, { state: "gone", failing: {} });
+      if (registeredNodes.has(key) || tracked.health.state === "gone") continue;
+      this.#updateHealth(tracked, { state: "gone", failing: {} });
       tracked.timer?.cancel();
-      tracked.timer = clock.after(REMEMBER, () => {
+      tracked.timer = clock.after(GONE_NODE_RETENTION, () => {
         nodes.delete(key);
         if (nodes.size === 0) this.#services.delete(service);
       });
     }
-    for (const [key, place] of places) {
+    for (const [key, registeredNode] of registeredNodes) {
       const old = nodes.get(key);
-      const { record: { version }, node: { address } } = place;
+      const { record: { version }, node: { address } } = registeredNode;
       if (old?.health.address === address && old.health.state !== "gone") {
-        old.place = place;
+        old.place = registeredNode;
         continue;
       }
       if (old !== undefined) {
         old.timer?.cancel();
-        this.#set(old, { state: "gone", failing: {} });
+        this.#updateHealth(old, { state: "gone", failing: {} });
       }
       const health: NodeHealth = {
-        ...nameOf(place),
+        ...nameOf(registeredNode),
         version,
         address,
         state: "unknown",
         since: clock.wall(),
         failing: {},
       };
-      nodes.set(key, { place, health });
+      nodes.set(key, { place: registeredNode, health });
       void this.#check(nodes.get(key)!);
     }
     if (nodes.size > 0) this.#services.set(service, nodes);
   }
 
-  /** Checks a node now, unless that is in progress, and schedules the next check. Never rejects. */
-  #check(tracked: Tracked): Promise<void> {
+  /** Checks a node now, unless a check is already running, and schedules the next check. Never rejects. */
+  #check(tracked: TrackedNode): Promise<void> {
     const { caller, system: { clock, random } } = this.#context;
     const { signal } = this.#closing;
-    return tracked.checking ??= this.#inTurn(() => checkNode(caller, tracked.place, signal)).then((found) => {
-      tracked.checking = undefined;
-      if (signal.aborted || tracked.health.state === "gone") return;
-      this.#set(tracked, found);
-      const pause = found.failing.service === "starting" ? STARTING : INTERVAL * (1 - random.next() / 5);
-      tracked.timer?.cancel();
-      tracked.timer = clock.after(pause, () => void this.#check(tracked));
-    });
+    return tracked.checking ??= this.#withConcurrencyLimit(() => checkNode(caller, tracked.place, signal))
+      .then((finding) => {
+        tracked.checking = undefined;
+        if (signal.aborted || tracked.health.state === "gone") return;
+        this.#updateHealth(tracked, finding);
+        const delay = finding.failing.service === "starting"
+          ? STARTING_CHECK_INTERVAL
+          : CHECK_INTERVAL * (1 - random.next() / 5);
+        tracked.timer?.cancel();
+        tracked.timer = clock.after(delay, () => void this.#check(tracked));
+      });
   }
 
-  async #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    if (this.#running++ >= AT_ONCE) await new Promise<void>((resolve) => this.#queued.push(resolve));
+  async #withConcurrencyLimit<T>(work: () => Promise<T>): Promise<T> {
+    if (this.#runningChecks++ >= MAX_CONCURRENT_CHECKS) {
+      await new Promise<void>((resolve) => this.#queuedChecks.push(resolve));
+    }
     try {
       return await work();
     } finally {
-      this.#running--;
-      this.#queued.shift()?.();
+      this.#runningChecks--;
+      this.#queuedChecks.shift()?.();
     }
   }
 
-  #set(tracked: Tracked, found: Finding): void {
+  #updateHealth(tracked: TrackedNode, finding: Finding): void {
     const { health: old } = tracked;
-    const sameState = old.state === found.state;
-    tracked.health = { ...old, ...found, since: sameState ? old.since : this.#context.system.clock.wall() };
-    // A reason often contains a time or a count, so a new text alone is no change.
-    const checks = ({ failing }: Finding) => Object.keys(failing).sort().join();
-    if (sameState && checks(old) === checks(found)) return;
+    const sameState = old.state === finding.state;
+    tracked.health = { ...old, ...finding, since: sameState ? old.since : this.#context.system.clock.wall() };
+    // Compare only the names of the failing checks. Their reasons often contain a time or a count, so a new text alone
+    // is not a change.
+    const failingCheckNames = ({ failing }: Finding) => Object.keys(failing).sort().join();
+    if (sameState && failingCheckNames(old) === failingCheckNames(finding)) return;
     for (const watcher of this.#watchers) watcher({ ...tracked.health, previous: old.state });
   }
 }

@@ -26,9 +26,9 @@ import { NodeMonitor } from "./nodes.ts";
 
 /** A process to scrape, in the format of Prometheus' `http_sd_configs`. */
 export interface ScrapeTarget {
-  /** Its `host:port`. */
+  /** A list with the process's `host:port`. */
   readonly targets: readonly string[];
-  /** Its scheme, and labels for relabeling. */
+  /** The process's URL scheme, and labels for Prometheus' relabeling. */
   readonly labels: Readonly<Record<string, string>>;
 }
 
@@ -48,11 +48,14 @@ export interface MonitorMethods {
   targets(input: void, ctx: Context): Promise<readonly ScrapeTarget[]>;
 }
 
-/** Pause before the service tries again to read the registry, or to publish a change, in ms. */
-const RETRY = 1_000;
-const STATE = oneOf(["up", "not ready", "silent", "gone", "unknown"]);
+/** The delay before the service tries again to read the registry, or to publish a change, in ms. */
+const RETRY_DELAY = 1_000;
+const STATE_FIELD = oneOf(["up", "not ready", "silent", "gone", "unknown"]);
 
-/** The topic to which the service `muon.monitor` publishes each change. Its key is the id of the node. */
+/**
+ * The topic to which the service `muon.monitor` publishes each change of a node's health. The key of each event is the
+ * node's id.
+ */
 export const nodeChanged: Topic<StandardSchemaV1<NodeChange>> = {
   name: "muon.monitor.changed",
   schema: fields<NodeChange>({
@@ -60,37 +63,37 @@ export const nodeChanged: Topic<StandardSchemaV1<NodeChange>> = {
     node: ANY_TEXT,
     version: ANY_TEXT,
     address: ANY_TEXT,
-    state: STATE,
-    previous: STATE,
+    state: STATE_FIELD,
+    previous: STATE_FIELD,
     since: numberIn(0),
     failing: PAIRS,
   }),
 };
 
-const embedded: Resource<NodeMonitor> = { name: "monitor", open: (context) => new NodeMonitor(context) };
+const localMonitor: Resource<NodeMonitor> = { name: "monitor", open: (context) => new NodeMonitor(context) };
 
-/** Publishes each change. After a failure it starts over with the current state of all nodes. */
+/** Publishes each change of a node's health. After a failure, starts over with the current state of all nodes. */
 async function publishChanges(
   { caller, log, system, use }: ResourceContext,
   signal: AbortSignal,
 ): Promise<void> {
-  for (let failed = false; !signal.aborted;) {
+  for (let hasFailed = false; !signal.aborted;) {
     try {
-      for await (const change of use(embedded).watch({ signal })) {
+      for await (const change of use(localMonitor).watch({ signal })) {
         await caller.publish(nodeChanged, change, { key: change.node, signal });
-        failed = false;
+        hasFailed = false;
       }
     } catch (error) {
-      if (!failed && !signal.aborted) {
+      if (!hasFailed && !signal.aborted) {
         log.warn("the monitor cannot publish changes, and keeps trying", { error });
       }
-      failed = true;
+      hasFailed = true;
     }
-    await sleep(system.clock, RETRY, { signal, background: true }).catch(() => {});
+    await sleep(system.clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
   }
 }
 
-const ofService = { input: fields({ service: TEXT }), timeout: 30_000 };
+const perServiceEndpoint = { input: fields({ service: TEXT }), timeout: 30_000 };
 
 /** Definition of the service `muon.monitor`. */
 export const monitorDefinition: ServiceDefinition<MonitorMethods> = defineService<MonitorMethods>(
@@ -99,9 +102,9 @@ export const monitorDefinition: ServiceDefinition<MonitorMethods> = defineServic
     uses: [background("monitor", publishChanges)],
     endpoints: {
       services: { timeout: 30_000 },
-      status: ofService,
-      healthChecks: ofService,
-      stats: ofService,
+      status: perServiceEndpoint,
+      healthChecks: perServiceEndpoint,
+      stats: perServiceEndpoint,
       watch: { kind: "server", input: fields({ service: optional(TEXT) }), timeout: Infinity },
       targets: {},
     },
@@ -110,27 +113,36 @@ export const monitorDefinition: ServiceDefinition<MonitorMethods> = defineServic
 
 /** Implements the service `muon.monitor`. */
 export const monitorService: MonitorMethods = {
-  services: async (_, ctx) => ({ services: await ctx.use(embedded).services() }),
-  status: ({ service }, ctx) => ctx.use(embedded).status(service),
-  healthChecks: ({ service }, ctx) => ctx.use(embedded).check(service),
-  stats: async ({ service }, ctx) => ({ nodes: await ctx.use(embedded).stats(service) }),
-  watch: ({ service }, ctx) => untilStopped(ctx, (signal) => ctx.use(embedded).watch({ service, signal })),
-  targets: async (_, ctx) => targetsOf(await ctx.use(embedded).places()),
+  services: async (_, ctx) => ({ services: await ctx.use(localMonitor).services() }),
+  status: ({ service }, ctx) => ctx.use(localMonitor).status(service),
+  healthChecks: ({ service }, ctx) => ctx.use(localMonitor).check(service),
+  stats: async ({ service }, ctx) => ({ nodes: await ctx.use(localMonitor).stats(service) }),
+  watch: ({ service }, ctx) =>
+    untilStopped(ctx, (signal) => ctx.use(localMonitor).watch({ service, signal })),
+  targets: async (_, ctx) => targetsOf(await ctx.use(localMonitor).places()),
 };
 
-/** Serves `GET /sd`. It is no `http` route of the method, because gateways publish those. */
+/**
+ * Serves `GET /sd`, for Prometheus' service discovery. This is not declared as an `http` route of the method, because
+ * gateways would publish such a route.
+ */
 export const monitorRoutes: Routes = (app) =>
   void app.get("/sd", (c) => c.redirect("/muon.monitor.Monitor/Targets?encoding=json&message=%7B%7D", 307));
 
-/** `/metrics` has all services of a process: a second target would count each call twice. */
-function targetsOf(places: readonly Place[]): readonly ScrapeTarget[] {
-  const scraped = places.filter(({ node }) => node.metadata.server === "muon" && isHostPort(node.address));
-  return Array.from(Map.groupBy(scraped, ({ node }) => node.address), ([address, all]) => ({
+/**
+ * Returns one scrape target for each process. `/metrics` covers all services of a process, so a second target would
+ * count each call twice.
+ */
+function targetsOf(registeredNodes: readonly Place[]): readonly ScrapeTarget[] {
+  const scraped = registeredNodes.filter(({ node }) =>
+    node.metadata.server === "muon" && isHostPort(node.address)
+  );
+  return Array.from(Map.groupBy(scraped, ({ node }) => node.address), ([address, nodesAtAddress]) => ({
     targets: [address],
     labels: {
-      __scheme__: all[0]!.node.metadata.secure === "true" ? "https" : "http",
-      __meta_muon_process: processOf(all[0]!),
-      __meta_muon_services: all.map(({ record }) => record.name).sort().join(),
+      __scheme__: nodesAtAddress[0]!.node.metadata.secure === "true" ? "https" : "http",
+      __meta_muon_process: processOf(nodesAtAddress[0]!),
+      __meta_muon_services: nodesAtAddress.map(({ record }) => record.name).sort().join(),
     },
   }));
 }
@@ -146,7 +158,7 @@ function targetsOf(places: readonly Place[]): readonly ScrapeTarget[] {
 export const monitor: Resource<Monitor> = {
   name: "monitor",
   open(context) {
-    if (!usesService(context, "monitor")) return context.use(embedded);
+    if (!usesService(context, "monitor")) return context.use(localMonitor);
     const client = clientOf(context, monitorDefinition);
     return {
       services: async () => (await client.services()).services,

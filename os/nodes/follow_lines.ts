@@ -13,26 +13,32 @@ import { lacksEndpoint, type Place, processesOf, processKey } from "./places.ts"
 import { linesOf, type NodeLine, type Recording, recordingOf, type Unread } from "./recordings.ts";
 import type { NodeAccess } from "./owner_call.ts";
 
-/** How long lines of different nodes wait for each other, to be put in order, in ms. */
-const ORDER = 250;
-/** How often it looks for new nodes, and reconnects, in ms. */
-const LOOK = 2_000;
-/** Lines that wait for the reader. With more, the nodes are not read until it catches up. */
-const MOST_WAITING = 10_000;
+/**
+ * How long lines are collected before they are yielded, so that the lines of different nodes can be sorted by time, in
+ * ms.
+ */
+const BATCH_INTERVAL = 250;
+/** The interval at which new nodes are looked for and closed streams are reopened, in ms. */
+const NODE_POLL_INTERVAL = 2_000;
+/**
+ * The maximum number of lines that are buffered for the reader. Beyond that, reading from the nodes pauses until the
+ * reader catches up.
+ */
+const MAX_BUFFERED_LINES = 10_000;
 
-/** What is new since the batch before. */
+/** The log lines and failures since the previous batch. */
 export interface LineBatch {
-  /** The records that are followed now. */
+  /** The registry records of the services that are currently followed. */
   readonly records: readonly ServiceRecord[];
-  /** The lines, by their time. */
+  /** The lines, sorted by time. */
   readonly lines: readonly NodeLine[];
-  /** Nodes that cannot be read. Each is named once, until it works again. */
+  /** The nodes that cannot be read. Each node is reported only once, until it works again. */
   readonly unread: readonly Unread[];
 }
 
 /** Options of {@link followLines}. */
 export interface FollowOptions {
-  /** Returns the records to follow. Only its first error ends the stream. */
+  /** Returns the registry records of the services to follow. An error ends the stream only at the first call. */
   readonly records: () => Promise<readonly ServiceRecord[]>;
   /** Only lines of this trace. @default {all} */
   readonly trace?: string | undefined;
@@ -40,115 +46,126 @@ export interface FollowOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Yields the lines that the nodes have, even if there are none, and then new lines. */
+/** Yields a first batch with the lines that the nodes already have, even if it is empty, and then batches of new lines. */
 export async function* followLines(
   access: NodeAccess,
-  { records: find, trace, signal: given }: FollowOptions,
+  { records: findRecords, trace, signal: callerSignal }: FollowOptions,
 ): AsyncGenerator<LineBatch, void> {
   const { clock } = access.system;
-  const ended = new AbortController();
-  const signal = given === undefined ? ended.signal : AbortSignal.any([given, ended.signal]);
-  const streams = new Streams(access, { trace, signal });
+  const abortController = new AbortController();
+  const signal = callerSignal === undefined
+    ? abortController.signal
+    : AbortSignal.any([callerSignal, abortController.signal]);
+  const streams = new LogStreams(access, { trace, signal });
   try {
-    let records = await find();
+    let records = await findRecords();
     await streams.follow(records);
     yield { records, ...streams.take() };
-    for (let looked = clock.now();;) {
-      await sleep(clock, ORDER, { signal });
+    for (let lastPollAt = clock.now();;) {
+      await sleep(clock, BATCH_INTERVAL, { signal });
       const batch = streams.take();
       if (batch.lines.length + batch.unread.length > 0) yield { records, ...batch };
-      if (clock.now() - looked < LOOK) continue;
-      looked = clock.now();
-      // A service may have no node for a moment, while it restarts.
-      records = await untilAborted(find(), signal).catch(() => records);
+      if (clock.now() - lastPollAt < NODE_POLL_INTERVAL) continue;
+      lastPollAt = clock.now();
+      // Keep the previous records if the lookup fails: a service may have no node for a moment while it restarts.
+      records = await untilAborted(findRecords(), signal).catch(() => records);
       void streams.follow(records);
     }
   } catch (error) {
     if (!signal.aborted) throw error;
   } finally {
-    ended.abort();
+    abortController.abort();
   }
 }
 
-/** What is known of one process. */
-interface Followed {
+/** The state of the log stream from one process. */
+interface StreamState {
   state: "open" | "closed" | "unsupported";
-  /** Whether its failure was reported. */
+  /** Whether the stream's current failure has been reported. */
   failed: boolean;
   /** Time of the last line that was read, and how many lines with that time were read. */
   last: { readonly time: string; readonly count: number };
 }
 
-/** One stream to each process. */
-class Streams {
+/** Holds one log stream to each process, and buffers their lines. */
+class LogStreams {
   readonly #access: NodeAccess;
   readonly #trace: string | undefined;
   readonly #signal: AbortSignal;
-  readonly #processes = new Map<string, Followed>();
+  readonly #processes = new Map<string, StreamState>();
   readonly #recordings: Recording[] = [];
   readonly #unread: Unread[] = [];
-  #waiting = 0;
-  #taken = Promise.withResolvers<void>();
+  #bufferedLines = 0;
+  #nextTake = Promise.withResolvers<void>();
 
-  constructor(access: NodeAccess, how: { readonly trace: string | undefined; readonly signal: AbortSignal }) {
+  constructor(
+    access: NodeAccess,
+    options: { readonly trace: string | undefined; readonly signal: AbortSignal },
+  ) {
     this.#access = access;
-    this.#trace = how.trace;
-    this.#signal = how.signal;
+    this.#trace = options.trace;
+    this.#signal = options.signal;
   }
 
-  /** Opens the streams that are missing. Resolves when each has responded or failed. */
+  /** Opens a stream to each process that has none. Resolves when each new stream has responded or failed. */
   async follow(records: readonly ServiceRecord[]): Promise<void> {
-    const places = new Map(processesOf(records).map((place) => [processKey(place), place]));
+    const nodesByProcess = new Map(
+      processesOf(records).map((registeredNode) => [processKey(registeredNode), registeredNode]),
+    );
     for (const [key, { state }] of this.#processes) {
-      if (state !== "open" && !places.has(key)) this.#processes.delete(key);
+      if (state !== "open" && !nodesByProcess.has(key)) this.#processes.delete(key);
     }
-    await Promise.all(Array.from(places, ([key, place]) => {
-      const followed = this.#processes.get(key) ??
+    await Promise.all(Array.from(nodesByProcess, ([key, registeredNode]) => {
+      const streamState = this.#processes.get(key) ??
         { state: "closed", failed: false, last: { time: "", count: 0 } };
-      this.#processes.set(key, followed);
-      return followed.state === "closed" && new Promise<void>((begun) => this.#read(place, followed, begun));
+      this.#processes.set(key, streamState);
+      return streamState.state === "closed" &&
+        new Promise<void>((onStarted) => this.#read(registeredNode, streamState, onStarted));
     }));
   }
 
   take(): Omit<LineBatch, "records"> {
-    this.#waiting = 0;
-    this.#taken.resolve();
-    this.#taken = Promise.withResolvers();
+    this.#bufferedLines = 0;
+    this.#nextTake.resolve();
+    this.#nextTake = Promise.withResolvers();
     return { lines: linesOf(this.#recordings.splice(0)), unread: this.#unread.splice(0) };
   }
 
-  async #read(place: Place, followed: Followed, begun: () => void): Promise<void> {
+  async #read(registeredNode: Place, streamState: StreamState, onStarted: () => void): Promise<void> {
     const signal = this.#signal;
     const request = { what: ["lines"], follow: true, trace: this.#trace } as const;
-    const isNew = newLines(followed);
-    followed.state = "open";
+    const isNew = createNewLineFilter(streamState);
+    streamState.state = "open";
     try {
-      for await (const recording of recordingOf(this.#access, place, { request, signal })) {
+      for await (const recording of recordingOf(this.#access, registeredNode, { request, signal })) {
         const lines = recording.lines.filter(isNew);
         if (lines.length > 0) this.#recordings.push({ ...recording, lines });
-        followed.failed = false;
-        begun();
-        this.#waiting += lines.length;
-        if (this.#waiting > MOST_WAITING) await untilAborted(this.#taken.promise, signal);
+        streamState.failed = false;
+        onStarted();
+        this.#bufferedLines += lines.length;
+        if (this.#bufferedLines > MAX_BUFFERED_LINES) await untilAborted(this.#nextTake.promise, signal);
       }
-      followed.state = "closed";
+      streamState.state = "closed";
     } catch (thrown) {
       const error = MuonError.from(thrown);
-      if (!followed.failed && !signal.aborted) this.#unread.push({ ...place, error });
-      followed.failed = true;
-      followed.state = lacksEndpoint(error) ? "unsupported" : "closed";
+      if (!streamState.failed && !signal.aborted) this.#unread.push({ ...registeredNode, error });
+      streamState.failed = true;
+      streamState.state = lacksEndpoint(error) ? "unsupported" : "closed";
     }
-    begun();
+    onStarted();
   }
 }
 
-/** Returns a filter for a new stream, which begins with the lines that an earlier stream has read. */
-function newLines(followed: Followed): (line: RecordedLine) => boolean {
-  let { time: until, count: known } = followed.last;
+/**
+ * Returns a filter that skips the lines that were already read, because a reopened stream begins with the same lines
+ * again.
+ */
+function createNewLineFilter(streamState: StreamState): (line: RecordedLine) => boolean {
+  let { time: lastTime, count: duplicatesLeft } = streamState.last;
   return ({ time }) => {
-    if (time < until || (time === until && known-- > 0)) return false;
-    until = "";
-    followed.last = { time, count: time === followed.last.time ? followed.last.count + 1 : 1 };
+    if (time < lastTime || (time === lastTime && duplicatesLeft-- > 0)) return false;
+    lastTime = "";
+    streamState.last = { time, count: time === streamState.last.time ? streamState.last.count + 1 : 1 };
     return true;
   };
 }

@@ -1,5 +1,5 @@
 /**
- * Calls the `Debug` endpoints that only a node's owner may use. The OS and the toolkit share it.
+ * Calls the `Debug` endpoints that only a node's owner may use. Both `muon os` and the toolkit use this file.
  *
  * @module
  */
@@ -16,11 +16,11 @@ import { callTo, isOnEdge, type Place } from "./places.ts";
 /** How long a node has to begin its response, in ms. */
 export const NODE_TIMEOUT = 2_000;
 
-/** What is needed to ask nodes. */
+/** The dependencies for calling nodes directly. */
 export interface NodeAccess {
   /** Makes the calls. */
   readonly caller: Pick<Caller, "call">;
-  /** Has the clock, and the user's key file. */
+  /** The system that provides the clock and the user's key file. */
   readonly system: System;
   /** How long a node has to begin its response, in ms. @default {2000} */
   readonly timeout?: number | undefined;
@@ -46,8 +46,9 @@ export async function* streamAsOwner<T>(
     throw ownError("unimplemented", "A service on the edge keeps no records", { answered: true });
   }
   const options = { ...callTo(node), timeout, signal };
-  // DNS and the Services of Kubernetes name a node by its address or its pod, but a proof is for the node's own id.
-  const described = record.metadata[UNLISTED] === "true"
+  // Request the node's real id if the registry does not list it. DNS and Kubernetes Services name a node by its address
+  // or its pod, but the proof must be for the node's own id.
+  const description = record.metadata[UNLISTED] === "true"
     ? await Promise.resolve(
       caller.call<{ readonly node?: unknown }>(record.name, "Debug.Describe", undefined, options),
     )
@@ -55,13 +56,13 @@ export async function* streamAsOwner<T>(
         if (!MuonError.from(error).answered) throw error;
       })
     : undefined;
-  const id = typeof described?.node === "string" ? described.node : node.id;
+  const id = typeof description?.node === "string" ? description.node : node.id;
   let keyError: unknown;
   const credentials: Credentials = async ({ address }) => {
     try {
       return { [PROOF]: await new UserKey(system).proofFor(subjectOf(id, address)) };
     } catch (error) {
-      // A process with a client certificate needs no key file.
+      // Try the call without a proof, because a process with a client certificate needs no key file.
       keyError = error;
       return [];
     }
@@ -74,7 +75,7 @@ export async function* streamAsOwner<T>(
 }
 
 /** As {@link streamAsOwner}, for an endpoint that returns one value. */
-export async function callAsOwner<T>(access: NodeAccess, place: Place, call: OwnerCall): Promise<T> {
-  for await (const value of streamAsOwner<T>(access, place, call)) return value;
-  throw new MuonError("internal", `${call.endpoint} of ${place.node.id} returned an empty stream`);
+export async function callAsOwner<T>(access: NodeAccess, registeredNode: Place, call: OwnerCall): Promise<T> {
+  for await (const value of streamAsOwner<T>(access, registeredNode, call)) return value;
+  throw new MuonError("internal", `${call.endpoint} of ${registeredNode.node.id} returned an empty stream`);
 }

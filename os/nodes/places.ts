@@ -1,5 +1,5 @@
 /**
- * Finds the nodes of services, and calls each one directly. The OS and the toolkit share it.
+ * Finds the nodes of services, and calls each node directly. Both `muon os` and the toolkit use this file.
  *
  * @module
  */
@@ -11,32 +11,32 @@ import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../runtime/mod
 import type { RecordReader } from "../../runtime/model/record/record_watch.ts";
 import { EDGE_NODE } from "../../runtime/system/edge_key.ts";
 
-/** Nodes that are asked at a time. */
-const AT_ONCE = 32;
+/** The maximum number of nodes that are queried concurrently. */
+const MAX_CONCURRENT_QUERIES = 32;
 
-/** A node, and the record that lists it. */
+/** A node, together with the registry record that lists it. */
 export interface Place {
-  /** The record. */
+  /** The registry record of the node's service. */
   readonly record: ServiceRecord;
   /** The node. */
   readonly node: Node;
 }
 
-/** Names a node in a response. */
+/** Identifies a node in a response. */
 export interface NodeName {
-  /** Name of its service. */
+  /** The name of the node's service. */
   readonly service: string;
-  /** Its id. */
+  /** The node's id. */
   readonly node: string;
 }
 
-/** Returns the name of a node. */
+/** Returns the service name and the id of a node. */
 export function nameOf({ record, node }: Place): NodeName {
   return { service: record.name, node: node.id };
 }
 
 /**
- * Returns the records of one service, or of all.
+ * Returns the registry records of one service, or of all services.
  *
  * @throws {MuonError} `unavailable`, if the registry does not respond.
  */
@@ -49,12 +49,15 @@ export async function recordsOf(
   return (await allRecords(registry, signal)).filter(({ name }) => name !== BROKER_SERVICE);
 }
 
-/** As {@link recordsOf} for all services, with the subscriptions of the http broker. */
+/**
+ * Returns the records of all services. Unlike {@link recordsOf}, it includes the records that hold the http broker's
+ * subscriptions.
+ */
 export async function allRecords(
   registry: RecordReader,
   signal: AbortSignal = new AbortController().signal,
 ): Promise<readonly ServiceRecord[]> {
-  // The first event has all records, which a registry reads at once.
+  // Use a watch, because its first event has all records, which the registry reads in one go.
   for await (const event of registry.watch({ signal })) {
     if (event.type === "sync") return event.services;
   }
@@ -64,26 +67,32 @@ export async function allRecords(
   });
 }
 
-/** Returns all nodes of records, except those of databases. */
+/** Returns all nodes of the given records, except the nodes of databases. */
 export function placesOf(records: readonly ServiceRecord[]): readonly Place[] {
   return records.filter((record) => !isDatabase(record)).flatMap((record) =>
     record.nodes.map((node) => ({ record, node }))
   );
 }
 
-/** Returns the id of a node's process: the services of one process have the same id after their names. */
+/**
+ * Returns the id of a node's process. The node ids of all services in one process consist of the service's name and
+ * this id.
+ */
 export function processOf({ record, node }: Place): string {
   return node.id.startsWith(`${record.name}-`) ? node.id.slice(record.name.length + 1) : node.id;
 }
 
-/** Returns a key that differs for each process, even if two have the same id. */
-export function processKey(place: Place): string {
-  return `${processOf(place)} ${place.node.address}`;
+/** Returns a key that differs for each process, even if two processes have the same id. */
+export function processKey(registeredNode: Place): string {
+  return `${processOf(registeredNode)} ${registeredNode.node.address}`;
 }
 
 /** Returns one node for each process: a process can serve several services. */
 export function processesOf(records: readonly ServiceRecord[]): readonly Place[] {
-  return [...new Map(placesOf(records).map((place) => [processKey(place), place])).values()];
+  return [
+    ...new Map(placesOf(records).map((registeredNode) => [processKey(registeredNode), registeredNode]))
+      .values(),
+  ];
 }
 
 /** Returns the options of a call that only this node may serve. */
@@ -92,14 +101,14 @@ export function toNode(node: Node): Pick<CallOptions, "filters" | "retries" | "e
   return { filters: [{ name: `node=${node.id}`, keep }], retries: 0, ejection: false };
 }
 
-/** As {@link toNode}, but without a look-up in the registry if the node speaks muon.v1. */
+/** Like {@link toNode}, but if the node speaks muon.v1, the call goes straight to its address without a registry lookup. */
 export function callTo(node: Node): CallOptions {
   const { address, metadata: { muon = "", secure } } = node;
   if (!muon.split(",").includes("muon.v1")) return toNode(node);
   return { address: secure === "true" ? `wss://${address}` : address, retries: 0 };
 }
 
-/** Whether a node has responded that it lacks a `Debug` endpoint, as those of Go Micro do. */
+/** Whether an error is a node's response that it lacks a `Debug` endpoint, as Go Micro's nodes do. */
 export function lacksEndpoint({ answered, status }: MuonError): boolean {
   return answered && (status === "not_found" || status === "unimplemented");
 }
@@ -109,18 +118,24 @@ export function isOnEdge({ metadata }: Node): boolean {
   return metadata[EDGE_NODE] !== undefined;
 }
 
-/** Whether a node is a plain web server, as of Go Micro's package `web`: its metadata names no protocol for calls. */
+/**
+ * Whether a node is a plain web server, such as one from Go Micro's package `web`: its metadata names no protocol for
+ * calls.
+ */
 export function isWebServer(node: Node): boolean {
   return namesNoProtocol(node);
 }
 
-/** Asks nodes, 32 at a time, and returns the results in the order of the nodes. */
-export async function askEach<T>(places: readonly Place[], ask: (place: Place) => Promise<T>): Promise<T[]> {
+/** Runs `query` for each node, 32 at a time, and returns the results in the order of the nodes. */
+export async function askEach<T>(
+  registeredNodes: readonly Place[],
+  query: (registeredNode: Place) => Promise<T>,
+): Promise<T[]> {
   const results: T[] = [];
-  const waiting = places.entries();
-  const work = async () => {
-    for (const [at, place] of waiting) results[at] = await ask(place);
+  const remaining = registeredNodes.entries();
+  const runWorker = async () => {
+    for (const [index, registeredNode] of remaining) results[index] = await query(registeredNode);
   };
-  await Promise.all(places.slice(0, AT_ONCE).map(work));
+  await Promise.all(registeredNodes.slice(0, MAX_CONCURRENT_QUERIES).map(runWorker));
   return results;
 }

@@ -1,5 +1,6 @@
 /**
- * Reads what nodes have recorded, by `Debug.Recent`: calls, spans and log lines. The OS and the toolkit share it.
+ * Reads the calls, spans and log lines that nodes have recorded, through `Debug.Recent`. Both `muon os` and the toolkit
+ * use this file.
  *
  * @module
  */
@@ -11,8 +12,8 @@ import type { Recent, RecentRequest, RecordedLine, Span } from "../../runtime/mo
 import { NODE_TIMEOUT, type NodeAccess, streamAsOwner } from "./owner_call.ts";
 import { askEach, lacksEndpoint, nameOf, type NodeName, type Place, processesOf } from "./places.ts";
 
-/** Most items in the response of one node. A full recorder sends 50. */
-const MOST_ITEMS = 100;
+/** The maximum number of stream items that are accepted from one node. A node with a full recorder sends 50. */
+const MAX_RESPONSE_ITEMS = 100;
 
 /** What a node has recorded. */
 export interface Recording extends Place, Recent {}
@@ -31,37 +32,37 @@ export interface NodeLine extends Place {
 
 /** A node that could not be read. */
 export interface Unread extends Place {
-  /** The reason. */
+  /** Why the node could not be read. */
   readonly error: MuonError;
 }
 
 /** A node whose part of a result is missing. */
 export interface UnreadNode extends NodeName {
-  /** The reason. */
+  /** Why the node could not be read. */
   readonly error: string;
 }
 
-/** Asks one node for its records. With `follow`, it continues until the signal is aborted. */
+/** Streams what one node has recorded. With `follow` in the request, the stream continues until the signal is aborted. */
 export async function* recordingOf(
   access: NodeAccess,
-  place: Place,
+  registeredNode: Place,
   { request, signal }: { readonly request: RecentRequest; readonly signal: AbortSignal },
 ): AsyncGenerator<Recording, void> {
   const call = { endpoint: "Debug.Recent", input: request, signal };
-  for await (const item of streamAsOwner<Partial<Recent> | null>(access, place, call)) {
-    // Any program can be a node, and respond with anything.
+  for await (const item of streamAsOwner<Partial<Recent> | null>(access, registeredNode, call)) {
+    // Keep only well-formed items, because any program can register as a node and respond with anything.
     yield {
-      ...place,
-      calls: only(item?.calls, isSpan),
-      spans: only(item?.spans, isSpan),
-      lines: only(item?.lines, isLine),
+      ...registeredNode,
+      calls: validItemsOf(item?.calls, isSpan),
+      spans: validItemsOf(item?.spans, isSpan),
+      lines: validItemsOf(item?.lines, isLine),
       ...Array.isArray(item?.requests) && { requests: item.requests },
     };
   }
 }
 
 /**
- * Asks each process for its records, once. A node has three times the timeout to end its response.
+ * Reads once what each process has recorded. A node must finish its response within three times the timeout.
  *
  * @param how `take` gets each part as it arrives, so that the caller keeps only what it needs.
  * @returns The nodes that could not be read.
@@ -76,24 +77,26 @@ export async function readRecordings(
   },
 ): Promise<readonly Unread[]> {
   const { system: { clock }, timeout = NODE_TIMEOUT } = access;
-  const endless = () => new MuonError("deadline_exceeded", "its response does not end");
-  const unread = await askEach(processesOf(records), async (place) => {
-    const late = new AbortController();
-    const timer = clock.after(3 * timeout, () => late.abort(endless()));
-    const how = {
+  const endlessResponseError = () => new MuonError("deadline_exceeded", "its response does not end");
+  const unread = await askEach(processesOf(records), async (registeredNode) => {
+    const timeoutController = new AbortController();
+    const timer = clock.after(3 * timeout, () => timeoutController.abort(endlessResponseError()));
+    const options = {
       request,
-      signal: signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]),
+      signal: signal === undefined
+        ? timeoutController.signal
+        : AbortSignal.any([signal, timeoutController.signal]),
     };
     try {
       let items = 0;
-      for await (const recording of recordingOf(access, place, how)) {
-        if (++items > MOST_ITEMS) throw endless();
+      for await (const recording of recordingOf(access, registeredNode, options)) {
+        if (++items > MAX_RESPONSE_ITEMS) throw endlessResponseError();
         take(recording);
       }
       return [];
     } catch (error) {
       signal?.throwIfAborted();
-      return [{ ...place, error: MuonError.from(error) }];
+      return [{ ...registeredNode, error: MuonError.from(error) }];
     } finally {
       timer.cancel();
     }
@@ -101,44 +104,44 @@ export async function readRecordings(
   return unread.flat();
 }
 
-/** Describes unread nodes for a response. Leaves out those that record nothing, as Go Micro's. */
+/** Converts unread nodes into their format for a response. Leaves out nodes that record nothing, such as Go Micro's. */
 export function unreadNodes(unread: readonly Unread[]): readonly UnreadNode[] {
-  return unread.filter(({ error }) => !lacksEndpoint(error)).map((one) => ({
-    ...nameOf(one),
-    error: one.error.detail,
+  return unread.filter(({ error }) => !lacksEndpoint(error)).map((unreadNode) => ({
+    ...nameOf(unreadNode),
+    error: unreadNode.error.detail,
   }));
 }
 
-/** Returns the spans, and the failed and slow calls of traces that are not sampled, by their start. */
+/** Returns the spans, together with the failed and slow calls of traces that are not sampled, sorted by their start. */
 export function spansOf(recordings: readonly Recording[]): NodeSpan[] {
-  // A sampled call that failed is in both lists, and stays longer among the calls.
-  const found = new Map<unknown, NodeSpan>();
+  // Deduplicate by span id. A sampled call that failed is in both lists, and stays in `calls` for longer.
+  const spansById = new Map<unknown, NodeSpan>();
   for (const { record, node, calls, spans } of recordings) {
-    for (const span of [...spans, ...calls]) found.set(span.id ?? span, { record, node, span });
+    for (const span of [...spans, ...calls]) spansById.set(span.id ?? span, { record, node, span });
   }
-  return [...found.values()].sort((a, b) => a.span.start - b.span.start);
+  return [...spansById.values()].sort((a, b) => a.span.start - b.span.start);
 }
 
-/** Returns the log lines, by their time. */
+/** Returns the log lines of all recordings, sorted by time. */
 export function linesOf(recordings: readonly Recording[]): NodeLine[] {
   return recordings.flatMap(({ record, node, lines }) => lines.map((line) => ({ record, node, line })))
     .sort((a, b) => compare(a.line.time, b.line.time));
 }
 
-function only<T>(items: unknown, is: (item: unknown) => item is T): readonly T[] {
-  return Array.isArray(items) ? items.filter(is) : [];
+function validItemsOf<T>(items: unknown, isValid: (item: unknown) => item is T): readonly T[] {
+  return Array.isArray(items) ? items.filter(isValid) : [];
 }
 
 function isSpan(value: unknown): value is Span {
-  return hasTexts(value, ["kind", "trace", "service", "endpoint", "status"]) &&
+  return hasStringFields(value, ["kind", "trace", "service", "endpoint", "status"]) &&
     typeof value.start === "number" &&
     typeof value.ms === "number";
 }
 
 function isLine(value: unknown): value is RecordedLine {
-  return hasTexts(value, ["time", "level", "message"]);
+  return hasStringFields(value, ["time", "level", "message"]);
 }
 
-function hasTexts(value: unknown, names: readonly string[]): value is Record<string, unknown> {
+function hasStringFields(value: unknown, names: readonly string[]): value is Record<string, unknown> {
   return isObject(value) && names.every((name) => typeof value[name] === "string");
 }

@@ -28,10 +28,13 @@ import {
 } from "../store/kv.ts";
 import { endpointsOf, type StoreMethods } from "../kv/service_methods.ts";
 
-/** The methods of a member. */
+/** The methods that each member of a ring serves. */
 export type RingMethods = Pick<StoreMethods, "get" | "commit">;
 
-/** What a ring can do. While members change, two may own a key, so it cannot check a revision. */
+/**
+ * The name and the abilities of the store `ring`. It cannot check revisions, because two members may own the same key
+ * while the membership changes.
+ */
 export const RING: Pick<Kv, "name" | "can"> = {
   name: "ring",
   can: {
@@ -48,27 +51,27 @@ export const RING: Pick<Kv, "name" | "can"> = {
   },
 };
 
-/** Id of the error of a member that does not own a key. */
+/** The id of the error with which a member refuses a key that it does not own. */
 export const MOVED = "muon.ring";
 
-/** The services of the rings of which this process is a member. */
+/** The service names of the rings of which this process is a member. */
 export const ownRings: Resource<Set<string>> = { name: "own rings", open: () => new Set() };
 
-/** Pauses while this process and a member disagree on who owns a key, in ms. */
-const PAUSES: readonly number[] = [20, 80, 200, 400, 800, 1_500];
-/** After so many failed calls of one member, it counts as dead. */
-const FAILURES = 3;
-/** Room for everything in a message but the value, in bytes. */
-const FRAME = 4_096;
+/** The delay before each retry while this process and a member disagree on who owns a key, in ms. */
+const RETRY_DELAYS: readonly number[] = [20, 80, 200, 400, 800, 1_500];
+/** After this many failed calls, a member counts as dead. */
+const MAX_FAILURES_PER_MEMBER = 3;
+/** The bytes of a message that are reserved for everything except the value. */
+const MESSAGE_OVERHEAD = 4_096;
 
 /**
- * Returns the definition of a ring's service, without what only its members need.
+ * Returns the definition of a ring's service as its clients need it, without the members' resources and guards.
  *
  * @throws {TypeError} If the name of the ring is invalid.
  */
 export function ringDefinition(name: string | undefined): ServiceDefinition<RingMethods> {
   return {
-    name: serviceOf(name),
+    name: serviceNameOf(name),
     version: "1.0.0",
     handler: "Ring",
     metadata: {},
@@ -79,7 +82,7 @@ export function ringDefinition(name: string | undefined): ServiceDefinition<Ring
   };
 }
 
-function serviceOf(name: string | undefined): string {
+function serviceNameOf(name: string | undefined): string {
   if (name === undefined) return "muon.ring";
   if (typeof name === "string" && name.length <= 40 && /^[a-z\d]+([.-][a-z\d]+)*$/.test(name)) {
     return `muon.ring.${name}`;
@@ -99,33 +102,33 @@ class RingKv implements Kv {
   readonly #credentials: Credentials;
   readonly #clock: Clock;
   readonly #members: Members;
-  readonly #own: ReadonlySet<string>;
+  readonly #ownRings: ReadonlySet<string>;
   readonly #clients = new WeakMap<Node, Client<RingMethods>>();
 
   constructor(context: PluginContext<Record<never, never>, "kv">) {
     const { address, caller, limits, system } = context;
-    this.can = { ...RING.can, maxValue: Math.min(RING.can.maxValue, limits.maxMessage - FRAME) };
+    this.can = { ...RING.can, maxValue: Math.min(RING.can.maxValue, limits.maxMessage - MESSAGE_OVERHEAD) };
     this.#definition = ringDefinition(address);
     this.#caller = caller;
     this.#credentials = caller.use(osCredentials);
     this.#clock = system.clock;
-    this.#own = caller.use(ownRings);
+    this.#ownRings = caller.use(ownRings);
     this.#members = new Members(this.#definition.name, context);
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    return await this.#ask(key, (owner) => owner.get({ key }), { isRead: true, options }) ?? undefined;
+    return await this.#callOwner(key, (owner) => owner.get({ key }), { isRead: true, options }) ?? undefined;
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     if (steps.length > 1) throw cannot(this.name, "steps");
     if (steps.length === 0) return 0;
     if (steps[0]!.revision !== undefined) throw cannot(this.name, "conditional");
-    const done = await this.#ask(steps[0]!.key, (owner) => owner.commit({ steps }), {
+    const result = await this.#callOwner(steps[0]!.key, (owner) => owner.commit({ steps }), {
       isRead: false,
       options,
     });
-    return done === undefined ? nextRevision(0, this.#clock.wall()) : done.revision;
+    return result === undefined ? nextRevision(0, this.#clock.wall()) : result.revision;
   }
 
   list(): AsyncIterable<never> {
@@ -136,7 +139,7 @@ class RingKv implements Kv {
     return refused(this.name, "watch");
   }
 
-  /** It needs no member: the first one must be ready before it is registered. */
+  /** Readiness does not require any member, because the first member must be ready before it is registered. */
   ready(): Promise<void> {
     return this.#members.load();
   }
@@ -146,12 +149,13 @@ class RingKv implements Kv {
   }
 
   /**
-   * Calls the owner of a key. No other member stands in for it: the owner would go on serving the old value.
+   * Calls the member that owns a key, with retries. There is no failover to another member, because the owner would go
+   * on serving the old value.
    *
-   * @returns `undefined` if this process is a member that is not registered, as while it stops, and there is no other. Then
-   * nobody has an old value, so a read misses, and a write counts as evicted at once.
+   * @returns `undefined` if the ring has no registered member, but this process is a member, for example while it
+   *   stops. Nobody has an old value then, so a read misses, and a write counts as evicted at once.
    */
-  async #ask<T>(
+  async #callOwner<T>(
     key: string,
     call: (owner: Client<RingMethods>) => PromiseLike<T>,
     { isRead, options }: { readonly isRead: boolean; readonly options: KvOptions | undefined },
@@ -161,7 +165,7 @@ class RingKv implements Kv {
     for (let tries = 0;; tries++) {
       throwIfAborted(options);
       const owner = this.#members.ownerOf(key);
-      if (owner === undefined && this.#own.has(this.#definition.name)) return undefined;
+      if (owner === undefined && this.#ownRings.has(this.#definition.name)) return undefined;
       let failure: MuonError | undefined;
       try {
         if (owner !== undefined) return await call(this.#clientOf(owner));
@@ -172,14 +176,15 @@ class RingKv implements Kv {
         failure = error;
       }
       const hasMoved = failure?.id === MOVED;
-      const isHarmless = isRead || hasMoved || failure === undefined || failure.notProcessed;
-      const failed = (failures.get(owner?.address) ?? 0) + (hasMoved ? 0 : 1);
-      failures.set(owner?.address, failed);
-      // A member that stops leaves the registry first. One that has died stays in it for long, so waiting is useless.
-      if (!isHarmless || failed === FAILURES || tries === PAUSES.length) {
-        throw this.#unavailable(failure, isHarmless);
+      const isSafeToRetry = isRead || hasMoved || failure === undefined || failure.notProcessed;
+      const failureCount = (failures.get(owner?.address) ?? 0) + (hasMoved ? 0 : 1);
+      failures.set(owner?.address, failureCount);
+      // Fail after a few failed calls to the same member. A member that stops leaves the registry first, whereas a
+      // crashed member stays listed for a long time, so waiting is useless.
+      if (!isSafeToRetry || failureCount === MAX_FAILURES_PER_MEMBER || tries === RETRY_DELAYS.length) {
+        throw this.#unavailable(failure, isSafeToRetry);
       }
-      await sleep(this.#clock, PAUSES[tries]!, { signal: options?.signal });
+      await sleep(this.#clock, RETRY_DELAYS[tries]!, { signal: options?.signal });
     }
   }
 
@@ -195,9 +200,9 @@ class RingKv implements Kv {
     return client;
   }
 
-  #unavailable(cause: MuonError | undefined, isHarmless: boolean): MuonError {
+  #unavailable(cause: MuonError | undefined, isSafeToRetry: boolean): MuonError {
     const { name } = this.#definition;
-    const outcome = isHarmless ? "" : ". It is unknown whether the write has happened";
+    const outcome = isSafeToRetry ? "" : ". It is unknown whether the write has happened";
     const message = cause === undefined
       ? `${name} has no member: start a service with serveRing, or "muon os" for the ring without a name`
       : `The member of ${name} that owns the key cannot be used: ${cause.detail}${outcome}`;
@@ -208,7 +213,7 @@ class RingKv implements Kv {
 export default definePlugin({
   kind: "kv",
   name: "ring",
-  // It finds its members in the registry, so both have the same namespace.
+  // The ring finds its members in the registry, so it has the registry's namespace.
   namespaces: true,
   create: (context): Kv => new RingKv(context),
 });

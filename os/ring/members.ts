@@ -10,24 +10,27 @@ import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { ownerOf } from "../../runtime/selector/rendezvous.ts";
 
-/** Told of changes. */
+/** Callbacks for changes in the membership of a ring. */
 export interface MemberEvents {
-  /** The members have changed. `joined`: the addresses of the new ones. */
+  /** Called when the members have changed. `joined` has the addresses of the new members. */
   changed(joined: readonly string[]): void;
-  /** The watch was interrupted, so a member may have come and gone unnoticed. */
+  /** Called when the watch was interrupted, so that a member may have joined and left unnoticed. */
   missed(): void;
 }
 
-/** Follows the registry from the first use on. */
+/** Tracks the members of a ring. It watches the registry from its first use on. */
 export class Members implements AsyncDisposable {
   readonly #service: string;
   readonly #context: Pick<ResourceContext, "registry" | "system" | "log">;
   readonly #events: MemberEvents | undefined;
-  /** By address, not by id: a process that replaces a dead one at its address takes over its keys at once. */
+  /**
+   * The members, keyed by address and not by id, so that a process that replaces a dead member at the same address
+   * takes over its keys at once.
+   */
   #nodes: ReadonlyMap<string, Node> = new Map();
   #addresses: readonly string[] = [];
   #watch: RecordWatch | undefined;
-  #closed = false;
+  #isClosed = false;
 
   constructor(
     service: string,
@@ -49,7 +52,7 @@ export class Members implements AsyncDisposable {
     return this.#nodes.has(address);
   }
 
-  /** Returns the member that keeps a key; `undefined` if the ring has none. */
+  /** Returns the member that owns a key, or `undefined` if the ring has no members. */
   ownerOf(key: string): Node | undefined {
     return this.#nodes.get(ownerOf(key, this.#addresses) ?? "");
   }
@@ -60,13 +63,13 @@ export class Members implements AsyncDisposable {
    * @throws {MuonError} `unavailable`, if the registry cannot be read.
    */
   async load(): Promise<void> {
-    const watch = this.#closed ? undefined : this.#watch ??= this.#follow();
+    const watch = this.#isClosed ? undefined : this.#watch ??= this.#startWatch();
     try {
       await (watch?.first ?? Promise.reject());
     } catch (cause) {
       if (this.#watch === watch) this.#watch = undefined;
-      const why = cause === undefined ? "the store is closed" : MuonError.from(cause).detail;
-      throw new MuonError("unavailable", `Cannot find the members of ${this.#service}: ${why}`, {
+      const reason = cause === undefined ? "the store is closed" : MuonError.from(cause).detail;
+      throw new MuonError("unavailable", `Cannot find the members of ${this.#service}: ${reason}`, {
         id: "muon.kv",
         cause,
       });
@@ -74,13 +77,13 @@ export class Members implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     const watch = this.#watch;
     this.#watch = undefined;
     await watch?.[Symbol.asyncDispose]();
   }
 
-  #follow(): RecordWatch {
+  #startWatch(): RecordWatch {
     const { registry, log, system: { clock, random } } = this.#context;
     return new RecordWatch({
       registry,

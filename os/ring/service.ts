@@ -19,16 +19,19 @@ import { invalid, stepOf, textOf } from "../kv/service_methods.ts";
 import { Members } from "./members.ts";
 import { Shard } from "./shard.ts";
 
-/** The default limit of a member, in bytes. */
-const MEMORY = 64 * 2 ** 20;
-/** A member checks `every` so many ms that it runs. After a gap of `frozen` ms, the registry may have dropped it. */
-const PULSE = { every: 1_000, frozen: 5_000 } as const;
+/** The default memory limit of a member, in bytes. */
+const DEFAULT_MEMORY_LIMIT = 64 * 2 ** 20;
+/**
+ * The heartbeat with which a member detects that its process was frozen, in ms. It ticks at the interval `every`. After
+ * a gap of more than `frozen`, the registry may have dropped the member.
+ */
+const HEARTBEAT = { every: 1_000, frozen: 5_000 } as const;
 
 /** Options of {@link serveRing}. */
 export interface RingOptions {
   /** Name of the ring, for `--kv ring:NAME`. @default {the ring of `muon os`, which is `ring:`} */
   readonly name?: string;
-  /** The most that this member's entries may take, in bytes. The setting `ring_memory` overrides it. @default {64 MiB} */
+  /** The maximum memory for this member's entries, in bytes. The setting `ring_memory` overrides it. @default {64 MiB} */
   readonly memory?: number;
 }
 
@@ -44,11 +47,12 @@ export interface RingOptions {
  */
 export function serveRing(service: Service, options: RingOptions = {}): Service {
   checkNames(options, { names: ["name", "memory"], of: "serveRing" });
-  const { name, memory = MEMORY } = options;
+  const { name, memory = DEFAULT_MEMORY_LIMIT } = options;
   const definition = ringDefinition(name);
   const member: Resource<Member> = {
     name: name === undefined ? "ring" : `ring ${name}`,
-    open: (context) => new Member(definition.name, context, limitOf(context.setting("ring_memory", memory))),
+    open: (context) =>
+      new Member(definition.name, context, parseMemoryLimit(context.setting("ring_memory", memory))),
     report: (opened) => opened.report(),
   };
   const methods: RingMethods = {
@@ -74,26 +78,26 @@ export function serveRing(service: Service, options: RingOptions = {}): Service 
   return service.handle({ ...definition, uses: [member], interceptors: [allowInOs] }, methods);
 }
 
-function limitOf(given: unknown): number {
-  const limit = typeof given === "string" && /^\d+$/.test(given) ? Number(given) : given;
+function parseMemoryLimit(value: unknown): number {
+  const limit = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
   if (Number.isSafeInteger(limit) && Number(limit) > 0) return Number(limit);
   throw new RangeError(
     `The memory of a ring (ring_memory) must be a number of bytes above 0: current value is ${
-      valueText(given)
+      valueText(value)
     }`,
   );
 }
 
 /**
- * Keeps the keys that this node owns. It drops one as soon as another member may have owned it: otherwise its old value
- * would come back when that member leaves.
+ * Stores the entries whose keys this node owns. An entry is dropped as soon as another member may have owned its key.
+ * Otherwise the old value would come back when that member leaves.
  */
 class Member implements AsyncDisposable {
   readonly #ring: string;
   readonly #context: ResourceContext;
   readonly #shard: Shard;
   readonly #members: Members;
-  #pulse: { readonly timer: Timer; readonly at: number } | undefined;
+  #lastHeartbeat: { readonly timer: Timer; readonly at: number } | undefined;
 
   constructor(ring: string, context: ResourceContext, limit: number) {
     this.#ring = ring;
@@ -103,27 +107,30 @@ class Member implements AsyncDisposable {
     this.#members = new Members(ring, context, {
       missed: () => shard.drop(),
       changed: (joined) => {
-        const own = context.address() ?? "";
-        const rivals = [own, ...joined];
-        if (!this.#members.has(own)) shard.drop();
-        else if (joined.length > 0) shard.drop((key) => ownerOf(key, rivals) !== own);
+        const ownAddress = context.address() ?? "";
+        const candidates = [ownAddress, ...joined];
+        if (!this.#members.has(ownAddress)) shard.drop();
+        else if (joined.length > 0) shard.drop((key) => ownerOf(key, candidates) !== ownAddress);
       },
     });
   }
 
-  /** Returns itself once it knows the other members. */
+  /** Returns this member once it knows the other members. */
   loaded(): Member | Promise<Member> {
     return this.#members.known ? this : this.#members.load().then(() => this);
   }
 
   /**
-   * Returns the entries for a key. Use them at once: its owner may change.
+   * Returns the shard that stores a key. Use the shard at once, because the key's owner may change.
    *
-   * @throws {MuonError} `not_found`, if another member owns it. That is normal while members change, so it is no warning.
+   * @throws {MuonError} `not_found`, if another member owns the key. That is normal while members change, so the status
+   *   is not one that causes a warning.
    */
   shardOf(key: string): Shard {
     const { address, system: { clock } } = this.#context;
-    if (this.#pulse === undefined || clock.now() - this.#pulse.at > PULSE.frozen) this.#beat();
+    if (this.#lastHeartbeat === undefined || clock.now() - this.#lastHeartbeat.at > HEARTBEAT.frozen) {
+      this.#heartbeat();
+    }
     const owner = this.#members.ownerOf(key)?.address;
     if (owner !== undefined && owner === address()) return this.#shard;
     throw new MuonError(
@@ -144,15 +151,15 @@ class Member implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#pulse?.timer.cancel();
+    this.#lastHeartbeat?.timer.cancel();
     await this.#members[Symbol.asyncDispose]();
   }
 
-  #beat(): void {
+  #heartbeat(): void {
     const { clock } = this.#context.system;
     const at = clock.now();
-    if (at - (this.#pulse?.at ?? at) > PULSE.frozen) this.#shard.drop();
-    this.#pulse?.timer.cancel();
-    this.#pulse = { at, timer: clock.after(PULSE.every, () => this.#beat()) };
+    if (at - (this.#lastHeartbeat?.at ?? at) > HEARTBEAT.frozen) this.#shard.drop();
+    this.#lastHeartbeat?.timer.cancel();
+    this.#lastHeartbeat = { at, timer: clock.after(HEARTBEAT.every, () => this.#heartbeat()) };
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The entries that one member of a ring keeps.
+ * The entries that one member of a ring stores.
  *
  * @module
  */
@@ -8,23 +8,26 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { type KvEntry, type KvStep, nextRevision } from "../store/kv.ts";
 
-/** What an entry takes besides its key and value, in bytes: its objects, and its place in the map. */
-const OVERHEAD = 320;
-/** The share of the limit that stays in use after an eviction. Each one must first skip the map's deleted entries. */
-const AFTER_EVICTION = 0.97;
+/** The memory that an entry takes in addition to its key and value, in bytes: its objects, and its slot in the map. */
+const ENTRY_OVERHEAD = 320;
+/**
+ * An eviction frees memory down to this share of the limit. It frees more than needed because each eviction has a fixed
+ * cost: skipping the map's deleted entries.
+ */
+const FILL_AFTER_EVICTION = 0.97;
 
-interface Kept extends KvEntry {
-  /** When it expires, in ms on the steady clock. */
+interface CacheEntry extends KvEntry {
+  /** When the entry expires, in ms on the monotonic clock. */
   readonly until: number;
 }
 
-/** Entries in memory up to a limit. Those that were unused for the longest time make room for new ones. */
+/** An in-memory cache with a size limit. The least recently used entries are evicted first. */
 export class Shard {
-  /** The most that the entries may take, in bytes. */
+  /** The maximum memory for the entries, in bytes. */
   readonly limit: number;
   readonly #clock: Clock;
-  /** In the order of their last use. */
-  readonly #kept = new Map<string, Kept>();
+  /** The entries, from the least to the most recently used. */
+  readonly #entries = new Map<string, CacheEntry>();
   #bytes = 0;
   #revision = 0;
 
@@ -33,26 +36,26 @@ export class Shard {
     this.#clock = clock;
   }
 
-  /** The number of entries, with expired ones that were not read since. */
+  /** The number of entries, including expired entries that have not been removed yet. */
   get entries(): number {
-    return this.#kept.size;
+    return this.#entries.size;
   }
 
-  /** What the entries take, in bytes. */
+  /** The memory that the entries take, in bytes. */
   get bytes(): number {
     return this.#bytes;
   }
 
   /** Returns an entry that has not expired. */
   get(key: string): KvEntry | undefined {
-    const kept = this.#take(key);
-    if (kept === undefined) return undefined;
-    this.#keep(kept);
-    return { key, value: kept.value, revision: kept.revision };
+    const entry = this.#remove(key);
+    if (entry === undefined) return undefined;
+    this.#insert(entry);
+    return { key, value: entry.value, revision: entry.revision };
   }
 
   /**
-   * Performs a step without its `revision`, and returns the new revision.
+   * Applies a write step, ignoring its `revision`, and returns the new revision.
    *
    * @throws {MuonError} `resource_exhausted`, if the entry alone is above the limit. Nothing is changed then.
    */
@@ -65,47 +68,52 @@ export class Shard {
       );
     }
     const revision = this.#revision = nextRevision(this.#revision, this.#clock.wall());
-    const old = this.#take(key);
+    const old = this.#remove(key);
     const until = this.#clock.now() + (ttl ?? Infinity);
     if (value) {
-      // A copy, as a view would keep its whole message in memory.
-      const kept = { key, value: new Uint8Array(value), revision, until: keepTtl && old ? old.until : until };
-      this.#makeRoom(sizeOf(kept));
-      this.#keep(kept);
+      // Copy the value, because a view would keep the whole received message in memory.
+      const entry = {
+        key,
+        value: new Uint8Array(value),
+        revision,
+        until: keepTtl && old ? old.until : until,
+      };
+      this.#evictToFit(sizeOf(entry));
+      this.#insert(entry);
     } else if (value === undefined && old !== undefined) {
-      this.#keep(ttl === undefined ? old : { ...old, until });
+      this.#insert(ttl === undefined ? old : { ...old, until });
     }
     return revision;
   }
 
   /** Deletes the entries whose keys match. @param matches @default {all} */
   drop(matches: (key: string) => boolean = () => true): void {
-    for (const key of this.#kept.keys()) if (matches(key)) this.#take(key);
+    for (const key of this.#entries.keys()) if (matches(key)) this.#remove(key);
   }
 
-  #makeRoom(bytes: number): void {
+  #evictToFit(bytes: number): void {
     if (this.#bytes + bytes <= this.limit) return;
-    for (const key of this.#kept.keys()) {
-      this.#take(key);
-      if (this.#bytes + bytes <= this.limit * AFTER_EVICTION) return;
+    for (const key of this.#entries.keys()) {
+      this.#remove(key);
+      if (this.#bytes + bytes <= this.limit * FILL_AFTER_EVICTION) return;
     }
   }
 
-  #keep(kept: Kept): void {
-    this.#kept.set(kept.key, kept);
-    this.#bytes += sizeOf(kept);
+  #insert(entry: CacheEntry): void {
+    this.#entries.set(entry.key, entry);
+    this.#bytes += sizeOf(entry);
   }
 
   /** Removes an entry, and returns it unless it has expired. */
-  #take(key: string): Kept | undefined {
-    const kept = this.#kept.get(key);
-    if (kept === undefined) return undefined;
-    this.#kept.delete(key);
-    this.#bytes -= sizeOf(kept);
-    return kept.until > this.#clock.now() ? kept : undefined;
+  #remove(key: string): CacheEntry | undefined {
+    const entry = this.#entries.get(key);
+    if (entry === undefined) return undefined;
+    this.#entries.delete(key);
+    this.#bytes -= sizeOf(entry);
+    return entry.until > this.#clock.now() ? entry : undefined;
   }
 }
 
 function sizeOf({ key, value }: Pick<KvEntry, "key" | "value">): number {
-  return OVERHEAD + 2 * key.length + value.length;
+  return ENTRY_OVERHEAD + 2 * key.length + value.length;
 }
