@@ -14,29 +14,29 @@ import type { KvStep } from "./store/kv.ts";
 import type { Store } from "./kv/stores.ts";
 import { ANY_TEXT, fields, integer, OBJECT, optional, TEXT } from "./service/fields.ts";
 
-/** A change of a rule, an account, a token, a signing key or a route. It has no secrets. */
+/** The record of a change to a rule, an account, a token, a signing key or a route. It contains no secrets. */
 export interface RecordedChange {
   /** What happened, such as `rule.created`. */
   readonly action: string;
-  /** Id of what was changed; for a token, of its account. */
+  /** The id of the thing that was changed. For a token, the id of its account. */
   readonly id: string;
   /** Id of the account that made the change; `muon:process` for code that writes to the store itself. */
   readonly author: string;
-  /** When it was made, in ms since 1970. */
+  /** When the change was made, in ms since 1970. */
   readonly time: number;
-  /** What it was before, where that is known. */
+  /** The state before the change, if it is known. */
   readonly before?: object | undefined;
-  /** What it is now. */
+  /** The state after the change. */
   readonly after?: object | undefined;
 }
 
 /** Who makes a change. */
 export interface AuthorOptions {
-  /** Id of the account, for the record of the change. @default {"muon:process"} */
+  /** The id of the account that makes the change. It appears in the record of the change. @default {"muon:process"} */
   readonly author?: string | undefined;
 }
 
-/** Returns a topic for changes. */
+/** Returns a topic whose events are {@link RecordedChange} records. */
 export function changeTopic(name: string): Topic<StandardSchemaV1<RecordedChange>> {
   const state = optional(OBJECT);
   const schema = fields<RecordedChange>({
@@ -50,7 +50,7 @@ export function changeTopic(name: string): Topic<StandardSchemaV1<RecordedChange
   return { name, schema };
 }
 
-/** Writes to a store, and records each write. */
+/** Writes to a store, and records each write in the log and as an event. */
 export class Changes {
   readonly #store: Store;
   readonly #topic: ReturnType<typeof changeTopic>;
@@ -67,18 +67,21 @@ export class Changes {
     this.#clock = system.clock;
   }
 
-  /** Performs a step. Returns `false`, and records nothing, if its condition does not hold. */
+  /**
+   * Commits a store step together with the event that records it. If the step's condition does not hold, returns
+   * `false` and records nothing.
+   */
   async commit(
     step: KvStep,
     { action, id, author = "muon:process", ...states }:
       & Omit<RecordedChange, "time" | "author">
       & AuthorOptions,
   ): Promise<boolean> {
-    const what = { action, id, author, ...redactFields(states) };
-    const change = { ...what, time: Math.round(this.#clock.wall()) };
-    const recorded = event(this.#topic, change, { key: this.#topic.name });
-    if (!await this.#store.commitWithEvent(recorded, (publication) => [step, publication])) return false;
-    this.#log.info(this.#topic.name, what);
+    const details = { action, id, author, ...redactFields(states) };
+    const change = { ...details, time: Math.round(this.#clock.wall()) };
+    const changeEvent = event(this.#topic, change, { key: this.#topic.name });
+    if (!await this.#store.commitWithEvent(changeEvent, (publication) => [step, publication])) return false;
+    this.#log.info(this.#topic.name, details);
     return true;
   }
 }

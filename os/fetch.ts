@@ -1,5 +1,5 @@
 /**
- * Requests to servers that settings name: OpenID providers, and URLs of config files.
+ * Makes requests to servers whose URLs come from settings: OpenID providers, and servers with config files.
  *
  * @module
  */
@@ -14,43 +14,49 @@ import { readBody } from "../runtime/util/body.ts";
 import { text, withoutBom } from "../runtime/util/bytes.ts";
 
 /** Timeout of a request, in ms. */
-const TIMEOUT = 4_000;
+const REQUEST_TIMEOUT = 4_000;
 /** Maximum size of a response, in bytes. */
-const LIMIT = 1_048_576;
+const MAX_RESPONSE_BYTES = 1_048_576;
 
 /** Options of {@link secureUrl}. */
 export interface HttpException {
-  /** The one origin beyond loopback that may have `http:`. Any text other than an origin allows nothing. @default {none} */
+  /**
+   * One origin that may use `http:` although it is not loopback. If the text is not exactly an origin, it allows
+   * nothing. @default {none}
+   */
   readonly httpOrigin?: string | undefined;
-  /** Says how to allow an `http:` URL, for the error. @default {there is no way} */
+  /** Returns advice for the error message on how to allow an `http:` URL. @default {no advice} */
   readonly advice?: (url: URL) => string;
 }
 
 /**
- * Parses a URL whose responses must be authentic.
+ * Parses a URL, and checks that its transport is secure, so that its responses can be trusted.
  *
- * @param what Where the URL comes from, for the error.
- * @throws {TypeError} Unless it is `https:`, or `http:` on loopback or at `httpOrigin`, without a user and a password.
+ * @param source Where the URL comes from, for the error message.
+ * @throws {TypeError} Unless the URL is `https:`, or `http:` on loopback or at `httpOrigin`. Also if it has a user or a
+ *   password.
  */
 export function secureUrl(
-  given: unknown,
-  what: string,
+  value: unknown,
+  source: string,
   { httpOrigin = "", advice }: HttpException = {},
 ): URL {
-  if (typeof given !== "string" || !URL.canParse(given)) throw new TypeError(`${what} must be an https URL`);
-  const url = new URL(given);
+  if (typeof value !== "string" || !URL.canParse(value)) {
+    throw new TypeError(`${source} must be an https URL`);
+  }
+  const url = new URL(value);
   if (url.username !== "" || url.password !== "") {
-    throw new TypeError(`${what} must not have a user or a password`);
+    throw new TypeError(`${source} must not have a user or a password`);
   }
   if (
     url.protocol === "https:" || url.protocol === "http:" && isLoopback(url.hostname.replace(/^\[|\]$/g, ""))
   ) return url;
-  const refusal = `${what} must be an https URL, or http on loopback: current value is ${nameOf(url)}`;
-  if (url.protocol !== "http:") throw new TypeError(refusal);
+  const errorMessage = `${source} must be an https URL, or http on loopback: current value is ${nameOf(url)}`;
+  if (url.protocol !== "http:") throw new TypeError(errorMessage);
   if (URL.canParse(httpOrigin) && new URL(httpOrigin).href === `${url.origin}/`) {
     return url;
   }
-  throw new TypeError(advice === undefined ? refusal : `${refusal}; ${advice(url)}`);
+  throw new TypeError(advice === undefined ? errorMessage : `${errorMessage}; ${advice(url)}`);
 }
 
 /** Returns a URL without its query, which may contain a secret. */
@@ -59,29 +65,29 @@ export function nameOf(url: URL): string {
 }
 
 /**
- * Returns a function that makes a request and reads the response. It follows no redirects.
- * It throws `unavailable` if there is no response within 4 seconds, one above 1 MiB, or one with a status of 429 or 5xx.
+ * Returns a function that makes a request and reads the response. The function follows no redirects. It throws
+ * `unavailable` if no response arrives within 4 seconds, if the response exceeds 1 MiB, or if its status is 429 or 5xx.
  */
 export function fetcher(
   { clock, platform }: System,
 ): (url: URL, init?: RequestInit) => Promise<{ readonly status: number; readonly body: string }> {
   const fetch = fetchOf(platform);
   return async (url, init) => {
-    using deadline = deadlineIn(clock, TIMEOUT);
+    using deadline = deadlineIn(clock, REQUEST_TIMEOUT);
     const { signal } = deadline;
     try {
       const response = await fetch(url.href, { ...init, redirect: "manual", signal });
       const body = await untilAborted(
-        readBody(response, { limit: LIMIT, what: "answer", id: "muon.os" }),
+        readBody(response, { limit: MAX_RESPONSE_BYTES, what: "answer", id: "muon.os" }),
         signal,
       );
       if (response.status >= 500 || response.status === 429) throw new Error(`HTTP ${response.status}`);
       return { status: response.status, body: text(withoutBom(body)) };
     } catch (cause) {
-      const why = signal.aborted
-        ? `no response within ${TIMEOUT} ms`
+      const reason = signal.aborted
+        ? `no response within ${REQUEST_TIMEOUT} ms`
         : messageOf(cause).replaceAll(url.href, nameOf(url));
-      throw new MuonError("unavailable", `Cannot fetch ${nameOf(url)}: ${why}`, { id: "muon.os" });
+      throw new MuonError("unavailable", `Cannot fetch ${nameOf(url)}: ${reason}`, { id: "muon.os" });
     }
   };
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-/** Whether a value is an object as JSON has them: no array, and no instance of a class. */
+/** Whether a value is a plain object, as in JSON: not an array, and not an instance of a class. */
 export function isPlainObject(value: unknown): value is Record<string, unknown> {
   if (typeof value !== "object" || value === null) return false;
   const prototype = Object.getPrototypeOf(value);

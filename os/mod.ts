@@ -1,5 +1,6 @@
 /**
- * What services need besides other services. Each part is a resource: declare it once, and reach it by `ctx.use`.
+ * What services need apart from other services, such as storage, locks, auth and settings. Each of these is a resource:
+ * declare it once, and access it with `ctx.use`.
  *
  * @module
  */

@@ -1,5 +1,6 @@
 /**
- * What a request on the edge has read, for the next ones. A process needs none of this: its resources stay open.
+ * Caches what one request on the edge has read, for the following requests. A long-running process does not need this,
+ * because its resources stay open.
  *
  * @module
  */
@@ -9,15 +10,18 @@ import type { ResourceContext } from "../runtime/model/resource.ts";
 /** How long the edge uses entries of a store without reading them again, in ms. */
 export const RECENT = 2_000;
 
-/** One value that later requests may use. */
+/** A cache slot for one value, which later requests on the edge may use. */
 export interface Recent<T> {
-  /** Returns the value, and how many more ms it may be used; `undefined`: there is none, or it is too old. */
+  /**
+   * Returns the value, and for how many more ms it may be used. Returns `undefined` if there is no value, or it has
+   * expired.
+   */
   get(): { readonly value: T; readonly left: number } | undefined;
-  /** Keeps a value that was just read. */
+  /** Caches a value that was just read. */
   set(value: T): void;
 }
 
-/** Returns the place of a value; `undefined` in a process. */
+/** Returns the isolate's cache slot for a key. Returns `undefined` in a long-running process, which has no such cache. */
 export function recent<T>(
   { isolate, system: { clock } }: Pick<ResourceContext, "isolate" | "system">,
   key: string,
@@ -25,20 +29,20 @@ export function recent<T>(
 ): Recent<T> | undefined {
   return isolate && {
     get() {
-      const kept = isolate.memory.get(key) as { readonly value: T; readonly until: number } | undefined;
-      return kept && kept.until > clock.now()
-        ? { value: kept.value, left: kept.until - clock.now() }
+      const entry = isolate.memory.get(key) as { readonly value: T; readonly until: number } | undefined;
+      return entry && entry.until > clock.now()
+        ? { value: entry.value, left: entry.until - clock.now() }
         : undefined;
     },
     set: (value) => void isolate.memory.set(key, { value, until: clock.now() + lifetime }),
   };
 }
 
-/** Returns a recent value, or reads and keeps it. */
-export async function recalled<T>(place: Recent<T> | undefined, read: () => Promise<T>): Promise<T> {
-  const known = place?.get();
-  if (known !== undefined) return known.value;
+/** Returns the cached value, or else reads the value and caches it. */
+export async function recalled<T>(slot: Recent<T> | undefined, read: () => Promise<T>): Promise<T> {
+  const cached = slot?.get();
+  if (cached !== undefined) return cached.value;
   const value = await read();
-  place?.set(value);
+  slot?.set(value);
   return value;
 }

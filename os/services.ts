@@ -19,7 +19,7 @@ import { routerDefinition, routerService } from "./router/service.ts";
 import { syncDefinition, syncService } from "./sync/service.ts";
 import { traceDefinition, traceService } from "./trace/service.ts";
 
-/** A part of the OS. */
+/** The name of one of the OS's services, without the prefix `muon.`. */
 export type OsPart =
   | "auth"
   | "config"
@@ -34,8 +34,8 @@ export type OsPart =
   | "sync"
   | "trace";
 
-/** For each part, what adds its service `muon.<part>` to a process. */
-const SERVICES: Record<OsPart, (service: Service) => unknown> = {
+/** For each part of the OS, the function that adds its service `muon.<part>` to a process. */
+const SERVICE_INSTALLERS: Record<OsPart, (service: Service) => unknown> = {
   auth: (service) => service.handle(authDefinition, authService).app(oauthRoutes(service)),
   config: (service) => service.handle(configDefinition, configService),
   db: (service) => service.handle(dbDefinition, dbService),
@@ -50,13 +50,13 @@ const SERVICES: Record<OsPart, (service: Service) => unknown> = {
   trace: (service) => service.handle(traceDefinition, traceService),
 };
 
-/** Names of all parts. */
-export const OS_PARTS: readonly OsPart[] = Object.keys(SERVICES) as OsPart[];
+/** The names of all parts of the OS. */
+export const OS_PARTS: readonly OsPart[] = Object.keys(SERVICE_INSTALLERS) as OsPart[];
 
 /**
- * Adds services of the OS to a service that has not started yet, and returns it.
+ * Adds services of the OS to a service that has not started yet, and returns that service.
  *
- * @param parts Which to add; by default all.
+ * @param parts The parts to add; by default all.
  * @throws {TypeError} If a part is unknown.
  *
  * @example
@@ -69,7 +69,7 @@ export function serveOs(service: Service, parts: readonly OsPart[] = OS_PARTS): 
     if (!OS_PARTS.includes(part)) {
       throw new TypeError(`The OS has no part ${JSON.stringify(part)}; it has ${OS_PARTS.join(", ")}`);
     }
-    SERVICES[part](service);
+    SERVICE_INSTALLERS[part](service);
   }
   return service;
 }

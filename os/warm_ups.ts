@@ -1,18 +1,22 @@
 /**
- * The resources that a Worker may try out while its module loads, because they run no code of the user.
+ * Registers the resources that a Worker may warm up while its module loads. These are safe to open early, because they
+ * run no user code.
  *
  * @module
  */
 
 import type { AnyResource, BuiltIn, Resource } from "../runtime/model/resource.ts";
 
-/** Does with an opened resource what a typical request does. The store is empty. */
+/** Warms up an opened resource, by doing what a typical request does. The store is empty at that time. */
 export type WarmUp<T = unknown> = (opened: T) => Promise<unknown>;
 
-/** A property would be copied to the resources that users derive from muon's. */
+/**
+ * The warm-up of each resource. It is not a property of the resource, because a property would be copied to the
+ * resources that users derive from muon's.
+ */
 const WARM_UPS = new WeakMap<AnyResource, WarmUp>();
 
-/** Notes how to try out a resource, and returns the resource. */
+/** Registers the warm-up of a resource, and returns the resource. */
 export function withWarmUp<T>(
   warmUp: WarmUp<NoInfer<T>>,
   resource: Resource<T> & Partial<BuiltIn>,
@@ -21,12 +25,12 @@ export function withWarmUp<T>(
   return resource;
 }
 
-/** Returns how to try out a resource; `undefined` if it must not be opened. */
+/** Returns the warm-up of a resource, or `undefined` if the resource must not be opened for a warm-up. */
 export function warmUpOf(resource: AnyResource): WarmUp | undefined {
   return WARM_UPS.get(resource);
 }
 
-/** The warm-up of a bucket or table. No schema runs for a key that is missing. */
+/** The warm-up of a bucket or table: reads a key that does not exist, so that no schema of the user runs. */
 export function readMissingKey(bucket: { get(key: string): Promise<unknown> }): Promise<unknown> {
   return bucket.get("warm");
 }

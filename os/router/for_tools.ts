@@ -1,6 +1,6 @@
 /**
- * Routes for `muon call` and the sidecar, whose users may never have chosen a store. So these create no file, and no
- * call fails for a store that cannot keep routes.
+ * Routing for `muon call` and the sidecar, whose users may never have chosen a store. So this code creates no database
+ * file, and a store that cannot hold routes makes no call fail.
  *
  * @module
  */
@@ -18,12 +18,12 @@ import { cannotKeepRoutes, routedBy, Routing, type Start } from "./routed.ts";
 import { ROUTES, RouteTable } from "./table.ts";
 
 /** How long a single call waits for its routes, in ms. It includes loading the store's client. */
-const WAIT = 2_000;
-/** How often a process looks whether the store's file exists by now, in ms. */
-const LOOK = 1_000;
+const ROUTE_READ_TIMEOUT = 2_000;
+/** The interval at which a process checks whether the store's file has been created, in ms. */
+const FILE_POLL_INTERVAL = 1_000;
 
-/** Whether the store of a bucket is a file that nobody has created. */
-async function isMissing(
+/** Whether a bucket's store is an SQLite file that does not exist yet. */
+async function isStoreFileMissing(
   { use, namespace, system: { platform } }: ResourceContext,
   bucket: string,
 ): Promise<boolean> {
@@ -41,23 +41,25 @@ export const routeOfCall: Resource<
 > = {
   name: "route of a call",
   open: (context) => async (service, metadata) => {
-    if (await isMissing(context, ROUTES)) return [];
+    if (await isStoreFileMissing(context, ROUTES)) return [];
     const store = context.use(stores).of(ROUTES);
     store.leaveEvents();
-    using deadline = deadlineIn(context.system.clock, WAIT);
+    using deadline = deadlineIn(context.system.clock, ROUTE_READ_TIMEOUT);
     try {
-      const found = await until(deadline.signal, new Documents(store, `${ROUTES}/`).get(service));
-      if (found === undefined) return [];
+      const entry = await until(deadline.signal, new Documents(store, `${ROUTES}/`).get(service));
+      if (entry === undefined) return [];
       const pairs = new Map(Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]));
-      return new RouteTable(found.value).choose(pairs, context.system.random).weights;
+      return new RouteTable(entry.value).choose(pairs, context.system.random).weights;
     } catch (error) {
       if (cannotKeepRoutes(error)) return [];
-      throw deadline.signal.aborted ? new Error(`${store.url} has not responded within ${WAIT} ms`) : error;
+      throw deadline.signal.aborted
+        ? new Error(`${store.url} has not responded within ${ROUTE_READ_TIMEOUT} ms`)
+        : error;
     }
   },
 };
 
-function startWhenStored(context: ResourceContext): Start {
+function startOnceStoreExists(context: ResourceContext): Start {
   return async (mirror, { bucket, signal }) => {
     context.use(stores).of(bucket).leaveEvents();
     const load = () =>
@@ -65,10 +67,10 @@ function startWhenStored(context: ResourceContext): Start {
         if (!cannotKeepRoutes(error)) throw error;
         mirror[Symbol.dispose]();
       });
-    if (!await isMissing(context, bucket)) return await load();
+    if (!await isStoreFileMissing(context, bucket)) return await load();
     const loadLater = async () => {
-      while (await isMissing(context, bucket)) {
-        await sleep(context.system.clock, LOOK, { signal, background: true });
+      while (await isStoreFileMissing(context, bucket)) {
+        await sleep(context.system.clock, FILE_POLL_INTERVAL, { signal, background: true });
       }
       if (!signal.aborted) await load();
     };
@@ -80,7 +82,7 @@ const routing: Resource<Pick<Routing, "loading" | "apply">> = {
   name: "routes",
   open(context) {
     try {
-      return new Routing(context, startWhenStored(context));
+      return new Routing(context, startOnceStoreExists(context));
     } catch (error) {
       context.log.warn("cannot read the routes; calls go to all versions", { error });
       return { loading: undefined, apply: (call) => call };
@@ -88,5 +90,5 @@ const routing: Resource<Pick<Routing, "loading" | "apply">> = {
   },
 };
 
-/** As `routed`, from when the store exists. */
+/** Like `routed`, but applies routes only once the store exists. */
 export const routedIfStored: Interceptor = routedBy(routing);

@@ -1,5 +1,5 @@
 /**
- * Limits for methods and subscriptions.
+ * Rate and concurrency limits for methods and subscriptions.
  *
  * @module
  */
@@ -16,47 +16,52 @@ import type { GateRate } from "../limits/gate.ts";
 import { type KeyFunction, keyOf } from "../limits/key.ts";
 import { ERROR_ID, sharedLimit } from "../limits/shared_limit.ts";
 
-/** Options of {@link limit}. `I`: the input or event. */
+/** Options of {@link limit}. `I` is the type of the method's input or of the event. */
 export interface LimitOptions<I = unknown> {
-  /** Calls a second. It may be a fraction: `10 / 60` is 10 a minute. */
+  /** The number of calls per second. It may be a fraction: `10 / 60` is 10 per minute. */
   readonly rate: number;
-  /** Calls that may arrive at once after a pause. @default {`rate`, and at least 1} */
+  /** The number of calls that may arrive at once after a pause. @default {`rate`, and at least 1} */
   readonly burst?: number;
   /**
-   * Returns whose call it is, such as an account. Each has its own limit, and all with `undefined` share one. Without `shared`, a
-   * key has up to 256 characters. The input or event is as it was sent: no schema has checked or changed it yet. If a key
-   * contains `ctx.peer.address`, its port is left out. If `by` throws for an invalid input, the key is `undefined`.
+   * Returns the key under which a call is counted, such as an account's id. Each key has its own limit, and all calls
+   * with the key `undefined` share one. Without `shared`, a key has up to 256 characters. The input or event is passed
+   * as it was sent: no schema has checked or changed it yet. If a key contains `ctx.peer.address`, the port is left
+   * out. If `by` throws for an invalid input, the key is `undefined`.
    *
    * @default {all calls share one limit}
    */
   readonly by?: (ctx: Context, input: I) => string | undefined | Promise<string | undefined>;
-  /** Whether all nodes count together, in the store of `--kv`. Only then are events limited. @default {false} */
+  /**
+   * Whether all nodes share the limit, through the store of `--kv`. Events are limited only if this is set.
+   * @default {false}
+   */
   readonly shared?: boolean;
 }
 
 /** Options of a {@link limit} that all nodes share. It needs `rate`, `concurrency` or both. */
 export interface SharedLimitOptions<I = unknown> extends Partial<LimitOptions<I>> {
-  /** All nodes count together. */
+  /** All nodes share the limit. */
   readonly shared: true;
   /** How many handlers of one key may run at a time, up to 1,000. @default {any number} */
   readonly concurrency?: number;
   /**
-   * Limits with the same name count together, also in different services. Give them the same numbers.
+   * Limits with the same name share one count, even in different services. Give them the same numbers.
    *
    * @default {each service counts by itself}
    */
   readonly name?: string;
 }
 
-/** Longest key. Callers often choose it, and 100,000 are remembered. */
-const LONGEST_KEY = 256;
-/** The leases of a key are in one entry of the store. */
-const MOST_CONCURRENT = 1_000;
+/** The maximum length of a key. Callers often choose the key, and up to 100,000 keys are held in memory. */
+const MAX_KEY_LENGTH = 256;
+/** The largest allowed `concurrency`. It is bounded because all leases of a key are in one entry of the store. */
+const MAX_CONCURRENCY = 1_000;
 
 /**
- * Limits the rate of calls on each node, or with `shared`, of calls and events on all nodes together. Further calls fail with
- * `resource_exhausted`, and a `google.rpc.RetryInfo` with the time to wait. Further events wait for their turn, and use up no
- * attempt. Methods with the same interceptor object share its limit. A stream counts once.
+ * Limits the rate of calls on each node. With `shared`, limits calls and events on all nodes together. Calls over the
+ * limit fail with `resource_exhausted`, and a `google.rpc.RetryInfo` with the time to wait. Events over the limit wait
+ * for a free time slot, and use up no attempt. Methods with the same interceptor object share its limit. A stream
+ * counts once.
  *
  * A waiting event does not count toward the `concurrency` of its subscription. In the option `interceptors` of `createService`, a
  * shared limit counts both calls and events.
@@ -87,10 +92,10 @@ export function limit<I = unknown>(options: LimitOptions<I> | SharedLimitOptions
   }
   if (
     concurrency !== undefined &&
-    !(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= MOST_CONCURRENT)
+    !(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= MAX_CONCURRENCY)
   ) {
     throw new RangeError(
-      `limit: concurrency must be a whole number from 1 to ${MOST_CONCURRENT}: current value is ${
+      `limit: concurrency must be a whole number from 1 to ${MAX_CONCURRENCY}: current value is ${
         valueText(concurrency)
       }`,
     );
@@ -115,18 +120,18 @@ function checkedRate(rate: number | undefined, burst: number = Math.max(1, rate 
 }
 
 function localLimit({ rate, burst }: GateRate, by: KeyFunction | undefined): Interceptor {
-  const per = rate >= 1 ? { requests: rate, period: 1_000 } : { requests: 1, period: 1_000 / rate };
+  const ratePerPeriod = rate >= 1 ? { requests: rate, period: 1_000 } : { requests: 1, period: 1_000 / rate };
   const buckets: Resource<RateLimit> = {
     name: "rate limit",
     lasting: true,
     open: ({ system: { clock } }) =>
-      new RateLimit({ ...per, burst }, { clock, id: ERROR_ID, reason: by && "limit_of_key" }),
+      new RateLimit({ ...ratePerPeriod, burst }, { clock, id: ERROR_ID, reason: by && "limit_of_key" }),
   };
   const interceptor: Interceptor = (next) => (call) => {
-    // A refused event would use up its retries, and become a dead letter.
+    // Let events pass: a refused event would use up its retries, and become a dead letter.
     if (call.kind === "event" && call.side === "server") return next(call);
     const admit = (key: string) => {
-      checkLength(key);
+      checkKeyLength(key);
       call.use(buckets).take(key);
       return next(call);
     };
@@ -135,7 +140,11 @@ function localLimit({ rate, burst }: GateRate, by: KeyFunction | undefined): Int
   };
   const needs: InterceptorNeeds = {
     prepareFor({ name: service, subscriptions }, { log }) {
-      for (const { topic } of subscriptions.filter((one) => interceptorsOf(one).includes(interceptor))) {
+      for (
+        const { topic } of subscriptions.filter((subscription) =>
+          interceptorsOf(subscription).includes(interceptor)
+        )
+      ) {
         log.warn("limit does nothing on a subscription; add shared: true", { service, topic });
       }
       return [];
@@ -144,11 +153,11 @@ function localLimit({ rate, burst }: GateRate, by: KeyFunction | undefined): Int
   return Object.assign(interceptor, needs);
 }
 
-function checkLength(key: string): void {
-  if (key.length <= LONGEST_KEY) return;
+function checkKeyLength(key: string): void {
+  if (key.length <= MAX_KEY_LENGTH) return;
   throw new MuonError(
     "invalid_argument",
-    `The key of the rate limit has more than ${LONGEST_KEY} characters`,
+    `The key of the rate limit has more than ${MAX_KEY_LENGTH} characters`,
     { id: ERROR_ID },
   );
 }

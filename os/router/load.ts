@@ -1,5 +1,5 @@
 /**
- * Measures how much work each node does with its CPU, and writes weights for all callers.
+ * Measures how many calls each node handles for its CPU time, and stores the resulting weights for all callers.
  *
  * Source: gRPC's {@link https://github.com/grpc/proposal/blob/master/A58-client-side-weighted-round-robin-lb-policy.md | A58},
  * weight = calls a second ÷ (utilization + share of failed calls).
@@ -19,52 +19,67 @@ import type { Load } from "./router.ts";
 import { LOAD_TTL, LOADS } from "./table.ts";
 
 /** Time between two measurements, in ms. */
-const INTERVAL = 5_000;
-/** Share of a core that the busiest node must use. Below it, timers and garbage collection hide what calls cost. */
-const BUSY = 0.1;
-/** Fewest calls that make a measurement. */
-const LEAST_CALLS = 10;
-/** Weights are powers of √2, up to this exponent: from 1/8 to 8. */
-const STEPS = 6;
+const MEASURE_INTERVAL = 5_000;
+/**
+ * The share of a CPU core that the busiest node must use for a measurement to count. Below this, timers and garbage
+ * collection hide the cost of calls.
+ */
+const MIN_BUSY_UTILIZATION = 0.1;
+/** The minimum number of calls for a valid measurement. */
+const MIN_CALLS_PER_SAMPLE = 10;
+/** Weights are powers of √2 with an exponent of at most this size, so they range from 1/8 to 8. */
+const MAX_WEIGHT_EXPONENT = 6;
 
-/** The counters of a node, and when they were read, in ms on the steady clock. */
+/** The counters of a node, and when they were read, in ms on the monotonic clock. */
 export type Sample = NodeStats & { readonly at: number };
 
-/** What is known of one node. */
-interface Metered {
-  /** Its latest sample with counters. */
+/** The measurements of one node. */
+interface NodeMeasurements {
+  /** The node's latest sample that has counters. */
   readonly sample: Sample | undefined;
-  /** Calls a second that it could handle with a whole core. */
+  /** The estimated number of calls per second that the node could handle with a whole core. */
   capacity: number | undefined;
-  /** Highest weight after missed samples: an overloaded node does not even report its counters. */
+  /**
+   * An upper bound on the node's weight after it has missed samples, because an overloaded node does not even report
+   * its counters.
+   */
   readonly ceiling: number | undefined;
 }
 
 /** Computes the weights of one service from successive samples. */
 export class LoadMeter {
-  #nodes: ReadonlyMap<string, Metered> = new Map();
+  #nodes: ReadonlyMap<string, NodeMeasurements> = new Map();
 
-  /** Takes a sample of each node. Returns `undefined` if all respond, and there is too little load to compare them. */
+  /**
+   * Adds one sample for each node, and returns the new weights. Returns `undefined` if all nodes respond, but there is
+   * too little load to compare them.
+   */
   add(samples: readonly Sample[]): Load | undefined {
-    let busy = false;
-    this.#nodes = new Map(samples.map((sample): [string, Metered] => {
-      const { sample: before, capacity: old, ceiling = 1 } = this.#nodes.get(sample.node) ?? {};
+    let isAnyNodeBusy = false;
+    this.#nodes = new Map(samples.map((sample): [string, NodeMeasurements] => {
+      const { sample: before, capacity: previousCapacity, ceiling = 1 } = this.#nodes.get(sample.node) ?? {};
       if (sample.stats === undefined) {
-        return [sample.node, { sample: before, capacity: old, ceiling: rounded(ceiling / 2) }];
+        return [sample.node, {
+          sample: before,
+          capacity: previousCapacity,
+          ceiling: roundWeight(ceiling / 2),
+        }];
       }
       const measured = measure(before, sample);
-      // On a crowded machine, a node can be overloaded with less than that share of a core.
-      busy ||= measured !== undefined && (measured.utilization >= BUSY || ceiling < 1);
-      const capacity = measured && ((old ?? measured.capacity) + measured.capacity) / 2;
+      // Also count a node as busy if it has recently missed samples: on a crowded machine, a node can be overloaded
+      // while it uses less than `MIN_BUSY_UTILIZATION` of a core.
+      isAnyNodeBusy ||= measured !== undefined &&
+        (measured.utilization >= MIN_BUSY_UTILIZATION || ceiling < 1);
+      const capacity = measured && ((previousCapacity ?? measured.capacity) + measured.capacity) / 2;
       return [sample.node, { sample, capacity, ceiling: ceiling < 1 ? 2 * ceiling : undefined }];
     }));
     const nodes = [...this.#nodes.values()];
-    if (!busy) { for (const node of nodes) node.capacity = undefined; }
+    if (!isAnyNodeBusy) { for (const node of nodes) node.capacity = undefined; }
     const capacities = nodes.flatMap(({ capacity }) => capacity ?? []).sort((a, b) => a - b);
     if (capacities.length < 2 && nodes.every(({ ceiling }) => ceiling === undefined)) return undefined;
     const median = capacities[capacities.length >> 1] ?? 1;
-    const weightOf = ({ capacity = median, ceiling = Infinity }: Metered) =>
-      rounded(Math.min(ceiling, capacity / median));
+    const weightOf = ({ capacity = median, ceiling = Infinity }: NodeMeasurements) =>
+      roundWeight(Math.min(ceiling, capacity / median));
     return { weights: Object.fromEntries(Array.from(this.#nodes, ([id, node]) => [id, weightOf(node)])) };
   }
 }
@@ -74,38 +89,45 @@ function measure(before: Sample | undefined, { stats, at }: Sample) {
   const seconds = (at - before.at) / 1_000;
   const calls = stats.requests - stats.inflight - (before.stats.requests - before.stats.inflight);
   const utilization = (stats.cpu - before.stats.cpu) / seconds;
-  // Counters go back when a node restarts with the same id.
-  if (calls < LEAST_CALLS || !(utilization > 0)) return undefined;
-  // A node that fails every call needs little CPU for it, and must not attract more.
-  const failed = Math.max(0, stats.errors - before.stats.errors) / calls;
-  return { utilization, capacity: calls / seconds / (utilization + failed) };
+  // Skip the sample if there are too few calls, or if the counters have gone down, as happens when a node restarts with
+  // the same id.
+  if (calls < MIN_CALLS_PER_SAMPLE || !(utilization > 0)) return undefined;
+  // Count failed calls as extra load: a node that fails every call needs little CPU, and must not attract more calls.
+  const failureRate = Math.max(0, stats.errors - before.stats.errors) / calls;
+  return { utilization, capacity: calls / seconds / (utilization + failureRate) };
 }
 
-/** The selector applies its strategy and its subset among nodes of the same weight, so similar nodes must have the same. */
-function rounded(weight: number): number {
-  const step = Math.max(-STEPS, Math.min(STEPS, Math.round(2 * Math.log2(weight))));
-  return +(2 ** (step / 2)).toFixed(3);
+/**
+ * Rounds a weight to a power of √2, so that similar nodes get the same weight. The selector applies its strategy and
+ * its subset only among nodes of equal weight.
+ */
+function roundWeight(weight: number): number {
+  const exponent = Math.max(
+    -MAX_WEIGHT_EXPONENT,
+    Math.min(MAX_WEIGHT_EXPONENT, Math.round(2 * Math.log2(weight))),
+  );
+  return +(2 ** (exponent / 2)).toFixed(3);
 }
 
-/** Measures all services with several nodes, as long as it is open. */
-export const loadReporter: Resource<AbortController> = background("load weights", report);
+/** A resource that measures the load of each service with several nodes, for as long as the resource is open. */
+export const loadReporter: Resource<AbortController> = background("load weights", reportLoads);
 
-async function report(
+async function reportLoads(
   { caller, registry, log, use, system: { clock } }: ResourceContext,
   signal: AbortSignal,
 ): Promise<void> {
   const loads = new Documents<Load>(use(stores).of(LOADS), `${LOADS}/`);
   const meters = new Map<string, LoadMeter>();
-  const round = async () => {
-    const places = placesOf(await recordsOf(registry, { signal })).filter(({ node }) =>
+  const measureAll = async () => {
+    const muonNodes = placesOf(await recordsOf(registry, { signal })).filter(({ node }) =>
       node.metadata.server === "muon"
     );
-    const compared = [...Map.groupBy(places, ({ record }) => record.name).values()].filter(({ length }) =>
-      length > 1
-    );
+    const servicesToCompare = [...Map.groupBy(muonNodes, ({ record }) => record.name).values()].filter((
+      { length },
+    ) => length > 1);
     const samples = await askEach(
-      compared.flat(),
-      async (place) => ({ ...await statsOf(caller, place, signal), at: clock.now() }),
+      servicesToCompare.flat(),
+      async (registeredNode) => ({ ...await statsOf(caller, registeredNode, signal), at: clock.now() }),
     );
     const services = Map.groupBy(samples, ({ service }) => service);
     for (const service of meters.keys()) if (!services.has(service)) meters.delete(service);
@@ -115,16 +137,16 @@ async function report(
       if (load !== undefined && !signal.aborted) await loads.write(service, load, { ttl: LOAD_TTL });
     }));
   };
-  for (let failed = false; !signal.aborted;) {
+  for (let hasFailed = false; !signal.aborted;) {
     try {
-      await round();
-      failed = false;
+      await measureAll();
+      hasFailed = false;
     } catch (error) {
-      if (!failed && !signal.aborted) {
+      if (!hasFailed && !signal.aborted) {
         log.warn("cannot update the load weights, which expire after 30 s", { error });
       }
-      failed = true;
+      hasFailed = true;
     }
-    await sleep(clock, INTERVAL, { signal, background: true }).catch(() => {});
+    await sleep(clock, MEASURE_INTERVAL, { signal, background: true }).catch(() => {});
   }
 }

@@ -13,9 +13,9 @@ import { stores } from "../kv/stores.ts";
 import { LOAD_TTL, LOADS, ROUTES, RouteTable, WEIGHT, weightsOf } from "./table.ts";
 
 /** How long the first calls of a process wait for the routes, in ms. */
-const FIRST_WAIT = 1_000;
+const INITIAL_LOAD_TIMEOUT = 1_000;
 
-/** Starts the mirror of a bucket. The signal is aborted when the routes are no longer needed. */
+/** Starts loading the mirror of a bucket. The signal is aborted when the routes are no longer needed. */
 export type Start = (
   mirror: Pick<Mirror<unknown>, "load" | typeof Symbol.dispose>,
   options: { readonly bucket: string; readonly signal: AbortSignal },
@@ -26,9 +26,12 @@ export function cannotKeepRoutes(error: unknown): boolean {
   return Object(error).status === "unimplemented" && Object(error).id === "muon.kv";
 }
 
-/** A copy of all routes and loads. No call waits for the store, except at the start. */
+/** An in-memory copy of all routes and load weights. No call waits for the store, except at the start. */
 export class Routing implements Disposable {
-  /** Set until the routes were read, or that has failed. Rejects, and stays, if the store cannot keep routes. */
+  /**
+   * Set until the first read of the routes has succeeded or failed. If the store cannot hold routes, the promise
+   * rejects and stays set.
+   */
   loading: Promise<void> | undefined;
   readonly #context: ResourceContext;
   readonly #closing = new AbortController();
@@ -47,14 +50,14 @@ export class Routing implements Disposable {
         cacheable: true,
         of: ({ node }) => byNode.get(node.id) ?? 1,
       };
-      // A store that is down cannot report that the entry has expired.
+      // Track the expiry locally, because a store that is down cannot report that the entry has expired.
       return { weights: [weight], expires: context.system.clock.now() + LOAD_TTL };
     });
     (this.loading = this.#load(start)).catch(() => {});
   }
 
   async #load(start: Start): Promise<void> {
-    using deadline = deadlineIn(this.#context.system.clock, FIRST_WAIT);
+    using deadline = deadlineIn(this.#context.system.clock, INITIAL_LOAD_TIMEOUT);
     const { signal } = this.#closing;
     const started = [
       start(this.#tables, { bucket: ROUTES, signal }),
@@ -63,7 +66,7 @@ export class Routing implements Disposable {
     await until(deadline.signal, Promise.all(started)).catch((error) => {
       if (cannotKeepRoutes(error)) throw error;
       this.#context.log.warn("cannot read the routes; calls go to all versions until the store responds", {
-        error: deadline.signal.aborted ? `no response within ${FIRST_WAIT} ms` : error,
+        error: deadline.signal.aborted ? `no response within ${INITIAL_LOAD_TIMEOUT} ms` : error,
       });
     });
     this.loading = undefined;
@@ -71,7 +74,8 @@ export class Routing implements Disposable {
 
   apply(call: Invocation): Invocation {
     const { clock, random } = this.#context.system;
-    // An outer interceptor may repeat the call, which then still has the weights of its first run.
+    // Remove the router's earlier weights: if an outer interceptor repeats the call, it still has the weights of its
+    // first run.
     call.weights &&= call.weights.filter(({ name }) => !name.startsWith(WEIGHT));
     const table = this.#tables.entries.get(call.service);
     if (table !== undefined) addWeights(call, table.choose(call.metadata, random).weights);
@@ -109,8 +113,8 @@ const routing: Resource<Routing> = {
 };
 
 /**
- * Applies the routes and load weights in the store to each call. While the store is unreachable, the known routes stay in
- * use, and the weights for 30 seconds. Put it after interceptors that set metadata.
+ * Applies the routes and load weights in the store to each call. While the store is unreachable, the known routes stay
+ * in use, and the load weights stay in use for 30 seconds. Put this interceptor after interceptors that set metadata.
  *
  * @example
  * ```ts
@@ -126,9 +130,9 @@ export function routedBy(routing: Resource<Pick<Routing, "loading" | "apply">>):
       throw new TypeError("routed belongs into callInterceptors, not interceptors");
     }
     if (call.kind === "event") return next(call);
-    const known = call.use(routing);
-    return known.loading === undefined
-      ? next(known.apply(call))
-      : known.loading.then(() => next(known.apply(call)));
+    const routes = call.use(routing);
+    return routes.loading === undefined
+      ? next(routes.apply(call))
+      : routes.loading.then(() => next(routes.apply(call)));
   };
 }

@@ -1,5 +1,5 @@
 /**
- * The service `muon.router`, and the resource `router`, which uses the store itself or calls that service.
+ * The service `muon.router`, and the resource `router`, which uses the store directly or calls that service.
  *
  * @module
  */
@@ -33,7 +33,7 @@ export interface RouterMethods {
 }
 
 const ready = (opened: Router) => opened.search({ service: "muon.router" });
-const embedded: Resource<StoreRouter> & BuiltIn = {
+const localRouter: Resource<StoreRouter> & BuiltIn = {
   name: "router",
   isBuiltIn: true,
   open: (context) => new StoreRouter(context),
@@ -44,7 +44,7 @@ const embedded: Resource<StoreRouter> & BuiltIn = {
 export const routerDefinition: ServiceDefinition<RouterMethods> = defineService<RouterMethods>(
   "muon.router",
   {
-    uses: [embedded, loadReporter],
+    uses: [localRouter, loadReporter],
     endpoints: {
       create: { name: "Rule.Create", input: NEW_ROUTE, readOnly: false },
       read: { name: "Rule.Read", input: ROUTE_KEY },
@@ -57,15 +57,18 @@ export const routerDefinition: ServiceDefinition<RouterMethods> = defineService<
   },
 );
 
-/** Implements the service `muon.router`. No routed call passes through it. */
+/**
+ * Implements the service `muon.router`. Routed calls do not pass through this service: each caller applies the routes
+ * itself.
+ */
 export const routerService: RouterMethods = {
-  create: (route, ctx) => ctx.use(embedded).create(route, authorOf(ctx)),
-  read: async (key, ctx) => ({ route: await ctx.use(embedded).read(key) }),
-  update: (route, ctx) => ctx.use(embedded).update(route, authorOf(ctx)),
-  delete: (key, ctx) => ctx.use(embedded).delete(key, authorOf(ctx)),
-  search: async (query, ctx) => ({ routes: await ctx.use(embedded).search(query) }),
-  select: (call, ctx) => ctx.use(embedded).select(call),
-  stats: ({ service }, ctx) => ctx.use(embedded).stats(service),
+  create: (route, ctx) => ctx.use(localRouter).create(route, authorOf(ctx)),
+  read: async (key, ctx) => ({ route: await ctx.use(localRouter).read(key) }),
+  update: (route, ctx) => ctx.use(localRouter).update(route, authorOf(ctx)),
+  delete: (key, ctx) => ctx.use(localRouter).delete(key, authorOf(ctx)),
+  search: async (query, ctx) => ({ routes: await ctx.use(localRouter).search(query) }),
+  select: (call, ctx) => ctx.use(localRouter).select(call),
+  stats: ({ service }, ctx) => ctx.use(localRouter).stats(service),
 };
 
 /**
@@ -81,7 +84,7 @@ export const router: Resource<Router> = {
   isBuiltIn: true,
   ready,
   open(context) {
-    if (!usesService(context, "router")) return context.use(embedded);
+    if (!usesService(context, "router")) return context.use(localRouter);
     const client = clientOf(context, routerDefinition);
     return {
       create: (route) => client.create(route),

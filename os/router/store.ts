@@ -1,5 +1,5 @@
 /**
- * The router over the store of this process.
+ * Implements the router with the store of this process.
  *
  * @module
  */
@@ -15,8 +15,8 @@ import { checked, fields, optional, PAIRS } from "../service/fields.ts";
 import type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router.ts";
 import { LOADS, NEW_ROUTE, ROUTE, ROUTE_KEY, ROUTES, RouteTable, SERVICE, weightsOf } from "./table.ts";
 
-/** Most routes of one service. Each call is compared with all of them. */
-const MOST_ROUTES = 100;
+/** The maximum number of routes of one service. It is limited because each call is compared with all routes. */
+const MAX_ROUTES_PER_SERVICE = 100;
 
 /** Schema of a {@link SelectRequest}. */
 export const SELECT: StandardSchemaV1<SelectRequest> = fields<SelectRequest>({
@@ -32,7 +32,7 @@ export const STATS: StandardSchemaV1<{ readonly service: string }> = fields<{ se
   service: SERVICE,
 });
 
-/** Gets an event for each change of a route. */
+/** The topic that gets an event for each change of a route. */
 export const routeChanged: ReturnType<typeof changeTopic> = /* @__PURE__ */ changeTopic(
   "muon.router.changed",
 );
@@ -51,19 +51,23 @@ export class StoreRouter implements Router {
     this.#changes = new Changes(context, { store: context.use(stores).of(ROUTES), topic: routeChanged });
   }
 
-  async create(given: NewRoute, by?: AuthorOptions): Promise<void> {
-    const { before, ...route } = checked(NEW_ROUTE, given, "route");
+  async create(input: NewRoute, authorOptions?: AuthorOptions): Promise<void> {
+    const { before, ...route } = checked(NEW_ROUTE, input, "route");
     const { service } = route;
-    await this.#change({ ...route, ...by }, (routes) => {
+    await this.#change({ ...route, ...authorOptions }, (routes) => {
       if (routes.some(({ id }) => id === route.id)) {
         throw new MuonError("already_exists", `${service} already has a route "${route.id}": update it`, {
           id: ROUTES,
         });
       }
-      if (routes.length >= MOST_ROUTES) {
-        throw new MuonError("resource_exhausted", `${service} has ${MOST_ROUTES} routes: delete one`, {
-          id: ROUTES,
-        });
+      if (routes.length >= MAX_ROUTES_PER_SERVICE) {
+        throw new MuonError(
+          "resource_exhausted",
+          `${service} has ${MAX_ROUTES_PER_SERVICE} routes: delete one`,
+          {
+            id: ROUTES,
+          },
+        );
       }
       return routes.toSpliced(
         before === undefined ? routes.length : indexOf(routes, { service, id: before }),
@@ -78,14 +82,17 @@ export class StoreRouter implements Router {
     return (await this.search({ service })).find((route) => route.id === id);
   }
 
-  async update(given: Route, by?: AuthorOptions): Promise<void> {
-    const route = checked(ROUTE, given, "route");
-    await this.#change({ ...route, ...by }, (routes) => routes.with(indexOf(routes, route), route));
+  async update(input: Route, authorOptions?: AuthorOptions): Promise<void> {
+    const route = checked(ROUTE, input, "route");
+    await this.#change(
+      { ...route, ...authorOptions },
+      (routes) => routes.with(indexOf(routes, route), route),
+    );
   }
 
-  async delete(given: RouteKey, by?: AuthorOptions): Promise<void> {
-    const key = checked(ROUTE_KEY, keyOf(given), "key");
-    await this.#change({ ...key, ...by }, (routes) => routes.toSpliced(indexOf(routes, key), 1));
+  async delete(input: RouteKey, authorOptions?: AuthorOptions): Promise<void> {
+    const key = checked(ROUTE_KEY, keyOf(input), "key");
+    await this.#change({ ...key, ...authorOptions }, (routes) => routes.toSpliced(indexOf(routes, key), 1));
   }
 
   async search(query?: { readonly service?: string }): Promise<readonly Route[]> {
@@ -103,13 +110,15 @@ export class StoreRouter implements Router {
       this.stats(service),
       registry.getService(service),
     ]);
-    const pairs = new Map(Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]));
-    const { route, includes } = new RouteTable(routes).choose(pairs, random);
-    const chosen = records.filter(({ version }) => includes(version));
+    const lowerCaseMetadata = new Map(
+      Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]),
+    );
+    const { route, includes } = new RouteTable(routes).choose(lowerCaseMetadata, random);
+    const matchingRecords = records.filter(({ version }) => includes(version));
     const weights = weightsOf(load);
     return {
       ...(route === undefined ? {} : { route: route.id }),
-      nodes: placesOf(chosen.length > 0 ? chosen : records)
+      nodes: placesOf(matchingRecords.length > 0 ? matchingRecords : records)
         .map(({ record: { version }, node: { id, address } }) => ({
           id,
           address,
@@ -124,7 +133,7 @@ export class StoreRouter implements Router {
     return (await this.#loads.get(service))?.value ?? { weights: {} };
   }
 
-  /** Changes the routes of a service, again if another writer was faster. */
+  /** Changes the routes of a service, and retries if another writer has changed them meanwhile. */
   async #change(
     { service, id, author }: RouteKey & AuthorOptions,
     change: (routes: readonly Route[]) => readonly Route[],
@@ -144,7 +153,7 @@ export class StoreRouter implements Router {
   }
 }
 
-/** Returns only the key, so that a whole route can stand for it. */
+/** Returns only the `service` and `id` of its argument, so that callers can pass a whole route as a key. */
 export function keyOf(key: RouteKey): RouteKey {
   return { service: key?.service, id: key?.id };
 }

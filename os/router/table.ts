@@ -1,5 +1,5 @@
 /**
- * Routes and load as the store has them, and as weights for the selector.
+ * The stored format of routes and loads, and their conversion into weights for the selector.
  *
  * @module
  */
@@ -14,17 +14,17 @@ import type { Random } from "../../runtime/system/random.ts";
 import { checked, type Field, fields, numberIn, optional, PAIRS, TEXT, textFor } from "../service/fields.ts";
 import type { Load, NewRoute, Route, RouteKey } from "./router.ts";
 
-/** Bucket with the routes of each service, as a list. */
+/** The name of the bucket that holds each service's list of routes. */
 export const ROUTES = "muon.router";
-/** Bucket with the {@link Load} of each service. */
+/** The name of the bucket that holds each service's {@link Load}. */
 export const LOADS = "muon.load";
 /** How long a measured load is valid, in ms. */
 export const LOAD_TTL = 30_000;
 
-/** Begins the name of each weight of the router. */
+/** The prefix in the name of each weight that the router adds to a call. */
 export const WEIGHT = "router: ";
 
-/** The name of a service. */
+/** An input field that holds the name of a service. */
 export const SERVICE: Field = textFor(checkServiceName, "the name of a service");
 const route = {
   service: SERVICE,
@@ -41,49 +41,55 @@ export const ROUTE: StandardSchemaV1<Route> = fields<Route>(route);
 /** Schema of a {@link NewRoute}. */
 export const NEW_ROUTE: StandardSchemaV1<NewRoute> = fields<NewRoute>({ ...route, before: optional(TEXT) });
 
-/** Where a call goes. */
+/** The versions to which a call is routed. */
 export interface Destination {
-  /** The route; `undefined` for the calls that none takes. */
+  /** The route that matched, or `undefined` for calls that match no route. */
   readonly route: Route | undefined;
-  /** Whether a version belongs to it. */
+  /** Whether a version belongs to this destination. */
   includes(version: string): boolean;
-  /** The same for the selector. It is no filter, because a node with the weight 0 still serves if no other can. */
+  /**
+   * The destination as weights for the selector: 1 for its versions, and 0 for the others. Weights are used instead of
+   * a filter, because a node with the weight 0 still serves if no other node can.
+   */
   readonly weights: readonly Weight[];
 }
 
 /** The routes of one service. */
 export class RouteTable {
   readonly routes: readonly Route[];
-  readonly #rows: readonly {
+  readonly #compiledRoutes: readonly {
     readonly when: readonly (readonly [string, string])[];
     readonly share: number;
     readonly to: Destination;
   }[];
-  readonly #rest: Destination;
+  readonly #defaultDestination: Destination;
 
-  /** @throws {TypeError | MuonError} If the value is no list of routes. */
+  /** @throws {TypeError | MuonError} If the value is not a list of routes. */
   constructor(value: unknown) {
     if (!Array.isArray(value)) throw new TypeError("The routes of a service must be a list");
     this.routes = value.map((route) => checked(ROUTE, route, "route"));
-    this.#rows = this.routes.map((route) => ({
+    this.#compiledRoutes = this.routes.map((route) => ({
       when: Object.entries(route.when ?? {}).map(([key, value]) => [key.toLowerCase(), value]),
       share: route.share ?? 1,
-      to: destination(route, parseVersionRange(route.version)),
+      to: createDestination(route, parseVersionRange(route.version)),
     }));
-    this.#rest = destination(undefined, (version) => !this.#rows.some(({ to }) => to.includes(version)));
+    this.#defaultDestination = createDestination(
+      undefined,
+      (version) => !this.#compiledRoutes.some(({ to }) => to.includes(version)),
+    );
   }
 
   /** Returns where a call with this metadata goes. */
   choose(metadata: Pick<Metadata, "get">, random: Random): Destination {
-    let lot = random.next();
-    for (const { when, share, to } of this.#rows) {
-      if (when.every(([key, value]) => metadata.get(key) === value) && (lot -= share) < 0) return to;
+    let randomShare = random.next();
+    for (const { when, share, to } of this.#compiledRoutes) {
+      if (when.every(([key, value]) => metadata.get(key) === value) && (randomShare -= share) < 0) return to;
     }
-    return this.#rest;
+    return this.#defaultDestination;
   }
 }
 
-function destination(route: Route | undefined, includes: (version: string) => boolean): Destination {
+function createDestination(route: Route | undefined, includes: (version: string) => boolean): Destination {
   const name = route === undefined ? `${WEIGHT}no route` : `${WEIGHT}route ${route.id}`;
   return {
     route,
@@ -93,9 +99,9 @@ function destination(route: Route | undefined, includes: (version: string) => bo
 }
 
 /**
- * Returns the weights of a stored {@link Load} by node.
+ * Returns the weights of a stored {@link Load}, by node id.
  *
- * @throws {TypeError} If the value is none.
+ * @throws {TypeError} If the value is not a valid {@link Load}.
  */
 export function weightsOf(value: unknown): ReadonlyMap<string, number> {
   const weights = (value as Partial<Load> | null)?.weights;

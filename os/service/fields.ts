@@ -1,5 +1,5 @@
 /**
- * Schemas for the flat inputs of the OS, which cannot depend on a schema library.
+ * Small schemas for the flat inputs of the OS's services, which cannot depend on a schema library.
  *
  * @module
  */
@@ -7,54 +7,54 @@
 import { isObject } from "../../runtime/model/record/record.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 
-/** What one field of an input must be. */
+/** The validator of one field of an input. */
 export interface Field {
-  /** For errors: `a number from 0 to 1`. */
+  /** Describes a valid value, for error messages: `a number from 0 to 1`. */
   readonly expected: string;
-  /** Its JSON Schema, for `muon get`, `muon call` and the dashboard. */
+  /** The field's JSON Schema, for `muon get`, `muon call` and the dashboard. */
   readonly json: Readonly<Record<string, unknown>>;
-  /** @default {false} */
+  /** @default Whether the field may be left out. @default {false} */
   readonly optional?: boolean;
   /** Whether a value is valid. */
   accepts(value: unknown): boolean;
 }
 
-/** A text of 1 to 512 characters. */
+/** A field that holds a string of 1 to 512 characters. */
 export const TEXT: Field = {
   expected: "a text of 1 to 512 characters",
   json: { type: "string" },
   accepts: (value) => typeof value === "string" && value !== "" && value.length <= 512,
 };
 
-/** Any text, even an empty one. */
+/** A field that holds any string, even an empty one. */
 export const ANY_TEXT: Field = {
   expected: "a text",
   json: { type: "string" },
   accepts: (value) => typeof value === "string",
 };
 
-/** `true` or `false`. */
+/** A field that holds `true` or `false`. */
 export const BOOLEAN: Field = {
   expected: "true or false",
   json: { type: "boolean" },
   accepts: (value) => typeof value === "boolean",
 };
 
-/** Texts by key, such as metadata. */
+/** A field that holds an object whose values are strings, such as metadata. */
 export const PAIRS: Field = {
   expected: "an object whose values are texts",
   json: { type: "object", additionalProperties: { type: "string" } },
-  accepts: (value) => isObject(value) && Object.values(value).every((each) => typeof each === "string"),
+  accepts: (value) => isObject(value) && Object.values(value).every((item) => typeof item === "string"),
 };
 
-/** The id of a trace. */
+/** A field that holds the id of a trace. */
 export const TRACE_ID: Field = {
   expected: "the id of a trace, 32 digits and letters from a to f",
   json: { type: "string" },
   accepts: (value) => typeof value === "string" && /^[\da-f]{32}$/.test(value),
 };
 
-/** A finite number in a range, which includes its ends. */
+/** Returns a field that holds a finite number in an inclusive range. */
 export function numberIn(minimum: number, maximum?: number): Field {
   return {
     expected: `a number from ${minimum}${maximum === undefined ? "" : ` to ${maximum}`}`,
@@ -64,7 +64,7 @@ export function numberIn(minimum: number, maximum?: number): Field {
   };
 }
 
-/** One of some texts. */
+/** Returns a field that holds one of the given strings. */
 export function oneOf(values: readonly string[]): Field {
   return {
     expected: `one of ${values.join(", ")}`,
@@ -73,7 +73,7 @@ export function oneOf(values: readonly string[]): Field {
   };
 }
 
-/** A text for which a check of the core does not throw. */
+/** Returns a field that holds a string for which `check` does not throw. */
 export function textFor(check: (text: string) => unknown, expected: string): Field {
   const accepts = (value: unknown) => {
     try {
@@ -85,16 +85,16 @@ export function textFor(check: (text: string) => unknown, expected: string): Fie
   return { ...TEXT, expected, accepts };
 }
 
-/** A string that matches a pattern. */
-export function matching(form: RegExp, expected: string): Field {
+/** Returns a field that holds a string that matches a pattern. */
+export function matching(pattern: RegExp, expected: string): Field {
   return {
     expected,
     json: { type: "string" },
-    accepts: (value) => typeof value === "string" && form.test(value),
+    accepts: (value) => typeof value === "string" && pattern.test(value),
   };
 }
 
-/** A string of limited length, without control characters. */
+/** Returns a field that holds a string of limited length, without control characters. */
 export function textUpTo(length: number): Field {
   return matching(
     new RegExp(`^[^\\p{Cc}\\p{Cs}]{0,${length}}$`, "u"),
@@ -102,7 +102,7 @@ export function textUpTo(length: number): Field {
   );
 }
 
-/** An integer in a range. */
+/** Returns a field that holds an integer in a range. */
 export function integer(minimum: number, maximum: number = Number.MAX_SAFE_INTEGER): Field {
   return {
     expected: `an integer from ${minimum} to ${maximum}`,
@@ -111,7 +111,7 @@ export function integer(minimum: number, maximum: number = Number.MAX_SAFE_INTEG
   };
 }
 
-/** An array of limited length. */
+/** Returns a field that holds an array of limited length. */
 export function listOf(item: Field, maxItems: number): Field {
   return {
     expected: `an array of at most ${maxItems} items, each ${item.expected}`,
@@ -120,17 +120,20 @@ export function listOf(item: Field, maxItems: number): Field {
   };
 }
 
-/** Any object. */
+/** A field that holds any object. */
 export const OBJECT: Field = { expected: "an object", json: { type: "object" }, accepts: isObject };
 
-/** A field that may be left out. */
+/** Returns a copy of a field that may be left out. */
 export function optional(field: Field): Field {
   return { ...field, optional: true };
 }
 
-/** Returns the schema of an object. It refuses unknown fields: a misspelled filter would otherwise match everything. */
-export function fields<T>(all: { readonly [K in keyof T]-?: Field }): StandardSchemaV1<T> {
-  const entries = Object.entries<Field>(all);
+/**
+ * Returns the schema of an object with the given fields. The schema refuses unknown fields, because a misspelled filter
+ * would otherwise match everything.
+ */
+export function fields<T>(fieldsByName: { readonly [K in keyof T]-?: Field }): StandardSchemaV1<T> {
+  const entries = Object.entries<Field>(fieldsByName);
   const json = () => ({
     type: "object",
     properties: Object.fromEntries(entries.map(([name, field]) => [name, field.json])),
@@ -143,19 +146,20 @@ export function fields<T>(all: { readonly [K in keyof T]-?: Field }): StandardSc
       vendor: "muon",
       jsonSchema: { input: json, output: json },
       validate(input) {
-        const given = input ?? {};
-        if (!isObject(given)) return { issues: [{ message: "must be an object" }] };
-        // A stranger chooses how many unknown fields there are, and how long their names are.
-        const issues = Object.keys(given).filter((name) => !Object.hasOwn(all, name)).slice(0, 5)
+        const object = input ?? {};
+        if (!isObject(object)) return { issues: [{ message: "must be an object" }] };
+        // Report only a few unknown fields, and shorten their names, because an untrusted caller chooses their number
+        // and length.
+        const issues = Object.keys(object).filter((name) => !Object.hasOwn(fieldsByName, name)).slice(0, 5)
           .map((name) => ({
             path: [name.slice(0, 64)],
-            message: `is unknown; there is ${Object.keys(all).join(", ")}`,
+            message: `is unknown; there is ${Object.keys(fieldsByName).join(", ")}`,
           }));
         const value: Record<string, unknown> = {};
         for (const [name, field] of entries) {
-          if (field.accepts(given[name])) value[name] = given[name];
-          else if (!field.optional || (given[name] ?? null) !== null) {
-            const missing = given[name] === undefined ? "is missing; it " : "";
+          if (field.accepts(object[name])) value[name] = object[name];
+          else if (!field.optional || (object[name] ?? null) !== null) {
+            const missing = object[name] === undefined ? "is missing; it " : "";
             issues.push({ path: [name], message: `${missing}must be ${field.expected}` });
           }
         }
@@ -166,11 +170,11 @@ export function fields<T>(all: { readonly [K in keyof T]-?: Field }): StandardSc
 }
 
 /**
- * Checks a value with a schema of {@link fields}.
+ * Validates a value against a schema from {@link fields}, and returns the valid value.
  *
- * @param what Name of the value, for the error.
- * @throws {MuonError} `invalid_argument`, if it does not fit.
+ * @param valueName Name of the value, for the error.
+ * @throws {MuonError} `invalid_argument`, if the value does not fit the schema.
  */
-export function checked<T>(schema: StandardSchemaV1<T>, value: unknown, what: string): T {
-  return validate(schema, value, what) as T;
+export function checked<T>(schema: StandardSchemaV1<T>, value: unknown, valueName: string): T {
+  return validate(schema, value, valueName) as T;
 }

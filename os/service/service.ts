@@ -1,5 +1,5 @@
 /**
- * What the server and client halves of the OS's services share.
+ * Helpers that the servers and the clients of the OS's services share.
  *
  * @module
  */
@@ -20,8 +20,8 @@ import { osCredentials } from "../auth/credentials.ts";
 /**
  * Defines a service that `allow()` protects.
  *
- * @param service `endpoints` by member. Each is unary and read-only, and has the name `Handler.Member`, unless it says
- * otherwise.
+ * @param service `endpoints` are keyed by method name. By default, each endpoint is unary and read-only, and has the
+ *   name `Handler.Member`.
  */
 export function defineService<T>(name: string, { handler = handlerOf(name), uses, endpoints }: {
   readonly handler?: string;
@@ -56,8 +56,8 @@ export function clientOf<T>({ caller, use }: ResourceContext, definition: Servic
 }
 
 /**
- * Serves an endless stream. It fails with `unavailable` when the service stops, so that the stop does not wait for it and
- * the caller knows that it is incomplete.
+ * Serves an endless stream. When the service stops, the stream fails with `unavailable`, so that the stop does not wait
+ * for the stream, and the caller knows that it is incomplete.
  */
 export async function* untilStopped<T>(
   ctx: Context,
@@ -69,7 +69,10 @@ export async function* untilStopped<T>(
   }
 }
 
-/** Reads a stream of a service. As in the embedded parts, an aborted signal ends it without an error. */
+/**
+ * Reads a stream from a service. Aborting the signal ends the iteration without an error, as it does in the in-process
+ * implementations.
+ */
 export async function* untilCanceled<T>(
   signal: AbortSignal | undefined,
   open: (options: { readonly signal?: AbortSignal }) => AsyncIterable<T>,
@@ -81,7 +84,7 @@ export async function* untilCanceled<T>(
   }
 }
 
-/** Returns a resource for `uses` that does some work until the service stops. */
+/** Returns a resource for `uses` that runs `work` in the background until the service stops. */
 export function background(
   name: string,
   work: (context: ResourceContext, signal: AbortSignal) => Promise<void>,
@@ -102,14 +105,16 @@ export function background(
 const REMOTE_PARTS = ["event", "log", "monitor", "router", "trace"] as const;
 
 /**
- * Whether this process calls the service of a part instead of doing the work itself. The setting `os_services` lists
- * these parts: `MUON_OS_SERVICES=trace,log`, or `all`.
+ * Whether this process calls the service of an OS part, such as `muon.trace`, instead of doing the work itself. The
+ * setting `os_services` lists these parts: `MUON_OS_SERVICES=trace,log`, or `all`.
  *
- * @throws {TypeError} If it lists an unknown part.
+ * @throws {TypeError} If the setting lists an unknown part.
  */
 export function usesService({ setting }: ResourceContext, part: typeof REMOTE_PARTS[number]): boolean {
   const listed = setting("os_services", "").split(/[\s,]+/).filter((name) => name !== "");
-  const unknown = listed.find((name) => name !== "all" && !REMOTE_PARTS.some((known) => known === name));
+  const unknown = listed.find((name) =>
+    name !== "all" && !REMOTE_PARTS.some((remotePart) => remotePart === name)
+  );
   if (unknown === undefined) return listed.includes(part) || listed.includes("all");
   throw new TypeError(
     `The setting os_services must be "all" or a list of ${REMOTE_PARTS.join(", ")}: it has "${unknown}"`,

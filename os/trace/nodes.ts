@@ -1,5 +1,5 @@
 /**
- * Reads traces by asking each node.
+ * Reads traces by querying each node.
  *
  * @module
  */
@@ -21,8 +21,8 @@ import {
 import { BOOLEAN, checked, fields, numberIn, optional, TEXT, TRACE_ID } from "../service/fields.ts";
 import type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace.ts";
 
-/** Limits of a result, which is one message. */
-const MOST = { spans: 1_000, lines: 100 };
+/** The maximum numbers of spans and log lines in a result, which must fit into one message. */
+const RESULT_LIMITS = { spans: 1_000, lines: 100 };
 
 /** Schema of the input of `Trace.Read`. */
 export const TRACE_KEY: StandardSchemaV1<{ readonly id: string }> = fields<{ id: string }>({ id: TRACE_ID });
@@ -34,7 +34,7 @@ export const TRACE_QUERY: StandardSchemaV1<TraceQuery> = fields<TraceQuery>({
   failed: optional(BOOLEAN),
   minDuration: optional(numberIn(0)),
   since: optional(numberIn(0)),
-  limit: optional(numberIn(1, MOST.spans)),
+  limit: optional(numberIn(1, RESULT_LIMITS.spans)),
 });
 
 /** Implements {@link Traces} with `Debug.Recent`. */
@@ -49,35 +49,35 @@ export class NodeTraces implements Traces {
     warnOfNames(options, { names: ["signal"], of: "traces.read" });
     const { signal } = options;
     checked(TRACE_KEY, { id }, "trace");
-    const found: Recording[] = [];
-    const unread = await this.#ask({ trace: id }, (part) => found.push(part), signal);
-    const [spans, lines] = [spansOf(found), linesOf(found)];
-    const omitted = spans.splice(MOST.spans).length + lines.splice(MOST.lines).length;
+    const recordings: Recording[] = [];
+    const unread = await this.#queryNodes({ trace: id }, (recording) => recordings.push(recording), signal);
+    const [spans, lines] = [spansOf(recordings), linesOf(recordings)];
+    const omitted = spans.splice(RESULT_LIMITS.spans).length + lines.splice(RESULT_LIMITS.lines).length;
     return {
-      spans: spans.map(named),
-      lines: lines.map((each) => ({ ...each.line, recordedBy: nameOf(each) })),
+      spans: spans.map(toTraceSpan),
+      lines: lines.map((item) => ({ ...item.line, recordedBy: nameOf(item) })),
       omitted,
       unread,
     };
   }
 
-  async search(given?: TraceQuery, options: { readonly signal?: AbortSignal } = {}): Promise<FoundTraces> {
+  async search(input?: TraceQuery, options: { readonly signal?: AbortSignal } = {}): Promise<FoundTraces> {
     warnOfNames(options, { names: ["signal"], of: "traces.search" });
     const { signal } = options;
-    const { limit = 20, ...query } = checked(TRACE_QUERY, given, "query");
+    const { limit = 20, ...query } = checked(TRACE_QUERY, input, "query");
     let newest: readonly NodeSpan[] = [];
-    const unread = await this.#ask({ what: ["calls", "spans"] }, (part) => {
-      const all = [...newest, ...spansOf([part]).filter(({ span }) => matches(span, query))];
-      all.sort((a, b) => b.span.start - a.span.start);
-      const traces = Map.groupBy(all, ({ span }) => span.trace || span);
+    const unread = await this.#queryNodes({ what: ["calls", "spans"] }, (recording) => {
+      const candidates = [...newest, ...spansOf([recording]).filter(({ span }) => matches(span, query))];
+      candidates.sort((a, b) => b.span.start - a.span.start);
+      const traces = Map.groupBy(candidates, ({ span }) => span.trace || span);
       newest = Array.from(traces.values(), ([latest]) => latest!).slice(0, limit);
     }, signal);
-    return { spans: newest.map(named), unread };
+    return { spans: newest.map(toTraceSpan), unread };
   }
 
-  async #ask(
+  async #queryNodes(
     request: RecentRequest,
-    take: (part: Recording) => void,
+    take: (recording: Recording) => void,
     signal?: AbortSignal,
   ): Promise<readonly UnreadNode[]> {
     const records = await recordsOf(this.#context.registry, { signal });
@@ -85,8 +85,8 @@ export class NodeTraces implements Traces {
   }
 }
 
-function named(each: NodeSpan): TraceSpan {
-  return { ...each.span, recordedBy: nameOf(each) };
+function toTraceSpan(item: NodeSpan): TraceSpan {
+  return { ...item.span, recordedBy: nameOf(item) };
 }
 
 function matches(span: Span, { service, endpoint, failed, minDuration = 0, since = 0 }: TraceQuery): boolean {

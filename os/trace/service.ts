@@ -1,5 +1,5 @@
 /**
- * The service `muon.trace`, and the resource `traces`, which asks the nodes itself or calls that service.
+ * The service `muon.trace`, and the resource `traces`, which queries the nodes directly or calls that service.
  *
  * @module
  */
@@ -21,27 +21,27 @@ export interface TraceMethods {
   read(input: { readonly id: string }, ctx: Context): Promise<Trace>;
   /** As {@link Traces.search}. */
   search(query: TraceQuery, ctx: Context): Promise<FoundTraces>;
-  /** Keeps the spans of a service that cannot be asked for them, as if this process had recorded them. */
+  /** Stores the spans of a service that cannot be queried for them, as if this process had recorded them. */
   record(input: { readonly spans: readonly SentSpan[] }, ctx: Context): { readonly kept: number };
 }
 
-const NAME = matching(/^[^]{0,512}$/, "a text of at most 512 characters");
-const SPAN_ID = matching(/^[\da-f]{16}$/, "the id of a span");
-const SPAN = fields<SentSpan>({
+const NAME_FIELD = matching(/^[^]{0,512}$/, "a text of at most 512 characters");
+const SPAN_ID_FIELD = matching(/^[\da-f]{16}$/, "the id of a span");
+const SPAN_SCHEMA = fields<SentSpan>({
   kind: oneOf(["client", "server", "producer", "consumer"]),
   trace: matching(/^([\da-f]{32})?$/, "the id of a trace"),
-  id: optional(SPAN_ID),
-  parent: optional(SPAN_ID),
-  service: NAME,
-  endpoint: NAME,
+  id: optional(SPAN_ID_FIELD),
+  parent: optional(SPAN_ID_FIELD),
+  service: NAME_FIELD,
+  endpoint: NAME_FIELD,
   store: optional(BOOLEAN),
-  from: optional(NAME),
-  peer: optional(NAME),
+  from: optional(NAME_FIELD),
+  peer: optional(NAME_FIELD),
   start: numberIn(0, 8.64e15),
   ms: numberIn(0),
   status: matching(/^[a-z_]{2,32}$/, "a status"),
-  detail: optional(NAME),
-  node: optional(NAME),
+  detail: optional(NAME_FIELD),
+  node: optional(NAME_FIELD),
 });
 
 const ownRecorder: Resource<Recorder | undefined> = {
@@ -49,7 +49,7 @@ const ownRecorder: Resource<Recorder | undefined> = {
   open: (context) => partsOf(context).recorder,
 };
 
-const embedded: Resource<Traces> = { name: "traces", open: (context) => new NodeTraces(context) };
+const directTraces: Resource<Traces> = { name: "traces", open: (context) => new NodeTraces(context) };
 
 /** Definition of the service `muon.trace`. */
 export const traceDefinition: ServiceDefinition<TraceMethods> = defineService<TraceMethods>("muon.trace", {
@@ -62,11 +62,12 @@ export const traceDefinition: ServiceDefinition<TraceMethods> = defineService<Tr
 
 /** Implements the service `muon.trace`. */
 export const traceService: TraceMethods = {
-  read: ({ id }, ctx) => ctx.use(embedded).read(id, ctx),
-  search: (query, ctx) => ctx.use(embedded).search(query, ctx),
+  read: ({ id }, ctx) => ctx.use(directTraces).read(id, ctx),
+  search: (query, ctx) => ctx.use(directTraces).search(query, ctx),
   record({ spans }, ctx) {
-    // A stranger can choose the name of a call that fails. That must not cost the other spans.
-    const valid = spans.filter((span) => !("issues" in SPAN["~standard"].validate(span)));
+    // Skip invalid spans instead of refusing the whole input. An untrusted caller can choose the name of a failing
+    // call, and that must not lose the other spans.
+    const valid = spans.filter((span) => !("issues" in SPAN_SCHEMA["~standard"].validate(span)));
     for (const span of valid) ctx.use(ownRecorder)?.add(span);
     return { kept: valid.length };
   },
@@ -84,7 +85,7 @@ export const traceService: TraceMethods = {
 export const traces: Resource<Traces> = {
   name: "traces",
   open(context) {
-    if (!usesService(context, "trace")) return context.use(embedded);
+    if (!usesService(context, "trace")) return context.use(directTraces);
     const client = clientOf(context, traceDefinition);
     return {
       read: (id, { signal } = {}) => client.read({ id }, { signal }),

@@ -11,19 +11,19 @@ import type { UnreadNode } from "../nodes/recordings.ts";
 
 /** A span of some node. */
 export interface TraceSpan extends Span {
-  /** The node that recorded it. */
+  /** The node that recorded the span. */
   readonly recordedBy: NodeName;
 }
 
-/** One request through all services. */
+/** The path of one request through all services. */
 export interface Trace {
-  /** Its first 1,000 spans, by their start. `id` and `parent` make them a tree. */
+  /** The trace's first 1,000 spans, sorted by their start. Their `id` and `parent` form a tree. */
   readonly spans: readonly TraceSpan[];
-  /** Its first 100 log lines, by their time. */
+  /** The trace's first 100 log lines, sorted by time. */
   readonly lines: readonly LogEntry[];
   /** How many later spans and lines were left out. */
   readonly omitted: number;
-  /** Nodes whose part is missing. */
+  /** The nodes that could not be read, so that their part of the trace is missing. */
   readonly unread: readonly UnreadNode[];
 }
 
@@ -35,11 +35,11 @@ export interface TraceQuery {
   readonly endpoint?: string;
   /** Whether the span failed. */
   readonly failed?: boolean;
-  /** Shortest duration, in ms. */
+  /** The minimum duration of the span, in ms. */
   readonly minDuration?: number;
-  /** Earliest start, in ms since the epoch. */
+  /** The earliest start of the span, in ms since the epoch. */
   readonly since?: number;
-  /** Most traces to return, up to 1,000. @default {20} */
+  /** The maximum number of traces to return, up to 1,000. @default {20} */
   readonly limit?: number;
 }
 
@@ -47,17 +47,20 @@ export interface TraceQuery {
 export interface FoundTraces {
   /** The latest matching span of each trace, the newest first. Pass its `trace` to {@link Traces.read}. */
   readonly spans: readonly TraceSpan[];
-  /** Nodes that were not searched. */
+  /** The nodes that could not be searched. */
   readonly unread: readonly UnreadNode[];
 }
 
-/** Reads traces. Its methods reject with `invalid_argument` for a wrong input, and `unavailable` without the registry. */
+/**
+ * Reads traces. Its methods reject with `invalid_argument` for a wrong input, and with `unavailable` if the registry is
+ * unreachable.
+ */
 export interface Traces {
-  /** Returns what the nodes have of a trace. An unknown trace has no spans. */
+  /** Returns the spans and log lines that the nodes have recorded for a trace. An unknown trace has no spans. */
   read(id: string, options?: { readonly signal?: AbortSignal }): Promise<Trace>;
   /**
-   * Finds traces. Of those that are not sampled, the nodes have the calls that failed or were slow. A search transfers all
-   * spans of all registered processes. It does not include a process that only makes calls.
+   * Finds traces. For traces that are not sampled, the nodes have only the calls that failed or were slow. A search
+   * transfers all spans of all registered processes. It does not include a process that only makes calls.
    */
   search(query?: TraceQuery, options?: { readonly signal?: AbortSignal }): Promise<FoundTraces>;
 }
