@@ -20,16 +20,17 @@ import { type FieldType, SCALARS } from "../runtime/protobuf/scalars.ts";
 import { checkKeys, keyCheckOf } from "./dropped_keys.ts";
 
 const SCALARS_BY_ID = new Map(Object.values(SCALARS).map((type) => [type.id, type]));
-const types = new WeakMap<DescMessage, MessageType>();
+const messageTypes = new WeakMap<DescMessage, MessageType>();
 
 /**
  * Returns the encoder and decoder of a message type. muon's own codec handles proto3. protobuf-es handles types that
  * contain proto2, editions, wrappers or a `Struct`, which have special rules.
  *
- * @param report Gets each key that is not written although the `.proto` file has that name.
+ * @param report Called for each key that is dropped because it is spelled as in the `.proto` file, and not as in the
+ *   generated type.
  */
 export function binaryMarshal(desc: DescMessage, report?: OnDroppedKey): Marshal {
-  if (types.has(desc) || isPlainProto3(desc)) {
+  if (messageTypes.has(desc) || isPlainProto3(desc)) {
     const type = messageType(desc);
     if (report === undefined) return type;
     return { encode: (value) => type.encode(value, report), decode: (bytes) => type.decode(bytes) };
@@ -54,22 +55,22 @@ export function binaryMarshal(desc: DescMessage, report?: OnDroppedKey): Marshal
 }
 
 function isPlainProto3(root: DescMessage): boolean {
-  const all = new Set([root]);
-  for (const desc of all) {
+  const reachableTypes = new Set([root]);
+  for (const desc of reachableTypes) {
     if (desc.file.edition !== Edition.EDITION_PROTO3 || desc.typeName === "google.protobuf.Struct") {
       return false;
     }
     if (isWrapperDesc(desc)) return false;
-    for (const { message } of desc.fields) if (message !== undefined) all.add(message);
+    for (const { message } of desc.fields) if (message !== undefined) reachableTypes.add(message);
   }
   return true;
 }
 
 function messageType(desc: DescMessage): MessageType {
-  const known = types.get(desc);
-  if (known !== undefined) return known;
+  const cached = messageTypes.get(desc);
+  if (cached !== undefined) return cached;
   const type = new MessageType(desc.typeName, { generated: true, checkKeys: keyCheckOf(desc) });
-  types.set(desc, type);
+  messageTypes.set(desc, type);
   return type.define(desc.fields.map(fieldOf));
 }
 
@@ -82,7 +83,7 @@ function fieldOf(field: DescField): Field {
 
 function valueType(field: DescField): FieldType {
   if (field.message !== undefined) return messageType(field.message);
-  // An enum is an int32.
+  // A field without a scalar type is an enum, which is encoded as an int32.
   const type = SCALARS_BY_ID.get(field.scalar ?? ScalarType.INT32)!;
   const asString = "longAsString" in field && field.longAsString;
   return asString ? { ...type, zero: "0", read: (reader) => String(type.read(reader)) } : type;

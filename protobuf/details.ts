@@ -8,7 +8,10 @@ import { type DescMessage, fromJson, type JsonValue, type Registry, toBinary } f
 import type { DetailEncoder } from "../runtime/model/detail_types.ts";
 import { binaryMarshal } from "./binary.ts";
 
-/** Returns an encoder that takes a message, a plain object with its fields, or its JSON form. */
+/**
+ * Returns an encoder for an error's detail. It accepts a generated message, a plain object with the message's fields,
+ * or the message's JSON form.
+ */
 export function detailEncoder(desc: DescMessage, registry: Registry): DetailEncoder {
   const isField = (key: string): boolean =>
     key === "$typeName" || key === "$unknown" || desc.members.some(({ localName }) => localName === key);
@@ -16,7 +19,8 @@ export function detailEncoder(desc: DescMessage, registry: Registry): DetailEnco
     try {
       return toBinary(desc, fromJson(desc, value as JsonValue, { registry }));
     } catch (error) {
-      // The encoder would drop other keys.
+      // Fall back to the object form only if all keys are fields of the message, because the binary encoder would
+      // silently drop other keys.
       if (!Object.keys(Object(value)).every(isField)) throw error;
       return binaryMarshal(desc).encode(value);
     }

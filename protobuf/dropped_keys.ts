@@ -1,6 +1,6 @@
 /**
- * Finds keys that are spelled as in the `.proto` file or in the JSON form. The encoders only read the names of the generated
- * code.
+ * Finds keys that an encoder would drop because they are spelled as in the `.proto` file or in the JSON form. The
+ * encoders read only the names in the generated code.
  *
  * @module
  */
@@ -11,37 +11,43 @@ import { type Fields, hasFields, type KeyCheck, valueIn } from "../runtime/proto
 import { expected } from "../runtime/protobuf/scalars.ts";
 import { fieldsByOtherName, isBare, memberOf, oneofIn } from "./fields.ts";
 
-const checks = new WeakMap<DescMessage, KeyCheck | undefined>();
+const keyChecks = new WeakMap<DescMessage, KeyCheck | undefined>();
 
-/** Returns the check for the keys of one message, without nested ones; `undefined` if no field has another name. */
+/**
+ * Returns a function that reports the misspelled keys of one message, without looking into nested messages. Returns
+ * `undefined` if no field of the type has an alternative name.
+ */
 export function keyCheckOf(desc: DescMessage): KeyCheck | undefined {
-  if (!checks.has(desc)) checks.set(desc, createCheck(desc));
-  return checks.get(desc);
+  if (!keyChecks.has(desc)) keyChecks.set(desc, createCheck(desc));
+  return keyChecks.get(desc);
 }
 
 function createCheck(desc: DescMessage): KeyCheck | undefined {
-  const others = fieldsByOtherName(desc);
-  if (others.size === 0) return undefined;
+  const aliasedFields = fieldsByOtherName(desc);
+  if (aliasedFields.size === 0) return undefined;
   const oneofs = desc.oneofs.map(({ localName }) => localName);
-  const dropped = (key: string, { oneof, localName }: DescField): DroppedKey => ({
+  const droppedKeyOf = (key: string, { oneof, localName }: DescField): DroppedKey => ({
     type: desc.typeName,
     key,
     write: oneof === undefined ? localName : `${oneof.localName}: { case: "${localName}", value }`,
   });
   return (message, report) => {
     for (const key in message) {
-      const field = others.get(key);
+      const field = aliasedFields.get(key);
       if (field === undefined || (message[key] ?? null) === null) continue;
-      // A program may spread a row, and add the right keys.
+      // Report the key only if the field is not also set under its right name: a program may spread a database row, and
+      // add the right keys.
       const isSet = field.oneof === undefined
         ? valueIn(message, field.localName) !== undefined
         : oneofIn(message, field.oneof)?.case !== undefined;
-      if (!isSet) report(dropped(key, field));
+      if (!isSet) report(droppedKeyOf(key, field));
     }
     for (const oneof of oneofs) {
-      const chosen = (message[oneof] as Fields | undefined)?.case as string;
-      const field = others.get(chosen);
-      if (field?.oneof?.localName === oneof && field.localName !== chosen) report(dropped(chosen, field));
+      const caseName = (message[oneof] as Fields | undefined)?.case as string;
+      const field = aliasedFields.get(caseName);
+      if (field?.oneof?.localName === oneof && field.localName !== caseName) {
+        report(droppedKeyOf(caseName, field));
+      }
     }
   };
 }
@@ -49,7 +55,8 @@ function createCheck(desc: DescMessage): KeyCheck | undefined {
 /**
  * Checks the keys of a message and of all messages in it, for the encoders of protobuf-es.
  *
- * @throws {TypeError} For a `Date` in place of a message, or a scalar in place of a list. They would write these as empty.
+ * @throws {TypeError} For a `Date` in place of a message, or a scalar in place of a list. The encoders of protobuf-es
+ *   would write those as empty values.
  */
 export function checkKeys(desc: DescMessage, message: unknown, report: OnDroppedKey | undefined): void {
   if (message instanceof Date) expected("a plain object", message);

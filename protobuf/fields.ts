@@ -1,7 +1,7 @@
 /**
- * The two forms of a message. In the object form, which is that of the generated types, a field has its name in camel case, and
- * a `oneof` is `{ case, value }`. In {@link https://protobuf.dev/programming-guides/json/ | the JSON form}, a field may also
- * have its name from the `.proto` file, and the member of a `oneof` is a plain field.
+ * A message can be written in two forms. The object form is that of the generated types: a field has its name in camel
+ * case, and a `oneof` is `{ case, value }`. In {@link https://protobuf.dev/programming-guides/json/ | the JSON form}, a
+ * field may also have its name from the `.proto` file, and the member of a `oneof` is a plain field.
  *
  * @module
  */
@@ -11,11 +11,11 @@ import { isWrapperDesc } from "@bufbuild/protobuf/wkt";
 import { type Fields, hasFields, valueIn } from "../runtime/protobuf/message_type.ts";
 import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
 
-const otherNames = new WeakMap<DescMessage, ReadonlyMap<string, DescField>>();
+const fieldsByAliasCache = new WeakMap<DescMessage, ReadonlyMap<string, DescField>>();
 
-/** Returns the fields by those of their names that are no keys of the object form. */
+/** Returns a message type's fields by their alternative names: the names that are not keys in the generated type. */
 export function fieldsByOtherName(desc: DescMessage): ReadonlyMap<string, DescField> {
-  let fields = otherNames.get(desc);
+  let fields = fieldsByAliasCache.get(desc);
   if (fields === undefined) {
     const keys = new Set(desc.members.map(({ localName }) => localName));
     fields = new Map(
@@ -24,32 +24,41 @@ export function fieldsByOtherName(desc: DescMessage): ReadonlyMap<string, DescFi
           .map((name) => [name, field] as const)
       ),
     );
-    otherNames.set(desc, fields);
+    fieldsByAliasCache.set(desc, fields);
   }
   return fields;
 }
 
-/** Returns the `{ case, value }` of a `oneof`, if a message has it. */
+/** Returns the `{ case, value }` of a `oneof`, if the message has that object. */
 export function oneofIn(message: Fields, { localName }: DescOneof): Fields | undefined {
   const oneof = message[localName];
   return hasFields(oneof) ? oneof : undefined;
 }
 
-/** Returns the value of a field in the object form. */
+/**
+ * Returns the value of a field from a message in the generated (object) form, also if the field is a member of a
+ * `oneof`.
+ */
 export function memberOf(message: Fields, field: DescField): unknown {
   if (field.oneof === undefined) return valueIn(message, field.localName);
   const oneof = oneofIn(message, field.oneof);
   return oneof?.case === field.localName ? oneof.value : undefined;
 }
 
-/** Whether the object form has a bare value in place of the field's message: for a wrapper, and for a `Struct`. */
+/**
+ * Whether the generated type holds a plain value instead of a message in this field. That is the case for wrapper types
+ * and for `Struct`.
+ */
 export function isBare({ message, fieldKind, oneof, parent }: DescField): boolean {
   if (message?.typeName === "google.protobuf.Struct") return parent.typeName !== "google.protobuf.Value";
   return fieldKind === "message" && oneof === undefined && isWrapperDesc(message);
 }
 
-/** For the types with a JSON form of their own: whether an object without `$typeName` is in that form. */
-const OWN_JSON_FORMS: ReadonlyMap<string, (object: Fields) => boolean> = new Map<
+/**
+ * The well-known types that have a special JSON form. Each function returns whether an object without `$typeName` is in
+ * that form.
+ */
+const SPECIAL_JSON_FORMS: ReadonlyMap<string, (object: Fields) => boolean> = new Map<
   string,
   (object: Fields) => boolean
 >([
@@ -70,23 +79,29 @@ const OWN_JSON_FORMS: ReadonlyMap<string, (object: Fields) => boolean> = new Map
 function isValueMessage(value: unknown): boolean {
   if (!hasFields(value) || !hasFields(value.kind)) return false;
   if (/^(null|number|string|bool|struct|list)Value$/.test(String(value.kind.case))) return true;
-  // A `Value` that is not set. JSON has left `{}` for `{ case: undefined }`.
+  // Also accept a `Value` that is not set: JSON serialization turns its `{ case: undefined }` into `{}`.
   return Object.values(value.kind).every((part) => part === undefined) &&
     Object.keys(value).every((key) => key === "kind" || key === "$typeName");
 }
 
-/** Whether the JSON form of a type is not an object with its fields. */
+/**
+ * Whether a message type has a special JSON form, such as the string of a `Timestamp`, instead of an object with its
+ * fields.
+ */
 export function hasOwnJsonForm(desc: DescMessage): boolean {
-  return OWN_JSON_FORMS.has(desc.typeName) || isWrapperDesc(desc);
+  return SPECIAL_JSON_FORMS.has(desc.typeName) || isWrapperDesc(desc);
 }
 
-/** Whether a value of a type that {@link hasOwnJsonForm} is in that form. */
+/** For a type with a special JSON form (see {@link hasOwnJsonForm}), whether a value is in that form. */
 export function isOwnJsonForm(desc: DescMessage, value: unknown): boolean {
   if (!hasFields(value)) return true;
-  return value.$typeName !== desc.typeName && OWN_JSON_FORMS.get(desc.typeName)?.(value) === true;
+  return value.$typeName !== desc.typeName && SPECIAL_JSON_FORMS.get(desc.typeName)?.(value) === true;
 }
 
-/** Codecs also return bigints, bytes and dates. Converts them to their JSON form in protobuf. */
+/**
+ * Converts a decoded value to protobuf's JSON form. muon's codecs may also return bigints, bytes and dates, which that
+ * form writes as strings.
+ */
 export function jsonOf(value: unknown): JsonValue {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return (value ?? null) as JsonValue;

@@ -1,5 +1,5 @@
 /**
- * Reads the `.proto` files that generated code contains.
+ * Reads the descriptors of `.proto` files that are embedded in generated code.
  *
  * @module
  */
@@ -26,7 +26,7 @@ export function fileOf(desc: DescFile): ProtoFile {
 
 /** Returns the types of a file and of all files that it imports, directly or not. */
 export function registryOf(desc: DescFile): Registry {
-  const all = new Set([desc]);
-  for (const file of all) for (const imported of file.dependencies) all.add(imported);
-  return createRegistry(...all);
+  const allFiles = new Set([desc]);
+  for (const file of allFiles) for (const imported of file.dependencies) allFiles.add(imported);
+  return createRegistry(...allFiles);
 }

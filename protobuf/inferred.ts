@@ -1,5 +1,6 @@
 /**
- * Types that the signatures of `protobuf` yield. The compiler names them in your declaration files, so you need not import them.
+ * Types that appear in the inferred types of the `protobuf` API. The compiler refers to them in your declaration files;
+ * you do not need to import them.
  *
  * @module
  */

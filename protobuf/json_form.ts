@@ -1,5 +1,5 @@
 /**
- * Sends messages in their JSON form, with a codec that knows no types.
+ * Sends protobuf messages in their JSON form, through a codec that does not know their types.
  *
  * @module
  */
@@ -24,72 +24,80 @@ import { objectFormOf } from "./object_form.ts";
 
 /** Options of {@link jsonMarshal}. */
 export interface JsonMarshalOptions {
-  /** The codec. */
+  /** The codec that serializes the JSON form. */
   readonly plain: Marshal;
   /** The types that an `Any` may contain. */
   readonly registry: Registry;
-  /** Gets each key that is not sent although the `.proto` file has that name. */
+  /**
+   * Called for each key that is dropped because it is spelled as in the `.proto` file, and not as in the generated
+   * type.
+   */
   readonly report: OnDroppedKey | undefined;
 }
 
 /** Returns the encoder and decoder of a message type. */
 export function jsonMarshal(desc: DescMessage, { plain, registry, report }: JsonMarshalOptions): Marshal {
-  const json = (value: unknown = {}): JsonValue => {
+  const toJsonForm = (value: unknown = {}): JsonValue => {
     try {
       checkKeys(desc, value, report);
       return toJson(desc, create(desc, fieldsOf(value)), { registry });
     } catch (cause) {
-      throw unwritable(desc.typeName, withCure(cause));
+      throw unwritable(desc.typeName, withTypesAdvice(cause));
     }
   };
   return {
-    encode: (value) => plain.encode(json(value)),
-    text: plain.text && ((value) => plain.text!(json(value))),
+    encode: (value) => plain.encode(toJsonForm(value)),
+    text: plain.text && ((value) => plain.text!(toJsonForm(value))),
     decode(bytes) {
       const value = plain.decode(bytes);
       if (value === undefined) return create(desc);
       try {
-        // A newer caller may send fields that this side does not know yet.
+        // Ignore unknown fields, because a newer caller may send fields that this side does not know yet.
         return fromJson(desc, jsonFormOf(desc, jsonOf(value), registry), {
           registry,
           ignoreUnknownFields: true,
         });
       } catch (cause) {
-        throw unreadable(desc.typeName, withCure(cause));
+        throw unreadable(desc.typeName, withTypesAdvice(cause));
       }
     },
   };
 }
 
-/** protobuf-es speaks of a registry, which muon's users know by another name. */
-function withCure(error: unknown): unknown {
+/** Adds advice to protobuf-es's error about its "type registry", which muon's users know as the option `types`. */
+function withTypesAdvice(error: unknown): unknown {
   const text = messageOf(error);
   if (!text.endsWith("is not in the type registry")) return error;
   return new Error(`${text}; name the type in the option types of message() or proto()`, { cause: error });
 }
 
 /**
- * A caller that has only the types of a service sends the object form. Converts the parts that `fromJson` would drop or
- * refuse, and leaves all checks to it. Changes the value itself.
+ * Converts a decoded value into protobuf's JSON form, modifying it in place. A caller that has only the TypeScript
+ * types of a service sends the generated (object) form. Only the parts that `fromJson` would drop or refuse are
+ * converted; all validation is left to `fromJson`.
  */
 function jsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): JsonValue {
-  if (hasOwnJsonForm(desc)) return isOwnJsonForm(desc, json) ? json : ownJsonFormOf(desc, json, registry);
+  if (hasOwnJsonForm(desc)) return isOwnJsonForm(desc, json) ? json : specialJsonFormOf(desc, json, registry);
   if (!hasFields(json)) return json;
   const message = json as Record<string, JsonValue>;
   for (const oneof of desc.oneofs) {
     const { case: name, value = null } = oneofIn(message, oneof) ?? {};
     const field = oneof.fields.find(({ localName }) => localName === name);
-    // A plain field beside it wins: it may come from the path of a route.
-    const isSet = oneof.fields.some((one) =>
-      Object.hasOwn(message, one.name) || Object.hasOwn(message, one.jsonName)
+    // If a member of the `oneof` is also set as a plain field, that field wins, because it may come from the path of a
+    // route.
+    const isSet = oneof.fields.some((member) =>
+      Object.hasOwn(message, member.name) || Object.hasOwn(message, member.jsonName)
     );
     if (field !== undefined && !isSet) message[field.jsonName] = value as JsonValue;
   }
   for (const { localName, jsonName, name } of desc.fields) {
-    // They differ for a field with the option `json_name`, or with a name that JavaScript reserves.
+    // Copy a value from the generated name to the JSON name if they differ. They do for a field with the option
+    // `json_name`, or with a name that JavaScript reserves.
     if (localName === jsonName || localName === name || !Object.hasOwn(message, localName)) continue;
-    const isTaken = desc.fields.some((other) => other.name === localName || other.jsonName === localName);
-    if (isTaken || Object.hasOwn(message, jsonName) || Object.hasOwn(message, name)) continue;
+    const isNameOfOtherField = desc.fields.some((other) =>
+      other.name === localName || other.jsonName === localName
+    );
+    if (isNameOfOtherField || Object.hasOwn(message, jsonName) || Object.hasOwn(message, name)) continue;
     message[jsonName] = message[localName]!;
   }
   for (const key of Object.keys(message)) {
@@ -101,24 +109,27 @@ function jsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): Jso
       fieldsByOtherName(desc).get(key);
     if (field?.kind !== "field") continue;
     if (field.fieldKind !== "list" && field.fieldKind !== "map") {
-      message[key] = itemOf(field, value, registry);
+      message[key] = itemJsonFormOf(field, value, registry);
     } else if (typeof value === "object") {
       const items = value as Record<string, JsonValue>;
-      for (const at of Object.keys(items)) items[at] = itemOf(field, items[at]!, registry);
+      for (const itemKey of Object.keys(items)) {
+        items[itemKey] = itemJsonFormOf(field, items[itemKey]!, registry);
+      }
     }
   }
   return message;
 }
 
-function itemOf(field: DescField, json: JsonValue, registry: Registry): JsonValue {
+function itemJsonFormOf(field: DescField, json: JsonValue, registry: Registry): JsonValue {
   if (field.message !== undefined && !isBare(field)) return jsonFormOf(field.message, json, registry);
   const isFloat = field.scalar !== undefined ? field.scalar <= ScalarType.FLOAT : field.message !== undefined;
   return isFloat && typeof json === "number" && !Number.isFinite(json) ? String(json) : json;
 }
 
-function ownJsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): JsonValue {
+function specialJsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): JsonValue {
   const { value, issues } = objectFormOf(desc, json, () => registry);
-  // Otherwise any object would pass as the time 0.
+  // Convert only an object whose keys are all fields of the type. Otherwise any object would be accepted, for example
+  // as the `Timestamp` 0.
   const isKnown = (key: string): boolean =>
     key === "$typeName" || desc.members.some(({ localName }) => localName === key);
   const keys = Object.keys(json as Fields);

@@ -11,8 +11,8 @@ import { isWrapperDesc } from "@bufbuild/protobuf/wkt";
 type Schema = Record<string, unknown>;
 type Side = "input" | "output";
 
-/** Well-known types with a JSON form of their own. */
-const WELL_KNOWN: ReadonlyMap<string, Schema> = new Map([
+/** The JSON Schemas of the well-known types that have a special JSON form. */
+const WELL_KNOWN_SCHEMAS: ReadonlyMap<string, Schema> = new Map([
   ["google.protobuf.Timestamp", { type: "string", format: "date-time" }],
   ["google.protobuf.Duration", { type: "string", pattern: "^-?\\d+(\\.\\d+)?s$" }],
   ["google.protobuf.FieldMask", { type: "string" }],
@@ -29,15 +29,15 @@ const WELL_KNOWN: ReadonlyMap<string, Schema> = new Map([
 /** Returns the JSON Schema of a message. No field is required: JSON leaves out fields that have their default. */
 export function jsonSchemaOf(root: DescMessage, side: Side): Schema {
   const nested = new Set<DescMessage>();
-  const special = (desc: DescMessage) =>
-    isWrapperDesc(desc) ? scalarSchema(desc.fields[0].scalar, side) : WELL_KNOWN.get(desc.typeName);
+  const specialSchema = (desc: DescMessage) =>
+    isWrapperDesc(desc) ? scalarSchema(desc.fields[0].scalar, side) : WELL_KNOWN_SCHEMAS.get(desc.typeName);
   const reference = (desc: DescMessage): Schema => {
     if (desc === root) return { $ref: "#" };
     nested.add(desc);
     return { $ref: `#/$defs/${desc.typeName}` };
   };
   const valueSchema = (field: DescField): Schema => {
-    if (field.message !== undefined) return special(field.message) ?? reference(field.message);
+    if (field.message !== undefined) return specialSchema(field.message) ?? reference(field.message);
     if (field.enum === undefined) return scalarSchema(field.scalar, side);
     if (field.enum.typeName === "google.protobuf.NullValue") return { type: "null" };
     return { type: "string", enum: field.enum.values.map(({ name }) => name) };
@@ -52,9 +52,9 @@ export function jsonSchemaOf(root: DescMessage, side: Side): Schema {
     properties: Object.fromEntries(fields.map((field) => [field.jsonName, fieldSchema(field)])),
   });
 
-  const schema = special(root) ?? objectSchema(root);
+  const schema = specialSchema(root) ?? objectSchema(root);
   const $defs: Record<string, Schema> = {};
-  // The set grows during the loop.
+  // The loop also visits the types that `objectSchema` adds to `nested` along the way.
   for (const desc of nested) $defs[desc.typeName] = objectSchema(desc);
   return nested.size === 0 ? schema : { ...schema, $defs };
 }

@@ -26,8 +26,8 @@ import { objectFormOf } from "./object_form.ts";
 /** Options of {@link message}. */
 export interface MessageOptions {
   /**
-   * The types that a `google.protobuf.Any` may contain as JSON, and that the details of errors may have. It comes from
-   * `createRegistry` of protobuf-es.
+   * The message types that a `google.protobuf.Any` may contain as JSON, and that the details of errors may have. Create
+   * the registry with `createRegistry` of protobuf-es.
    *
    * @default {the types of the same file and of its imports}
    */
@@ -42,9 +42,9 @@ export interface MessageSchema<D extends DescMessage>
 }
 
 /**
- * Creates the schema of a generated message, for any place that takes a schema. It checks each field, and also accepts
- * the {@link https://protobuf.dev/programming-guides/json/ | JSON form}. Calls and events are sent as protobuf by default, and
- * in the JSON form with another content type.
+ * Creates the schema of a generated message, which can be used wherever muon takes a schema. The schema checks each
+ * field, and also accepts the {@link https://protobuf.dev/programming-guides/json/ | JSON form}. Calls and events are
+ * sent as protobuf by default, and in the JSON form with another content type.
  *
  * @throws {TypeError} If `desc` is not a generated message.
  *
@@ -65,9 +65,9 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
   }
   let { types } = options;
   const registry = (): Registry => types ??= registryOf(desc.file);
-  const binaries = new WeakMap<object, Marshal>();
-  const validate = (given: unknown = {}): StandardResult<MessageShape<DescMessage>> => {
-    const { value, issues } = objectFormOf(desc, given, registry);
+  const binaryMarshals = new WeakMap<object, Marshal>();
+  const validate = (input: unknown = {}): StandardResult<MessageShape<DescMessage>> => {
+    const { value, issues } = objectFormOf(desc, input, registry);
     return issues.length > 0 ? { issues } : { value: create(desc, value as Fields) };
   };
   return {
@@ -81,20 +81,20 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
       name: desc.typeName,
       file: () => fileOf(desc.file),
       detailEncoder(name) {
-        const found = registry().getMessage(name);
-        return found && detailEncoder(found, registry());
+        const detailType = registry().getMessage(name);
+        return detailType && detailEncoder(detailType, registry());
       },
       marshal(contentType, plain, report) {
         if (contentType !== PROTOBUF && contentType !== "application/octet-stream") {
           return jsonMarshal(desc, { plain, registry: registry(), report });
         }
-        // Each event asks for it.
+        // Cache the binary codec, because it is requested for each event.
         const key = report ?? desc;
-        return binaries.get(key) ?? binaries.set(key, binaryMarshal(desc, report)).get(key)!;
+        return binaryMarshals.get(key) ?? binaryMarshals.set(key, binaryMarshal(desc, report)).get(key)!;
       },
-      objectForm: (given) => objectFormOf(desc, given, registry).value,
-      restore(given) {
-        const { value } = objectFormOf(desc, given, registry);
+      objectForm: (input) => objectFormOf(desc, input, registry).value,
+      restore(input) {
+        const { value } = objectFormOf(desc, input, registry);
         return hasFields(value) ? create(desc, value) : undefined;
       },
     },

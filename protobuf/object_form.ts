@@ -1,6 +1,7 @@
 /**
- * Checks a message, and converts it to the object form. Each of its parts may come in either of the forms that `fields.ts`
- * describes. Keys that the type does not have are no error, because a newer program may have written them.
+ * Validates a message, and converts it to the object form, which is the form of the generated types. Each part of the
+ * message may come in either of the forms that `fields.ts` describes. Unknown keys are not an error, because a newer
+ * program may have written them.
  *
  * @module
  */
@@ -24,14 +25,17 @@ import { enumOf, scalarOf } from "./scalar_forms.ts";
 
 /** The result of {@link objectFormOf}. */
 export interface ObjectForm {
-  /** What `create` of protobuf-es takes. A part that is wrong, or needs no change, is the given one. */
+  /**
+   * The converted value, as `create` of protobuf-es takes it. A part that is invalid, or needs no change, is the same
+   * object as in the input.
+   */
   readonly value: unknown;
-  /** What is wrong. */
+  /** The validation issues; empty if the message is valid. */
   readonly issues: readonly StandardIssue[];
 }
 
 /**
- * Converts a value, and leaves the given one unchanged.
+ * Converts a value to the form of the generated type, without modifying the input.
  *
  * @param types Returns the types that an `Any` in the JSON form may contain.
  */
@@ -47,61 +51,71 @@ class Conversion {
   readonly issues: StandardIssue[] = [];
   readonly #path: (string | number)[] = [];
   readonly #types: () => Registry;
-  /** Whether the present part is in a message with `$typeName`, into which `create` does not look. */
-  #isInComplete = false;
+  /**
+   * Whether the part that is being converted is inside a message with `$typeName`. `create` does not look into such a
+   * message.
+   */
+  #isInsideTypedMessage = false;
 
   constructor(types: () => Registry) {
     this.#types = types;
   }
 
-  /** Converts one part. If that throws, notes the issue, and returns the part as it was given. */
-  at(key: string | number | undefined, given: unknown, convert: () => unknown): unknown {
-    if (this.issues.length > MAX_ISSUES) return given;
+  /** Converts one part of the message. If that throws, records the issue, and returns the part unchanged. */
+  at(key: string | number | undefined, input: unknown, convert: () => unknown): unknown {
+    if (this.issues.length > MAX_ISSUES) return input;
     if (key !== undefined) this.#path.push(key);
     try {
       return convert();
     } catch (error) {
       this.issues.push({ message: messageOf(error), path: [...this.#path] });
-      return given;
+      return input;
     } finally {
       if (key !== undefined) this.#path.pop();
     }
   }
 
-  message(desc: DescMessage, given: unknown): unknown {
-    if (hasOwnJsonForm(desc) && isOwnJsonForm(desc, given)) {
-      return fromJson(desc, jsonOf(given), { registry: this.#types(), ignoreUnknownFields: true });
+  message(desc: DescMessage, input: unknown): unknown {
+    if (hasOwnJsonForm(desc) && isOwnJsonForm(desc, input)) {
+      return fromJson(desc, jsonOf(input), { registry: this.#types(), ignoreUnknownFields: true });
     }
-    if (!hasFields(given)) throw new TypeError(`expected a ${desc.typeName}`);
-    // `create` returns such a message as it is, so what a stored one lacks must be added here.
-    const blank = given.$typeName === desc.typeName ? blankOf(desc) : undefined;
+    if (!hasFields(input)) throw new TypeError(`expected a ${desc.typeName}`);
+    // `create` returns a message with `$typeName` unchanged, so the fields that a stored message lacks must be added
+    // here.
+    const emptyMessage = input.$typeName === desc.typeName ? emptyMessageOf(desc) : undefined;
     const changes = new Map<string, unknown>();
-    const wasInComplete = this.#isInComplete;
-    this.#isInComplete ||= blank !== undefined;
+    const wasInsideTypedMessage = this.#isInsideTypedMessage;
+    this.#isInsideTypedMessage ||= emptyMessage !== undefined;
     for (const member of desc.members) {
       const key = member.localName;
-      const old = valueIn(given, key);
-      let value = (old ?? null) === null ? old : this.at(key, old, () => this.#member(member, old));
-      if (blank !== undefined && (value ?? null) === null) {
-        value = Object.hasOwn(blank, key) ? (create(desc) as Fields)[key] : undefined;
+      const original = valueIn(input, key);
+      let value = (original ?? null) === null
+        ? original
+        : this.at(key, original, () => this.#convertMember(member, original));
+      if (emptyMessage !== undefined && (value ?? null) === null) {
+        value = Object.hasOwn(emptyMessage, key) ? (create(desc) as Fields)[key] : undefined;
       }
-      if (!Object.is(value, old)) changes.set(key, value);
+      if (!Object.is(value, original)) changes.set(key, value);
     }
-    if (blank === undefined) this.#takeOtherNames(desc, given, changes);
-    else if (given.$unknown !== undefined) {
-      const unknown = this.at("$unknown", given.$unknown, () => this.#list(given.$unknown, unknownFieldOf));
-      if (unknown !== given.$unknown) changes.set("$unknown", unknown);
+    if (emptyMessage === undefined) this.#moveAliasedFields(desc, input, changes);
+    else if (input.$unknown !== undefined) {
+      const unknown = this.at(
+        "$unknown",
+        input.$unknown,
+        () => this.#convertList(input.$unknown, unknownFieldOf),
+      );
+      if (unknown !== input.$unknown) changes.set("$unknown", unknown);
     }
-    this.#isInComplete = wasInComplete;
-    // The prototype of a proto2 message has its defaults.
-    const prototype = Object.getPrototypeOf(blank ?? {});
+    this.#isInsideTypedMessage = wasInsideTypedMessage;
+    // Keep the prototype of the generated message, because a proto2 message has its defaults there.
+    const prototype = Object.getPrototypeOf(emptyMessage ?? {});
     if (
-      changes.size === 0 && (prototype === Object.prototype || Object.getPrototypeOf(given) === prototype)
+      changes.size === 0 && (prototype === Object.prototype || Object.getPrototypeOf(input) === prototype)
     ) {
-      return given;
+      return input;
     }
-    const message: Fields = { ...given };
-    if (blank === undefined) copyInherited(desc, given, message);
+    const message: Fields = { ...input };
+    if (emptyMessage === undefined) copyInherited(desc, input, message);
     for (const [key, value] of changes) {
       if (value === undefined) delete message[key];
       else message[key] = value;
@@ -109,21 +123,26 @@ class Conversion {
     return Object.setPrototypeOf(message, prototype);
   }
 
-  /** Moves the fields that have their key of the JSON form. A key of the object form wins. */
-  #takeOtherNames(desc: DescMessage, given: Fields, changes: Map<string, unknown>): void {
-    const taken = new Set<string>();
+  /**
+   * Moves fields from their keys in the JSON form to their keys in the generated type. If both keys are set, the
+   * generated key wins.
+   */
+  #moveAliasedFields(desc: DescMessage, input: Fields, changes: Map<string, unknown>): void {
+    const movedKeys = new Set<string>();
     for (const [name, field] of fieldsByOtherName(desc)) {
-      const old = Object.hasOwn(given, name) ? given[name] : undefined;
-      if (old === undefined || old === null && !takesNull(field)) continue;
+      const original = Object.hasOwn(input, name) ? input[name] : undefined;
+      if (original === undefined || original === null && !takesNull(field)) continue;
       const key = (field.oneof ?? field).localName;
-      const own = valueIn(given, key);
-      if (field.oneof === undefined ? own !== undefined : Object(own).case !== undefined) continue;
-      this.at(name, old, () => {
-        if (taken.has(key)) throw new TypeError(`${key} is set twice`);
-        taken.add(key);
-        const before = this.issues.length;
-        const value = this.#field(field, old);
-        if (this.issues.length > before) return;
+      const generatedValue = valueIn(input, key);
+      if (
+        field.oneof === undefined ? generatedValue !== undefined : Object(generatedValue).case !== undefined
+      ) continue;
+      this.at(name, original, () => {
+        if (movedKeys.has(key)) throw new TypeError(`${key} is set twice`);
+        movedKeys.add(key);
+        const issueCount = this.issues.length;
+        const value = this.#convertField(field, original);
+        if (this.issues.length > issueCount) return;
         changes.set(key, field.oneof === undefined ? value : { case: field.localName, value }).set(
           name,
           undefined,
@@ -131,74 +150,77 @@ class Conversion {
       });
     }
     for (const field of desc.fields) {
-      const isNull = field.oneof === undefined && given[field.localName] === null;
-      if (isNull && takesNull(field)) changes.set(field.localName, this.#field(field, null));
+      const isNull = field.oneof === undefined && input[field.localName] === null;
+      if (isNull && takesNull(field)) changes.set(field.localName, this.#convertField(field, null));
     }
   }
 
-  #member(member: DescField | DescOneof, given: unknown): unknown {
-    if (member.kind === "field") return this.#field(member, given);
-    const { case: name, value: old } = fieldsOf(given);
-    // JSON has left `{}` for `{ case: undefined }`.
+  #convertMember(member: DescField | DescOneof, input: unknown): unknown {
+    if (member.kind === "field") return this.#convertField(member, input);
+    const { case: name, value: original } = fieldsOf(input);
+    // Restore `{ case: undefined }`, which JSON serialization turns into `{}`.
     if ((name ?? null) === null) {
-      return name === undefined && "case" in Object(given) ? given : { case: undefined };
+      return name === undefined && "case" in Object(input) ? input : { case: undefined };
     }
     const field = member.fields.find((field) => field.localName === name || field.name === name);
-    if (field === undefined) return given;
-    const value = this.at("value", old, () => this.#item(field, old));
-    return Object.is(value, old) && name === field.localName ? given : { case: field.localName, value };
+    if (field === undefined) return input;
+    const value = this.at("value", original, () => this.#convertItem(field, original));
+    return Object.is(value, original) && name === field.localName ? input : { case: field.localName, value };
   }
 
-  #field(field: DescField, given: unknown): unknown {
-    if (field.fieldKind === "list") return this.#list(given, (item) => this.#item(field, item));
-    if (field.fieldKind !== "map") return this.#item(field, given);
-    const map = fieldsOf(given);
+  #convertField(field: DescField, input: unknown): unknown {
+    if (field.fieldKind === "list") return this.#convertList(input, (item) => this.#convertItem(field, item));
+    if (field.fieldKind !== "map") return this.#convertItem(field, input);
+    const map = fieldsOf(input);
     const entries = Object.entries(map).map(([key, item]) => {
       const value = item === undefined ? item : this.at(key, item, () => {
         scalarOf(field.mapKey, field.mapKey === ScalarType.BOOL ? parseKey(key, SCALARS.bool) : key);
-        return this.#item(field, item);
+        return this.#convertItem(field, item);
       });
       return [key, value] as const;
     });
     return entries.every(([key, value]) => Object.is(value, map[key])) ? map : Object.fromEntries(entries);
   }
 
-  #list(given: unknown, convert: (item: unknown) => unknown): unknown {
-    if (!Array.isArray(given)) return expected("an array", given);
-    const items = Array.from(given, (item, index) => this.at(index, item, () => convert(item)));
-    return items.every((item, index) => Object.is(item, given[index])) ? given : items;
+  #convertList(input: unknown, convert: (item: unknown) => unknown): unknown {
+    if (!Array.isArray(input)) return expected("an array", input);
+    const items = Array.from(input, (item, index) => this.at(index, item, () => convert(item)));
+    return items.every((item, index) => Object.is(item, input[index])) ? input : items;
   }
 
   /** Converts the value of a singular field, or one value of a list or map. */
-  #item(field: DescField, given: unknown): unknown {
-    if (field.enum !== undefined) return enumOf(field.enum, given);
+  #convertItem(field: DescField, input: unknown): unknown {
+    if (field.enum !== undefined) return enumOf(field.enum, input);
     if (field.message === undefined) {
-      const value = scalarOf(field.scalar, given);
+      const value = scalarOf(field.scalar, input);
       if (!("longAsString" in field && field.longAsString)) return value;
-      return typeof given === "string" ? given : String(value);
+      return typeof input === "string" ? input : String(value);
     }
     if (!isBare(field)) {
-      const message = this.message(field.message, given);
-      return this.#isInComplete ? create(field.message, message as Fields) : message;
+      const message = this.message(field.message, input);
+      return this.#isInsideTypedMessage ? create(field.message, message as Fields) : message;
     }
     const { scalar } = field.message.fields[0]!;
-    return field.message.name === "Struct" ? fieldsOf(given) : scalarOf(scalar!, given);
+    return field.message.name === "Struct" ? fieldsOf(input) : scalarOf(scalar!, input);
   }
 }
 
-const blanks = new WeakMap<DescMessage, Fields>();
+const emptyMessages = new WeakMap<DescMessage, Fields>();
 
-function blankOf(desc: DescMessage): Fields {
-  return blanks.get(desc) ?? blanks.set(desc, create(desc)).get(desc)!;
+function emptyMessageOf(desc: DescMessage): Fields {
+  return emptyMessages.get(desc) ?? emptyMessages.set(desc, create(desc)).get(desc)!;
 }
 
-/** In the JSON form, `null` means that a field is not set, except for these two types. */
+/**
+ * Whether `null` is a real value of this field. In the JSON form, `null` means "not set", except for `Value` and
+ * `NullValue`.
+ */
 function takesNull({ fieldKind, message, enum: enumeration }: DescField): boolean {
   return fieldKind === "message" && message.typeName === "google.protobuf.Value" ||
     fieldKind === "enum" && enumeration.typeName === "google.protobuf.NullValue";
 }
 
-/** The fields of a class's instance may be getters. */
+/** Copies the fields that an object inherits, because the fields of a class instance may be getters. */
 function copyInherited({ members }: DescMessage, from: Fields, to: Fields): void {
   for (const { localName } of members) {
     if (!Object.hasOwn(from, localName) && valueIn(from, localName) !== undefined) {
@@ -207,10 +229,13 @@ function copyInherited({ members }: DescMessage, from: Fields, to: Fields): void
   }
 }
 
-/** A field that the type did not have when the message was decoded. It is sent on as it is. */
-function unknownFieldOf(given: unknown): unknown {
-  const { no, wireType, data } = fieldsOf(given);
+/**
+ * Converts an entry of `$unknown`: a field that the type did not have when the message was decoded. Such a field is
+ * forwarded unchanged.
+ */
+function unknownFieldOf(input: unknown): unknown {
+  const { no, wireType, data } = fieldsOf(input);
   for (const number of [no, wireType]) if (!Number.isInteger(number)) expected("an integer", number);
   const bytes = scalarOf(ScalarType.BYTES, data);
-  return bytes === data ? given : { no, wireType, data: bytes };
+  return bytes === data ? input : { no, wireType, data: bytes };
 }

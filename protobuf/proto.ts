@@ -37,7 +37,7 @@ import { message, type MessageOptions } from "./message.ts";
 /** `T`, or a stream of `T` if the method's kind `K` streams on the side `Side`. */
 type Streamed<K, Side, T, Single = T> = K extends Side | "bidi_streaming" ? AsyncIterable<T> : Single;
 
-/** Of the options `O` of all methods, only their declared errors. */
+/** Picks only the declared errors from the options `O` of all methods. */
 export type ProtoErrors<O> = {
   readonly [K in keyof O as O[K] extends { readonly errors: object } ? K : never]: Pick<
     O[K],
@@ -47,7 +47,7 @@ export type ProtoErrors<O> = {
 
 type OptionsOf<E, K> = K extends keyof E ? E[K] : unknown;
 
-/** The parameter that tells a typed client the declared errors of a method, if it has any. */
+/** The parameter through which a typed client learns the declared errors of a method, if it has any. */
 type ErrorsParameter<E, K> = K extends keyof E ? [ctx: Declares<E[K]>] : [];
 
 /** Makes the name of an unknown method or option in `O` a compiler error. */
@@ -59,8 +59,9 @@ type KnownNames<O, M> = {
     : Misfit<"the service has no such method">;
 };
 
-/** Lets only options pass that have declared errors or workflows. */
-type DeclaresMore<O> = [keyof ProtoErrors<O>] extends [never] ? { readonly workflows: object } : unknown;
+/** Accepts only options that have declared errors or workflows. */
+type HasErrorsOrWorkflows<O> = [keyof ProtoErrors<O>] extends [never] ? { readonly workflows: object }
+  : unknown;
 
 /** The methods of a service, as its clients see them: they send plain objects and receive complete messages. */
 export type ProtoCalls<M extends GenServiceMethods, E = Record<never, never>> = {
@@ -95,7 +96,7 @@ export interface ProtoService<M extends GenServiceMethods, E = Record<never, nev
 /** What {@link proto} returns for a service with the declared errors `E` and the workflows `W`. */
 export interface ProtoContract<M extends GenServiceMethods, E, W extends WorkflowContracts>
   extends ProtoService<M, E> {
-  /** The workflows as they were written. Each is the options of a `@Workflow`. */
+  /** The workflows as they were declared. Each entry can be used as the options of a `@Workflow`. */
   readonly workflows: WorkflowEntries<W>;
   /** Type of the workflows for their callers, for the compiler only. Never has a value. */
   readonly "~workflows"?: WorkflowCalls<W>;
@@ -114,13 +115,13 @@ export interface ProtoOptions<M = GenServiceMethods> extends MessageOptions {
    * @default {the package, or the service's name if the file has no package}
    */
   readonly name?: string;
-  /** Options of single methods, by member: `{ getItem: { idempotent: true } }`. @default {none} */
+  /** Options for individual methods, by method name: `{ getItem: { idempotent: true } }`. @default {none} */
   readonly methods?: { readonly [K in keyof M]?: ProtoMethodOptions };
 }
 
 /** Options of {@link proto} with the options `O` of its methods and the workflows `W`. */
 export interface ProtoContractOptions<M, O, W> extends Omit<ProtoOptions<M>, "methods"> {
-  /** Options of single methods, by member: `{ getItem: { errors } }`. @default {none} */
+  /** Options for individual methods, by method name: `{ getItem: { errors } }`. @default {none} */
   readonly methods?: O & ProtoOptions<M>["methods"] & NoInfer<KnownNames<O, M>>;
   /** The workflows that callers can start, as in `contract`. They are not a part of the `.proto` file. @default {none} */
   readonly workflows?: W;
@@ -149,7 +150,7 @@ export function proto<
   const W extends WorkflowContracts = Record<never, never>,
 >(
   service: GenService<M>,
-  options: ProtoContractOptions<NoInfer<M>, O, W> & NoInfer<DeclaresMore<O>>,
+  options: ProtoContractOptions<NoInfer<M>, O, W> & NoInfer<HasErrorsOrWorkflows<O>>,
 ): ProtoContract<M, ProtoErrors<O>, NoInfer<W>>;
 /**
  * Creates the definition of a service that protobuf-es generated. Its clients send protobuf. It also accepts the JSON
@@ -201,22 +202,23 @@ export function proto(
 
 function readProtoMethod(
   method: DescMethod,
-  own: ProtoMethodOptions,
+  methodOptions: ProtoMethodOptions,
   { problems, ...options }: MessageOptions & { readonly problems: Problems },
 ): EndpointDefinition {
   const name = `${method.parent.name}.${method.name}`;
-  checkNames(own, { names: METHOD_OPTIONS, of: name });
-  const { interceptors: _, ...shared } = own;
-  // The user's options win over those of the file, which may belong to somebody else.
+  checkNames(methodOptions, { names: METHOD_OPTIONS, of: name });
+  const { interceptors: _, ...callOptions } = methodOptions;
+  // The user's options override those in the `.proto` file, which may belong to somebody else.
   const {
-    readOnly = method.idempotency === Idempotency.NO_SIDE_EFFECTS || own.http?.startsWith("GET ") === true,
+    readOnly = method.idempotency === Idempotency.NO_SIDE_EFFECTS ||
+      methodOptions.http?.startsWith("GET ") === true,
     idempotent = readOnly || method.idempotency === Idempotency.IDEMPOTENT,
-  } = own;
+  } = methodOptions;
   const [input, output] = [message(method.input, options), message(method.output, options)];
   const endpoint = endpointOf(
-    { ...shared, readOnly, idempotent, kind: KINDS[method.methodKind], input, output },
+    { ...callOptions, readOnly, idempotent, kind: KINDS[method.methodKind], input, output },
     { name, member: method.localName, at: name, problems },
   );
-  // A client does not use them, so only the server checks them.
-  return { ...endpoint, ...given(own, ["interceptors"]) };
+  // Add the interceptors without validating them: a client does not use them, so only the server checks them.
+  return { ...endpoint, ...given(methodOptions, ["interceptors"]) };
 }

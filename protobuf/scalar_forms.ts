@@ -1,5 +1,6 @@
 /**
- * Reads a scalar in the object form, in the JSON form, or as `JSON.stringify` has left it.
+ * Reads a scalar that is in the generated (object) form, in the JSON form, or in the form that `JSON.stringify`
+ * produces.
  *
  * @module
  */
@@ -9,10 +10,10 @@ import { hasFields } from "../runtime/protobuf/message_type.ts";
 import { expected, float, int32, int64, uint32, uint64 } from "../runtime/protobuf/scalars.ts";
 import { fromBase64Url, isBytes } from "../runtime/util/bytes.ts";
 
-const NUMBER = /^(?:NaN|-?Infinity|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
+const NUMERIC_STRING = /^(?:NaN|-?Infinity|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 
 /**
- * Returns a scalar in the object form.
+ * Converts a scalar to the form that the generated types use.
  *
  * @throws {TypeError} If the value is not of the type.
  */
@@ -26,7 +27,7 @@ export function scalarOf(type: ScalarType, value: unknown): unknown {
       return bytesOf(value);
     case ScalarType.DOUBLE:
     case ScalarType.FLOAT: {
-      // In a list, `JSON.stringify` leaves `null` for a number that is not finite.
+      // Read `null` as NaN: in a list, `JSON.stringify` writes `null` for a number that is not finite.
       const number = value === null ? NaN : numberOf(value);
       if (typeof number !== "number") return expected("a number", value);
       return type === ScalarType.FLOAT ? float(number) : number;
@@ -47,7 +48,8 @@ export function scalarOf(type: ScalarType, value: unknown): unknown {
 }
 
 /**
- * Returns the number of an enum's value. A number may be one that a newer `.proto` file has added.
+ * Returns the number of an enum's value. An unknown number is accepted, because a newer `.proto` file may have added
+ * it.
  *
  * @throws {TypeError} If the value is neither a name of the enum nor a number.
  */
@@ -57,27 +59,35 @@ export function enumOf({ typeName, values }: DescEnum, value: unknown): number {
   return values.find(({ name }) => name === value)?.number ?? expected(`a ${typeName}`, value);
 }
 
-/** The JSON codec reads a long whole number as a bigint. */
+/**
+ * Converts a numeric string or a bigint to a number. Bigints occur because the JSON codec reads a long integer as a
+ * bigint.
+ */
 function numberOf(value: unknown): unknown {
-  return typeof value === "bigint" || typeof value === "string" && NUMBER.test(value) ? Number(value) : value;
+  return typeof value === "bigint" || typeof value === "string" && NUMERIC_STRING.test(value)
+    ? Number(value)
+    : value;
 }
 
 function bytesOf(value: unknown): Uint8Array {
   if (isBytes(value)) return value;
-  const items = hasFields(value) ? itemsOf(value) : value;
+  const items = hasFields(value) ? stringifiedBytesOf(value) : value;
   if (Array.isArray(items) && items.every((item) => item === (Number(item) & 255))) {
     return Uint8Array.from(items);
   }
   try {
     if (typeof value === "string") return fromBase64Url(value);
   } catch {
-    // The error below names the right forms.
+    // The string is not base64. The error below names the accepted forms.
   }
   return expected("a Uint8Array or base64", value);
 }
 
-/** `JSON.stringify` writes a `Uint8Array` as `{ "0": 1 }`, and a `Buffer` as `{ type: "Buffer", data: [1] }`. */
-function itemsOf(object: Readonly<Record<string, unknown>>): unknown {
+/**
+ * Returns the bytes of an object that `JSON.stringify` has made from binary data: `{ "0": 1 }` for a `Uint8Array`, and
+ * `{ type: "Buffer", data: [1] }` for a `Buffer`.
+ */
+function stringifiedBytesOf(object: Readonly<Record<string, unknown>>): unknown {
   if (object.type === "Buffer") return object.data;
-  return Object.keys(object).every((key, at) => key === String(at)) ? Object.values(object) : undefined;
+  return Object.keys(object).every((key, index) => key === String(index)) ? Object.values(object) : undefined;
 }
