@@ -37,7 +37,6 @@ export const db: Resource<PostgresJsDatabase> = {
       postgres(setting("sql"), { backoff: () => 0.5, query_timeout: 10 }),
     ),
   ready: (db) => db.execute("SELECT 1"),
-  close: (db: PostgresJsDatabase & { $client: postgres.Sql }) =>
-    db.$client.end(),
+  close: (db: PostgresJsDatabase & { $client: postgres.Sql }) => db.$client.end(),
 };
 export const events = outbox(db);

@@ -8,6 +8,7 @@
  */
 
 import { neverConnected } from "../../../runtime/system/fetch.ts";
+import { isPromise } from "../../../runtime/util/async.ts";
 import { hasAt } from "../../../runtime/util/bytes.ts";
 import { unsuitableClient } from "../orm/unsuitable_client.ts";
 import { isLate } from "./borrowed_pool.ts";
@@ -75,7 +76,7 @@ export class ClientTrial {
     };
     try {
       const rows = echo(TEXT, BYTES);
-      return rows instanceof Promise ? rows.then(judge, ignoreUnlessLate) : judge(rows);
+      return isPromise(rows) ? rows.then(judge, ignoreUnlessLate) : judge(rows);
     } catch {
       // A synchronous client throws if its file is locked.
     }
