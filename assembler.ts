@@ -1,6 +1,6 @@
 /**
- * Creates what the preset has chosen, for `connect`, `createService` and `run`. It is apart from the preset, so that a tool
- * which only reads the registry loads no client.
+ * Creates the plugins and other components that the preset has chosen, for `connect`, `createService` and `run`. This
+ * module is separate from the preset, so that a tool that only reads the registry does not load the client code.
  *
  * @module
  */
@@ -18,25 +18,28 @@ import http from "./runtime/transport/http/http.ts";
 import mucp from "./runtime/transport/mucp/mucp.ts";
 import ws from "./runtime/transport/ws/ws.ts";
 
-const loaded = (plugin: PluginDefinition): PluginLoader => () => Promise.resolve({ default: plugin });
+const loaderOf = (plugin: PluginDefinition): PluginLoader => () => Promise.resolve({ default: plugin });
 
-/** Nearly every process uses these plugins. An `import()` would make its start wait for one more file for each. */
+/**
+ * The built-in plugins. Those that nearly every process uses are imported statically, because each dynamic `import()`
+ * would make the start wait for one more file.
+ */
 const builtIn: BuiltIn = {
   ...BUILT_IN,
   plugins: {
     ...BUILT_IN.plugins,
-    registry: { ...BUILT_IN.plugins.registry, file: loaded(file) },
+    registry: { ...BUILT_IN.plugins.registry, file: loaderOf(file) },
     transport: {
       ...BUILT_IN.plugins.transport,
-      grpc: loaded(grpc),
-      http: loaded(http),
-      mucp: loaded(mucp),
-      ws: loaded(ws),
+      grpc: loaderOf(grpc),
+      http: loaderOf(http),
+      mucp: loaderOf(mucp),
+      ws: loaderOf(ws),
     },
   },
 };
 
-/** Parts are created when they are first used: importing muon opens nothing and listens nowhere. */
+/** The default assembler. It creates each component on first use, so importing muon opens no connection and no port. */
 export const assembler: Assembler = {
   builtIn,
   system,

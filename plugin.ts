@@ -127,7 +127,7 @@ export type { Peer } from "./runtime/system/host.ts";
 export type { Description, EndpointDescription, Health, Stats } from "./runtime/server/debug.ts";
 export { type BreakingChange, breakingChanges } from "./runtime/model/schema/breaking_changes.ts";
 
-// What all of them use.
+// What plugins of every kind use.
 export { type Clock, sleep, type Timer, type TimerOptions } from "./runtime/system/clock.ts";
 export { type ErrorDetail, MuonError, type MuonErrorOptions, type Status } from "./runtime/model/errors.ts";
 export type { LogFields, Logger } from "./runtime/system/log.ts";
@@ -138,5 +138,5 @@ export type { PolicyProvider } from "./runtime/model/policy_provider.ts";
 export type { AnySchema, StandardSchemaV1 } from "./runtime/model/schema/schema.ts";
 export type { ResourceFact, ResourceReport } from "./runtime/model/resource.ts";
 
-// Declaration files need these names for inferred types.
+// Users' declaration files need these names for inferred types.
 export type { DriverBase } from "./runtime/broker/driver.ts";
