@@ -34,15 +34,17 @@ import { Problems } from "./problems.ts";
 export type { WorkflowContract } from "../runtime/model/workflow.ts";
 export type { Calls, Contract, ContractOptions, MethodContract } from "./contract_types.ts";
 
-const RENAMING = `the option name: "…"`;
+const RENAME_HINT = `the option name: "…"`;
 const METHOD_OPTIONS: readonly string[] = ["input", "output", "kind", "name", ...CALL_OPTIONS];
 
 /**
- * Makes the definition of a service from schemas. Callers get the types that arrive, whatever the implementation returns,
- * and a class with `@Service(contract)` does not compile unless it has each method.
+ * Creates the definition of a service from schemas. Callers are typed with the values as they arrive over the network,
+ * regardless of the implementation's return types. A class with `@Service(contract)` does not compile unless it has
+ * every method of the contract.
  *
  * @param name Name under which the service is registered and called.
- * @param methods The options of each method, as for `@Method`. A stream needs `kind`, and `interceptors` stay on the server.
+ * @param methods The options of each method, as for `@Method`. A streaming method needs `kind`. `interceptors` are not
+ *   allowed here, because they belong to the server.
  * @throws {TypeError} If a name or an option is invalid. The message lists all mistakes.
  *
  * @example
@@ -86,11 +88,11 @@ export function contract(
         `${at}: interceptors belong to the server: write @Intercept(…) above the method of the class`,
       );
     } else problems.try(() => checkNames(method, { names: METHOD_OPTIONS, of: at }));
-    endpoints.push(readMethod(method, { handler, member, way: RENAMING, at, problems }));
+    endpoints.push(readMethod(method, { handler, member, way: RENAME_HINT, at, problems }));
   }
-  checkEndpointNames(endpoints, problems, RENAMING);
+  checkEndpointNames(endpoints, problems, RENAME_HINT);
   return contractOf({ name, handler, endpoints, methods, workflows: options.workflows }, problems);
 }
 
-// Loads the names that declaration files need for inferred types.
+// This empty export makes the compiler load the type names that users' declaration files need for inferred types.
 export type {} from "./contract_inferred.ts";

@@ -1,5 +1,6 @@
 /**
- * Types that the signatures of `contract` yield. The compiler names them in your declaration files, so you need not import them.
+ * The types that appear in inferred signatures when you use `contract`. The compiler refers to them in your declaration
+ * files; you do not need to import them.
  *
  * @module
  */

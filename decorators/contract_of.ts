@@ -1,5 +1,6 @@
 /**
- * What `contract` and `proto` have in common: the definition around the endpoints, and the workflows.
+ * The code that `contract` and `proto` share: it checks the workflows, and builds a service definition from the
+ * endpoints.
  *
  * @module
  */
@@ -14,23 +15,23 @@ import type { MethodContracts, WorkflowContracts } from "./contract_types.ts";
 import type { Problems } from "./problems.ts";
 import { readable } from "./readable.ts";
 
-/** The parts in which contracts differ. */
+/** The fields of a service definition that differ from one contract to another. */
 export interface ContractParts
   extends Pick<ServiceDefinition, "name" | "handler" | "endpoints" | "type" | "file"> {
-  /** The methods as they were written. @default {none: they come from a file} */
+  /** The methods as the user wrote them. @default {none: they come from a `.proto` file} */
   readonly methods?: MethodContracts;
-  /** The workflows as they were written, not checked yet. */
+  /** The workflows as the user wrote them, not yet checked. */
   readonly workflows: WorkflowContracts | undefined;
 }
 
 /**
  * Returns the definition of a contract.
  *
- * @param problems The mistakes in its methods.
- * @throws {TypeError} If there is a mistake in its methods or workflows.
+ * @param problems The mistakes that have already been found in the contract's methods.
+ * @throws {TypeError} If there is a mistake in the contract's methods or workflows.
  */
 export function contractOf(
-  { workflows = {}, ...parts }: ContractParts,
+  { workflows = {}, ...fields }: ContractParts,
   problems: Problems,
 ): ServiceDefinition {
   for (const [member, workflow] of entriesOf(workflows, "workflow", problems)) {
@@ -40,13 +41,13 @@ export function contractOf(
       schemaProblem(workflow, "input") ?? schemaProblem(workflow, "output") ?? errorsProblem(workflow),
       `${at}: `,
     );
-    if (parts.endpoints.some((endpoint) => endpoint.member === member)) {
+    if (fields.endpoints.some((endpoint) => endpoint.member === member)) {
       problems.add(`${at} has the name of a method: rename one`);
     }
   }
-  problems.throwAny(`The contract of "${parts.type ?? parts.name}" is not valid`);
+  problems.throwAny(`The contract of "${fields.type ?? fields.name}" is not valid`);
   return readable({
-    ...parts,
+    ...fields,
     version: DEFAULT_VERSION,
     metadata: {},
     forward: [],
@@ -56,19 +57,24 @@ export function contractOf(
   });
 }
 
-/** Returns the methods or workflows that are objects, with their names. The others are mistakes. */
+/**
+ * Returns the name and options of each method or workflow. An entry whose options are not an object is left out, and
+ * added to `problems`.
+ */
 export function entriesOf<T>(
-  all: Readonly<Record<string, T>>,
-  what: "method" | "workflow",
+  optionsByName: Readonly<Record<string, T>>,
+  noun: "method" | "workflow",
   problems: Problems,
 ): [member: string, options: T][] {
-  if (!isObject(all)) {
-    problems.add(`the ${what}s must be { name: { input, output } }: current value is ${valueText(all)}`);
+  if (!isObject(optionsByName)) {
+    problems.add(
+      `the ${noun}s must be { name: { input, output } }: current value is ${valueText(optionsByName)}`,
+    );
     return [];
   }
-  return Object.entries(all).filter(([member, options]) => {
+  return Object.entries(optionsByName).filter(([member, options]) => {
     if (isObject(options)) return true;
-    problems.add(`${what} "${member}" must be { input, output }: current value is ${valueText(options)}`);
+    problems.add(`${noun} "${member}" must be { input, output }: current value is ${valueText(options)}`);
     return false;
   });
 }

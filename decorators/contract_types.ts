@@ -1,5 +1,6 @@
 /**
- * The types of a contract. Its schemas alone decide what callers send and get, and what an implementation must do.
+ * The types of a contract. They are derived only from the contract's schemas, which decide what callers send and
+ * receive, and what an implementation must do.
  *
  * @module
  */
@@ -38,16 +39,16 @@ export interface Contract<
 > extends ServiceDefinition<ContractCalls<M>> {
   /** The methods as they were written, for types such as `Input<typeof Users.methods.get.input>`. */
   readonly methods: M;
-  /** The workflows as they were written. Each is the options of a `@Workflow`. */
+  /** The workflows as they were written. Pass each entry to `@Workflow` as its options. */
   readonly workflows: WorkflowEntries<W>;
-  /** Type of the workflows for their callers, for the compiler only. Never has a value. */
+  /** The type of the workflows as their callers see them. It exists only for the compiler, and never has a value. */
   readonly "~workflows"?: WorkflowCalls<W>;
-  /** Type of the implementation, for the compiler only. Never has a value. */
+  /** The type that an implementation must have. It exists only for the compiler, and never has a value. */
   readonly "~implementation"?: ContractHandlers<M> & WorkflowHandlers<W>;
 }
 
 /**
- * The type that stands for a contract where the type of a class is expected.
+ * The type to use for a contract wherever the type of a service class is expected, as in `Client<…>`.
  *
  * @example
  * ```ts
@@ -65,8 +66,8 @@ export type ContractCalls<M extends MethodContracts> = {
 };
 
 /**
- * The methods that an implementation of a contract must have. `Promise` only saves time: to compare a promise with a
- * `PromiseLike`, the compiler has to look into `then`.
+ * The methods that an implementation of a contract must have. The return type lists `Promise` beside `PromiseLike` only
+ * to speed up type checking: to compare a promise with a `PromiseLike`, the compiler has to inspect `then`.
  */
 export type ContractHandlers<M extends MethodContracts> = {
   readonly [K in keyof M]: (
@@ -85,7 +86,10 @@ export type WorkflowCalls<W extends WorkflowContracts> = {
   ) => Arrived<Parsed<W[K]["output"]>>;
 };
 
-/** The workflows of a contract, for `@Workflow`. Callers do not depend on the method's type, so it may return any output that fits. */
+/**
+ * The workflows of a contract, typed as options for `@Workflow`. Callers do not depend on the type of the workflow's
+ * method, so the method may return any value that the output schema accepts.
+ */
 export type WorkflowEntries<W extends WorkflowContracts> = {
   readonly [K in keyof W]: {
     readonly [Option in keyof W[K]]: Option extends "output" ? StandardSchemaV1<Wire<W[K][Option]>, unknown>
@@ -101,7 +105,7 @@ export type WorkflowHandlers<W extends WorkflowContracts> = {
 /** The context of a handler whose method has the options `Options`. */
 export type ContextOf<Options> = Options extends { readonly errors: infer E } ? Context & Throws<E> : Context;
 
-/** Tells the typed client the errors of a method with the options `Options`. */
+/** A type marker from which the typed client learns the declared errors of a method with the options `Options`. */
 export type Declares<Options> = Options extends { readonly errors: infer E }
   ? { readonly "~declares"?: Arrived<DataOf<E>> }
   : unknown;
@@ -112,7 +116,7 @@ type Outputs<Options, T, Promised = never> = Options extends { readonly kind: "s
   ? AsyncIterable<T>
   : T | Promised;
 
-/** Makes an unknown option, or a route that does not fit the input, a compiler error at its place. */
+/** Turns an unknown option, or a route that does not match the input, into a compiler error that points at the option. */
 export type CheckedMethods<M extends MethodContracts> = {
   readonly [K in keyof M]: {
     readonly [Option in keyof M[K]]: Option extends "http" ? RouteFit<M[K][Option], M[K]["input"]>

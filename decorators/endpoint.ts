@@ -1,5 +1,5 @@
 /**
- * Makes an endpoint from the options of a method. `@Method`, `contract` and `proto` share these rules.
+ * Builds an endpoint from the options of a method. `@Method`, `contract` and `proto` share these rules.
  *
  * @module
  */
@@ -40,18 +40,19 @@ export const CALL_OPTIONS = [
 const KINDS: readonly unknown[] = ["unary", "server", "client", "bidi"];
 
 /**
- * Checks the options of a method that a user has written whole, and returns its endpoint.
+ * Checks all options of a method, including its name, schemas and kind, and returns the method's endpoint.
  *
- * @param place `way` says how the user gives the method another name.
+ * @param place The method's names, and where to report mistakes. `way` is the hint in messages that tells the user how
+ *   to rename the method.
  */
 export function readMethod(
   options: MethodOptions,
   place: At & { readonly handler: string; readonly member: string; readonly way?: string },
 ): EndpointDefinition {
-  const { handler, member, way, at, problems } = place;
+  const { handler, member, way: renameHint, at, problems } = place;
   const { name = member, kind, http, metadata } = options;
   const method = pascalCase(String(name));
-  problems.try(() => checkMethodName(method, member, way));
+  problems.try(() => checkMethodName(method, member, renameHint));
   for (const field of ["input", "output"]) problems.add(schemaProblem(options, field), `${at}: `);
   if (kind !== undefined && !KINDS.includes(kind)) {
     problems.add(`${at}: kind must be "unary", "server", "client" or "bidi": current value is "${kind}"`);
@@ -109,7 +110,7 @@ export function readInterceptors(
   return Object.freeze([...options.interceptors]);
 }
 
-/** Checks that a typed client can have a member. */
+/** Reports a problem if a member has a reserved name, which a typed client cannot offer as a method. */
 export function checkCallable(member: string, { at, problems }: At): void {
   if (!(RESERVED_MEMBERS as readonly string[]).includes(member)) return;
   problems.add(
@@ -117,25 +118,28 @@ export function checkCallable(member: string, { at, problems }: At): void {
   );
 }
 
-/** Checks that no two members are the same endpoint. `way` says how the user gives a method another name. */
+/**
+ * Checks that no two members have the same endpoint name. `renameHint` tells the user how to give a method another
+ * name.
+ */
 export function checkEndpointNames(
   endpoints: readonly EndpointDefinition[],
   problems: Problems,
-  way = `@Method({ name: "…" })`,
+  renameHint = `@Method({ name: "…" })`,
 ): void {
-  const members = new Map<string, string>();
+  const memberByEndpoint = new Map<string, string>();
   for (const { name, member } of endpoints) {
-    const other = members.get(name);
-    if (other === undefined) members.set(name, member);
-    else if (other !== member) {
+    const otherMember = memberByEndpoint.get(name);
+    if (otherMember === undefined) memberByEndpoint.set(name, member);
+    else if (otherMember !== member) {
       problems.add(
-        `members "${other}" and "${member}" are both endpoint "${name}": give one another name with ${way}`,
+        `members "${otherMember}" and "${member}" are both endpoint "${name}": give one another name with ${renameHint}`,
       );
     }
   }
 }
 
-/** Removes undefined fields, so that the value prints short. */
+/** Removes the undefined fields of an object, so that the object is shorter when it is printed. */
 export function compact<T extends object>(value: T): T {
   return Object.fromEntries(Object.entries(value).filter(([, field]) => field !== undefined)) as T;
 }

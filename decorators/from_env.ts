@@ -1,6 +1,6 @@
 /**
- * Creates the instances of services on the edge. That happens at the first request: in global scope, workerd has no
- * bindings, timers or random values.
+ * Creates the instances of services on the edge. They are created at the first request, because workerd has no
+ * bindings, timers or random values in global scope.
  *
  * @module
  */
@@ -8,7 +8,7 @@
 import { type Class, nameOf } from "./reflect.ts";
 import { checkTakesNoArguments, definitionOf, scan, type Scanned } from "./scan.ts";
 
-const CREATE = Symbol.for("muon.edge.create");
+const CREATE_INSTANCE = Symbol.for("muon.edge.create");
 
 type Environment = Readonly<Record<string, unknown>>;
 
@@ -18,7 +18,7 @@ type Environment = Readonly<Record<string, unknown>>;
  * @param service The decorated class.
  * @param create Called at the first request, and again when the environment has changed.
  * @returns What `edge`, `leanEdge`, `cloudflare` and `deno` take in place of the class.
- * @throws {TypeError} If the class is no service.
+ * @throws {TypeError} If the class is not a service.
  *
  * @example
  * ```ts
@@ -30,39 +30,44 @@ export function fromEnv<T extends object, E = Environment>(
   create: (environment: E) => T,
 ): new () => T {
   definitionOf(service);
-  const named = `fromEnv(${nameOf(service)}, …)`;
-  if (typeof create !== "function") throw new TypeError(`${named} needs a function that returns an instance`);
-  // A subclass has the definition of the service, which the entry of a platform needs while its module loads.
+  const callText = `fromEnv(${nameOf(service)}, …)`;
+  if (typeof create !== "function") {
+    throw new TypeError(`${callText} needs a function that returns an instance`);
+  }
+  // Return a subclass, because it inherits the definition of the service. The platform's entry point needs that
+  // definition while its module loads.
   class FromEnv extends (service as new (...args: never[]) => object) {
     constructor() {
-      super(refuse(`${named} works only on the edge`));
+      super(throwTypeError(`${callText} works only on the edge`));
     }
 
-    static [CREATE](environment: E): T {
+    static [CREATE_INSTANCE](environment: E): T {
       const instance = create(environment);
       return instance instanceof service
         ? instance
-        : refuse(`${named} must return an instance of that class, and no promise`);
+        : throwTypeError(`${callText} must return an instance of that class, and no promise`);
     }
   }
   return FromEnv as unknown as new () => T;
 }
 
 /**
- * Checks a service, and returns a function that gives its instance for an environment. A plain class gets one instance,
- * which keeps its state when the environment changes.
+ * Checks a service now, and returns a function that later creates and scans the instance for an environment. A class
+ * without `fromEnv` gets a single instance, which keeps its state when the environment changes.
  *
- * @throws {TypeError} If it is no service, or if its constructor takes arguments.
+ * @throws {TypeError} If the argument is not a service, or if its constructor takes arguments.
  */
 export function scanLater(service: object): (environment: Environment) => Scanned<object> {
   const { name } = definitionOf(service);
-  const { [CREATE]: create } = service as { readonly [CREATE]?: (environment: Environment) => object };
+  const { [CREATE_INSTANCE]: create } = service as {
+    readonly [CREATE_INSTANCE]?: (environment: Environment) => object;
+  };
   if (create !== undefined) return (environment) => scan(create(environment));
   if (typeof service === "function") checkTakesNoArguments(service as Class, name, ", or use fromEnv");
   let scanned: Scanned<object> | undefined;
   return () => scanned ??= scan(service);
 }
 
-function refuse(message: string): never {
+function throwTypeError(message: string): never {
   throw new TypeError(message);
 }

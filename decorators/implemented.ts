@@ -1,5 +1,5 @@
 /**
- * Classes that implement a definition: `@Service(definition)`.
+ * Checks and merges classes that implement an existing definition: `@Service(definition)`.
  *
  * @module
  */
@@ -13,13 +13,13 @@ import { type Interceptor, interceptorsProblem } from "../runtime/model/intercep
 import { WORKFLOW_CONTRACT_OPTIONS, type WorkflowContract } from "../runtime/model/workflow.ts";
 import type { Problems } from "./problems.ts";
 
-/** What the class has, beside the options of `@Service`. */
+/** What the members of an implementing class declare. It does not include the options of `@Service`. */
 export interface Implementation {
-  /** The endpoints of its `@Method`s and `@Workflow`s. */
+  /** The endpoints that the `@Method` and `@Workflow` decorators of the class create. */
   readonly endpoints: readonly EndpointDefinition[];
   /** The options of each `@Workflow`, by member. */
   readonly workflows: ReadonlyMap<string, WorkflowContract | undefined>;
-  /** The lists of `@Intercept`, by member. */
+  /** The interceptors that `@Intercept` lists, by member. */
   readonly interceptors: ReadonlyMap<string, readonly Interceptor[]>;
   /** Whether a member is an async generator. */
   isGenerator(member: string): boolean;
@@ -28,60 +28,70 @@ export interface Implementation {
 /** Checks a class against the definition that it implements. */
 export function checkImplementation(
   definition: ServiceDefinition,
-  own: Implementation,
+  implementation: Implementation,
   problems: Problems,
 ): void {
-  const of = `the definition of ${definition.type ?? definition.name}`;
-  const listed = new Set(definition.endpoints.map(({ member }) => member));
-  for (const { member, addedHandler } of own.endpoints) {
+  const definitionLabel = `the definition of ${definition.type ?? definition.name}`;
+  const definedMembers = new Set(definition.endpoints.map(({ member }) => member));
+  for (const { member, addedHandler } of implementation.endpoints) {
     if (addedHandler === undefined) {
       problems.add(
-        `member "${member}" has @Method, but ${of} lists the endpoints: remove @Method, and write @Intercept ` +
+        `member "${member}" has @Method, but ${definitionLabel} lists the endpoints: remove @Method, and write @Intercept ` +
           "for its interceptors",
       );
-    } else if (listed.has(member)) {
-      problems.add(`a workflow adds "${member}", which ${of} has, too: rename one`);
+    } else if (definedMembers.has(member)) {
+      problems.add(`a workflow adds "${member}", which ${definitionLabel} has, too: rename one`);
     }
   }
-  for (const member of own.interceptors.keys()) {
-    if (own.workflows.has(member)) {
+  for (const member of implementation.interceptors.keys()) {
+    if (implementation.workflows.has(member)) {
       problems.add(
         `member "${member}" has @Intercept, but is a workflow: write the option interceptors of @Workflow`,
       );
-    } else if (!listed.has(member)) {
-      problems.add(`member "${member}" has @Intercept, but ${of} has no such method`);
+    } else if (!definedMembers.has(member)) {
+      problems.add(`member "${member}" has @Intercept, but ${definitionLabel} has no such method`);
     }
   }
-  for (const member of own.workflows.keys()) {
-    if (listed.has(member)) {
-      problems.add(`member "${member}" has @Workflow, but is a method in ${of}: write a member for each`);
+  for (const member of implementation.workflows.keys()) {
+    if (definedMembers.has(member)) {
+      problems.add(
+        `member "${member}" has @Workflow, but is a method in ${definitionLabel}: write a member for each`,
+      );
     }
   }
   if (definition.isContract !== true) return;
   for (const { member, kind } of definition.endpoints) {
-    if (kind === undefined && own.isGenerator(member)) {
+    if (kind === undefined && implementation.isGenerator(member)) {
       problems.add(`member "${member}" returns a stream: write kind: "server" or "bidi" in the contract`);
     }
   }
-  for (const [member, declared] of Object.entries(definition.workflows ?? {})) {
-    const written = own.workflows.get(member);
+  for (const [member, contractOptions] of Object.entries(definition.workflows ?? {})) {
+    const classOptions = implementation.workflows.get(member);
     const advice = `write @Workflow({ ...TheContract.workflows.${member} })`;
-    const other = WORKFLOW_CONTRACT_OPTIONS.find((option) => written?.[option] !== declared[option]);
-    if (written === undefined) problems.add(`member "${member}" is a workflow in the contract: ${advice}`);
-    else if (other !== undefined) {
-      problems.add(`member "${member}": the option ${other} is not that of the contract: ${advice}`);
+    const differingOption = WORKFLOW_CONTRACT_OPTIONS.find((option) =>
+      classOptions?.[option] !== contractOptions[option]
+    );
+    if (classOptions === undefined) {
+      problems.add(`member "${member}" is a workflow in the contract: ${advice}`);
+    } else if (differingOption !== undefined) {
+      problems.add(
+        `member "${member}": the option ${differingOption} is not that of the contract: ${advice}`,
+      );
     }
   }
 }
 
-/** Adds what a class has to the definition that it implements. The result is the server's, and no contract. */
+/**
+ * Merges what a class declares into the definition that the class implements. The result is the server's definition,
+ * and is not marked as a contract.
+ */
 export function implemented(
   definition: ServiceDefinition,
-  own: ServiceDefinition,
-  added: Implementation["interceptors"],
+  classDefinition: ServiceDefinition,
+  addedInterceptors: Implementation["interceptors"],
 ): ServiceDefinition {
-  const interceptors = [...definition.interceptors ?? [], ...own.interceptors ?? []];
-  const uses = [...new Set([...definition.uses ?? [], ...own.uses ?? []])];
+  const interceptors = [...definition.interceptors ?? [], ...classDefinition.interceptors ?? []];
+  const uses = [...new Set([...definition.uses ?? [], ...classDefinition.uses ?? []])];
   const { isContract, methods: _methods, workflows: _workflows, ...shared } = definition as
     & ServiceDefinition
     & {
@@ -89,28 +99,33 @@ export function implemented(
     };
   return {
     ...isContract ? shared : definition,
-    ...own,
+    ...classDefinition,
     handler: definition.handler,
-    version: own.version === DEFAULT_VERSION ? definition.version : own.version,
-    metadata: { ...definition.metadata, ...own.metadata },
-    forward: [...new Set([...definition.forward, ...own.forward])],
-    // Copies, because the result is frozen.
+    version: classDefinition.version === DEFAULT_VERSION ? definition.version : classDefinition.version,
+    metadata: { ...definition.metadata, ...classDefinition.metadata },
+    forward: [...new Set([...definition.forward, ...classDefinition.forward])],
+    // Copy the endpoints and subscriptions, because the result will be frozen.
     endpoints: [
-      ...definition.endpoints.map((endpoint) => intercepted(endpoint, added.get(endpoint.member))),
-      ...own.endpoints,
+      ...definition.endpoints.map((endpoint) =>
+        withInterceptors(endpoint, addedInterceptors.get(endpoint.member))
+      ),
+      ...classDefinition.endpoints,
     ],
-    subscriptions: [...definition.subscriptions.map((one) => ({ ...one })), ...own.subscriptions],
+    subscriptions: [
+      ...definition.subscriptions.map((subscription) => ({ ...subscription })),
+      ...classDefinition.subscriptions,
+    ],
     ...(interceptors.length === 0 ? {} : { interceptors }),
     ...(uses.length === 0 ? {} : { uses }),
   };
 }
 
-function intercepted(
+function withInterceptors(
   endpoint: EndpointDefinition,
-  added: readonly Interceptor[] | undefined,
+  addedInterceptors: readonly Interceptor[] | undefined,
 ): EndpointDefinition {
-  if (added === undefined) return { ...endpoint };
-  // The server reports an invalid list of the definition.
+  if (addedInterceptors === undefined) return { ...endpoint };
+  // Leave an invalid list of interceptors in the definition as it is, because the server reports it.
   if (interceptorsProblem(endpoint) !== undefined) return { ...endpoint };
-  return { ...endpoint, interceptors: Object.freeze([...endpoint.interceptors ?? [], ...added]) };
+  return { ...endpoint, interceptors: Object.freeze([...endpoint.interceptors ?? [], ...addedInterceptors]) };
 }

@@ -1,5 +1,6 @@
 /**
- * Types that the signatures of the main entry and `edge` yield. The compiler names them in your declaration files, so you need not import them.
+ * The types that appear in inferred signatures when you use the main entry or `edge`. The compiler refers to them in
+ * your declaration files; you do not need to import them.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * `@Intercept`: the interceptors of a method that a contract lists.
+ * `@Intercept` adds interceptors to a method that is declared in a contract.
  *
  * @module
  */
@@ -8,19 +8,21 @@ import type { Interceptor } from "../runtime/model/interceptor.ts";
 import { isStandard, noteMember } from "./bag.ts";
 import type { AnyMethod, InstanceSide, PublicMember } from "./types.ts";
 
-/** A decorator for any public method, standard and legacy. */
+/** A decorator for any public method. It works as a standard decorator and as a legacy decorator. */
 export interface InterceptDecorator {
-  /** As a standard decorator. */
+  /** The signature of a standard decorator. */
   (value: AnyMethod, context: { readonly kind: "method" } & PublicMember): void;
-  /** As a legacy decorator, with `experimentalDecorators`. */
+  /** The signature of a legacy decorator, with `experimentalDecorators`. */
   (target: InstanceSide, key: string, descriptor: { readonly value?: AnyMethod }): void;
 }
 
 /**
  * Adds interceptors, such as guards, to a method of a class that implements a contract or a `.proto` service. They run
- * inside those of `@Service`; the first is the outermost. Callers do not see them, and so do not import their code.
+ * inside the interceptors of `@Service`; the first is the outermost. They are not part of the contract, so callers do
+ * not import their code.
  *
- * If a subclass overrides the method without a decorator, the interceptors stay. Its own `@Intercept` replaces them.
+ * If a subclass overrides the method without a decorator, the interceptors still apply. An `@Intercept` in the subclass
+ * replaces them.
  *
  * @example
  * ```ts
@@ -34,7 +36,8 @@ export interface InterceptDecorator {
 export function Intercept(...interceptors: readonly [Interceptor, ...Interceptor[]]): InterceptDecorator;
 export function Intercept(...interceptors: readonly Interceptor[]): unknown {
   const decorator = "@Intercept";
-  // Without parentheses, the second argument is the context of a standard decorator, or the key of a legacy one.
+  // Detect `@Intercept` written without parentheses: the second argument is then the context of a standard decorator,
+  // or the key of a legacy decorator.
   if (isStandard(interceptors[1]) || typeof interceptors[1] === "string") {
     return noteMember(interceptors, {
       decorator,

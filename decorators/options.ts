@@ -19,38 +19,40 @@ import type { MaybeSchema } from "./types.ts";
 /** Options of `@Service`. */
 export interface ServiceOptions {
   /**
-   * Turns on the safe defaults of that year, and fails the start where muon would have to guess. Set it in each new service.
-   * `muon check` lists what it would change for an existing one. A subclass also has the edition of its base class.
+   * Turns on the safe defaults of the edition's year, and makes the start fail where muon would otherwise have to
+   * guess. Set it in each new service. `muon check` lists what the edition would change for an existing service. A
+   * subclass inherits the edition of its base class.
    *
    * @default {none}
    */
   readonly edition?: Edition;
   /** Version of the service. @default {"latest"} */
   readonly version?: string;
-  /** Metadata in the records of the service and of its nodes. @default {none} */
+  /** Metadata that is added to the registry records of the service and of its nodes. @default {none} */
   readonly metadata?: Readonly<Record<string, string>>;
   /**
-   * First part of the endpoints' names, converted to PascalCase. Clients that have only the service's type compute it
-   * from the service's name, so set another only if all callers know it.
+   * First part of the endpoints' names, converted to PascalCase. Clients that have only the service's type derive this
+   * part from the service's name, so set a different value only if all callers know it.
    * @default {the PascalCase of the name's last dotted part}
    */
   readonly handler?: string;
   /** Metadata keys that are copied from an incoming call to the calls that its handler makes. @default {none} */
   readonly forward?: readonly string[];
   /**
-   * If a handler's own call gets a response with one of these statuses, and the handler does not catch it, the caller gets
-   * that status and text instead of `internal`. @default {none}
+   * Error statuses that are passed on to the caller. If a call that a handler makes gets a response with one of these
+   * statuses, and the handler does not catch the error, the handler's caller gets that status and text instead of
+   * `internal`. @default {none}
    */
   readonly passOn?: readonly Status[];
   /**
-   * Run around the calls and streams of all methods, but not around events; the first is the outermost. A subclass also
-   * has the interceptors of its base class, outside its own. @default {[]}
+   * Interceptors that run around the calls and streams of all methods, but not around events; the first is the
+   * outermost. A subclass inherits the interceptors of its base class, which run outside its own. @default {[]}
    */
   readonly interceptors?: readonly Interceptor[];
   /**
-   * Resources that are opened before the service listens. The start fails if one has a wrong setting. If one cannot be
-   * reached, the service starts, and `/readyz` responds with 503 until it can. A subclass also has those of its base
-   * class.
+   * Resources that are opened before the service listens. The start fails if a resource has a wrong setting. If a
+   * resource cannot be reached, the service starts, and `/readyz` responds with 503 until the resource is reachable. A
+   * subclass inherits the resources of its base class.
    *
    * @default {[]: a resource is opened when it is first used}
    */
@@ -64,13 +66,14 @@ export interface MethodOptions<
   K extends Kind | undefined = Kind | undefined,
   E extends ErrorDeclarations | undefined = ErrorDeclarations | undefined,
 > extends HttpOptions {
-  /** Schema of the input, or of each item of an input stream. @default {none: it takes no input} */
+  /** Schema of the input, or of each item of an input stream. @default {none: the method takes no input} */
   readonly input?: I;
-  /** Schema of the output, or of each item of an output stream. @default {none: it returns nothing} */
+  /** Schema of the output, or of each item of an output stream. @default {none: the method returns nothing} */
   readonly output?: O;
   /**
-   * The errors that it declares, by name. Its context needs the type `Context & Throws<typeof errors>`. Typed clients learn the
-   * errors from that type, so keep it even if only a layer throws them.
+   * The errors that the method declares, by name. Its context parameter needs the type `Context & Throws<typeof
+   * errors>`. Typed clients learn the errors from that type, so keep the type even if only a layer around the method
+   * throws them.
    *
    * @default {none}
    */
@@ -80,7 +83,8 @@ export interface MethodOptions<
   /** Whether a second run has no further effect, so that a failed call can be retried. @default {false} */
   readonly idempotent?: boolean;
   /**
-   * Whether it changes nothing. Tools can then call it without asking, and it is `idempotent`.
+   * Whether the method changes nothing. Such a method is also `idempotent`, and tools can call it without asking for
+   * confirmation.
    *
    * @default {true for `http: "GET …"`, else false}
    */
@@ -93,53 +97,66 @@ export interface MethodOptions<
    */
   readonly http?: string;
   /**
-   * `unary`, or which side sends a stream: `server`, `client`, or both, `bidi`. It is checked against the signature. Without it,
-   * tools and clients without muon cannot see that a method which is no async generator uses a stream.
+   * `unary`, or which side sends a stream: `server`, `client`, or `bidi` for both. The value is checked against the
+   * method's signature. Without this option, tools and clients without muon recognize a streaming method only if it is
+   * an async generator.
    *
-   * @default {"server" for an async generator, else each call shows it}
+   * @default {"server" for an async generator; otherwise each call shows its own kind}
    */
   readonly kind?: K;
   /**
-   * Whether its stream never ends by itself, as live prices. A stop then ends the stream at once, and its reader calls the
-   * method again. Without `resumeBy`, the method starts from the beginning.
+   * Whether the output stream never ends by itself, such as a feed of live prices. When the service stops, it ends such
+   * a stream at once, and the reader calls the method again. Without `resumeBy`, the new stream starts from the
+   * beginning.
    *
    * @default {false: a stop waits for the stream, up to `stopTimeout`}
    */
   readonly endless?: boolean;
   /**
-   * Whether its route sends the stream as the APIs of language models do: as server-sent events whatever `Accept` says, with
-   * `data: [DONE]` at the end. The data of an error also has `type: "error"` and `errorText`. The AI SDK's `useChat` reads
-   * such a route.
+   * Whether the method's route sends the stream in the format of language model APIs: always as server-sent events,
+   * regardless of `Accept`, and with `data: [DONE]` at the end. The data of an error also has `type: "error"` and
+   * `errorText`. The AI SDK's `useChat` can read such a route.
    *
    * @default {false: `Accept` chooses between JSON lines and server-sent events}
    */
   readonly serverSentEvents?: boolean;
   /**
-   * The field of an item that is its id: a string, a number or a bigint. A reader that connects again sends the last id that it
-   * has received. The method reads it with `lastEventIdOf(ctx)`, and must continue after that item. muon stores nothing.
+   * Name of the field that holds the id of each stream item: a string, a number or a bigint. A reader that reconnects
+   * sends the last id that it has received. The method reads that id with `lastEventIdOf(ctx)`, and must continue after
+   * that item. muon stores nothing.
    *
    * @default {none: a stream that is opened again starts from the beginning}
    */
   readonly resumeBy?: string;
-  /** Timeout of a call in ms, if the caller sets none. @default {the caller's} */
+  /** Timeout of a call in ms, if the caller sets none. @default {the caller's default timeout} */
   readonly timeout?: number;
   /** Description for people and tools. @default {none} */
   readonly description?: string;
-  /** Metadata in the endpoint's record. @default {none} */
+  /** Metadata that is added to the endpoint's record in the registry. @default {none} */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Run around its calls and streams, inside those of `@Service`; the first is the outermost. @default {[]} */
+  /**
+   * Interceptors that run around the method's calls and streams, inside those of `@Service`; the first is the
+   * outermost. @default {[]}
+   */
   readonly interceptors?: readonly Interceptor[];
 }
 
 /** Options of `@Subscribe`. */
 export interface SubscribeTopicOptions {
-  /** Group of subscribers; only one of them receives each event. @default {none: every node receives every event} */
+  /**
+   * Name of a group of subscribers that share the events: only one subscriber of the group receives each event.
+   * @default {none: every node receives every event}
+   */
   readonly queue?: string;
-  /** Says that every node receives every event. With the edition, a subscription needs this or a `queue`. @default {false} */
+  /**
+   * States explicitly that every node receives every event. If the service sets `edition`, a subscription needs either
+   * this option or a `queue`. @default {false}
+   */
   readonly everyNode?: boolean;
   /**
-   * Requires a broker that keeps events while no subscriber of the queue is running; with another broker, the start fails. A
-   * broker that stores events keeps those of every queue, also without this option. `nsq` does not count as such a broker.
+   * Requires a broker that stores events while no subscriber of the queue is running; with any other broker, the start
+   * fails. A broker that stores events does so for every queue, even without this option. `nsq` does not count as a
+   * broker that stores events.
    *
    * @default {false; with the edition, true for a queue}
    */
@@ -167,13 +184,17 @@ export interface SubscribeTopicOptions {
    */
   readonly retry?: Partial<RetryPolicy>;
   /**
-   * Where a new queue starts: `"first"` delivers all events that the broker has kept. A subscription without a queue
-   * starts there each time the service starts. The broker must keep events.
+   * Where a new queue starts to read: `"first"` delivers all events that the broker has retained. A subscription
+   * without a queue starts at this position each time the service starts. This option needs a broker that retains
+   * events.
    *
    * @default {"new"}
    */
   readonly from?: ReadFrom;
-  /** Run around the handler; the first is the outermost. Those of `@Service` do not run for events. @default {[]} */
+  /**
+   * Interceptors that run around the event handler; the first is the outermost. The interceptors of `@Service` do not
+   * run for events. @default {[]}
+   */
   readonly interceptors?: readonly Interceptor[];
 }
 

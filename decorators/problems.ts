@@ -8,37 +8,37 @@ import { isValue } from "../runtime/model/metadata.ts";
 
 /** A list of mistakes. */
 export class Problems {
-  readonly #list: string[] = [];
+  readonly #messages: string[] = [];
 
-  /** Adds a mistake, if there is one. `before` says where it is. */
-  add(text: string | undefined, before = ""): void {
-    if (text !== undefined) this.#list.push(before + text);
+  /** Adds a mistake, unless `text` is undefined. `prefix` is put before the text, to say where the mistake is. */
+  add(text: string | undefined, prefix = ""): void {
+    if (text !== undefined) this.#messages.push(prefix + text);
   }
 
-  /** Adds the message of the error that a check throws. */
-  try(check: () => void, before = ""): void {
+  /** Runs a check. If the check throws, adds the error's message as a mistake. */
+  try(check: () => void, prefix = ""): void {
     try {
       check();
     } catch (error) {
-      this.add((error as Error).message, before);
+      this.add((error as Error).message, prefix);
     }
   }
 
-  /** @throws {TypeError} If there is a mistake. Its message begins with `head`. */
-  throwAny(head: string): void {
-    if (this.#list.length === 0) return;
-    const text = this.#list.length === 1
-      ? ` ${this.#list[0]}`
-      : this.#list.map((line) => `\n  - ${line}`).join("");
-    throw new TypeError(`${head}:${text}`);
+  /** @throws {TypeError} If any mistake was added. The message begins with `heading`, and lists all mistakes. */
+  throwAny(heading: string): void {
+    if (this.#messages.length === 0) return;
+    const text = this.#messages.length === 1
+      ? ` ${this.#messages[0]}`
+      : this.#messages.map((line) => `\n  - ${line}`).join("");
+    throw new TypeError(`${heading}:${text}`);
   }
 }
 
-/** Where the mistakes of a part go. */
+/** Where a check reports its mistakes, and how its messages name the thing that it checks. */
 export interface At {
-  /** Names the part in messages: `member "get"`. */
+  /** The label of the checked thing in messages, such as `member "get"`. */
   readonly at: string;
-  /** Gets the mistakes. */
+  /** The list to which the mistakes are added. */
   readonly problems: Problems;
 }
 

@@ -8,20 +8,24 @@
 // deno-lint-ignore ban-types
 export type Class = Function;
 
-/** Returns a class and its base classes, the topmost first. */
+/** Returns a class and all its base classes, starting with the root of the hierarchy. */
 export function lineage(cls: Class): Class[] {
   const classes: Class[] = [];
-  for (let at: unknown = cls; typeof at === "function" && at !== Function.prototype;) {
-    classes.unshift(at);
-    at = Object.getPrototypeOf(at);
+  for (let current: unknown = cls; typeof current === "function" && current !== Function.prototype;) {
+    classes.unshift(current);
+    current = Object.getPrototypeOf(current);
   }
   return classes;
 }
 
-/** Finds the property descriptor of a member, so that no getter runs. */
+/** Finds the property descriptor of a member in an object or its prototypes, without running any getter. */
 export function descriptorOf(holder: object | null, member: string): PropertyDescriptor | undefined {
-  for (let at = holder; at !== null && at !== undefined; at = Object.getPrototypeOf(at)) {
-    const descriptor = Object.getOwnPropertyDescriptor(at, member);
+  for (
+    let current = holder;
+    current !== null && current !== undefined;
+    current = Object.getPrototypeOf(current)
+  ) {
+    const descriptor = Object.getOwnPropertyDescriptor(current, member);
     if (descriptor !== undefined) return descriptor;
   }
   return undefined;

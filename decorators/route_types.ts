@@ -8,8 +8,8 @@ import type { HttpMethod } from "../runtime/model/http_route.ts";
 import type { Misfit, Wire } from "./types.ts";
 
 /**
- * `unknown` if a route has a method and a path, and each of its parameters is a field of the input `I`. Otherwise a
- * {@link Misfit} that says what is wrong.
+ * Resolves to `unknown` if the route `H` has a method and a path, and each path parameter is a field of the input `I`.
+ * Otherwise resolves to a {@link Misfit}, a type error that says what is wrong.
  */
 export type RouteFit<H, I> = [H] extends [`${HttpMethod} /${infer Path}`]
   ? [MissingFields<ParametersOf<Path>, Wire<I>>] extends [never] ? unknown
@@ -25,7 +25,10 @@ type ParametersOf<P extends string> = P extends `${infer Part}/${infer Rest}`
 
 type ParameterOf<Part extends string> = Part extends `:${infer Name}` ? Name : never;
 
-/** Names that no member of the input's type has. Anything may be a field of `unknown`. */
+/**
+ * The `Names` that are not a field of the input type, or of any variant if it is a union. An `unknown` input may have
+ * any field.
+ */
 type MissingFields<Names, Input> = unknown extends Input ? never : Exclude<Names, KeyOf<Input>>;
 
 type KeyOf<T> = T extends unknown ? keyof T : never;

@@ -1,5 +1,5 @@
 /**
- * The options of a method that concern its output stream.
+ * Checks and records the options of a method that concern its output stream.
  *
  * @module
  */
@@ -15,7 +15,8 @@ import type { MethodOptions } from "./options.ts";
 const ID_TYPES: readonly string[] = ["string", "number", "integer", "bigint"];
 
 /**
- * Returns the metadata of an endpoint together with these options, which clients and gateways read from there.
+ * Returns the metadata of an endpoint with `endless`, `serverSentEvents` and `resumeBy` added. Clients and gateways
+ * read these options from the metadata.
  *
  * @throws {TypeError} If an option does not fit the method.
  */
@@ -58,7 +59,7 @@ function resumeProblem(options: MethodOptions): string | undefined {
 
 function mayBeId(item: Shape, name: string): boolean {
   const field = item.field(name);
-  // A schema may say nothing about its fields.
+  // Accept a field that the schema does not list if the schema describes no fields at all.
   if (field === undefined) return item.isAny || item.types.has("object") && item.fields.size === 0;
   return field.isAny || ID_TYPES.some((type) => field.types.has(type));
 }

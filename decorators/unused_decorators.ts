@@ -1,5 +1,6 @@
 /**
- * `handle(definition, instance)` serves only what the definition has, and none of the decorators of the instance's class.
+ * Guards against ignored decorators: `handle(definition, instance)` serves only what the definition declares, and
+ * ignores the decorators of the instance's class.
  *
  * @module
  */
@@ -16,16 +17,17 @@ import { lineage, nameOf } from "./reflect.ts";
  */
 export function checkUnusedDecorators(definition: ServiceDefinition, implementation: object): void {
   const cls = Object.getPrototypeOf(implementation ?? {})?.constructor;
-  const all = lineage(cls).flatMap((owner): Notes | Notes[] => ownNotes(owner) ?? []);
-  // As in a scan, the decorators of the most derived class count.
-  const members = new Map(all.flatMap((notes) => [...notes.members]));
+  const classNotes = lineage(cls).flatMap((owner): Notes | Notes[] => ownNotes(owner) ?? []);
+  // If several classes decorate the same member, use the decorators of the most derived class, as `scan` does.
+  const members = new Map(classNotes.flatMap((notes) => [...notes.members]));
   const losesInterceptor = definition.endpoints.some(({ member, interceptors }) =>
     members.get(member)?.some((note) =>
-      note.as === "intercept" && !note.interceptors.every((one) => interceptors?.includes(one))
+      note.as === "intercept" &&
+      !note.interceptors.every((interceptor) => interceptors?.includes(interceptor))
     )
   );
   const isFromSchemas = definition.isContract === true && definition.type === undefined;
-  if (!losesInterceptor && !(isFromSchemas && all.length > 0)) return;
+  if (!losesInterceptor && !(isFromSchemas && classNotes.length > 0)) return;
   throw new TypeError(
     `Cannot serve "${definition.name}" with handle(definition, instance): the decorators of ${
       nameOf(cls)
