@@ -1,6 +1,6 @@
 /**
- * The `kv` registry: Deno KV with the file, the keys and the format of the releases before `denokv`, so that their
- * processes and current ones find each other.
+ * The deprecated `kv` registry. It uses Deno KV with the same file, keys and format as the releases before `denokv`, so
+ * that processes of those releases and of the current release find each other.
  *
  * @module
  */
@@ -20,7 +20,7 @@ import type { KvRegistryOptions } from "./types.ts";
 /** Creates the `kv` registry. */
 export async function kvRegistry(options: KvRegistryOptions): Promise<Registry> {
   const { system: { clock, platform }, poll, log = SILENT } = options;
-  // The store may lack `get`, which is not used here.
+  // The cast is safe: the store in the options may lack `get`, but this registry never calls `get`.
   const { address, access } = accessOf(options as DenoKvRegistryOptions, {
     name: "kv",
     below: await formerDirectory(platform),
@@ -28,8 +28,8 @@ export async function kvRegistry(options: KvRegistryOptions): Promise<Registry> 
   const list = async (group: string | undefined): Promise<StoredValue[]> => {
     const entries = await access.run("be read", (kv) => Array.fromAsync(kv.list({ prefix: PREFIX })));
     return entries.flatMap((entry) => {
-      const [name, ...more] = entry.key.slice(PREFIX.length);
-      if (typeof name !== "string" || more.length > 0 || !name.includes("@")) return [];
+      const [name, ...extraKeyParts] = entry.key.slice(PREFIX.length);
+      if (typeof name !== "string" || extraKeyParts.length > 0 || !name.includes("@")) return [];
       return group === undefined || groupOfName(name) === group ? [storedValue(name, entry)] : [];
     });
   };
@@ -52,14 +52,17 @@ export async function kvRegistry(options: KvRegistryOptions): Promise<Registry> 
   return createPolledRegistry(new StoredRecords({ store, clock, platform, log }), { clock, poll, log });
 }
 
-/** Returns the runtime directory of earlier releases, unless it is missing or left from another user's session. */
+/**
+ * Returns the runtime directory that earlier releases use, or `undefined` if the directory is missing or belongs to
+ * another user.
+ */
 async function formerDirectory(platform: Platform): Promise<string | undefined> {
   const path = platform.formerRuntimeDirectory;
   const info = path ? await platform.files?.stat(path).catch((): undefined => undefined) : undefined;
   return info !== undefined && info.owner === platform.uid ? path : undefined;
 }
 
-/** `--registry kv`; the address is a file, or the URL of a remote KV. */
+/** The plugin for `--registry kv`. Its address is a file, or the URL of a remote KV. */
 export default definePlugin({
   kind: "registry",
   name: "kv",

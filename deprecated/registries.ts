@@ -1,6 +1,6 @@
 /**
- * Registries that the main entry exports. Their code is loaded when they are created, so that other programs start
- * without it.
+ * Deprecated registries that the main entry exports. The code of each is loaded only when it is created, so that other
+ * programs start without that code.
  *
  * @module
  */
@@ -9,21 +9,27 @@ import type { MdnsRegistryOptions } from "../runtime/registry/mdns/mdns.ts";
 import type { Registry } from "../runtime/registry/registry.ts";
 import type { KvRegistryOptions } from "./types.ts";
 
-/** @deprecated Use `createDenoKvRegistry` of `@muon/muon/registry/denokv`, which has its own records. */
+/**
+ * @deprecated Use `createDenoKvRegistry` of `@muon/muon/registry/denokv`. It does not share its records with this
+ *   registry.
+ */
 export function createKvRegistry(options: KvRegistryOptions): Registry {
-  return loading("kv", import("./kv_registry.ts").then((module) => module.kvRegistry(options)));
+  return lazyRegistry("kv", import("./kv_registry.ts").then((module) => module.kvRegistry(options)));
 }
 
 /** @deprecated Import it from `@muon/muon/registry/mdns`. */
 export function createMdnsRegistry(options: MdnsRegistryOptions): Registry {
-  return loading(
+  return lazyRegistry(
     "mdns",
     import("../runtime/registry/mdns/mdns.ts").then((module) => module.createMdnsRegistry(options)),
   );
 }
 
-/** Returns a registry that forwards to another. If that cannot be created, each use fails with the reason. */
-function loading(name: string, registry: Promise<Registry>): Registry {
+/**
+ * Returns a registry that forwards each call to a registry that is still loading. If loading fails, each use fails with
+ * that error.
+ */
+function lazyRegistry(name: string, registry: Promise<Registry>): Registry {
   let loaded: Registry | undefined;
   const settled = registry.then((created): void => void (loaded = created), () => {});
   return {
@@ -43,7 +49,7 @@ function loading(name: string, registry: Promise<Registry>): Registry {
     listServices: async (options) => (await registry).listServices(options),
     watch: (options) => ({
       [Symbol.asyncIterator]() {
-        // Not a generator, whose `return` would wait for the next event.
+        // Write the iterator by hand, because the `return` of a generator would wait for the next event.
         const events = registry.then((created) => created.watch(options)[Symbol.asyncIterator]());
         return {
           next: async () => (await events).next(),

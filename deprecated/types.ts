@@ -1,5 +1,5 @@
 /**
- * Deprecated types whose successors have other members.
+ * Deprecated types whose members differ from those of the types that replace them.
  *
  * @module
  */
