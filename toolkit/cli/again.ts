@@ -1,5 +1,5 @@
 /**
- * Output that is renewed every second: `--watch`.
+ * The flag `--watch`, which refreshes the output of a command every second.
  *
  * @module
  */
@@ -8,30 +8,30 @@ import { sleep } from "../../runtime/system/clock.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Io } from "./command.ts";
 
-/** Time between two looks, in ms. */
-const INTERVAL = 1_000;
+/** Time between two refreshes, in ms. */
+const REFRESH_INTERVAL = 1_000;
 
-/** The flag of commands that look again. */
+/** The definition of `--watch`, for commands that can refresh their output. */
 export const WATCH = { watch: { type: "boolean", help: "Look again every second" } } as const;
 
 /**
- * Runs once, or, with `--watch`, until Ctrl-C. A terminal shows the latest alone.
+ * Runs `render` once or, with `--watch`, every second until Ctrl-C. A terminal shows only the latest output.
  *
- * @param look Prints, and returns the exit code.
+ * @param render Prints the output once, and returns the exit code.
  */
 export async function again(
   io: Io,
   line: CommandLine<typeof WATCH>,
-  look: (io: Io) => Promise<number>,
+  render: (io: Io) => Promise<number>,
 ): Promise<number> {
-  if (!line.flags.watch) return await look(io);
+  if (!line.flags.watch) return await render(io);
   for (let round = 0;; round++) {
     let text = "";
-    await look({ ...io, out: (part) => text += part });
+    await render({ ...io, out: (part) => text += part });
     io.signal.throwIfAborted();
     if (io.json) io.out(text);
     else if (io.terminal) io.out(`\x1b[H\x1b[2J${text}`);
     else io.out(round === 0 ? text : `\n${text}`);
-    await sleep(line.system.clock, INTERVAL, { signal: io.signal });
+    await sleep(line.system.clock, REFRESH_INTERVAL, { signal: io.signal });
   }
 }

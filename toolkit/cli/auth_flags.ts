@@ -22,7 +22,7 @@ type AuthFlags<S extends Server> =
   & Record<`${S}_${"auth" | "audience" | "issuer"}`, { readonly type: "string"; readonly help: string }>
   & Record<`${S}_rules`, { readonly type: "boolean"; readonly help: string }>;
 
-/** Returns the flags of a server, for a command's `flags`. */
+/** Returns the authentication flags of a server, for a command's `flags`. */
 export function authFlags<S extends Server>(server: S): AuthFlags<S> {
   return {
     [`${server}_auth`]: {
@@ -38,11 +38,12 @@ export function authFlags<S extends Server>(server: S): AuthFlags<S> {
   } as AuthFlags<S>;
 }
 
-/** The flags of `muon api`. */
+/** The authentication flags of `muon api`. */
 export const API_AUTH_FLAGS: AuthFlags<"api"> = authFlags("api");
 
 /**
- * Returns the function that the flags describe; `undefined`: everyone may call.
+ * Returns the function that authorizes the gateway's requests, as configured by the flags. Returns `undefined` if
+ * everyone may call.
  *
  * @throws {CommandError | OptionError} If a flag is wrong.
  */
@@ -50,26 +51,32 @@ export function apiAuthorize(
   line: CommandLine<typeof API_AUTH_FLAGS>,
   mesh: Mesh,
 ): Promise<Authorize | undefined> {
-  const { flags: { api_auth: text }, variables, log } = line;
-  if (text === undefined && variables.MUON_AUTH !== undefined) {
+  const { flags: { api_auth: authSetting }, variables, log } = line;
+  if (authSetting === undefined && variables.MUON_AUTH !== undefined) {
     log.warn(
       "--auth does not guard the gateway, so everyone may call; to require its tokens, add --api_auth auth:",
     );
   }
-  // The service may start later, and a slow registry must not delay the start.
-  if (text !== undefined && namesService(text)) {
-    mesh.registry.getService(text).then((records) => {
+  // Only warn, and do so in the background: the auth service may start later, and a slow registry must not delay the
+  // start.
+  if (authSetting !== undefined && namesService(authSetting)) {
+    mesh.registry.getService(authSetting).then((records) => {
       if (records.length > 0) return;
       log.warn(
-        `calls are refused while the service ${text} of --api_auth is not registered${suggestion(text)}`,
+        `calls are refused while the service ${authSetting} of --api_auth is not registered${
+          credentialsHint(authSetting)
+        }`,
       );
     }, () => {});
   }
-  return authorizeBy(text ?? "none", optionsOf(line, { server: "api", mesh }));
+  return authorizeBy(authSetting ?? "none", optionsOf(line, { server: "api", mesh }));
 }
 
-/** Suggests the kind of credentials that a service's name resembles. */
-function suggestion(name: string): string {
+/**
+ * Returns a "did you mean" hint if a value that was read as a service name looks like another kind of credentials, such
+ * as a key file.
+ */
+function credentialsHint(name: string): string {
   const lower = name.toLowerCase();
   const meant = ["auth:", "keys:FILE", "jwks:URL", "none"].find((kind) => kind.split(":")[0] === lower) ??
     (/\.(?:txt|keys)$/.test(lower) ? `keys:${name}` : name.includes(".") ? `https://${name}` : undefined);
@@ -77,7 +84,8 @@ function suggestion(name: string): string {
 }
 
 /**
- * Returns who calls a sidecar or `muon mcp`, as their flags describe it; `undefined`: callers are not told apart.
+ * Returns the function that identifies the callers of a sidecar or of `muon mcp`, as configured by the flags. Returns
+ * `undefined` if callers are not identified.
  *
  * @throws {CommandError | OptionError} If a flag is wrong.
  */
@@ -85,21 +93,31 @@ export function serverIdentify(
   line: CommandLine,
   { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: "mcp" | "sidecar" },
 ): Promise<Identify | undefined> {
-  const { [`${server}_auth`]: text, [`${server}_token`]: token, [`${server}_rules`]: rules } = line.flags;
-  if (token !== undefined && (text !== undefined || rules === true)) {
+  const { [`${server}_auth`]: authSetting, [`${server}_token`]: token, [`${server}_rules`]: rules } =
+    line.flags;
+  if (token !== undefined && (authSetting !== undefined || rules === true)) {
     throw wrongUse(
       `With --${server}_token all callers are the same, so --${server}_auth and --${server}_rules cannot apply`,
       `make the token a key: --${server}_auth keys:FILE`,
     );
   }
-  return identifyBy(String(text ?? "none"), optionsOf(line, { server, mesh }));
+  return identifyBy(String(authSetting ?? "none"), optionsOf(line, { server, mesh }));
 }
 
 function optionsOf(
   { flags, log, system, setting }: CommandLine,
   { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: Server },
 ): AuthorizeByOptions {
-  const text = (name: string) => flags[`${server}_${name}`] as string | undefined;
+  const stringFlag = (name: string) => flags[`${server}_${name}`] as string | undefined;
   const rules = flags[`${server}_rules`] === true;
-  return { mesh, system, log, setting, server, rules, audience: text("audience"), issuer: text("issuer") };
+  return {
+    mesh,
+    system,
+    log,
+    setting,
+    server,
+    rules,
+    audience: stringFlag("audience"),
+    issuer: stringFlag("issuer"),
+  };
 }

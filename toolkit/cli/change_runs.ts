@@ -1,5 +1,6 @@
 /**
- * The dialogue of `muon workflows` about many runs: their count, a question, progress and a summary.
+ * The interaction of `muon workflows` when it changes many runs: it counts them, asks for confirmation, shows progress
+ * and prints a summary.
  *
  * @module
  */
@@ -14,25 +15,25 @@ import { linesOf } from "./input.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean } from "./view/style.ts";
 
-/** Says that an action is done. */
+/** The past tense of each action, for messages. */
 export const DONE = { retry: "Retried", resume: "Resumed", cancel: "Canceled", delete: "Deleted" } as const;
 
-/** The shortest time between two lines of progress, in ms. */
-const PROGRESS = 1_000;
+/** The shortest time between two progress lines, in ms. */
+const PROGRESS_INTERVAL = 1_000;
 
-/** What the command has done. It prints this with `--json`. */
+/** The result of a bulk change. The command prints this object with `--json`. */
 interface Summary extends BulkOutcome {
   readonly action: BulkAction;
-  /** Number of runs that were confirmed. */
+  /** Number of runs that matched the filter, and whose change the user confirmed. */
   readonly selected: number;
-  /** Number of runs that it has not reached, or whose outcome it does not know. */
+  /** Number of runs that the command has not processed, or whose outcome is unknown. */
   readonly left: number;
 }
 
 /**
- * Changes the runs that fit a filter. Returns the exit code: 1 if a run has refused.
+ * Changes the runs that match a filter. Returns the exit code: 1 if the change was refused for any run.
  *
- * @throws {CommandError} If their number is not confirmed.
+ * @throws {CommandError} If the user does not confirm the change.
  */
 export async function changeMany(
   io: Io,
@@ -40,19 +41,19 @@ export async function changeMany(
   { isConfirmed, clock }: { readonly isConfirmed: boolean; readonly clock: Clock },
 ): Promise<number> {
   const { action } = change;
-  let noted = clock.now();
-  const progress = (text: string): void => {
-    if (clock.now() - noted < PROGRESS) return;
-    noted = clock.now();
+  let lastProgressAt = clock.now();
+  const reportProgress = (text: string): void => {
+    if (clock.now() - lastProgressAt < PROGRESS_INTERVAL) return;
+    lastProgressAt = clock.now();
     writeNote(io, text);
   };
-  const runs = await change.select((count) => progress(`Searching: ${runsText(count)} so far`));
+  const runs = await change.select((count) => reportProgress(`Searching: ${runsText(count)} so far`));
   if (runs.length > 0 && !isConfirmed) await confirm(io, change, runs.length);
   let summary: Summary = { action, selected: runs.length, ...NO_OUTCOME, left: runs.length };
   try {
     for await (const outcome of change.apply(runs)) {
       summary = { ...summary, ...outcome };
-      if (outcome.left > 0) progress(`${runs.length - outcome.left} of ${runsText(runs.length)}`);
+      if (outcome.left > 0) reportProgress(`${runs.length - outcome.left} of ${runsText(runs.length)}`);
     }
   } finally {
     io.out(io.json ? `${jsonLine(summary)}\n` : summaryText(summary));
@@ -71,11 +72,11 @@ async function confirm(io: Io, { action, noEffect }: BulkChange, count: number):
     : noEffect
     ? " and repeat their calls with new keys"
     : "";
-  const what = `${action} ${runsText(count)}${effect}`;
+  const description = `${action} ${runsText(count)}${effect}`;
   if (!io.terminal || io.json) {
-    throw wrongUse(`This would ${what}. Nothing is changed`, "add --yes to confirm");
+    throw wrongUse(`This would ${description}. Nothing is changed`, "add --yes to confirm");
   }
-  io.err(`This will ${what}. Go on? [y/N] `);
+  io.err(`This will ${description}. Go on? [y/N] `);
   const lines = linesOf(io.input());
   const { value: answer = "" } = await Promise.race([lines.next(), interrupted(io)]);
   await lines.return(undefined);

@@ -1,5 +1,5 @@
 /**
- * Findings about work that fails now: calls, requests to sites, and deliveries of events.
+ * Findings about work that is currently failing: calls, requests to sites, and deliveries of events.
  *
  * @module
  */
@@ -11,59 +11,72 @@ import type { Finding, Survey } from "./findings.ts";
 import type { NodeAnswer } from "./nodes.ts";
 import { memberOf, methodsOf } from "./services.ts";
 
-/** Share of failed or slow calls from which a method is reported. */
-const FAILING = 0.01;
-/** Fewer slow calls than this are not reported: the first call of a process often opens its connections. */
-const LEAST_SLOW = 3;
+/** A method is reported if at least this fraction of its calls fail or are slow. */
+const MIN_FAILURE_RATE = 0.01;
 /**
- * Share of refused calls from which a method is reported. Callers make mistakes all day, so a page that stays open
- * needs more of them than somebody who asks once.
+ * A method is reported as slow only if it has at least this many slow calls, because the first call of a process often
+ * has to open connections.
  */
-const REFUSED = { once: { share: 0.05, least: 1 }, watching: { share: 0.5, least: 10 } } as const;
-/** Nodes are called bad if the others fail this many times less often, and would have failed so often at their rate. */
-const CONTRAST = 5;
+const MIN_SLOW_CALLS = 3;
+/**
+ * A method is reported if at least this fraction and this number of its calls are refused. Callers make mistakes all
+ * the time, so the thresholds are higher for the dashboard, which stays open, than for a single run of `muon doctor`.
+ */
+const REFUSAL_THRESHOLDS = { once: { share: 0.05, least: 1 }, watching: { share: 0.5, least: 10 } } as const;
+/**
+ * Failures are blamed on particular nodes only if the other nodes fail this many times less often. The other nodes must
+ * also have served enough calls to expect this many failures at the bad nodes' failure rate.
+ */
+const BAD_NODE_FACTOR = 5;
 
-/** What one node has counted for one method or topic. */
-interface Row extends RecentTotals {
+/** The counters of one node for one method or topic. */
+interface NodeCounters extends RecentTotals {
   readonly answer: NodeAnswer<Counted>;
   /** The endpoint or the topic. */
   readonly name: string;
 }
 
-/** Returns the methods whose calls fail, time out, are refused or are slow. */
-export function checkCalls(survey: Survey): readonly Finding[] {
-  const { share, least } = survey.watching === undefined ? REFUSED.once : REFUSED.watching;
-  return groupsOf(survey, "calls").flatMap((rows): Finding | [] => {
+/** Returns a finding for each method whose calls fail, time out, are refused or are slow. */
+export function checkCalls(snapshot: Survey): readonly Finding[] {
+  const { share, least } = snapshot.watching === undefined
+    ? REFUSAL_THRESHOLDS.once
+    : REFUSAL_THRESHOLDS.watching;
+  return groupsOf(snapshot, "calls").flatMap((rows): Finding | [] => {
     const { name, answer: { record } } = rows[0]!;
     const { requests, refused, slow } = sumOfTotals(rows);
-    const failure = failureIn(rows, { survey, noun: "calls" });
+    const failure = failureFindingOf(rows, { survey: snapshot, noun: "calls" });
     const isRefusing = refused >= Math.max(least, share * requests);
-    if (failure === undefined && !isRefusing && slow < Math.max(LEAST_SLOW, FAILING * requests)) return [];
+    if (
+      failure === undefined && !isRefusing && slow < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requests)
+    ) return [];
     const method = methodsOf([record]).find((one) => one.name === name);
-    const who = `${record.name} ${method === undefined ? name : memberOf(method)}`;
+    const methodLabel = `${record.name} ${method === undefined ? name : memberOf(method)}`;
     const about = { kind: "failure", service: record.name, name } as const;
-    if (failure !== undefined) return { ...failure, what: `${who}: ${failure.what}`, about };
+    if (failure !== undefined) return { ...failure, what: `${methodLabel}: ${failure.what}`, about };
     const [count, problem] = isRefusing
       ? [refused, "failed through mistakes of their callers"]
       : [slow, `took ${SLOW_CALL / 1_000} s or longer`];
     return {
       ok: "warn",
-      what: `${who}: ${count} of ${requests} calls ${problem} in the last minute`,
+      what: `${methodLabel}: ${count} of ${requests} calls ${problem} in the last minute`,
       next: "muon trace",
       about: isRefusing ? about : { ...about, kind: "service" },
     };
   });
 }
 
-/** Returns the sites that fail outside of their methods, as in a middleware or in a route that renders a page. */
-export function checkSites(survey: Survey): readonly Finding[] {
-  const rows = survey.answers.flatMap((answer): Row | [] => {
+/**
+ * Returns a finding for each site that fails outside of its methods, such as in a middleware or in a route that renders
+ * a page.
+ */
+export function checkSites(snapshot: Survey): readonly Finding[] {
+  const rows = snapshot.answers.flatMap((answer): NodeCounters | [] => {
     const site = answer.value?.site;
     if (site === undefined) return [];
     return { ...site.recent, requests: site.recent.requests + site.recentCalls, answer, name: "site" };
   });
   return [...Map.groupBy(rows, ({ answer }) => answer.record.name)].flatMap(([service, group]) => {
-    const failure = failureIn(group, { survey, noun: "requests" });
+    const failure = failureFindingOf(group, { survey: snapshot, noun: "requests" });
     return failure === undefined ? [] : {
       ...failure,
       what: `the site of ${service}: ${failure.what}`,
@@ -73,11 +86,11 @@ export function checkSites(survey: Survey): readonly Finding[] {
   });
 }
 
-/** Returns the subscriptions whose handler fails. */
-export function checkDeliveries(survey: Survey): readonly Finding[] {
-  return groupsOf(survey, "events").flatMap((rows): Finding | [] => {
+/** Returns a finding for each subscription whose handler fails. */
+export function checkDeliveries(snapshot: Survey): readonly Finding[] {
+  return groupsOf(snapshot, "events").flatMap((rows): Finding | [] => {
     const { name, answer: { record } } = rows[0]!;
-    const failure = failureIn(rows, { survey, noun: "deliveries" });
+    const failure = failureFindingOf(rows, { survey: snapshot, noun: "deliveries" });
     return failure === undefined ? [] : {
       ...failure,
       what: `${record.name} on ${name}: ${failure.what}`,
@@ -86,17 +99,20 @@ export function checkDeliveries(survey: Survey): readonly Finding[] {
   });
 }
 
-/** Returns the services without a node, to which calls have failed. */
+/** Returns a finding for each service that has no node, and to which calls have failed. */
 export function checkMissingServices({ registered, answers, watching }: Survey): readonly Finding[] {
-  const known = new Set(registered.map(({ name }) => name));
-  // The services of one process report the same calls.
+  const registeredNames = new Set(registered.map(({ name }) => name));
+  // Use one response per process, because all services of a process report the same calls.
   const processes = new Map(answers.map((answer) => [processKey(answer), answer]));
-  const failedIn = (counted: Counted | undefined, missing: string): number =>
-    (counted?.calls ?? []).reduce((sum, { service, errors }) => sum + (service === missing ? errors : 0), 0);
+  const countFailedCalls = (stats: Counted | undefined, missingService: string): number =>
+    (stats?.calls ?? []).reduce(
+      (sum, { service, errors }) => sum + (service === missingService ? errors : 0),
+      0,
+    );
   const failing = [...processes.values()].flatMap(({ record, node, value }) =>
     (value?.calls ?? []).filter(({ service, errors }) =>
-      errors > 0 && !known.has(service) &&
-      failedIn(value, service) > failedIn(watching?.earlier.get(node.id), service)
+      errors > 0 && !registeredNames.has(service) &&
+      countFailedCalls(value, service) > countFailedCalls(watching?.earlier.get(node.id), service)
     ).map(({ service, from = record.name }) => ({ service, from }))
   );
   return Array.from(Map.groupBy(failing, ({ service }) => service), ([service, rows]) => ({
@@ -110,9 +126,12 @@ export function checkMissingServices({ registered, answers, watching }: Survey):
   }));
 }
 
-/** Returns the rows of all nodes for each method or subscription, those with the most errors first. */
-function groupsOf({ answers, watching }: Survey, kind: "calls" | "events"): readonly (readonly Row[])[] {
-  const rows = answers.flatMap((answer): Row[] =>
+/** Groups the counters of all nodes by method or subscription. The groups with the most errors come first. */
+function groupsOf(
+  { answers, watching }: Survey,
+  kind: "calls" | "events",
+): readonly (readonly NodeCounters[])[] {
+  const rows = answers.flatMap((answer): NodeCounters[] =>
     answer.value === undefined
       ? []
       : recentOf(answer.value, watching?.earlier.get(answer.node.id))[kind].map((row) => ({ ...row, answer }))
@@ -123,46 +142,54 @@ function groupsOf({ answers, watching }: Survey, kind: "calls" | "events"): read
     .map(({ group }) => group);
 }
 
-/** Says how much of some work fails, and where, if only some nodes or versions fail. */
-function failureIn(
-  rows: readonly Row[],
-  { survey, noun }: { readonly survey: Survey; readonly noun: string },
+/**
+ * Returns a finding if too many of the calls, requests or deliveries in `rows` fail. If only some nodes or versions
+ * fail, the finding names them.
+ */
+function failureFindingOf(
+  rows: readonly NodeCounters[],
+  { survey: snapshot, noun }: { readonly survey: Survey; readonly noun: string },
 ): Finding | undefined {
-  const shareOf = ({ errors, requests }: RecentTotals): number => errors / Math.max(1, requests);
-  const worst = Math.max(...rows.map(shareOf));
-  if (worst < FAILING) return undefined;
-  // A node of an earlier release reports only what it has counted since its start.
-  const isRecent = survey.watching !== undefined ||
+  const failureRateOf = ({ errors, requests }: RecentTotals): number => errors / Math.max(1, requests);
+  const worstRate = Math.max(...rows.map(failureRateOf));
+  if (worstRate < MIN_FAILURE_RATE) return undefined;
+  // A node of an earlier release reports only totals since its start, and no counts for the last minute.
+  const isRecent = snapshot.watching !== undefined ||
     rows.every(({ answer }) => answer.value!.recent !== undefined);
   const period = isRecent ? " in the last minute" : "";
-  const text = ({ errors, requests, timeouts }: RecentTotals): string =>
+  const failureText = ({ errors, requests, timeouts }: RecentTotals): string =>
     `${errors} of ${requests} ${noun} ${
       timeouts === errors ? "timed out" : timeouts > 0 ? `failed or timed out` : "failed"
     }${period}`;
-  const bad = rows.filter((row) => shareOf(row) > worst / CONTRAST);
-  const good = rows.filter((row) => !bad.includes(row));
-  const [ofBad, ofGood, all] = [sumOfTotals(bad), sumOfTotals(good), sumOfTotals(rows)];
+  const badRows = rows.filter((row) => failureRateOf(row) > worstRate / BAD_NODE_FACTOR);
+  const good = rows.filter((row) => !badRows.includes(row));
+  const [badTotals, goodTotals, allTotals] = [sumOfTotals(badRows), sumOfTotals(good), sumOfTotals(rows)];
   const finding = { ok: "warn", isUrgent: true } as const;
-  // Callers avoid a bad node, so its failures can be a tiny share of all calls.
-  if (isRecent && ofGood.requests * shareOf(ofBad) >= CONTRAST) {
+  // Report bad nodes regardless of the overall failure rate: callers avoid a bad node, so its failures can be a tiny
+  // fraction of all calls.
+  if (isRecent && goodTotals.requests * failureRateOf(badTotals) >= BAD_NODE_FACTOR) {
     return {
       ...finding,
-      what: `${text(ofBad)} ${
-        placeOfRows(bad, { good, survey })
-      }, and ${ofGood.errors} of ${ofGood.requests} elsewhere`,
+      what: `${failureText(badTotals)} ${
+        describeBadNodes(badRows, { good, survey: snapshot })
+      }, and ${goodTotals.errors} of ${goodTotals.requests} elsewhere`,
       next: `muon logs ${rows[0]!.answer.record.name} --level warn`,
     };
   }
-  return shareOf(all) < FAILING ? undefined : { ...finding, what: text(all), next: "muon trace" };
+  return failureRateOf(allTotals) < MIN_FAILURE_RATE
+    ? undefined
+    : { ...finding, what: failureText(allTotals), next: "muon trace" };
 }
 
-/** Names the bad nodes, and their version if no good node has it. */
-function placeOfRows(
-  bad: readonly Row[],
-  { good, survey }: { readonly good: readonly Row[]; readonly survey: Survey },
+/** Returns a text that names the failing nodes. It also names their version if no healthy node runs that version. */
+function describeBadNodes(
+  bad: readonly NodeCounters[],
+  { good, survey: snapshot }: { readonly good: readonly NodeCounters[]; readonly survey: Survey },
 ): string {
   const versions = new Set(bad.map(({ answer }) => answer.record.version));
-  const nodes = [...new Set(bad.map(({ answer: { node } }) => `${survey.ids.get(node)} at ${node.address}`))];
+  const nodes = [
+    ...new Set(bad.map(({ answer: { node } }) => `${snapshot.ids.get(node)} at ${node.address}`)),
+  ];
   const onNodes = nodes.length === 1 ? `on the node ${nodes[0]}` : `on ${nodes.length} nodes`;
   if (!good.some(({ answer }) => versions.has(answer.record.version))) {
     return `in version ${[...versions].join(" and ")}, ${onNodes}`;

@@ -25,11 +25,14 @@ import type { NodeAnswer } from "./nodes.ts";
 import { eventCount } from "./view/backlog.ts";
 import { ago } from "./view/duration.ts";
 
-/** Age of its oldest event from which a queue with members is reported, in ms. Retries take up to 14 minutes. */
-const BEHIND = 900_000;
-const EVENTS: Subject = { kind: "events" };
+/**
+ * A queue that has consumers is reported if its oldest event is older than this, in ms. The limit allows for retries,
+ * which take up to 14 minutes.
+ */
+const MAX_EVENT_AGE = 900_000;
+const EVENTS_SUBJECT: Subject = { kind: "events" };
 
-/** Returns the services with defaults that are meant for one host. */
+/** Returns a finding for each service that uses a default broker or store that is meant for a single host. */
 export function checkDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
   return [
     ...Array.from(new Set(records.filter(losesEvents).map(({ name }) => name)), finding(UNSTORED_QUEUES)),
@@ -37,15 +40,18 @@ export function checkDefaults(records: readonly ServiceRecord[]): readonly Findi
   ];
 }
 
-/** Returns the services that say that they use a default file which other nodes cannot read. */
+/** Returns a finding for each service that reports that it uses a default file that other nodes cannot read. */
 export function checkUnsharedFiles({ answers }: Survey): readonly Finding[] {
   return [...UNSHARED_WARNINGS].flatMap(([file, warning]) => {
-    const using = answers.filter(({ value }) => value?.recent?.unsharedFiles?.includes(file));
-    return Array.from(new Set(using.map(({ record }) => record.name)), finding(warning));
+    const usersOfFile = answers.filter(({ value }) => value?.recent?.unsharedFiles?.includes(file));
+    return Array.from(new Set(usersOfFile.map(({ record }) => record.name)), finding(warning));
   });
 }
 
-/** Returns the function that turns a warning of the log into a finding about a service. */
+/**
+ * Returns a function that turns a warning text from the log, in the format "problem; advice", into a finding about a
+ * service.
+ */
 function finding(warning: string): (service: string) => Finding {
   const [what, next] = warning.split("; ");
   return (service) => ({ ok: "warn", what: `${service}: ${what}`, next: next! });
@@ -63,7 +69,7 @@ export function checkBrokers(records: readonly ServiceRecord[]): readonly Findin
   }];
 }
 
-/** Returns the subscriptions that cannot receive events, or have warnings. */
+/** Returns a finding for each subscription that cannot receive events, or has a warning. */
 export function checkSubscriptions(answers: readonly NodeAnswer<Health>[]): readonly Finding[] {
   const subscribers = answers.filter(({ record }) =>
     record.endpoints.some(({ metadata }) => metadata.subscriber === "true")
@@ -82,7 +88,7 @@ export function checkSubscriptions(answers: readonly NodeAnswer<Health>[]): read
   ]);
 }
 
-/** Returns the outboxes that have published nothing for a while. */
+/** Returns a finding for each outbox that has published nothing for a while. */
 export function checkRelays(answers: readonly NodeAnswer<Health>[]): readonly Finding[] {
   return answers.flatMap(({ record, node, value }) =>
     Object.entries(Object(value?.stalled)).map(([outbox, reason]) => ({
@@ -93,27 +99,30 @@ export function checkRelays(answers: readonly NodeAnswer<Health>[]): readonly Fi
   );
 }
 
-/** Returns dead letters, and events that wait for too long. */
-export async function checkKeptEvents(survey: Survey): Promise<readonly Finding[]> {
-  const { line, records, signal, timeout, watching } = survey;
+/** Returns findings about dead letters, and about events that have waited too long in a queue or an outbox. */
+export async function checkKeptEvents(snapshot: Survey): Promise<readonly Finding[]> {
+  const { line, records, signal, timeout, watching } = snapshot;
   try {
-    const reading: Promise<LetterList & Partial<Missing>> = watching?.letters ??
+    const deadLettersPromise: Promise<LetterList & Partial<Missing>> = watching?.letters ??
       readDeadLetters(line, { records, signal, timeout, most: 1, connectTimeout: timeout });
-    const [letters, backlog] = await Promise.all([
-      checkDeadLetters(reading),
+    const [deadLetterFindings, backlog] = await Promise.all([
+      checkDeadLetters(deadLettersPromise),
       watching?.backlog ?? readBacklog(line, { records, signal, timeout, patience: timeout }),
     ]);
     const now = line.system.clock.wall();
     const broker = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
-    const waiting = [...inQueues(backlog, { now, survey }), ...inOutboxes(backlog, { now, own: broker })];
-    const { unreadBrokers = [] } = await reading.catch((): Partial<Missing> => ({}));
+    const waiting = [
+      ...queueFindings(backlog, { now, survey: snapshot }),
+      ...outboxFindings(backlog, { now, own: broker }),
+    ];
+    const { unreadBrokers = [] } = await deadLettersPromise.catch((): Partial<Missing> => ({}));
     const failures = eachOnce(unreadBrokers, backlog.unreadBrokers ?? []).map(({ name, error }) =>
       brokerFailure(`the broker ${name}`, error, "its address")
     );
-    return [...failures, ...letters, ...waiting].map((finding) => ({
+    return [...failures, ...deadLetterFindings, ...waiting].map((finding) => ({
       ok: "warn",
       isUrgent: true,
-      about: EVENTS,
+      about: EVENTS_SUBJECT,
       ...finding,
     }));
   } catch (error) {
@@ -122,7 +131,7 @@ export async function checkKeptEvents(survey: Survey): Promise<readonly Finding[
   }
 }
 
-/** Returns the finding that the broker, or a part of it, cannot be read. */
+/** Returns the finding that the broker, or a part of the broker, cannot be read. */
 function brokerFailure(part: string, error: unknown, address = "--broker_address"): Finding {
   return {
     ok: false,
@@ -133,9 +142,9 @@ function brokerFailure(part: string, error: unknown, address = "--broker_address
   };
 }
 
-async function checkDeadLetters(reading: Promise<LetterList>): Promise<readonly Finding[]> {
+async function checkDeadLetters(deadLettersPromise: Promise<LetterList>): Promise<readonly Finding[]> {
   try {
-    const { topics, latest } = await reading;
+    const { topics, latest } = await deadLettersPromise;
     return topics.map(({ topic, count }) => ({
       ok: "warn",
       what: `${topic} has ${count} dead ${count === 1 ? "letter" : "letters"}`,
@@ -148,37 +157,38 @@ async function checkDeadLetters(reading: Promise<LetterList>): Promise<readonly 
   }
 }
 
-function* inQueues(
+function* queueFindings(
   { queues, left, stranded }: Backlog,
-  { now, survey }: { now: number; survey: Survey },
+  { now, survey: snapshot }: { now: number; survey: Survey },
 ): Iterable<Omit<Finding, "ok">> {
-  // With the external topic, --delete_queue would delete the queue on the company's broker.
-  const withoutRoute = "run its subscriber without this external topic until they are handled";
+  // Do not advise `--delete_queue` for an external topic: that would delete the queue on the external broker, instead
+  // of on muon's own.
+  const strandedAdvice = "run its subscriber without this external topic until they are handled";
   for (const { topic, count } of stranded?.scheduled ?? []) {
     yield {
       what: `${topic} is external, and has ${eventCount(count)} for later on muon's own broker`,
-      next: withoutRoute,
+      next: strandedAdvice,
     };
   }
   for (const state of queues) {
     const { topic, queue, members, waiting, oldest = now } = state;
     const what = `${topic} has ${eventCount(waiting)} in the queue ${queue}`;
     if (stranded?.queues.includes(state)) {
-      yield { what: `${what} of muon's own broker, although the topic is external`, next: withoutRoute };
+      yield { what: `${what} of muon's own broker, although the topic is external`, next: strandedAdvice };
     } else if (members === 0 && waiting > 0) {
       yield {
         what: `${what}, which has no member`,
         next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
       };
-    } else if (now - oldest > BEHIND) {
-      const member = survey.answers.find(({ value }) =>
+    } else if (now - oldest > MAX_EVENT_AGE) {
+      const consumerService = snapshot.answers.find(({ value }) =>
         value?.handled.some((row) => row.topic === topic && row.queue === queue)
       )?.record.name;
       yield {
         what: `${what}, the oldest for ${ago((now - oldest) / 1_000)}`,
-        next: member === undefined
+        next: consumerService === undefined
           ? "look at the log of its members, or start more of them"
-          : `start more nodes of ${member}, or look at their log: muon logs ${member}`,
+          : `start more nodes of ${consumerService}, or look at their log: muon logs ${consumerService}`,
       };
     }
   }
@@ -192,9 +202,9 @@ function* inQueues(
   };
 }
 
-function* inOutboxes(
+function* outboxFindings(
   { outboxes }: Backlog,
-  { now, own }: { now: number; own: string },
+  { now, own: ownBroker }: { now: number; own: string },
 ): Iterable<Omit<Finding, "ok">> {
   for (const { name, lanes, refused, problem, stranded = [] } of outboxes) {
     if (problem !== undefined) {
@@ -220,7 +230,7 @@ function* inOutboxes(
         what: `the outbox ${name} has ${
           eventCount(waiting + scheduled)
         } for the broker ${broker}, the oldest due for ${ago((now - since) / 1_000)}`,
-        next: broker === own || broker === ANY_BROKER
+        next: broker === ownBroker || broker === ANY_BROKER
           ? "start a service that uses the outbox, or look at its log"
           : `start a service with that broker, or: muon events --reassign ${broker}`,
       };

@@ -13,62 +13,62 @@ import type { Finding, Survey } from "./findings.ts";
 import { healthOfNodes } from "./node_health.ts";
 import { isAlive, type NodeAnswer } from "./nodes.ts";
 
-/** Seconds by which clocks may differ before records seem too old or too new. */
-const CLOCK_SKEW = 2;
+/** The largest accepted difference between two clocks, in seconds. With more, registry records seem too old or too new. */
+const MAX_CLOCK_SKEW = 2;
 
-/** Returns the nodes that do not respond, have a wrong clock, or have lost their registry. */
+/** Returns findings about nodes that do not respond, have a wrong clock, or cannot reach their registry. */
 export function checkNodes({ line, answers, ids, watching }: Survey): readonly Finding[] {
   const now = line.system.clock.wall();
   const findings = answers.flatMap((answer) =>
-    examine(answer, ids.get(answer.node)!, now).map((finding): Finding => ({
+    diagnoseNode(answer, ids.get(answer.node)!, now).map((finding): Finding => ({
       ...finding,
       about: { kind: "service", service: answer.record.name },
     }))
   );
-  // The dashboard has this count above its map.
+  // Leave out the count of responding nodes for the dashboard, which already shows it above its map.
   if (answers.length === 0 || watching !== undefined) return findings;
-  const alive = answers.filter(isAlive).length;
-  const what = `${alive} of ${answers.length} nodes answer from here`;
-  return [...findings, { ok: alive === answers.length, what }];
+  const aliveCount = answers.filter(isAlive).length;
+  const what = `${aliveCount} of ${answers.length} nodes answer from here`;
+  return [...findings, { ok: aliveCount === answers.length, what }];
 }
 
-/** What is wrong with one node. */
-function examine(answer: NodeAnswer<Counted>, id: string, now: number): readonly Finding[] {
+/** Returns the findings about one node. */
+function diagnoseNode(answer: NodeAnswer<Counted>, id: string, now: number): readonly Finding[] {
   const { record, node, value, error, ms } = answer;
-  const who = `${record.name} ${id} at ${node.address}`;
+  const nodeLabel = `${record.name} ${id} at ${node.address}`;
   if (!isAlive(answer)) {
     const next = error!.status === "unavailable"
       ? "start it, or check the network; a record that is not renewed expires, by default after 60 s"
       : error!.status === "deadline_exceeded"
       ? "it is reached and does not respond in time: look at its log, or restart it"
       : `muon health ${record.name}`;
-    return [{ ok: false, what: `${who}: ${error!.detail}`, next }];
+    return [{ ok: false, what: `${nodeLabel}: ${error!.detail}`, next }];
   }
   const findings: Finding[] = [];
   const skew = value?.timestamp === undefined ? 0 : value.timestamp - now / 1_000;
-  if (Math.abs(skew) > CLOCK_SKEW + ms / 1_000) {
+  if (Math.abs(skew) > MAX_CLOCK_SKEW + ms / 1_000) {
     findings.push({
       ok: "warn",
-      what: `${who}: its clock is ${Math.round(Math.abs(skew))} s ${skew < 0 ? "behind" : "ahead"}`,
+      what: `${nodeLabel}: its clock is ${Math.round(Math.abs(skew))} s ${skew < 0 ? "behind" : "ahead"}`,
       next: "synchronize the clocks: records expire by them",
     });
   }
   if (value?.registryAway !== undefined) {
     findings.push({
       ok: "warn",
-      what: `${who} has not reached its registry for ${value.registryAway} s`,
+      what: `${nodeLabel} has not reached its registry for ${value.registryAway} s`,
       next: "check that the registry runs, and that this node can connect to it",
     });
   }
   return findings;
 }
 
-/** Returns the nodes that are not ready, and their subscriptions and outboxes that do not work. */
+/** Returns findings about nodes that are not ready, and about their subscriptions and outboxes that do not work. */
 export async function checkHealth(
   { line, answers, ids, signal, watching }: Survey,
 ): Promise<readonly Finding[]> {
   const responding = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
-  // An open page must not make the nodes run their checks more often.
+  // Do not trigger the nodes' health checks for the dashboard: an open page must not make them run more often.
   const health = await healthOfNodes(line, responding, { signal, runsChecks: watching === undefined });
   const unready = health.flatMap(({ record, node, failing }): Finding | [] =>
     failing === undefined ? [] : {
@@ -81,7 +81,10 @@ export async function checkHealth(
   return [...unready, ...checkSubscriptions(health), ...checkRelays(health)];
 }
 
-/** Returns the configs whose last change is ignored. One node of each is asked for the reason. */
+/**
+ * Returns a finding for each config whose last change is ignored by a service. For each such config, one node is
+ * queried for the reason.
+ */
 export function checkSettings(
   { line, answers, records, signal, watching }: Survey,
 ): Promise<readonly Finding[]> {
@@ -89,23 +92,30 @@ export function checkSettings(
     Array.from(new Set(answer.value?.recent?.ignoredConfigs), (config) => ({ ...answer, config }))
   );
   return Promise.all(
-    Array.from(Map.groupBy(ignoring, ({ config }) => config), async ([config, all]): Promise<Finding> => {
-      const services = [...new Set(all.map(({ record }) => record.name))];
-      const asked = records.find(({ nodes }) => all.some(({ node }) => nodes.includes(node)));
-      const { resources = [] } = asked === undefined
-        ? {}
-        : await readUsage(line, asked, signal, [`config ${config}`]);
-      const reason = resources.filter(({ name }) => name === `config ${config}`).flatMap(({ facts }) => facts)
-        .find(({ name }) => name === IGNORED_FACT)?.value;
-      return {
-        ok: "warn",
-        what: `a change of the config ${config} is ignored by ${services.join(", ")}${
-          reason === undefined || watching !== undefined ? "" : `: ${reason}`
-        }`,
-        cause: reason,
-        next: `muon get ${services[0]}`,
-        about: { kind: "service", service: services[0]! },
-      };
-    }),
+    Array.from(
+      Map.groupBy(ignoring, ({ config }) => config),
+      async ([config, ignoringNodes]): Promise<Finding> => {
+        const services = [...new Set(ignoringNodes.map(({ record }) => record.name))];
+        const recordToQuery = records.find(({ nodes }) =>
+          ignoringNodes.some(({ node }) => nodes.includes(node))
+        );
+        const { resources = [] } = recordToQuery === undefined
+          ? {}
+          : await readUsage(line, recordToQuery, signal, [`config ${config}`]);
+        const reason = resources.filter(({ name }) => name === `config ${config}`).flatMap(({ facts }) =>
+          facts
+        )
+          .find(({ name }) => name === IGNORED_FACT)?.value;
+        return {
+          ok: "warn",
+          what: `a change of the config ${config} is ignored by ${services.join(", ")}${
+            reason === undefined || watching !== undefined ? "" : `: ${reason}`
+          }`,
+          cause: reason,
+          next: `muon get ${services[0]}`,
+          about: { kind: "service", service: services[0]! },
+        };
+      },
+    ),
   );
 }

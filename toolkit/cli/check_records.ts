@@ -9,18 +9,21 @@ import type { Finding, Survey } from "./findings.ts";
 import { memberOf, methodsOf, placeOf, unreadableIn } from "./services.ts";
 import { ago } from "./view/duration.ts";
 
-const CHECK_REGISTRY = "check --registry_address and that its server runs";
+const REGISTRY_ADVICE = "check --registry_address and that its server runs";
 
 /** Returns the finding that the registry cannot be read. */
 export function registryFailure(registry: Survey["registry"], error: unknown): Finding {
   return {
     ok: false,
     what: `the ${placeOf(registry)} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
-    next: CHECK_REGISTRY,
+    next: REGISTRY_ADVICE,
   };
 }
 
-/** Returns the findings that the records are old, or that some are of a newer format. */
+/**
+ * Returns findings if the registry is unreachable, so that its records are stale, or if some records have a newer
+ * format than this release can read.
+ */
 export function checkRegistry({ registry }: Survey): readonly Finding[] {
   const { away = 0 } = registry;
   const unreadable = unreadableIn(registry);
@@ -33,13 +36,13 @@ export function checkRegistry({ registry }: Survey): readonly Finding[] {
       what: `the ${placeOf(registry)} has not responded for ${
         ago(away / 1_000)
       }; these are its last known services`,
-      next: CHECK_REGISTRY,
+      next: REGISTRY_ADVICE,
     });
   }
   return findings;
 }
 
-/** Returns the routes for plain HTTP that two methods declare: `muon api` serves one of them. */
+/** Returns a finding for each HTTP route that two methods declare, because `muon api` serves only one of the two. */
 export async function checkRoutes({ registered: records }: Survey): Promise<readonly Finding[]> {
   if (!records.some(({ endpoints }) => endpoints.some(({ metadata }) => metadata.http !== undefined))) {
     return [];
@@ -58,21 +61,21 @@ export async function checkRoutes({ registered: records }: Survey): Promise<read
   }));
 }
 
-/** Returns the methods whose schemas are not the same in all versions that run. */
+/** Returns a finding for each method whose schemas differ between the running versions of its service. */
 export function checkVersions({ registered }: Survey): readonly Finding[] {
   return [...Map.groupBy(registered, ({ name }) => name)].flatMap(([name, versions]) => {
     if (versions.length < 2) return [];
-    const holdersOf = Map.groupBy(
+    const versionsByEndpoint = Map.groupBy(
       versions.flatMap(({ version, endpoints }) => endpoints.map((endpoint) => ({ version, endpoint }))),
       ({ endpoint }) => endpoint.name,
     );
     return methodsOf(versions).flatMap((method): Finding | [] => {
-      const holders = holdersOf.get(method.name)!;
-      if (new Set(holders.map(({ endpoint }) => endpoint.metadata.schema)).size < 2) return [];
-      const all = holders.map(({ version }) => version).join(" and ");
+      const versionsWithMethod = versionsByEndpoint.get(method.name)!;
+      if (new Set(versionsWithMethod.map(({ endpoint }) => endpoint.metadata.schema)).size < 2) return [];
+      const versionList = versionsWithMethod.map(({ version }) => version).join(" and ");
       return {
         ok: "warn",
-        what: `${name} ${memberOf(method)} differs between versions ${all}`,
+        what: `${name} ${memberOf(method)} differs between versions ${versionList}`,
         next: `muon check ${name}`,
         about: { kind: "service", service: name },
       };

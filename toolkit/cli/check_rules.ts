@@ -1,5 +1,5 @@
 /**
- * Finds the stored rules that have no effect.
+ * Finds the stored access rules that have no effect.
  *
  * @module
  */
@@ -16,7 +16,7 @@ import { defaultFile } from "../inspect/backlog.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { Finding, Survey } from "./findings.ts";
 
-/** Compares the rules with the services that run. */
+/** Compares the stored access rules with the running services, and returns a finding for each rule that has no effect. */
 export async function checkRules(
   { line, registered: records, records: responding, signal }: Survey,
 ): Promise<readonly Finding[]> {
@@ -25,14 +25,14 @@ export async function checkRules(
   let rules: readonly Rule[];
   try {
     const mesh = await line.mesh();
-    // Reading the rules would create the default store.
+    // Stop if the default store does not exist yet, because reading the rules would create it.
     if (mesh.use(stores).urlOf(BUCKET) === "sqlite:" && await defaultFile(line, "kv.db") === undefined) {
       return [];
     }
     rules = await authOf(mesh).rules.list();
   } catch (error) {
     signal.throwIfAborted();
-    // The default store does not exist on each runtime.
+    // Ignore the error if `--kv` is not set, because some runtimes have no default store.
     if (line.setting("kv") === undefined) return [];
     return [{
       ok: "warn",
@@ -45,8 +45,10 @@ export async function checkRules(
   for (const rule of rules) {
     const problem = problemOf(rule, records);
     if (problem !== undefined) {
-      const start = typeof rule.scope === "string" && scopeProblem(rule) ? "" : "start the service, or ";
-      const next = `${start}correct the rule: muon call muon.auth Rule.Update id=${rule.id} …`;
+      const advicePrefix = typeof rule.scope === "string" && scopeProblem(rule)
+        ? ""
+        : "start the service, or ";
+      const next = `${advicePrefix}correct the rule: muon call muon.auth Rule.Update id=${rule.id} …`;
       findings.push({ ok: "warn", what: `the rule "${rule.id}" matches nothing: ${problem}`, next });
     } else if (rule.access === "denied") denials.push(rule);
   }
@@ -55,7 +57,7 @@ export async function checkRules(
       const rule = denials.find(({ service }) => service !== "*" && matches(service, name));
       if (rule === undefined) return [];
       const { node, resources } = await readUsage(line, record!, signal, [withRules.name]);
-      return node === undefined || resources.some((one) => one.name === withRules.name) ? [] : [{
+      return node === undefined || resources.some((resource) => resource.name === withRules.name) ? [] : [{
         ok: "warn",
         what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,
         next: "add allow() to the service; without it, only muon api --api_rules applies the rule",

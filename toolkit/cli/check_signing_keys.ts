@@ -18,15 +18,18 @@ import type { Finding, Survey } from "./findings.ts";
 interface KeyUser {
   /** Name of its service. */
   readonly name: string;
-  /** `default`: the file on its own host. `chosen`: a store that `--kv` names. */
+  /**
+   * Where the process keeps its keys. `default`: in the default file on its own host. `chosen`: in a store that `--kv`
+   * names.
+   */
   readonly store: "default" | "chosen" | undefined;
-  /** @default {it is this command} */
+  /** @default The node of the process. @default {none: the process is this command} */
   readonly node?: Node;
 }
 
 /**
- * Returns the nodes with the default store whose keys differ from those of other processes. Two chosen stores are not
- * compared, because different URLs may lead to the same server.
+ * Returns a finding for each node that uses the default store, and so has different signing keys than other processes.
+ * Two stores that were chosen with `--kv` are not compared, because different URLs may lead to the same server.
  */
 export async function checkSigningKeys({ line, records, signal }: Survey): Promise<readonly Finding[]> {
   const nodes = await askEach(placesOf(records), async ({ record, node }) => {
@@ -34,20 +37,24 @@ export async function checkSigningKeys({ line, records, signal }: Survey): Promi
       authenticator.name,
       withRules.name,
     ]);
-    // A node on another host may not show its resources, so it is unknown whether it uses tokens.
+    // Fall back to the node's metadata if its resources cannot be read, as may happen on another host. It is then
+    // unknown whether the node uses tokens.
     const store = error === undefined ? storeOfNode(node, resources) : storeInMetadata(node);
     return { name: record.name, node, store };
   });
-  // `muon token` and `muon api` register no node, but usually have the same settings as this command.
+  // Include this command in place of `muon token` and `muon api`: they register no node, but usually have the same
+  // settings.
   const users: readonly KeyUser[] = [...nodes, { name: "this command", store: storeOfCommand(line) }];
   return nodes.filter(({ store }) => store === "default").flatMap(({ name, node }): Finding | [] => {
-    const others = new Set(users.filter((user) => hasOtherKeys(user, node)).map((user) => user.name));
-    if (others.size === 0) return [];
+    const namesWithOtherKeys = new Set(
+      users.filter((user) => hasOtherKeys(user, node)).map((user) => user.name),
+    );
+    if (namesWithOtherKeys.size === 0) return [];
     return {
       ok: "warn",
       what:
         `${name} at ${node.address} uses the default store, so it shares no signing keys with ${
-          [...others].join(", ")
+          [...namesWithOtherKeys].join(", ")
         }: ` +
         `if one of them signs a token, the other refuses it with 401 "no applicable key"`,
       next: `start ${name} with the same MUON_KV or --kv as the other services`,
@@ -55,24 +62,25 @@ export async function checkSigningKeys({ line, records, signal }: Survey): Promi
   });
 }
 
-/** Whether a process has other keys than a node with the default store. */
+/** Returns whether a process has different signing keys than a node that uses the default store. */
 function hasOtherKeys(user: KeyUser, node: Node): boolean {
   if (user.store !== "default") return user.store === "chosen";
-  const own = node.metadata.muon_local_store;
-  const other = user.node?.metadata.muon_local_store;
-  return own !== undefined && other !== undefined && own !== other;
+  const nodeStoreId = node.metadata.muon_local_store;
+  const userStoreId = user.node?.metadata.muon_local_store;
+  return nodeStoreId !== undefined && userStoreId !== undefined && nodeStoreId !== userStoreId;
 }
 
 function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser["store"] {
   const auth = resources.find(({ name }) => name === authenticator.name || name === withRules.name);
-  const fact = (wanted: string): string | undefined => auth?.facts.find(({ name }) => name === wanted)?.value;
-  if (splitUrl(fact("issuer") ?? "").name !== "store") return undefined;
-  const url = fact("store");
+  const factValue = (wanted: string): string | undefined =>
+    auth?.facts.find(({ name }) => name === wanted)?.value;
+  if (splitUrl(factValue("issuer") ?? "").name !== "store") return undefined;
+  const url = factValue("store");
   // Nodes of earlier releases do not report the store.
-  return url === undefined ? storeInMetadata(node) : storeAt(url);
+  return url === undefined ? storeInMetadata(node) : storeKindOf(url);
 }
 
-/** The metadata of a node only says whether it uses the default file for anything. */
+/** Guesses the store from a node's metadata, which says only whether the node uses the default file for any purpose. */
 function storeInMetadata(node: Node): KeyUser["store"] {
   return node.metadata.muon_local_store === undefined ? "chosen" : "default";
 }
@@ -82,16 +90,16 @@ function storeOfCommand(line: CommandLine): KeyUser["store"] {
   try {
     const urls = parseUrls({ setting: (name: string) => line.setting(name)! }, "kv");
     const url = urls.get(BUCKET) ?? urls.get("");
-    return url === undefined ? undefined : storeAt(url);
+    return url === undefined ? undefined : storeKindOf(url);
   } catch {
-    // The check of the rules reports an invalid `--kv`.
+    // Ignore an invalid `--kv` here, because `checkRules` reports it.
     return undefined;
   }
 }
 
-function storeAt(url: string): KeyUser["store"] {
+function storeKindOf(url: string): KeyUser["store"] {
   const { name, address } = splitUrl(url);
-  // The service `muon.kv` may serve the default file.
+  // Treat the store as unknown, because the service `muon.kv` may itself serve the default file.
   if (name === "muon") return undefined;
   return name === "sqlite" && address === undefined ? "default" : "chosen";
 }

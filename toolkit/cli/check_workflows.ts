@@ -18,58 +18,76 @@ import type { Finding, Survey } from "./findings.ts";
 import { ago } from "./view/duration.ts";
 import { countText, orphanAdvice, retryCommand, showCommand } from "./view/workflows.ts";
 
-/** For how long a run may be due before it is reported, in ms. A node with room takes it within a second. */
-const BEHIND = 60_000;
-/** From so many recent runs, a group of failures is reported if they are most of its runs. */
-const SURGE = 10;
-/** From so many failed attempts of a step, its retries are a warning. A single failure is what retries are for. */
-const LASTING_FAILURES = 3;
+/**
+ * A run is reported if it is overdue by more than this, in ms. A node with free capacity normally takes a due run
+ * within a second.
+ */
+const MAX_OVERDUE_TIME = 60_000;
+/**
+ * A group of failed runs counts as a surge if at least this many of its runs are recent, and these are more than half
+ * of the group.
+ */
+const MIN_SURGE_RUNS = 10;
+/**
+ * The retries of a step become a warning after this many failed attempts. A single failure is normal: retries exist to
+ * handle it.
+ */
+const MIN_FAILED_ATTEMPTS = 3;
 
-/** Returns the workflows whose runs are blocked, retry a step, have failed, or wait for a node or for their code. */
+/**
+ * Returns findings about workflows whose runs are blocked, are retrying a step, have failed, or are waiting for a node
+ * or for their code.
+ */
 export async function checkWorkflows(
   { line, records, signal }: Survey,
 ): Promise<readonly Finding[]> {
-  const ofProcesses = records.filter(({ nodes }) => !nodes.every(isOnEdge));
+  const processRecords = records.filter(({ nodes }) => !nodes.every(isOnEdge));
   const nodes = new WorkflowNodes(line, signal);
-  const [workflows, orphans] = await Promise.all([nodes.overview(ofProcesses), nodes.orphans(ofProcesses)]);
-  const ofWorkflows = await Promise.all(workflows.map(async (overview) => {
+  const [workflows, orphans] = await Promise.all([
+    nodes.overview(processRecords),
+    nodes.orphans(processRecords),
+  ]);
+  const findingsByWorkflow = await Promise.all(workflows.map(async (overview) => {
     const { service, workflow, blocked = 0 } = overview;
     const about = { kind: "workflow", service, name: workflow } as const;
-    const known = { service, workflow, records: ofProcesses.filter(({ name }) => name === service) };
-    const cause = blocked > 0 ? await whyBlocked(nodes, known) : undefined;
-    const retries = overview.error === undefined ? await retriesOf(nodes, known) : [];
+    const target = { service, workflow, records: processRecords.filter(({ name }) => name === service) };
+    const cause = blocked > 0 ? await blockedReasonOf(nodes, target) : undefined;
+    const retries = overview.error === undefined ? await retryFindingsOf(nodes, target) : [];
     return [
       ...Array.from(
         problemsOf(overview, cause),
         (problem): Finding => ({ ok: "warn", isUrgent: true, ...problem, about }),
       ),
-      ...[...retries, ...failuresOf(overview)].map((finding): Finding => ({ ...finding, about })),
+      ...[...retries, ...failureFindingsOf(overview)].map((finding): Finding => ({ ...finding, about })),
     ];
   }));
   return [
-    ...ofWorkflows.flat(),
+    ...findingsByWorkflow.flat(),
     ...orphans.map((orphan): Finding => ({ ok: orphan.haveEnded || "warn", ...orphanAdvice(orphan) })),
   ];
 }
 
-/** Returns the reason of the first blocked run, if a node tells it. */
-function whyBlocked(nodes: WorkflowNodes, known: KnownWorkflow): Promise<string | undefined> {
-  return nodes.ask(known, { action: "list", state: "blocked", limit: 1 })
+/** Returns why the first blocked run is blocked, or `undefined` if no node reports a reason. */
+function blockedReasonOf(nodes: WorkflowNodes, target: KnownWorkflow): Promise<string | undefined> {
+  return nodes.ask(target, { action: "list", state: "blocked", limit: 1 })
     .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
 }
 
-/** Returns a finding if runs repeat a step. The oldest run whose step keeps failing stands for all. */
-async function retriesOf(nodes: WorkflowNodes, known: KnownWorkflow): Promise<readonly Finding[]> {
-  const { service, workflow } = known;
-  // Older nodes do not know the action, and the overview has the error of a store that is down.
-  const { runs = [] } = await nodes.ask(known, { action: "retried" }).catch((): Partial<RunPage> => ({}));
+/**
+ * Returns one finding if any runs are retrying a step. The finding shows the oldest run whose step keeps failing, as an
+ * example.
+ */
+async function retryFindingsOf(nodes: WorkflowNodes, target: KnownWorkflow): Promise<readonly Finding[]> {
+  const { service, workflow } = target;
+  // Ignore errors here: older nodes do not know this action, and the overview already reports a store that is down.
+  const { runs = [] } = await nodes.ask(target, { action: "retried" }).catch((): Partial<RunPage> => ({}));
   if (runs.length === 0) return [];
   const what = `${service} ${workflow} retries a step in ${
     runs.length === 1 ? "1 run" : `at least ${runs.length} runs`
   }`;
   for (const { id, account: starter, isOwned } of runs) {
     const account = isOwned ? starter : undefined;
-    const details = await nodes.ask(known, { action: "show", id, account }).catch((error) =>
+    const details = await nodes.ask(target, { action: "show", id, account }).catch((error) =>
       MuonError.from(error)
     );
     if (details instanceof MuonError) {
@@ -77,7 +95,7 @@ async function retriesOf(nodes: WorkflowNodes, known: KnownWorkflow): Promise<re
       continue;
     }
     const task = details.tasks.find(({ outcome, failures }) =>
-      outcome === "open" && failures >= LASTING_FAILURES
+      outcome === "open" && failures >= MIN_FAILED_ATTEMPTS
     );
     if (task === undefined) continue;
     return [{
@@ -91,8 +109,11 @@ async function retriesOf(nodes: WorkflowNodes, known: KnownWorkflow): Promise<re
   return [{ ok: true, what }];
 }
 
-/** A shop has declined cards every day, so only faults and surges are warnings. Failed runs never change the exit code. */
-function* failuresOf(overview: WorkflowOverview): Iterable<Finding> {
+/**
+ * Yields findings about failed runs. Only faults and surges are warnings, because some failures are normal, such as
+ * declined cards in a shop. Failed runs never change the exit code.
+ */
+function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
   const { service, workflow, failed = 0, failures = [], hasMoreFailed, uncounted } = overview;
   const name = `${service} ${workflow}`;
   if (uncounted !== undefined) {
@@ -103,7 +124,7 @@ function* failuresOf(overview: WorkflowOverview): Iterable<Finding> {
     };
   }
   const alarming = failures.filter(({ isFault, recent, count }) =>
-    isFault || (recent >= SURGE && recent > count / 2)
+    isFault || (recent >= MIN_SURGE_RUNS && recent > count / 2)
   );
   for (const group of alarming) {
     yield {
@@ -112,16 +133,18 @@ function* failuresOf(overview: WorkflowOverview): Iterable<Finding> {
       next: `after the fix: ${retryCommand(overview, group)}`,
     };
   }
-  const others = alarming.reduce((rest, { count }) => rest - count, failed);
-  if (others === 0) return;
-  const largest = failures.find((group) => !alarming.includes(group));
-  const counted = runsText(others, alarming.length === 0 ? "failed" : "other failed");
+  const otherFailedCount = alarming.reduce((rest, { count }) => rest - count, failed);
+  if (otherFailedCount === 0) return;
+  const largestOtherGroup = failures.find((group) => !alarming.includes(group));
+  const countedRunsText = runsText(otherFailedCount, alarming.length === 0 ? "failed" : "other failed");
   yield {
     ok: true,
-    what: `${name} has ${hasMoreFailed ? "at least " : ""}${counted}${
-      largest === undefined
+    what: `${name} has ${hasMoreFailed ? "at least " : ""}${countedRunsText}${
+      largestOtherGroup === undefined
         ? ""
-        : `${largest.count < others ? `, ${largest.count} of them` : ""}${causeText(largest)}`
+        : `${largestOtherGroup.count < otherFailedCount ? `, ${largestOtherGroup.count} of them` : ""}${
+          causeText(largestOtherGroup)
+        }`
     }`,
   };
 }
@@ -157,7 +180,7 @@ function* problemsOf(
       next: "deploy the newer code again: a node leaves the runs of a higher version alone",
     };
   }
-  if (overdue > BEHIND) {
+  if (overdue > MAX_OVERDUE_TIME) {
     yield {
       what: `${name} has a run that has been due for ${ago(overdue / 1_000)}`,
       next: "look at the log of its nodes, start more of them, or raise the workflow's concurrency",

@@ -1,5 +1,5 @@
 /**
- * The one list of checks, which `muon doctor` runs once and the dashboard runs again and again.
+ * The list of all checks. `muon doctor` runs them once, and the dashboard runs them repeatedly.
  *
  * @module
  */
@@ -14,18 +14,19 @@ import { checkSigningKeys } from "./check_signing_keys.ts";
 import { checkWorkflows } from "./check_workflows.ts";
 import type { Finding, Survey } from "./findings.ts";
 
-/** A check, and how often it is worth running. */
+/** A check, together with its cost, which decides how often the dashboard runs it. */
 export interface Check {
-  /** Returns its findings. */
-  readonly find: (survey: Survey) => readonly Finding[] | Promise<readonly Finding[]>;
+  /** Runs the check, and returns its findings. */
+  readonly find: (snapshot: Survey) => readonly Finding[] | Promise<readonly Finding[]>;
   /**
-   * `free`: it needs only the survey. `asks`: it calls nodes or reads a store. `deployed`: it asks each node about its
-   * resources or compares all routes, and its result changes with a deployment.
+   * What running the check costs. `free`: it needs only the mesh snapshot. `asks`: it calls nodes or reads a store.
+   * `deployed`: it queries each node about its resources or compares all routes, and its result changes with a
+   * deployment.
    */
   readonly cost: "free" | "asks" | "deployed";
 }
 
-/** All checks, in the order of their findings. */
+/** All checks, in the order in which their findings are shown. */
 export const CHECKS: readonly Check[] = [
   { find: checkRegistry, cost: "free" },
   { find: checkNodes, cost: "free" },

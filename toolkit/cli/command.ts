@@ -1,5 +1,5 @@
 /**
- * A command of `muon`. Help and completion are made from the same object.
+ * The definition of a `muon` command. Its help text and shell completion are generated from the same object.
  *
  * @module
  */
@@ -10,49 +10,52 @@ import { CommandError } from "../../runtime/config/command_error.ts";
 
 export { checkedOption as checked } from "../../runtime/config/option_error.ts";
 
-/** Where a command writes, and how. */
+/** The input and output of a command, and the format of the output. */
 export interface Io {
-  /** Writes the answer, and nothing else. */
+  /** Writes the command's result. Nothing else may be written here. */
   out(text: string): void;
   /** Writes errors, explanations and progress. */
   err(text: string): void;
-  /** Whether the answer is JSON: `--json`. */
+  /** Whether the result is printed as JSON: `--json`. */
   readonly json: boolean;
-  /** Whether a person reads `out`: a program gets plainer text. */
+  /** Whether `out` is a terminal that a person reads. Otherwise the text is plainer, for programs. */
   readonly terminal: boolean;
-  /** Columns of the terminal; `Infinity` where there is none. */
+  /** Width of the terminal in columns; `Infinity` if there is no terminal. */
   readonly width: number;
   /** Whether text may have colours. */
   readonly colour: boolean;
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal;
   /**
-   * Gives the command more time to end after Ctrl-C, in ms, for one that serves others. A second Ctrl-C still ends it at
-   * once. @default {it has 2 seconds}
+   * Sets how long the command may take to end after Ctrl-C, in ms. Commands that run a server use it to get more time.
+   * A second Ctrl-C still ends the command at once. @default {the command has 2 seconds}
    */
   endWithin?(time: number): void;
   /** Reads stdin. */
   input(): AsyncIterable<Uint8Array>;
-  /** Set if the command runs for a client of a sidecar or a person in a chat. It must not use files then. */
+  /**
+   * Set if the command runs for a remote user: a client of a sidecar, or a person in a chat. The command must then not
+   * use local files.
+   */
   readonly guest?: {
     /**
-     * Finds a method that the guest may call.
+     * Finds a method that the remote user may call.
      *
-     * @throws {CommandError} If there is none.
+     * @throws {CommandError} If the method does not exist, or the user may not call it.
      */
     method(records: readonly ServiceRecord[], word: string): EndpointRecord;
-    /** Metadata of the guest's calls: who it is, and their trace. */
+    /** Metadata for the remote user's calls: the user's identity, and the trace context. */
     readonly metadata: Readonly<Record<string, string>>;
-    /** The guest's account, if the server knows its callers. */
+    /** The remote user's account for publishing events, if the server identifies its callers. */
     readonly publisher?: EventPublisher | undefined;
   };
 }
 
-/** A caller for whom a server publishes. */
+/** A remote caller on whose behalf a server publishes events. */
 export interface EventPublisher {
-  /** The account of its verified token, as events carry it. */
+  /** The account in the caller's verified token, in the format in which events carry it. */
   readonly account: string | undefined;
-  /** @throws {MuonError} If the topic is closed to it. */
+  /** @throws {MuonError} If the caller may not publish to the topic. */
   check(topic: string): void;
 }
 
@@ -73,50 +76,59 @@ export const WORKER_FLAGS = {
   worker: { type: "string", help: "Its URL; its secret is MUON_ADMIN_SECRET" },
 } as const satisfies OwnFlags;
 
-/** The names of those commands. */
+/** The names of the commands that can work with a Cloudflare Worker. */
 export const WORKER_COMMANDS: readonly string[] = ["list", "get", "health", "call", "store"];
 
-/** What one of a command's words is, so that completion can offer those that exist. */
+/** The kind of a command's positional argument, so that shell completion can offer the existing values. */
 export type Word = "command" | "service" | "method" | "topic" | "shell" | "any";
 
-/** One command. */
+/** A command of the `muon` command line. */
 export interface Command<F extends OwnFlags = OwnFlags> {
-  /** What it does, in one line. */
+  /** What the command does, in one line. */
   readonly summary: string;
-  /** Its words: `SERVICE [METHOD]`. */
+  /** The command's positional arguments, as the help shows them: `SERVICE [METHOD]`. */
   readonly usage: string;
-  /** What the words are. */
+  /** The kind of each positional argument, for shell completion. */
   readonly words: readonly Word[];
-  /** Command lines that show it, without `muon`. */
+  /** Example command lines, without the leading `muon`. */
   readonly examples: readonly string[];
-  /** Flags of its own. @default {{}} */
+  /** The flags that are specific to this command. @default {{}} */
   readonly flags?: F;
-  /** muon's flags for services that it reads, beside those of a process that calls. @default {[]} */
+  /**
+   * The service flags that the command also accepts, in addition to the flags of a process that only makes calls.
+   * @default {[]}
+   */
   readonly serviceFlags?: readonly string[];
-  /** Whether a section of its name in `muon.json` has defaults for its flags. @default {false} */
+  /**
+   * Whether `muon.json` may have a section with the command's name, which holds defaults for the command's flags.
+   * @default {false}
+   */
   readonly hasProjectSection?: boolean;
-  /** Its flags that no variable sets, because those variables are meant for another command. @default {[]} */
+  /**
+   * The command's flags that cannot be set by an environment variable, because those variables are meant for another
+   * command. @default {[]}
+   */
   readonly withoutVariables?: readonly string[];
-  /** More for `muon help COMMAND`. @default {nothing} */
+  /** Additional text for `muon help COMMAND`. @default {nothing} */
   readonly details?: string;
   /** Lowest level that is logged unless a flag sets it. @default {"error"} */
   readonly logLevel?: "info" | "warn" | "error";
-  /** Whether it runs until it is stopped, so that SIGTERM is its ordinary end. @default {false} */
+  /** Whether the command is a server that runs until it is stopped, so that SIGTERM is its normal end. @default {false} */
   readonly serves?: boolean;
-  /** What it opens. */
+  /** What the command needs to connect to. */
   readonly needs: "nothing" | "registry" | "mesh";
-  /** Whether it changes something, so that guests need `--allow_changes`. @default {false} */
+  /** Whether the command changes something, so that remote users need `--allow_changes`. @default {false} */
   readonly changes?: boolean | ((flags: OwnFlagValues<F>, words: readonly string[]) => boolean);
   /**
-   * Runs it.
+   * Runs the command.
    *
-   * @returns The exit code: 0, or 1 if something that was asked for is not well.
-   * @throws {CommandError} That says what to do next.
+   * @returns The exit code: 0, or 1 if the command found a problem in what it was asked to inspect or do.
+   * @throws {CommandError} If the command fails. The error tells the user what to do next.
    */
   run(io: Io, line: CommandLine<F & typeof COMMON_FLAGS>): Promise<number>;
 }
 
-/** Types a command by its flags. */
+/** Defines a command, and infers the types of its flag values from `flags`. */
 export function defineCommand<const F extends OwnFlags = Record<never, never>>(command: Command<F>): Command {
   return command as unknown as Command;
 }
@@ -126,18 +138,18 @@ export { CommandError };
 /**
  * Checks the values of {@link COMMON_FLAGS}.
  *
- * @throws {CommandError} If one is wrong.
+ * @throws {CommandError} If a value is wrong.
  */
 export function checkCommonFlags({ timeout }: CommandLine["flags"]): void {
   if (timeout === 0) throw wrongUse("--timeout must be more than 0", "--timeout 30s");
 }
 
-/** An error in how a command was written. */
+/** Returns a usage error, with exit code 2. `next` tells the user what to write instead. */
 export function wrongUse(message: string, next: string): CommandError {
   return new CommandError(message, { next, exitCode: 2 });
 }
 
-/** Rejects at Ctrl-C. A command that serves waits for it. */
+/** Returns a promise that rejects at Ctrl-C. A command that runs a server waits for this promise. */
 export function interrupted({ signal }: Pick<Io, "signal">): Promise<never> {
   return new Promise((_, reject) => {
     if (signal.aborted) reject(signal.reason);
@@ -145,7 +157,7 @@ export function interrupted({ signal }: Pick<Io, "signal">): Promise<never> {
   });
 }
 
-/** The reason of {@link Io.signal} after SIGTERM, with which a supervisor stops a server. */
+/** The abort reason of {@link Io.signal} after SIGTERM, which is how a supervisor stops a server. */
 export class Terminated extends Error {}
 
 export { listOf } from "../../runtime/config/flag_list.ts";

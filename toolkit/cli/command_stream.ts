@@ -13,28 +13,30 @@ import type { Io } from "./command.ts";
 import { type Failure, writeFailure } from "./errors.ts";
 import { type CommandOutput, KEEP_ALIVE, OUTPUT_TYPE } from "./proxy.ts";
 
-/** Bytes of output that may wait for a slow client. Beyond that, the command is ended. */
-const MAX_BUFFERED = 4 * LIMITS.maxMessage;
-const OVERFLOW: Failure = {
+/** The most bytes of output that are buffered for a slow client. If there are more, the command is ended. */
+const MAX_BUFFERED_BYTES = 4 * LIMITS.maxMessage;
+const OVERFLOW_FAILURE: Failure = {
   detail: "The output comes faster than it is read",
   next: "write it to a file, or ask for less with --first",
   status: "resource_exhausted",
   exitCode: 1,
 };
 
-/** How a client wants its output. */
+/** The remote client of a command, and the output format that it wants. */
 interface Client extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
   readonly clock: Clock;
-  /** Columns, as the client sent them. */
+  /** The width in columns as the client sent it, not yet validated. */
   readonly width: unknown;
-  /** Checks the client again while the command runs. @default {its permission cannot end} */
+  /** Checks the client's permission again while the command runs. @default {the permission cannot expire} */
   readonly recheck?: Recheck | undefined;
 }
 
 /**
- * Runs a command, and responds with one {@link CommandOutput} per line. A client that leaves ends it.
+ * Runs a command, and responds with one {@link CommandOutput} per line. The command is aborted if the client
+ * disconnects.
  *
- * @param run Returns the exit code, and must not throw. Sending a line with a `code` ends the command early.
+ * @param run Runs the command and returns the exit code. It must not throw. Sending a line with a `code` ends the
+ *   command early.
  */
 export function streamCommand(
   request: Request,
@@ -43,17 +45,18 @@ export function streamCommand(
 ): BareAnswer {
   const ended = new AbortController();
   const { signal } = ended;
-  // Not every runtime cancels the body of a response whose client has left.
+  // Also listen to the request's signal, because not every runtime cancels the body of a response when the client
+  // disconnects.
   request.signal.addEventListener("abort", () => ended.abort(), { once: true });
   const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
     const send = (output: CommandOutput) => {
       if (signal.aborted) return;
       let sent = output;
       if (controller.desiredSize! <= 0) {
-        writeFailure({ ...io, err: (err) => sent = { err, code: 1 } }, OVERFLOW);
+        writeFailure({ ...io, err: (err) => sent = { err, code: 1 } }, OVERFLOW_FAILURE);
       }
       controller.enqueue(utf8(`${JSON.stringify(sent)}\n`));
-      // On Deno, `enqueue` cancels the stream if the client has left.
+      // Check the signal again, because on Deno `enqueue` cancels the stream if the client has disconnected.
       if (sent.code === undefined || signal.aborted) return;
       controller.close();
       ended.abort();
@@ -86,7 +89,7 @@ export function streamCommand(
   };
   const body = new ReadableStream<Uint8Array>(
     { start, cancel: () => ended.abort() },
-    { highWaterMark: MAX_BUFFERED, size: (chunk) => chunk.length },
+    { highWaterMark: MAX_BUFFERED_BYTES, size: (chunk) => chunk.length },
   );
   return { status: 200, headers: { "content-type": OUTPUT_TYPE, "cache-control": "no-store" }, body };
 }

@@ -1,6 +1,7 @@
 /**
- * The system of the `muon` command. Flags such as `--api_web` and `--registry ./plugin.ts` load a user's file into the
- * command's own process, so the command moves to another runtime if that file needs one.
+ * The `System` of the `muon` command. Flags such as `--api_web` and `--registry ./plugin.ts` load a user's file into
+ * the command's own process, so the command relaunches itself in another runtime if that file needs a different
+ * runtime.
  *
  * @module
  */
@@ -8,14 +9,17 @@
 import { system } from "../../preset.ts";
 import type { Platform, System } from "../../runtime/system/platform.ts";
 
-/** Returns the system of this process, whose `importModule` may replace the process. */
+/**
+ * Returns the `System` of this process. If its `importModule` cannot load a file, it may relaunch the command in
+ * another runtime.
+ */
 export async function commandSystem(): Promise<System> {
-  const machine = await system();
-  const importHere = machine.platform.importModule!;
+  const baseSystem = await system();
+  const importInProcess = baseSystem.platform.importModule!;
   let hasTsx = false;
-  const importModule = async (specifier: string): ReturnType<typeof importHere> => {
+  const importModule = async (specifier: string): ReturnType<typeof importInProcess> => {
     try {
-      const module = await importHere(specifier);
+      const module = await importInProcess(specifier);
       hasTsx ||= specifier === "tsx";
       return module;
     } catch (error) {
@@ -23,8 +27,9 @@ export async function commandSystem(): Promise<System> {
       throw error;
     }
   };
-  // A spread would read the getters, and on Deno each of them needs a permission.
-  const members = Object.getOwnPropertyDescriptors(machine.platform);
-  const platform = Object.assign(Object.defineProperties({}, members) as Platform, { importModule });
-  return { ...machine, platform };
+  // Copy the property descriptors instead of spreading the object: a spread would run the getters, and on Deno each of
+  // them needs a permission.
+  const descriptors = Object.getOwnPropertyDescriptors(baseSystem.platform);
+  const platform = Object.assign(Object.defineProperties({}, descriptors) as Platform, { importModule });
+  return { ...baseSystem, platform };
 }

@@ -1,27 +1,27 @@
 /**
- * The commands there are. Each is a file that is imported when it runs.
+ * The list of all commands. Each command is a file that is imported only when the command runs.
  *
  * @module
  */
 
 import type { Command } from "./command.ts";
 
-/** A command that can be loaded. */
+/** An entry in the list of commands, which loads its command on demand. */
 export interface CommandEntry {
-  /** Its name. */
+  /** The command's name. */
   readonly name: string;
-  /** Other names, some of them Go Micro's. @default {none} */
+  /** Other names of the command, some of them from Go Micro. @default {none} */
   readonly aliases?: readonly string[];
-  /** What it is for; `undefined`: the overview does not list it. */
+  /** The heading under which the overview lists the command. If it is `undefined`, the overview leaves the command out. */
   readonly group?: "Look" | "Use" | "Build" | "Serve" | "Registry";
   /**
-   * Whether it can run at a sidecar or in a chat. It must not start programs, and may use files only through `input.ts`
-   * and `output_file.ts`.
+   * Whether the command can run for a remote user, at a sidecar or in a chat. Such a command must not start programs,
+   * and may use files only through `input.ts` and `output_file.ts`.
    *
    * @default {false}
    */
   readonly remote?: boolean;
-  /** Imports it. */
+  /** Imports the command's module. */
   load(): Promise<{ readonly default: Command }>;
 }
 
@@ -83,7 +83,7 @@ export const COMMANDS: readonly CommandEntry[] = [
   { name: "version", load: () => import("./commands/version.ts") },
 ];
 
-/** The command of a name or alias. */
+/** Returns the command that has the given name or alias. */
 export function findCommand(name: string): CommandEntry | undefined {
   return COMMANDS.find((command) => command.name === name || command.aliases?.includes(name));
 }

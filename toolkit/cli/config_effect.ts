@@ -1,5 +1,6 @@
 /**
- * Tells the operator what the running services make of a change by `muon config`. Only they know the schema.
+ * Reports to the operator how the running services react to a change by `muon config`. The services must be queried,
+ * because only they know the config's schema.
  *
  * @module
  */
@@ -20,61 +21,69 @@ import { describeRecord } from "./nodes.ts";
 import { isMuon } from "./other_backends.ts";
 import { allServices } from "./services.ts";
 
-type Line = CommandLine<typeof COMMON_FLAGS>;
+type ConfigCommandLine = CommandLine<typeof COMMON_FLAGS>;
 type Facts = ResourceReport["facts"];
 
-/** How long the nodes have to read a change, and the pause between two questions, in ms. Some stores are polled. */
-const WAIT = { most: 3_000, pause: 100 } as const;
-/** How long a node that does not report its version has to read a change, in ms. */
-const UNCONFIRMED = 500;
-/** How long the registry and the nodes have to respond, in ms, unless `--timeout` is set. */
-const PATIENCE = 2_000;
+/**
+ * `most`: how long to wait for the nodes to read a change. `pause`: the interval at which each node is queried. Both
+ * are in ms. The wait is needed because nodes only poll some stores.
+ */
+const READ_WAIT = { most: 3_000, pause: 100 } as const;
+/** How long to wait for a node that does not report which config version it has read, in ms. */
+const UNCONFIRMED_READ_DELAY = 500;
+/** The timeout for responses of the registry and the nodes if `--timeout` is not set, in ms. */
+const DEFAULT_TIMEOUT = 2_000;
 
-/** A change that the store has accepted. */
+/** A change of a config that the store has accepted. */
 export interface Change {
-  /** `shop`, or `shop@staging`. */
+  /** The name of the changed config layer, such as `shop` or `shop@staging`. */
   readonly layer: string;
   /** The layer's version after the change. */
   readonly version: number;
   /** The settings that were set or removed. */
   readonly paths: readonly string[];
-  /** Those of them that have a value in the store now. */
+  /** The paths of the settings that have a value in the store after the change. */
   readonly stored: readonly string[];
-  /** The services that read another store, and have a note of their own. */
+  /** The services that read a different store. They are reported separately. */
   readonly elsewhere: ReadonlySet<string>;
 }
 
-/** What one node does with a change. `what` follows the name of its service. */
+/** How one node reacts to a change. `what` is the text that is printed after the name of the node's service. */
 interface Effect {
   readonly what: string;
   readonly next?: string;
 }
 
-/** Writes to stderr what each service now uses, or why it ignores the change. It never fails. */
-export async function noteEffect(io: Io, line: Line, change: Change): Promise<void> {
+/**
+ * Writes to stderr which values each service uses after a change, or why the service ignores the change. It never
+ * fails.
+ */
+export async function noteEffect(io: Io, line: ConfigCommandLine, change: Change): Promise<void> {
   const config = change.layer.split("@")[0]!;
-  using deadline = abortAfter(line.system.clock, WAIT.most + (line.flags.timeout ?? PATIENCE));
+  using deadline = abortAfter(line.system.clock, READ_WAIT.most + (line.flags.timeout ?? DEFAULT_TIMEOUT));
   const signal = AbortSignal.any([io.signal, deadline.signal]);
-  const asking = line.registry().then(async (registry) => {
+  const effectsPromise = line.registry().then(async (registry) => {
     const records = (await allServices(registry, signal)).flatMap(({ records }) => records)
       .filter((record) => isMuon(record) && !change.elsewhere.has(record.name));
-    return await Promise.all(records.map((record) => effectsIn(line, record, { config, change, signal })));
+    return await Promise.all(records.map((record) => queryEffects(line, record, { config, change, signal })));
   });
-  const all = await until(signal, asking).catch((): undefined => undefined);
-  if (all === undefined) {
+  const effectsByService = await until(signal, effectsPromise).catch((): undefined => undefined);
+  if (effectsByService === undefined) {
     return writeNote(
       io,
       "The change is stored, but the services could not be asked what they use",
       "muon doctor",
     );
   }
-  const notes = all.flat().sort((a, b) => `${a.service} ${a.what}` < `${b.service} ${b.what}` ? -1 : 1);
-  for (const [note, same] of Map.groupBy(notes, ({ service, what }) => `${service} ${what}`)) {
-    const { service, next } = same[0]!;
-    const nodes = new Set(notes.filter((one) => one.service === service).map(({ node }) => node)).size;
-    writeNote(io, nodes === 1 ? note : `${note} (${same.length} of ${nodes} nodes)`, next);
+  const effects = effectsByService.flat().sort((a, b) =>
+    `${a.service} ${a.what}` < `${b.service} ${b.what}` ? -1 : 1
+  );
+  for (const [text, group] of Map.groupBy(effects, ({ service, what }) => `${service} ${what}`)) {
+    const { service, next } = group[0]!;
+    const nodes = new Set(effects.filter((entry) => entry.service === service).map(({ node }) => node)).size;
+    writeNote(io, nodes === 1 ? text : `${text} (${group.length} of ${nodes} nodes)`, next);
   }
-  if (notes.length > 0 || change.elsewhere.size > 0) return;
+  if (effects.length > 0 || change.elsewhere.size > 0) return;
   writeNote(
     io,
     `No running service uses the config ${change.layer}`,
@@ -84,9 +93,12 @@ export async function noteEffect(io: Io, line: Line, change: Change): Promise<vo
   );
 }
 
-/** Asks the nodes of one version of a service. One node is enough to learn that it has no such config. */
-async function effectsIn(
-  line: Line,
+/**
+ * Queries the nodes of one version of a service for the effect of a change. If the first node does not use the config,
+ * the others are not queried.
+ */
+async function queryEffects(
+  line: ConfigCommandLine,
   record: ServiceRecord,
   { config, change, signal }: {
     readonly config: string;
@@ -95,10 +107,10 @@ async function effectsIn(
   },
 ): Promise<readonly (Effect & { readonly service: string; readonly node: string })[]> {
   const { clock } = line.system;
-  const began = clock.now();
+  const startedAt = clock.now();
   const resource = `config ${config}`;
-  const { node: responding, resources, error } = await readUsage(line, record, signal, [resource]);
-  const described = responding === undefined
+  const { node: respondingNode, resources, error } = await readUsage(line, record, signal, [resource]);
+  const described = respondingNode === undefined
     ? (await describeRecord(line, record, signal)).describe
     : undefined;
   if (described === null && error !== undefined) {
@@ -106,23 +118,26 @@ async function effectsIn(
   }
   if (!(described?.uses ?? resources.map(({ name }) => name)).includes(resource)) return [];
   const effects = await askEach(placesOf([record]), async ({ node }) => {
-    for (;; await sleep(clock, WAIT.pause, { signal })) {
+    for (;; await sleep(clock, READ_WAIT.pause, { signal })) {
       const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal, [resource]);
       const reports = resources.filter(({ name }) => name === resource);
       const facts = reports.flatMap(({ facts }) => facts);
-      const waited = clock.now() - began;
-      const found = facts.length === 0
+      const waited = clock.now() - startedAt;
+      const nodeEffects = facts.length === 0
         ? [{ what: `does not show its settings${reasonText(error ?? reports[0]?.problem)}` }]
         : effectsOf(facts, { change, waited, service: record.name });
-      if (found !== undefined) {
-        return found.map((effect) => ({ ...effect, service: record.name, node: node.id }));
+      if (nodeEffects !== undefined) {
+        return nodeEffects.map((effect) => ({ ...effect, service: record.name, node: node.id }));
       }
     }
   });
   return effects.flat();
 }
 
-/** Reads a node's report of the config. Returns `undefined` if the node should be asked again. */
+/**
+ * Derives the effects of a change from a node's report about the config. Returns `undefined` if the node should be
+ * queried again.
+ */
 function effectsOf(
   facts: Facts,
   { change, waited, service }: { readonly change: Change; readonly waited: number; readonly service: string },
@@ -130,12 +145,12 @@ function effectsOf(
   const source = `kv ${BUCKET}/${change.layer}`;
   const versions = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
   const prefix = versionNote(change.layer, "");
-  const version = versions?.find((one) => one.startsWith(prefix))?.slice(prefix.length);
+  const version = versions?.find((entry) => entry.startsWith(prefix))?.slice(prefix.length);
   const next = `muon get ${service}`;
-  // The node runs in another environment.
+  // A node that does not list this layer runs in another environment, so the change has no effect there.
   if (versions !== undefined && version === undefined) return [];
-  if (version === undefined ? waited < UNCONFIRMED : Number(version) < change.version) {
-    return waited < WAIT.most ? undefined : [{ what: "has not read the change yet", next }];
+  if (version === undefined ? waited < UNCONFIRMED_READ_DELAY : Number(version) < change.version) {
+    return waited < READ_WAIT.most ? undefined : [{ what: "has not read the change yet", next }];
   }
   const ignored = facts.find(({ name, note }) => name === IGNORED_FACT && note === source);
   const settings = facts.filter(({ name }) => name !== IGNORED_FACT && name !== STORE_FACT);
@@ -148,16 +163,17 @@ function effectsOf(
     return [{ what: "uses nothing of this environment, and does not tell its own", next }];
   }
   const effects = change.paths.flatMap((path): Effect[] => {
-    const used = settings.filter(({ name }) => isWithin(name, path) || isWithin(path, name));
+    const affectedSettings = settings.filter(({ name }) => isWithin(name, path) || isWithin(path, name));
     const isStored = change.stored.includes(path);
-    if (used.length > 0) {
-      return used.map((fact) => {
+    if (affectedSettings.length > 0) {
+      return affectedSettings.map((fact) => {
         const setting = `${fact.name}=${fact.value}`;
         if (isFromStore(fact) || ignored !== undefined) return { what: `uses ${setting}` };
         return { what: `uses ${setting} from ${fact.note}${isStored ? ", and not the stored value" : ""}` };
       });
     }
-    // A long report is cut, and an ignored change has its own reason.
+    // Do not report the setting as unknown if the node's report was truncated, or if the whole change was ignored,
+    // which is reported with its own reason.
     if (!facts.some(({ name }) => name === STORE_FACT) || ignored !== undefined) return [];
     if (!isStored) return [{ what: `no longer has ${path}` }];
     const hint = nearest(path, settings.map(({ name }) => name));
@@ -166,10 +182,12 @@ function effectsOf(
       next: hint ? `did you mean ${hint}?` : next,
     }];
   });
-  const all = ignored === undefined ? effects : [{ what: `ignores a change: ${ignored.value}` }, ...effects];
-  return all.length === 0
+  const allEffects = ignored === undefined
+    ? effects
+    : [{ what: `ignores a change: ${ignored.value}` }, ...effects];
+  return allEffects.length === 0
     ? [{ what: "has read the change", next }]
-    : [...new Map(all.map((one) => [one.what, one])).values()];
+    : [...new Map(allEffects.map((entry) => [entry.what, entry])).values()];
 }
 
 function reasonText(reason: string | undefined): string {

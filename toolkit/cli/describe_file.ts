@@ -1,5 +1,5 @@
 /**
- * Asks a source file which services it has.
+ * Finds out which services a source file has, by running the file.
  *
  * @module
  */
@@ -14,37 +14,39 @@ import { firstRuntime, nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
 import { argumentsFor, evalArguments, type Runtime, RUNTIME_VARIABLES, runtimeHint } from "./dev/program.ts";
 import { clean } from "./view/style.ts";
 
-/** How long a file has at least to describe its services, in ms. */
-const PATIENCE = 15_000;
+/** The minimum time that a file gets to describe its services, in ms. A larger `--timeout` extends it. */
+const MIN_DESCRIBE_TIMEOUT = 15_000;
 
 /** Options of {@link describeFile}. */
 export interface DescribeOptions {
-  /** The flag that the file gets. */
+  /** The command-line flag that is passed to the file. */
   readonly flag: "--describe" | "--describe=proto";
-  /** Ends the file's process. */
+  /** Kills the file's process when it is aborted. */
   readonly signal: AbortSignal;
   /** The command's `--timeout`, in ms. */
   readonly timeout: number | undefined;
-  /** Measures that time. */
+  /** The clock that measures the timeout. */
   readonly clock: Clock;
   /** Whether the file is the entry of a Worker, which is imported and gets no flag. @default {false} */
   readonly isWorker?: boolean;
 }
 
 /**
- * Runs a file with a flag that makes it print its services as JSON. A file that ignores the command line starts its
- * services, so it gets a registry in memory.
+ * Runs a file with a flag that makes the file print its services as JSON. The process gets an in-memory registry,
+ * because a file that ignores the flag starts its services instead.
  *
- * @throws {CommandError} If it prints no services.
+ * @throws {CommandError} If the file prints no services.
  */
 export async function describeFile<T>(file: string, options: DescribeOptions): Promise<readonly T[]> {
-  const choice = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
-  const first = await firstRuntime(resolve(file), choice);
+  const runtimeOptions = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
+  const first = await firstRuntime(resolve(file), runtimeOptions);
   try {
     return await describeOn<T>(first, file, options);
   } catch (error) {
     const hasCrashed = Object(error).status === "failed_precondition";
-    const next = hasCrashed ? await nextRuntime(resolve(file), { ...choice, failed: first }) : undefined;
+    const next = hasCrashed
+      ? await nextRuntime(resolve(file), { ...runtimeOptions, failed: first })
+      : undefined;
     if (next === undefined) throw error;
     return await describeOn<T>(next, file, options);
   }
@@ -63,29 +65,29 @@ async function describeOn<T>(
     MUON_BROKER: "memory",
     NO_COLOR: "1",
   };
-  const patience = Math.max(PATIENCE, Math.ceil(timeout));
-  const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
+  const effectiveTimeout = Math.max(MIN_DESCRIBE_TIMEOUT, Math.ceil(timeout));
+  const [stdout, stderr, hasTimedOut] = await new Promise<[string, string, boolean]>((done) => {
     const args = isWorker
       ? evalArguments(workerScript(path), { file: path, runtime })
       : [...argumentsFor(path, runtime), path, flag];
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
-    let isOver = false;
+    let isExpired = false;
     const child = execFile(runtime.path, args, options, (_error, out, err) => {
       timer.cancel();
-      done([out, err, isOver]);
+      done([out, err, isExpired]);
     });
-    const timer = clock.after(patience, () => {
-      isOver = true;
-      // A process that the file has started may keep the output open.
+    const timer = clock.after(effectiveTimeout, () => {
+      isExpired = true;
+      // Close the output streams too, because a child process that the file has started may keep them open.
       child.stdout?.destroy();
       child.stderr?.destroy();
       child.kill("SIGKILL");
     });
   });
   signal.throwIfAborted();
-  const last = stdout.trim().split("\n").at(-1) ?? "";
+  const lastLine = stdout.trim().split("\n").at(-1) ?? "";
   try {
-    const services: unknown = JSON.parse(last);
+    const services: unknown = JSON.parse(lastLine);
     if (
       Array.isArray(services) &&
       services.every(({ name, endpoints, proto }) => name && (Array.isArray(endpoints) || proto))
@@ -93,9 +95,10 @@ async function describeOn<T>(
       return services;
     }
   } catch {
-    // It printed something else.
+    // The last line is not a list of services. The code below reports that as an error.
   }
-  // Each runtime has its own prefix: "Error:", "error:", "error: Uncaught (in promise) Error:".
+  // Find the error message in stderr. Each runtime has its own prefix: "Error:", "error:", "error: Uncaught (in
+  // promise) Error:".
   const reason = /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+)/im.exec(stderr)
     ?.[1];
   if (reason !== undefined) {
@@ -110,8 +113,8 @@ async function describeOn<T>(
   const next = isWorker
     ? "name the entry file, which calls run(…), edge(…) or cloudflare(…)"
     : "start its services with run(…), which knows --describe";
-  if (isLate) {
-    throw new CommandError(`${file} has not described a service within ${patience / 1000} s`, {
+  if (hasTimedOut) {
+    throw new CommandError(`${file} has not described a service within ${effectiveTimeout / 1000} s`, {
       next: `${next}, or give a slow file more time with --timeout 1m`,
     });
   }

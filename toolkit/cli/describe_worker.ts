@@ -1,13 +1,17 @@
 /**
- * Describes the services of a Worker. Its entry file reads no command line, so a script imports that file.
+ * Describes the services of a Worker. A Worker's entry file does not read the command line, so a generated script
+ * imports the file and prints its services.
  *
  * @module
  */
 
 import { pathToFileURL } from "node:url";
 
-/** Stands in for the modules of workerd. The Worker gets no request, so its code needs only the names. */
-const PLATFORM =
+/**
+ * Source code of a stub for workerd's `cloudflare:` modules. Empty exports are enough, because the Worker gets no
+ * request.
+ */
+const WORKERD_STUB =
   `export const env = {}, exports = {}, waitUntil = () => {}, withEnv = () => {}, connect = () => {};
 ${
     [
@@ -22,8 +26,8 @@ ${
       .map((name) => `export class ${name} {}`).join("\n")
   }`;
 
-/** Code that lets a runtime import the modules of workerd. */
-export const WORKER_PRELUDE = `const source = ${JSON.stringify(PLATFORM)};
+/** Code that makes the imports of workerd's `cloudflare:` modules resolve to stubs in another runtime. */
+export const WORKER_PRELUDE = `const source = ${JSON.stringify(WORKERD_STUB)};
 const names = ["workers", "workflows", "sockets", "email"].map((name) => "cloudflare:" + name);
 globalThis.Bun?.plugin({
   name: "workerd",

@@ -14,9 +14,9 @@ import { allServices, findService } from "./services.ts";
 import { pathExists } from "./local_file.ts";
 
 /**
- * Whether a word names a source file instead of a service.
+ * Returns whether a command's argument names a source file instead of a service.
  *
- * @throws {CommandError} If it does, and the file is missing or a guest asks.
+ * @throws {CommandError} If the argument names a file that is missing, or if a remote user names a file.
  */
 export function namesFile(io: Pick<Io, "guest">, word: string): boolean {
   if (!/[\\/]|\.[cm]?[jt]sx?$/.test(word)) return false;
@@ -28,23 +28,24 @@ export function namesFile(io: Pick<Io, "guest">, word: string): boolean {
 }
 
 /**
- * Describes the services and files that a command names, or else all running services. Later versions come last.
+ * Describes the services and files that a command's arguments name. Without arguments, describes all running services.
+ * Later versions come last.
  *
- * @throws {CommandError} If one is not there.
+ * @throws {CommandError} If a named service or file does not exist.
  */
 export async function describedServices(
   io: Io,
   line: CommandLine<typeof COMMON_FLAGS>,
 ): Promise<readonly Described[]> {
   const { signal } = io;
-  const running = async (name?: string) => {
+  const describeRunning = async (name?: string) => {
     const registry = await line.registry();
     const records = name === undefined
       ? (await allServices(registry, signal)).flatMap((service) => service.records)
       : await findService(registry, name, signal);
     return await Promise.all(records.map((record) => describeRecord(line, record, signal)));
   };
-  if (line.words.length === 0) return await running();
+  if (line.words.length === 0) return await describeRunning();
   const options = {
     flag: "--describe",
     signal,
@@ -53,7 +54,7 @@ export async function describedServices(
   } as const;
   const described: Described[] = [];
   for (const word of new Set(line.words)) {
-    described.push(...await (namesFile(io, word) ? servicesOfFile(word, options) : running(word)));
+    described.push(...await (namesFile(io, word) ? servicesOfFile(word, options) : describeRunning(word)));
   }
   return described;
 }
@@ -65,11 +66,11 @@ async function servicesOfFile(file: string, options: DescribeOptions): Promise<r
     version: service.version,
     metadata: {},
     nodes: [],
-    endpoints: service.endpoints.map((one) => ({
-      name: one.name,
+    endpoints: service.endpoints.map((endpoint) => ({
+      name: endpoint.name,
       request: null,
       response: null,
-      metadata: metadataOf(one),
+      metadata: metadataOf(endpoint),
     })),
     describe: { ...service, node: "" },
   }));

@@ -1,5 +1,5 @@
 /**
- * Shows an old project the way to the edition, from the descriptions of its services.
+ * Advises an existing project on how to adopt an edition, based on the descriptions of its services.
  *
  * @module
  */
@@ -10,16 +10,16 @@ import type { Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { clean, styleOf } from "./view/style.ts";
 
-type Described = Pick<Description, "name" | "version" | "edition" | "editionRows">;
+type EditionInfo = Pick<Description, "name" | "version" | "edition" | "editionRows">;
 
-/** A row of the edition, with the parts of a service that it concerns. */
-interface Advice extends Row {
+/** A rule of the edition (a row of its table), with the parts of a service that the rule affects. */
+interface EditionAdvice extends Row {
   readonly parts: readonly string[];
 }
 
-/** Returns the rows that a service has yet to settle, in the order of the table. */
-export function adviceFor({ editionRows }: Described): Advice[] {
-  // Any node may have sent the description.
+/** Returns the edition's rules that a service does not meet yet, in the order of the edition's table. */
+export function adviceFor({ editionRows }: EditionInfo): EditionAdvice[] {
+  // Validate the value, because the description may come from any kind of node.
   const concerns = Array.isArray(editionRows) ? editionRows.map(Object) : [];
   return Object.entries(ROWS).flatMap(([name, row]) => {
     const parts = new Set(concerns.filter((concern) => concern.row === name).map(({ at }) => String(at)));
@@ -27,8 +27,11 @@ export function adviceFor({ editionRows }: Described): Advice[] {
   });
 }
 
-/** Writes to stderr what the edition would change for a service, and what to write. If no row concerns it, writes nothing. */
-export function writeEditionAdvice(io: Io, service: Described): void {
+/**
+ * Writes to stderr what the edition would change for a service, and what the user should write in the code. Writes
+ * nothing if no rule of the edition affects the service.
+ */
+export function writeEditionAdvice(io: Io, service: EditionInfo): void {
   const advice = adviceFor(service);
   if (advice.length === 0) return;
   const { name, version, edition } = service;

@@ -1,5 +1,5 @@
 /**
- * Errors for people: what failed, and what to do next.
+ * Presents errors to the user: what failed, and what to do next.
  *
  * @module
  */
@@ -17,25 +17,25 @@ import { memberOfEndpoint } from "./services.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";
 
-/** An error as it is shown. */
+/** An error, prepared for display to the user. */
 export interface Failure {
-  /** What failed. */
+  /** A description of what failed. */
   readonly detail: string;
-  /** What to do next. */
+  /** Advice on what the user should do next. */
   readonly next: string;
-  /** 2: the command line, a variable or a file is wrong, and nothing was sent. */
+  /** The exit code. 2 means that the command line, a variable or a file is wrong, and that nothing was sent. */
   readonly exitCode: 1 | 2;
-  /** Its status, if it is not the error of a call. @default {"internal"} */
+  /** The failure's status, used if `error` is not set. @default {"internal"} */
   readonly status?: Status;
-  /** The error of a call, if it is one. */
+  /** The original error, if the failure comes from a call. */
   readonly error?: MuonError;
 }
 
 /**
- * What an error says, and what to do about it.
+ * Converts a thrown error into a message, with advice on what to do next.
  *
  * @param command The command that failed, and the flags that its help lists.
- * @returns `undefined`, if it is a mistake in this program: its stack is wanted then.
+ * @returns `undefined` if the error is a bug in this program. The caller should then show its stack.
  */
 export function failureOf(thrown: unknown, command?: CommandFlags): Failure | undefined {
   if (thrown instanceof CommandError) {
@@ -55,12 +55,12 @@ export function failureOf(thrown: unknown, command?: CommandFlags): Failure | un
     return { detail: thrown.message, next: helpFor(thrown, command), exitCode: 1, status: "unavailable" };
   }
   if (!(thrown instanceof MuonError)) return undefined;
-  // A call wraps the error of its input stream.
+  // Unwrap a `CommandError`, because a call wraps any error of its input stream.
   if (thrown.cause instanceof CommandError) return failureOf(thrown.cause);
-  return { detail: thrown.detail, next: nextOf(thrown, command), exitCode: 1, error: thrown };
+  return { detail: thrown.detail, next: adviceOf(thrown, command), exitCode: 1, error: thrown };
 }
 
-/** Describes an error that {@link failureOf} does not know, with the stack that a bug report needs. */
+/** Describes an error that {@link failureOf} does not recognize, including the stack that a bug report needs. */
 export function bugOf(thrown: unknown): Failure {
   const frames = thrown instanceof Error ? thrown.stack?.match(/^ +at .*/gm) ?? [] : [];
   return {
@@ -71,18 +71,18 @@ export function bugOf(thrown: unknown): Failure {
   };
 }
 
-/** Returns the help page that lists the flag in a message. */
+/** Returns the help command that documents the flag that an error message mentions. */
 function helpFor(error: Error, command: CommandFlags | undefined): string {
   const flag = /--(\w+)/.exec(error.message)?.[1] ?? "";
   if (flag === "worker" && errorReason(error) === "unknown_flag") {
     return `only ${WORKER_COMMANDS.join(", ")} take --worker`;
   }
-  const isOwn = command !== undefined &&
+  const isCommandFlag = command !== undefined &&
     (command.flags.includes(flag) || errorReason(error) === "unknown_flag");
-  return `muon help ${isOwn ? command.name : "flags"}`;
+  return `muon help ${isCommandFlag ? command.name : "flags"}`;
 }
 
-function nextOf(error: MuonError, command: CommandFlags | undefined): string {
+function adviceOf(error: MuonError, command: CommandFlags | undefined): string {
   const { id, status, cause, where: { service, endpoint } } = error;
   if (id === "muon.registry") return "muon doctor";
   if (service === undefined) {
@@ -118,10 +118,10 @@ function nextOf(error: MuonError, command: CommandFlags | undefined): string {
   }
 }
 
-/** Writes an error to stderr: for people, or as one JSON object. */
-export function writeFailure(io: Io, { detail: said, next, status = "internal", error }: Failure): void {
-  // Errors quote their arguments, and those may be addresses.
-  const detail = redactForCaller(said);
+/** Writes an error to stderr, as text for people or as one JSON object. */
+export function writeFailure(io: Io, { detail: rawDetail, next, status = "internal", error }: Failure): void {
+  // Redact the message, because errors quote their arguments, which may be addresses with credentials.
+  const detail = redactForCaller(rawDetail);
   if (io.json) {
     const fields = error === undefined
       ? { id: "muon", code: new MuonError(status, detail).code, detail, status }
@@ -136,17 +136,17 @@ export function writeFailure(io: Io, { detail: said, next, status = "internal", 
     return io.err(`${jsonLine({ ...fields, next })}\n`);
   }
   const { red, dim } = styleOf(io);
-  const lines = withDeclared(detail, error).split("\n").map(clean).join("\n       ");
+  const lines = withDeclaredError(detail, error).split("\n").map(clean).join("\n       ");
   io.err(`${red("error")}  ${lines}\n${dim(`    → ${clean(next)}`)}\n`);
 }
 
 /** Adds the name, the status and the data to the text of a declared error. */
-function withDeclared(detail: string, error: MuonError | undefined): string {
+function withDeclaredError(detail: string, error: MuonError | undefined): string {
   const declared = declaredOf(error);
   if (declared === undefined) return detail;
   const { type, data } = declared;
-  const head = `${type} (${error!.status})${detail === type ? "" : `: ${detail}`}`;
-  return data === undefined ? head : `${head}\n${jsonText(data)}`;
+  const heading = `${type} (${error!.status})${detail === type ? "" : `: ${detail}`}`;
+  return data === undefined ? heading : `${heading}\n${jsonText(data)}`;
 }
 
 /** Writes an unexpected error with its stack, for a server that keeps running. */
@@ -154,7 +154,7 @@ export function reportBug(io: Io, error: unknown): void {
   writeFailure(io, bugOf(error));
 }
 
-/** Writes a remark to stderr, and what to do about it: for people, or as one JSON object. */
+/** Writes a notice to stderr, with optional advice on what to do next, as text for people or as one JSON object. */
 export function writeNote(io: Io, note: string, next?: string): void {
   if (io.json) io.err(`${jsonLine({ note, next })}\n`);
   else io.err(`${clean(note)}\n${next === undefined ? "" : `    → ${clean(next)}\n`}`);

@@ -1,5 +1,5 @@
 /**
- * What `muon events` can change: dead letters, queues and outboxes.
+ * The actions with which `muon events` changes dead letters, queues and outboxes.
  *
  * @module
  */
@@ -24,125 +24,143 @@ import { eventCount } from "./view/backlog.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean } from "./view/style.ts";
 
-type Action<T> = (io: Io, line: CommandLine, how: Asking & T) => Promise<number>;
+type EventAction<T> = (io: Io, line: CommandLine, options: Asking & T) => Promise<number>;
 
-type Chosen = LetterQuery & { readonly id: string };
+type DeadLetterSelection = LetterQuery & { readonly id: string };
 
-/** Delivers dead letters again. Returns the exit code. */
-export const again: Action<Chosen> = async (io, line, how) => {
+/** Redelivers dead letters. Returns the exit code. */
+export const again: EventAction<DeadLetterSelection> = async (io, line, options) => {
   const { again, skipped = 0, letters = [], notRemoved = [], ...unchanged } = await redriveDeadLetters(
     line,
-    how,
+    options,
   );
-  const isPartial = reportUnchanged(io, unchanged, { ...how, flag: "again" });
-  if (again + skipped === 0 && how.id !== "all") throw noLetter(how.id, unchanged);
+  const isPartial = reportUnchanged(io, unchanged, { ...options, flag: "again" });
+  if (again + skipped === 0 && options.id !== "all") throw missingDeadLetterError(options.id, unchanged);
   for (const { id, letterId = id, topic, reason } of letters) {
     writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${letterId}`);
   }
   for (const { id, letterId = id, reason } of notRemoved) {
     writeNote(io, reason, `muon events --discard ${letterId}`);
   }
-  const rest = skipped === 0 ? "" : `, and skipping ${skipped}`;
-  print(io, {
+  const skippedText = skipped === 0 ? "" : `, and skipping ${skipped}`;
+  printResult(io, {
     again,
     ...skipped > 0 && { skipped },
     ...notRemoved.length > 0 && { notRemoved: notRemoved.length },
-  }, `Delivering ${eventCount(again)} again${rest}`);
-  return skipped > 0 || notRemoved.length > 0 || (how.id === "all" && isPartial) ? 1 : 0;
+  }, `Delivering ${eventCount(again)} again${skippedText}`);
+  return skipped > 0 || notRemoved.length > 0 || (options.id === "all" && isPartial) ? 1 : 0;
 };
 
 /** Deletes dead letters. Returns the exit code. */
-export const discard: Action<Chosen> = async (io, line, how) => {
-  const unreadBrokers = how.id === "all" ? [] : await checkOneTopic(line, how);
-  const { removed, ...unchanged } = await discardDeadLetters(line, { ...how, unreadBrokers });
-  const isPartial = reportUnchanged(io, unchanged, { ...how, flag: "discard" });
-  if (removed === 0 && how.id !== "all") throw noLetter(how.id, unchanged);
-  print(io, { discarded: removed }, `Deleted ${removed} dead ${removed === 1 ? "letter" : "letters"}`);
-  return how.id === "all" && isPartial ? 1 : 0;
+export const discard: EventAction<DeadLetterSelection> = async (io, line, options) => {
+  const unreadBrokers = options.id === "all" ? [] : await checkOneTopic(line, options);
+  const { removed, ...unchanged } = await discardDeadLetters(line, { ...options, unreadBrokers });
+  const isPartial = reportUnchanged(io, unchanged, { ...options, flag: "discard" });
+  if (removed === 0 && options.id !== "all") throw missingDeadLetterError(options.id, unchanged);
+  printResult(io, { discarded: removed }, `Deleted ${removed} dead ${removed === 1 ? "letter" : "letters"}`);
+  return options.id === "all" && isPartial ? 1 : 0;
 };
 
-/** Deletes a queue that has no members. Returns the exit code. */
-export const deleteQueue: Action<{ readonly queue: string; readonly topic: string | undefined }> = async (
-  io,
-  line,
-  { queue, topic },
-) => {
-  const broker = await line.broker();
-  // A broker that is away may have a queue of this name, too. So only --topic leaves out brokers.
-  const all = (await Promise.all(brokersFor(broker, topic).map(async (one) => await one.queues?.() ?? [])))
-    .flat();
-  const [found, ...others] = all.filter((one) => one.queue === queue && one.topic === (topic ?? one.topic));
-  if (found !== undefined && others.length > 0) {
-    throw wrongUse(
-      `Several topics have a queue ${queue}`,
-      `muon events --delete_queue ${queue} --topic ${found.topic}`,
+/** Deletes a queue that has no consumers. Returns the exit code. */
+export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: string | undefined }> =
+  async (
+    io,
+    line,
+    { queue, topic },
+  ) => {
+    const broker = await line.broker();
+    // Query every broker that `--topic` does not rule out, and fail if one is unreachable: that broker may also have a
+    // queue of this name.
+    const queues = (await Promise.all(
+      brokersFor(broker, topic).map(async (candidate) => await candidate.queues?.() ?? []),
+    ))
+      .flat();
+    const [found, ...others] = queues.filter((candidate) =>
+      candidate.queue === queue && candidate.topic === (topic ?? candidate.topic)
     );
-  }
-  if (found !== undefined && found.members > 0) {
-    throw new CommandError(`The queue ${queue} of ${found.topic} has members`, {
-      status: "failed_precondition",
-      next: "stop them first",
-    });
-  }
-  if (found === undefined || !await broker.deleteQueue?.(found.topic, queue)) {
-    throw new CommandError(`The ${broker.name} broker keeps no queue ${queue}`, { next: "muon events" });
-  }
-  const deleted = { topic: found.topic, queue, events: found.waiting };
-  print(io, { deleted }, `Deleted the queue ${queue} of ${found.topic}, with ${eventCount(found.waiting)}`);
-  return 0;
-};
+    if (found !== undefined && others.length > 0) {
+      throw wrongUse(
+        `Several topics have a queue ${queue}`,
+        `muon events --delete_queue ${queue} --topic ${found.topic}`,
+      );
+    }
+    if (found !== undefined && found.members > 0) {
+      throw new CommandError(`The queue ${queue} of ${found.topic} has members`, {
+        status: "failed_precondition",
+        next: "stop them first",
+      });
+    }
+    if (found === undefined || !await broker.deleteQueue?.(found.topic, queue)) {
+      throw new CommandError(`The ${broker.name} broker keeps no queue ${queue}`, { next: "muon events" });
+    }
+    const deleted = { topic: found.topic, queue, events: found.waiting };
+    printResult(
+      io,
+      { deleted },
+      `Deleted the queue ${queue} of ${found.topic}, with ${eventCount(found.waiting)}`,
+    );
+    return 0;
+  };
 
 /** Moves the events in outboxes to another broker. Returns the exit code. */
-export const reassign: Action<{ readonly from: string; readonly to: string | undefined }> = async (
+export const reassign: EventAction<{ readonly from: string; readonly to: string | undefined }> = async (
   io,
   line,
-  how,
+  options,
 ) => {
-  const to = how.to ?? await brokerNameOf(line);
-  if (to === how.from) {
+  const to = options.to ?? await brokerNameOf(line);
+  if (to === options.from) {
     throw wrongUse(`${to} is the broker that would get the events`, "choose another with --broker or --to");
   }
-  const { moved, unread } = await reassignEvents(line, { ...how, to });
+  const { moved, unread } = await reassignEvents(line, { ...options, to });
   reportUnread(io, unread, { all: false });
-  if (moved === 0) throw new CommandError(`No outbox has events for ${how.from}`, { next: "muon events" });
-  print(io, { reassigned: moved, to }, `Reassigned ${eventCount(moved)} to ${to}`);
+  if (moved === 0) {
+    throw new CommandError(`No outbox has events for ${options.from}`, { next: "muon events" });
+  }
+  printResult(io, { reassigned: moved, to }, `Reassigned ${eventCount(moved)} to ${to}`);
   return unread.length > 0 ? 1 : 0;
 };
 
-/** Names the brokers that could not be asked. */
+/** Reports the brokers that could not be read. */
 export function reportUnreadBrokers(io: Io, brokers: readonly UnreadBroker[]): void {
   for (const { name, error } of brokers) {
     writeNote(io, `Cannot read from the broker ${name}: ${MuonError.from(error).detail}`, "muon doctor");
   }
 }
 
-/** Names the nodes, brokers and queues whose letters an action has not reached. Returns whether there are any. */
+/** Reports the nodes, brokers and queues whose dead letters an action has not reached. Returns whether there are any. */
 function reportUnchanged(
   io: Io,
   { unread, unreadBrokers, otherQueues }: Unchanged,
-  { flag, topic }: Chosen & { readonly flag: "again" | "discard" },
+  { flag, topic }: DeadLetterSelection & { readonly flag: "again" | "discard" },
 ): boolean {
   reportUnread(io, unread, { all: false });
   reportUnreadBrokers(io, unreadBrokers);
   for (const queue of [...otherQueues].sort()) {
-    const whose = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
-    const only = `--queue ${queue || "''"}${topic === undefined ? "" : ` --topic ${topic}`}`;
+    const ownerText = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
+    const filterFlags = `--queue ${queue || "''"}${topic === undefined ? "" : ` --topic ${topic}`}`;
     writeNote(
       io,
-      `Left out the dead letters of ${whose}, which no running service has. They may be another team's`,
-      `if they are yours: muon events --${flag} all ${only}`,
+      `Left out the dead letters of ${ownerText}, which no running service has. They may be another team's`,
+      `if they are yours: muon events --${flag} all ${filterFlags}`,
     );
   }
   return unread.length + unreadBrokers.length + otherQueues.size > 0;
 }
 
-/** Events of different topics can have the same id by chance, as Kafka's offsets do. Returns the brokers that it could not check. */
-async function checkOneTopic(line: CommandLine, how: Asking & Chosen): Promise<readonly UnreadBroker[]> {
-  const letters = await readDeadLetters(line, { ...how, most: 1 });
-  const topics = letters.topics.map(({ topic }) => topic);
-  if (topics.length < 2) return letters.unreadBrokers;
+/**
+ * Fails if dead letters of several topics have the given id, which can happen by chance, as with Kafka's offsets.
+ * Returns the brokers that could not be checked.
+ */
+async function checkOneTopic(
+  line: CommandLine,
+  options: Asking & DeadLetterSelection,
+): Promise<readonly UnreadBroker[]> {
+  const deadLetters = await readDeadLetters(line, { ...options, most: 1 });
+  const topics = deadLetters.topics.map(({ topic }) => topic);
+  if (topics.length < 2) return deadLetters.unreadBrokers;
   throw new CommandError(
-    `Events of several topics have the id ${how.id}: ${topics.join(", ")}. Nothing was deleted`,
+    `Events of several topics have the id ${options.id}: ${topics.join(", ")}. Nothing was deleted`,
     {
       status: "failed_precondition",
       next: "add --topic, or use the id in the column LETTER of muon events",
@@ -150,7 +168,7 @@ async function checkOneTopic(line: CommandLine, how: Asking & Chosen): Promise<r
   );
 }
 
-function noLetter(id: string, { unreadBrokers }: Unchanged): CommandError {
+function missingDeadLetterError(id: string, { unreadBrokers }: Unchanged): CommandError {
   if (unreadBrokers.length > 0) {
     return new CommandError(
       `The dead letter ${id} may be on a broker that cannot be read. Nothing was changed`,
@@ -163,6 +181,6 @@ function noLetter(id: string, { unreadBrokers }: Unchanged): CommandError {
   return new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
 }
 
-function print(io: Io, json: object, text: string): void {
+function printResult(io: Io, json: object, text: string): void {
   io.out(`${io.json ? jsonLine(json) : clean(text)}\n`);
 }

@@ -15,7 +15,7 @@ import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";
 
-const LOOKING = { [LOOKS]: true };
+const INSPECTION_OPTIONS = { [LOOKS]: true };
 
 /** Prints the events of the topics that the command line names. */
 export async function printEvents(
@@ -42,13 +42,13 @@ export async function printEvents(
   const pattern = line.words.find((word) => /[*>]/.test(word));
   if (pattern !== undefined) throw wrongUse(`${pattern} is a pattern: name each topic`, "muon events");
   const mesh = await line.mesh();
-  const found = mesh.use(eventHistory);
+  const configuredHistory = mesh.use(eventHistory);
   const read =
     ((topic: string, options: ReadOptions) =>
-      mesh.read(topic, { ...options, ...LOOKING })) as typeof mesh.read;
-  const history = found instanceof BrokerHistory
+      mesh.read(topic, { ...options, ...INSPECTION_OPTIONS })) as typeof mesh.read;
+  const history = configuredHistory instanceof BrokerHistory
     ? new BrokerHistory({ publish: mesh.publish.bind(mesh), read }, line.system.clock)
-    : found;
+    : configuredHistory;
   const filter = {
     topics: line.words.flatMap((word) => word.split(",")),
     since: since === undefined ? 0 : Math.max(0, timeOf(since, line.system.clock.wall())),
@@ -68,8 +68,8 @@ export async function printEvents(
       if (++count >= first) break;
     }
   } catch (error) {
-    const isWrong = error instanceof MuonError && error.status === "invalid_argument";
-    throw isWrong ? wrongUse(error.detail, "muon help events") : error;
+    const isUsageError = error instanceof MuonError && error.status === "invalid_argument";
+    throw isUsageError ? wrongUse(error.detail, "muon help events") : error;
   }
   io.signal.throwIfAborted();
   if (count === 0 && !io.json) io.err("No stored event matches.\n");

@@ -1,5 +1,6 @@
 /**
- * Finds the errors behind the findings of `muon doctor`. The dashboard has them from its own stream of calls.
+ * Finds the errors that caused the findings of `muon doctor`. The dashboard does not need this, because it gets the
+ * errors from its own stream of calls.
  *
  * @module
  */
@@ -10,8 +11,8 @@ import type { Finding, Survey } from "./findings.ts";
 import { accessOf } from "./recordings.ts";
 
 /**
- * Adds the text of the last error to each finding about a method, a job or a subscription. A finding stays as it is if
- * its nodes show their calls only to another user.
+ * Adds the text of the last error to each finding about a method, a job or a subscription. A finding stays unchanged if
+ * the current user may not read the recorded calls of its nodes.
  */
 export async function withCauses(
   findings: readonly Finding[],
@@ -19,10 +20,12 @@ export async function withCauses(
     readonly line: Parameters<typeof accessOf>[0];
   },
 ): Promise<readonly Finding[]> {
-  const failing = new Set(findings.flatMap(({ about }) => about?.kind === "failure" ? [about.service] : []));
-  if (failing.size === 0) return findings;
+  const failingServices = new Set(
+    findings.flatMap(({ about }) => about?.kind === "failure" ? [about.service] : []),
+  );
+  if (failingServices.size === 0) return findings;
   const recordings: Recording[] = [];
-  await readRecordings(await accessOf(line), records.filter(({ name }) => failing.has(name)), {
+  await readRecordings(await accessOf(line), records.filter(({ name }) => failingServices.has(name)), {
     request: { what: ["calls"] },
     signal,
     take: (recording) => recordings.push(recording),
@@ -32,8 +35,9 @@ export async function withCauses(
   return findings.map((finding) => {
     const { kind, service, name } = finding.about ?? {};
     if (kind !== "failure") return finding;
-    const own = failures.filter((span) => span.service === service && span.endpoint === name);
-    const last = own.findLast(({ status }) => !isCallersMistake(status)) ?? own.at(-1);
+    const matchingFailures = failures.filter((span) => span.service === service && span.endpoint === name);
+    const last = matchingFailures.findLast(({ status }) => !isCallersMistake(status)) ??
+      matchingFailures.at(-1);
     return { ...finding, cause: finding.cause ?? last?.detail };
   });
 }

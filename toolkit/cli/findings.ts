@@ -1,5 +1,5 @@
 /**
- * What `muon doctor` and the dashboard report, and what they know when they look for it.
+ * The findings that `muon doctor` and the dashboard report, and the mesh snapshot from which the checks derive them.
  *
  * @module
  */
@@ -12,32 +12,41 @@ import type { Asking } from "../inspect/dead_letters.ts";
 import type { LineWithTimeout } from "../inspect/describe_record.ts";
 import type { NodeAnswer } from "./nodes.ts";
 
-/** Something that a check has found. `muon doctor` prints the first three fields, and the cause. */
+/** Something that a check has found. `muon doctor` prints `ok`, `what`, `next` and `cause`. */
 export interface Finding {
-  /** Whether it is well; `warn`: somebody should look at it. `false` makes `muon doctor` end with 1. */
+  /**
+   * The severity. `true`: all is well. `warn`: somebody should look at the finding. `false`: a failure, which makes
+   * `muon doctor` exit with code 1.
+   */
   readonly ok: boolean | "warn";
-  /** What was found. */
+  /** A description of what the check has found. */
   readonly what: string;
-  /** What to do. */
+  /** Advice on what the user should do next. */
   readonly next?: string;
-  /** Whether work fails or waits now, although `ok` is only `warn`. @default {false} */
+  /** Whether work is failing or waiting right now, although `ok` is only `warn`. @default {false} */
   readonly isUrgent?: boolean;
-  /** The text of the error behind it. @default {none is known} */
+  /** The text of the error that caused the problem. @default {none is known} */
   readonly cause?: string | undefined;
-  /** What it is about, so that the dashboard can link to that. @default {nothing that has a page} */
+  /**
+   * The subject of the finding, so that the dashboard can link to the subject's page.
+   * @default {nothing that has a page}
+   */
   readonly about?: Subject;
 }
 
-/** A service, one of its methods, jobs, subscriptions or workflows, or events in general. */
+/** What a finding is about: a service, one of its methods, jobs, subscriptions or workflows, or events in general. */
 export interface Subject {
-  /** `failure`: calls, deliveries or runs of a job that have failed. */
+  /** The kind of subject. `failure` means failed calls, deliveries or job runs. */
   readonly kind: "service" | "failure" | "events" | "workflow";
   readonly service?: string;
-  /** The endpoint, job, topic or workflow. */
+  /** The name of the endpoint, job, topic or workflow. */
   readonly name?: string;
 }
 
-/** One look at the mesh, from which all checks start. Its `records` are those of the nodes that further calls may ask. */
+/**
+ * A snapshot of the mesh, which is the input of all checks. Its `records` contain only the nodes that the checks may
+ * query further.
+ */
 export interface Survey extends Asking {
   readonly line: LineWithTimeout;
   readonly registry: Pick<Registry, "name" | "namespace" | "away" | "unreadable">;
@@ -47,13 +56,16 @@ export interface Survey extends Asking {
   readonly answers: readonly NodeAnswer<Counted>[];
   /** The short id of each node. */
   readonly ids: ReadonlyMap<Node, string>;
-  /** Set by a tool that looks again and again. @default {the tool looks once} */
+  /** Set by a tool that runs the checks repeatedly, such as the dashboard. @default {the tool runs the checks once} */
   readonly watching?: Watching;
 }
 
-/** What the dashboard knows from earlier looks, and has read for its pages anyway. */
+/**
+ * The data that the dashboard passes to the checks: statistics from earlier polls, and what it has already read for its
+ * pages.
+ */
 export interface Watching {
-  /** What each node had counted up to a minute ago, by the node's id. */
+  /** Each node's counters as they were up to a minute ago, by the node's id. */
   readonly earlier: ReadonlyMap<string, Counted>;
   readonly letters: Promise<LetterList>;
   readonly backlog: Promise<Backlog>;

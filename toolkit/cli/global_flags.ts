@@ -1,6 +1,6 @@
 /**
- * Go Micro's `micro` accepts each of its global flags with every command. So does `muon`, and it says in one line if a
- * flag has no effect.
+ * Handles Go Micro's global flags. Like Go Micro's `micro`, `muon` accepts each of them with every command, and prints
+ * a one-line notice if a flag has no effect.
  *
  * @module
  */
@@ -10,49 +10,53 @@ import { wrongUse } from "./command.ts";
 
 /** A command, and the names of the flags that it reads. */
 export interface CommandFlags {
-  /** Its name. */
+  /** The command's name. */
   readonly name: string;
-  /** Its flags, without dashes. */
+  /** The names of the command's flags, without the leading dashes. */
   readonly flags: readonly string[];
 }
 
-const OF_SERVICES = "it is a flag of services and of muon sidecar";
-const of = (command: string) => `it is a flag of muon ${command}`;
+const SERVICE_FLAG_REASON = "it is a flag of services and of muon sidecar";
+const commandFlagReason = (command: string) => `it is a flag of muon ${command}`;
 
-/** What to say about a flag if the command does not read it. */
-const UNUSED: ReadonlyMap<string, string> = new Map(Object.entries({
-  server_name: OF_SERVICES,
-  server_version: OF_SERVICES,
-  server_id: OF_SERVICES,
-  server_address: OF_SERVICES,
-  server_advertise: OF_SERVICES,
-  server_metadata: OF_SERVICES,
-  register_ttl: OF_SERVICES,
-  register_interval: OF_SERVICES,
+/** For each global flag, the explanation that is shown if a command does not use the flag. */
+const UNUSED_FLAG_REASONS: ReadonlyMap<string, string> = new Map(Object.entries({
+  server_name: SERVICE_FLAG_REASON,
+  server_version: SERVICE_FLAG_REASON,
+  server_id: SERVICE_FLAG_REASON,
+  server_address: SERVICE_FLAG_REASON,
+  server_advertise: SERVICE_FLAG_REASON,
+  server_metadata: SERVICE_FLAG_REASON,
+  register_ttl: SERVICE_FLAG_REASON,
+  register_interval: SERVICE_FLAG_REASON,
   enable_tls: "it is a flag of servers; calls use TLS if the node does",
-  api_address: of("api"),
-  api_handler: of("api"),
-  api_namespace: of("api"),
-  api_cors: of("api"),
-  web_address: of("web"),
-  web_namespace: of("web"),
-  web_cors: of("web"),
-  sidecar_address: of("sidecar"),
-  sidecar_cors: of("sidecar"),
+  api_address: commandFlagReason("api"),
+  api_handler: commandFlagReason("api"),
+  api_namespace: commandFlagReason("api"),
+  api_cors: commandFlagReason("api"),
+  web_address: commandFlagReason("web"),
+  web_namespace: commandFlagReason("web"),
+  web_cors: commandFlagReason("web"),
+  sidecar_address: commandFlagReason("sidecar"),
+  sidecar_cors: commandFlagReason("sidecar"),
   enable_stats: "it is a flag of muon api, web, sidecar and mcp; services always count, see muon stats",
   proxy_address: "it cannot run at a sidecar",
 }));
 
-/** Whether a global flag, written as `--api_handler`, takes a value; `undefined`: it is not one of them. */
+/**
+ * Returns whether a global flag, written as `--api_handler`, takes a value. Returns `undefined` if the flag is not a
+ * global flag.
+ */
 export function globalTakesValue(flag: string): boolean | undefined {
   const name = nameOf(flag);
-  return UNUSED.has(name) ? !name.startsWith("enable_") : undefined;
+  return UNUSED_FLAG_REASONS.has(name) ? !name.startsWith("enable_") : undefined;
 }
 
 /**
- * Removes the global flags that a command does not read, and returns a note for each.
+ * Removes the global flags that a command does not read, and returns a notice for each.
  *
- * @throws {CommandError} For `--proxy_address`: without it, the command would use other services than the user means.
+ * @throws {CommandError} If `--proxy_address` would be removed, because the command would then act on different
+ *   services than the user intends.
  */
 export function withoutUnusedFlags(
   args: readonly string[],
@@ -60,33 +64,36 @@ export function withoutUnusedFlags(
 ): { readonly rest: readonly string[]; readonly notes: readonly string[] } {
   const rest = [...args];
   const notes = new Set<string>();
-  for (let at = 0; at < rest.length && rest[at] !== "--"; at++) {
-    const word = rest[at]!;
+  for (let index = 0; index < rest.length && rest[index] !== "--"; index++) {
+    const word = rest[index]!;
     const name = nameOf(word);
-    if (!UNUSED.has(name) || command.flags.includes(name)) continue;
+    if (!UNUSED_FLAG_REASONS.has(name) || command.flags.includes(name)) continue;
     if (name === "proxy_address") {
       throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
     }
-    notes.add(noteOn(`--${name}`, { name, command }));
-    const hasValue = globalTakesValue(word) && !word.includes("=") && !rest[at + 1]?.startsWith("--");
-    rest.splice(at--, hasValue ? 2 : 1);
+    notes.add(noEffectNotice(`--${name}`, { name, command }));
+    const hasValue = globalTakesValue(word) && !word.includes("=") && !rest[index + 1]?.startsWith("--");
+    rest.splice(index--, hasValue ? 2 : 1);
   }
   return { rest, notes: [...notes] };
 }
 
-/** Returns a note if a variable names a proxy that the command cannot use. Others are probably meant for another program. */
+/**
+ * Returns a notice if an environment variable names a proxy that the command cannot use. Other unused variables are not
+ * reported, because they are probably meant for another program.
+ */
 export function unusedVariables(platform: Pick<Platform, "env">, command: CommandFlags): readonly string[] {
   const name = "proxy_address";
   return command.flags.includes(name) ? [] : ["MUON_PROXY_ADDRESS", "MICRO_PROXY_ADDRESS"]
     .filter((variable) => platform.env(variable))
-    .map((variable) => noteOn(variable, { name, command }));
+    .map((variable) => noEffectNotice(variable, { name, command }));
 }
 
-function noteOn(
-  written: string,
+function noEffectNotice(
+  flagAsWritten: string,
   { name, command }: { readonly name: string; readonly command: CommandFlags },
 ): string {
-  return `${written} has no effect on muon ${command.name}: ${UNUSED.get(name)}`;
+  return `${flagAsWritten} has no effect on muon ${command.name}: ${UNUSED_FLAG_REASONS.get(name)}`;
 }
 
 function nameOf(word: string): string {

@@ -1,6 +1,7 @@
 /**
- * Runs commands for guests: clients of a sidecar, and people in a chat or on the dashboard. They share the mesh of the
- * command that serves them. They cannot use its files, set its flags, or call what is not exposed.
+ * Runs commands for remote users: clients of a sidecar, and people in a chat or on the dashboard. Remote users share
+ * the mesh of the command that serves them. They cannot use that command's files, set its flags, or call methods that
+ * are not exposed.
  *
  * @module
  */
@@ -25,56 +26,66 @@ import { type Failure, failureOf, writeFailure } from "./errors.ts";
 import { findMethod, memberOf } from "./services.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
-/** What a guest may do, and with which mesh. */
+/** The permissions of a remote user, and the mesh in which the user's commands run. */
 export interface Guest {
   /** The command line of the sidecar or the bot. */
   readonly line: CommandLine;
-  /** The methods that a guest may call. */
+  /** The methods that the remote user may call. */
   readonly exposure: Exposure;
-  /** Whether a guest may publish, register and deliver dead letters again. */
+  /** Whether the remote user may make changes: publish, register and redeliver dead letters. */
   readonly changes: boolean;
-  /** Without `changes`: asks the guest to confirm a change, and to send the command again. */
+  /**
+   * Called for a change if `changes` is false. Asks the remote user to confirm the change, and to send the command
+   * again.
+   */
   confirm?(what: string): void;
-  /** Called with each method that the guest calls. @default {nothing} */
+  /** Called with each method that the remote user calls. @default {nothing} */
   calls?(called: { readonly record: ServiceRecord; readonly method: EndpointRecord }): void;
-  /** Whether methods also need `changes`, unless they declare `readOnly`. @default {false} */
+  /**
+   * Whether calling a method counts as a change, and so needs `changes`, unless the method declares `readOnly`.
+   * @default {false}
+   */
   readonly callsAreChanges?: boolean;
-  /** Whether it gets errors as a caller from outside does, without the text of internal ones. @default {false} */
+  /**
+   * Whether the remote user is treated as an outside caller, who does not get the text of internal errors.
+   * @default {false}
+   */
   readonly outside?: boolean;
-  /** Metadata of its calls, which says who it is. @default {none} */
+  /** Metadata that is added to the remote user's calls, to identify the user. @default {none} */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Who publishes its events. @default {it is not known} */
+  /** The identity under which the remote user publishes events. @default {the user is not identified} */
   readonly publisher?: EventPublisher | undefined;
   /** Options of the service with which `subscribe` receives events. @default {{}} */
   readonly service?: ServiceOverrides;
-  /** Receives errors that are bugs of muon. Guests do not get their text. */
+  /** Receives errors that are bugs of muon. Remote users do not get the text of these errors. */
   report(error: unknown): void;
 }
 
-/** Metadata that only muon and Go Micro set, such as `muon-account`. */
-const INTERNAL = /^(?:x-)?(?:micro|muon)-/i;
+/** Matches the metadata keys that only muon and Go Micro may set, such as `muon-account`. */
+const INTERNAL_METADATA_KEY = /^(?:x-)?(?:micro|muon)-/i;
 
 /**
- * Runs a command. It never throws: errors go to `io.err`.
+ * Runs a command for a remote user. It never throws: errors go to `io.err`.
  *
  * @param args The command's name, then its words and flags.
  * @returns The exit code.
  */
-export async function runAsGuest(args: readonly string[], given: Io, guest: Guest): Promise<number> {
+export async function runAsGuest(args: readonly string[], baseIo: Io, remoteUser: Guest): Promise<number> {
   const [name = "", ...rest] = args;
-  // Who gets no text of an error can pass its trace on to an operator.
-  const trace = guest.outside ? toHex(randomBytes(16)) : undefined;
+  // Create a trace id for an outside user. The user does not see the text of internal errors, but can give this id to
+  // an operator.
+  const trace = remoteUser.outside ? toHex(randomBytes(16)) : undefined;
   const metadata = {
-    ...guest.metadata,
+    ...remoteUser.metadata,
     ...trace && { traceparent: `00-${trace}-${toHex(randomBytes(8))}-01` },
   };
   const io: Io = {
-    ...given,
-    json: given.json || rest.includes("--json"),
+    ...baseIo,
+    json: baseIo.json || rest.includes("--json"),
     guest: {
-      method: (records, method) => exposedMethod(guest, { records, method }),
+      method: (records, method) => exposedMethod(remoteUser, { records, method }),
       metadata,
-      publisher: guest.publisher,
+      publisher: remoteUser.publisher,
     },
   };
   try {
@@ -83,50 +94,52 @@ export async function runAsGuest(args: readonly string[], given: Io, guest: Gues
       throw wrongUse(`The command ${name} cannot run here`, "run it without --proxy_address");
     }
     const { default: command } = await entry.load();
-    await using line = guest.line.nested(rest, {
+    await using line = remoteUser.line.nested(rest, {
       flags: { ...COMMON_FLAGS, ...command.flags },
-      service: guest.service ?? {},
+      service: remoteUser.service ?? {},
     });
     const flags: CommandLine["flags"] = line.flags;
     checkCommonFlags(flags);
     const { changes = false } = command;
     if (typeof changes === "function" ? changes(flags, line.words) : changes) {
-      allowChange(guest, `muon ${entry.name}`);
+      allowChange(remoteUser, `muon ${entry.name}`);
     }
-    const forged = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL.test(key));
-    if (forged !== undefined) throw wrongUse(`Only muon sets the metadata ${forged}`, "leave it out");
+    const reservedKey = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL_METADATA_KEY.test(key));
+    if (reservedKey !== undefined) {
+      throw wrongUse(`Only muon sets the metadata ${reservedKey}`, "leave it out");
+    }
     return await command.run(io, line);
   } catch (error) {
     return writeGuestFailure(error, io, {
-      ...guest,
+      ...remoteUser,
       trace: findCommand(name)?.name === "call" ? trace : undefined,
     });
   }
 }
 
 /**
- * Writes any error for a guest, and returns the exit code.
+ * Writes any error in the format that a remote user may see, and returns the exit code.
  *
- * @param guest `trace`: id of the trace of the call that has failed.
+ * @param remoteUser The remote user. `trace` is the trace id of the failed call.
  */
 export function writeGuestFailure(
   error: unknown,
   io: Io,
-  guest: Guest & { readonly trace?: string | undefined },
+  remoteUser: Guest & { readonly trace?: string | undefined },
 ): number {
   if (io.signal.aborted) return 130;
   const failure = failureOf(error);
-  if (failure === undefined) guest.report(error);
+  if (failure === undefined) remoteUser.report(error);
   writeFailure(
     io,
     failure === undefined
       ? { detail: "internal error", next: "see the log of the sidecar, bot or dashboard", exitCode: 1 }
-      : shown(failure, guest),
+      : redactFailure(failure, remoteUser),
   );
   return failure?.exitCode ?? 1;
 }
 
-function shown(
+function redactFailure(
   failure: Failure,
   { outside, trace }: Pick<Guest, "outside"> & { readonly trace?: string | undefined },
 ): Failure {
@@ -140,39 +153,39 @@ function shown(
 }
 
 /**
- * Finds a method that a guest may call.
+ * Finds a method, and checks that a remote user may call it.
  *
- * @throws {CommandError} If there is no such method, or the guest may not call it.
+ * @throws {CommandError} If there is no such method, or the user may not call it.
  */
 export function exposedMethod(
-  guest: Guest,
+  remoteUser: Guest,
   { records, method }: { readonly records: readonly ServiceRecord[]; readonly method: string },
 ): EndpointRecord {
   const service = records[0]!;
   const endpoint = findMethod(records, method);
-  if (endpoint === undefined || !guest.exposure.allows(service, endpoint)) {
+  if (endpoint === undefined || !remoteUser.exposure.allows(service, endpoint)) {
     throw new CommandError(`${service.name} ${method} is not exposed here`, {
       next: "--expose of the sidecar or bot names the methods that may be called",
       status: "permission_denied",
     });
   }
-  if (guest.callsAreChanges && endpoint.metadata.readOnly !== "true") {
-    allowChange(guest, `${service.name} ${memberOf(endpoint)}`);
+  if (remoteUser.callsAreChanges && endpoint.metadata.readOnly !== "true") {
+    allowChange(remoteUser, `${service.name} ${memberOf(endpoint)}`);
   }
-  guest.calls?.({ record: service, method: endpoint });
+  remoteUser.calls?.({ record: service, method: endpoint });
   return endpoint;
 }
 
 /**
- * Checks that a guest may change something.
+ * Checks that a remote user may make a change.
  *
- * @param what The action, for the error.
- * @throws {CommandError} If not.
+ * @param action A description of the change, for the error message.
+ * @throws {CommandError} If the user may not make changes.
  */
-export function allowChange({ changes, confirm }: Guest, what: string): void {
+export function allowChange({ changes, confirm }: Guest, action: string): void {
   if (changes) return;
-  confirm?.(what);
-  throw new CommandError(`${what} is not allowed here, because it may change something`, {
+  confirm?.(action);
+  throw new CommandError(`${action} is not allowed here, because it may change something`, {
     next: "start the sidecar or bot with --allow_changes",
     status: "permission_denied",
   });

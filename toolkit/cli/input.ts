@@ -1,5 +1,5 @@
 /**
- * The input of a call or an event, as people write it on a command line.
+ * Parses the input of a call or an event from the command line.
  *
  * @module
  */
@@ -12,21 +12,22 @@ import { encodingOf, fileJson, fileText } from "../../runtime/util/text_file.ts"
 import { fileReason } from "../../runtime/system/file_error.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 
-/** What an error suggests. */
-const FORMS = `write name=John count:=3, or '{"name":"John"}', @FILE, or - for stdin`;
+/** The advice in an error message, which lists the accepted input formats. */
+const INPUT_FORMATS_ADVICE = `write name=John count:=3, or '{"name":"John"}', @FILE, or - for stdin`;
 
-/** Most that is read for one input, in bytes: four times the largest message, as JSON may be indented. */
-const MAX_INPUT = 16_777_216;
+/** The maximum size of one input, in bytes. It is four times the largest message, because JSON may be indented. */
+const MAX_INPUT_BYTES = 16_777_216;
 
 const PAIR = /^([A-Za-z_$][\w$.-]*)(:?)=(.*)$/s;
 
 /**
- * Reads the words after a method or a topic: `name=John` is text, or what `type` says; `count:=3` is JSON; or one JSON
- * value, `@file`, `-` for stdin.
+ * Parses the arguments after a method or a topic into an input value. `name=John` sets a field to text, converted to
+ * the field's type if `type` has one. `count:=3` sets a field to JSON. The input can also be one JSON value, `@file`,
+ * or `-` for stdin.
  *
- * @param words The words. None: `undefined`.
- * @param type What the record says of the input.
- * @throws {CommandError} That names the word that is wrong.
+ * @param words The arguments. If there are none, the input is `undefined`.
+ * @param type The type of the input, from the service's registry record.
+ * @throws {CommandError} If an argument is invalid. The error names the argument.
  *
  * @example
  * ```ts
@@ -41,28 +42,31 @@ export async function readInput(
   const [first = ""] = words;
   if (words.length === 1 && first === "-") {
     const text = await textOf(io.input());
-    return text.trim() === "" ? undefined : json(text, "stdin");
+    return text.trim() === "" ? undefined : parseJsonInput(text, "stdin");
   }
   if (words.length === 1 && first.startsWith("@")) {
     if (io.guest !== undefined) throw wrongUse("Files cannot be read here", "write the input as JSON");
-    return json(await readInputFile(first.slice(1)), first.slice(1));
+    return parseJsonInput(await readInputFile(first.slice(1)), first.slice(1));
   }
   const pairs = words.map((word) => PAIR.exec(word));
-  if (pairs.every((pair) => pair !== null)) return object(pairs, type);
+  if (pairs.every((pair) => pair !== null)) return objectFromPairs(pairs, type);
   const text = words.join(" ");
-  // A method whose input is a text, not an object.
+  // Pass the text on as it is if the method's input is a string, and not an object.
   if (type?.type === "string" && !/^\s*"/.test(text)) return text;
-  return json(text);
+  return parseJsonInput(text);
 }
 
-/** The input of a method that takes a stream: stdin, one JSON value a line; or the items of a list; or one value. */
+/**
+ * Yields the input items for a method that takes a stream: one JSON value per line of stdin, or the items of a JSON
+ * array, or a single value.
+ */
 export async function* readItems(
   words: readonly string[],
-  how: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
+  options: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): AsyncIterable<unknown> {
   const [first = "-"] = words;
-  if (first === "-") return yield* readLines(how.io);
-  const input = await readInput(words, first.startsWith("[") ? { io: how.io } : how);
+  if (first === "-") return yield* readLines(options.io);
+  const input = await readInput(words, first.startsWith("[") ? { io: options.io } : options);
   if (Array.isArray(input)) yield* input;
   else yield input;
 }
@@ -70,7 +74,7 @@ export async function* readItems(
 /**
  * Reads the file of `@FILE`.
  *
- * @throws {CommandError} If it cannot be read.
+ * @throws {CommandError} If the file cannot be read.
  */
 export async function readInputFile(path: string): Promise<string> {
   return await textOf(createReadStream(path), path).catch((cause: NodeJS.ErrnoException) => {
@@ -82,16 +86,16 @@ export async function readInputFile(path: string): Promise<string> {
 /** Splits UTF-8 into lines. */
 export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
-  let rest = "";
+  let partialLine = "";
   for await (const chunk of chunks) {
-    const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n");
-    rest = lines.pop()!;
+    const lines = (partialLine + decoder.decode(chunk, { stream: true })).split("\n");
+    partialLine = lines.pop()!;
     yield* lines;
   }
-  if (rest !== "") yield rest;
+  if (partialLine !== "") yield partialLine;
 }
 
-/** Splits stdin into lines, each with the rules and the limit of a file. */
+/** Splits stdin into lines. The encoding rules and the size limit of an input file apply to each line. */
 async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   let decoder: TextDecoder | undefined;
   const decode = (chunk?: Uint8Array) => {
@@ -99,51 +103,59 @@ async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<st
       decoder ??= new TextDecoder(encodingOf(chunk ?? new Uint8Array()), { fatal: true });
       return decoder.decode(chunk, { stream: chunk !== undefined });
     } catch {
-      throw unreadable("stdin", "it is not UTF-8");
+      throw unreadableError("stdin", "it is not UTF-8");
     }
   };
-  let rest = "";
+  let partialLine = "";
   for await (const chunk of chunks) {
     const text = decode(chunk);
-    rest += text;
+    partialLine += text;
     if (/[\r\n]/.test(text)) {
-      const lines = rest.split(/\r?\n|\r(?!$)/);
-      rest = lines.pop()!;
+      const lines = partialLine.split(/\r?\n|\r(?!$)/);
+      partialLine = lines.pop()!;
       yield* lines;
     }
-    if (rest.length > MAX_INPUT) throw tooLarge("A line of stdin");
+    if (partialLine.length > MAX_INPUT_BYTES) throw tooLargeError("A line of stdin");
   }
-  yield rest + decode();
+  yield partialLine + decode();
 }
 
 async function* readLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
-  let number = 0;
+  let lineNumber = 0;
   for await (const line of inputLines(io.input())) {
-    number++;
+    lineNumber++;
     if (line.trim() !== "") {
-      yield json(line, "stdin", { firstLine: number, next: "write one JSON value on each line" });
+      yield parseJsonInput(line, "stdin", {
+        firstLine: lineNumber,
+        next: "write one JSON value on each line",
+      });
     }
   }
 }
 
-function object(
+function objectFromPairs(
   pairs: readonly RegExpExecArray[],
   type: ValueRecord | null | undefined,
 ): Record<string, unknown> {
-  const found = new Map<string, unknown>();
-  for (const [word, key = "", raw, value = ""] of pairs) {
-    if (found.has(key)) throw wrongUse(`${key} is given twice`, `write a list as ${key}:='["a","b"]'`);
+  const fields = new Map<string, unknown>();
+  for (const [word, key = "", jsonMarker, value = ""] of pairs) {
+    if (fields.has(key)) throw wrongUse(`${key} is given twice`, `write a list as ${key}:='["a","b"]'`);
     const field = type?.values?.find(({ name }) => name === key);
-    found.set(
+    fields.set(
       key,
-      raw === ":" ? json(value, word, { typed: true }) : typed(value, { key, type: field?.type }),
+      jsonMarker === ":"
+        ? parseJsonInput(value, word, { typed: true })
+        : convertToFieldType(value, { key, type: field?.type }),
     );
   }
-  return Object.fromEntries(found);
+  return Object.fromEntries(fields);
 }
 
-/** A text as its type wants it. What does not fit is sent as text: the service says what is wrong with it. */
-function typed(
+/**
+ * Converts a text to the type of its field. A text that cannot be converted is sent unchanged, so that the service
+ * reports what is wrong.
+ */
+function convertToFieldType(
   value: string,
   { key, type = "string" }: { readonly key: string; readonly type?: string | undefined },
 ) {
@@ -153,16 +165,16 @@ function typed(
   }
   if (type === "bool") return /^(?:true|1)$/.test(value) ? true : /^(?:false|0)$/.test(value) ? false : value;
   const isValue = type.startsWith("[]") || type.startsWith("map[") || type === "object";
-  return isValue && /^\s*[[{]/.test(value) ? json(value, key, { typed: true }) : value;
+  return isValue && /^\s*[[{]/.test(value) ? parseJsonInput(value, key, { typed: true }) : value;
 }
 
-function json(
+function parseJsonInput(
   text: string,
   from = "The input",
   {
     firstLine = 1,
-    typed = from === "The input",
-    next = typed ? FORMS : `write one JSON value, such as {"name":"John"}`,
+    typed: isFromArguments = from === "The input",
+    next = isFromArguments ? INPUT_FORMATS_ADVICE : `write one JSON value, such as {"name":"John"}`,
   }: {
     readonly firstLine?: number;
     readonly typed?: boolean;
@@ -172,41 +184,42 @@ function json(
   try {
     return fileJson(text, firstLine);
   } catch (cause) {
-    // What was typed is in sight; in a file, the message says where to look.
-    const where = typed ? "" : `: ${(cause as Error).message}`;
-    throw wrongUse(`${from} is not JSON${where}`, next);
+    // Add the parser's message, which has the position, only for a file or stdin. The user can see what was typed on
+    // the command line.
+    const parserDetail = isFromArguments ? "" : `: ${(cause as Error).message}`;
+    throw wrongUse(`${from} is not JSON${parserDetail}`, next);
   }
 }
 
 /**
  * Reads stdin or a file to its end.
  *
- * @throws {CommandError} If it is too large for a message, or neither UTF-8 nor UTF-16.
+ * @throws {CommandError} If the input is too large for a message, or is neither UTF-8 nor UTF-16.
  */
 export async function textOf(chunks: AsyncIterable<Uint8Array>, name = "stdin"): Promise<string> {
   const parts: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of chunks) {
-    if ((size += chunk.length) > MAX_INPUT) throw tooLarge(name);
+    if ((size += chunk.length) > MAX_INPUT_BYTES) throw tooLargeError(name);
     parts.push(chunk);
   }
   try {
     return fileText(Buffer.concat(parts));
   } catch (cause) {
-    throw unreadable(name, (cause as Error).message);
+    throw unreadableError(name, (cause as Error).message);
   }
 }
 
-function unreadable(name: string, why: string): CommandError {
-  return wrongUse(`Cannot read ${name}: ${why}`, "save it as UTF-8");
+function unreadableError(name: string, reason: string): CommandError {
+  return wrongUse(`Cannot read ${name}: ${reason}`, "save it as UTF-8");
 }
 
-function tooLarge(name: string): CommandError {
+function tooLargeError(name: string): CommandError {
   return wrongUse(`${name} is larger than 16 MiB`, "send it in parts: a message takes at most 4 MiB");
 }
 
 /**
- * The stdin of a command in a chat or on the dashboard.
+ * The stdin reader for a command that runs in a chat or on the dashboard, where there is no stdin.
  *
  * @throws {CommandError} Always.
  */

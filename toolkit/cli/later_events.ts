@@ -1,5 +1,5 @@
 /**
- * `muon events --later` and `--now`.
+ * `muon events --later` and `--now`, which list delayed events and deliver them early.
  *
  * @module
  */
@@ -15,8 +15,8 @@ import { jsonLine } from "./view/json.ts";
 import { clean } from "./view/style.ts";
 import { table } from "./view/table.ts";
 
-/** The nodes to ask, and the flags that choose events. */
-interface Choice extends Asking {
+/** The nodes to query, and the flags that select delayed events. */
+interface DelayedEventQuery extends Asking {
   readonly topic: string | undefined;
   readonly id: string | undefined;
   readonly limit?: number | undefined;
@@ -30,11 +30,11 @@ const COLUMNS = [
   { title: "CONTENT", flexible: true },
 ];
 
-/** Prints events for later. Returns the exit code, which is 1 if some may be missing. */
+/** Prints the delayed events. Returns the exit code, which is 1 if the list may be incomplete. */
 export async function printLater(
   io: Io,
   line: CommandLine,
-  { topic, id, limit = LISTED.usual, ...how }: Choice,
+  { topic, id, limit = LISTED.usual, ...options }: DelayedEventQuery,
 ): Promise<number> {
   if (io.guest !== undefined) {
     throw new CommandError("Events for later cannot be read here", {
@@ -42,7 +42,7 @@ export async function printLater(
       status: "permission_denied",
     });
   }
-  const { events, problems } = await readLater(line, { topic, id, limit }, how);
+  const { events, problems } = await readLater(line, { topic, id, limit }, options);
   const now = line.system.clock.wall();
   if (io.json) {
     const later = events.map((event) => ({ ...event, at: new Date(event.at).toISOString() }));
@@ -51,8 +51,14 @@ export async function printLater(
     io.out("No event for later was found.\n");
   } else {
     const rows = events.map((
-      one,
-    ) => [one.id, one.topic, ago(Math.max(0, one.at - now) / 1_000), one.keptIn, one.event]);
+      delayed,
+    ) => [
+      delayed.id,
+      delayed.topic,
+      ago(Math.max(0, delayed.at - now) / 1_000),
+      delayed.keptIn,
+      delayed.event,
+    ]);
     io.out(table(COLUMNS, rows, { io }));
     if (events.length === limit) {
       io.out(`These are the next ${limit}; --first, --topic and --id find others.\n`);
@@ -63,13 +69,13 @@ export async function printLater(
   return problems.length > 0 ? 1 : 0;
 }
 
-/** Delivers an event for later now. Returns the exit code. */
+/** Delivers a delayed event immediately. Returns the exit code. */
 export async function deliverChosen(
   io: Io,
   line: CommandLine,
-  { topic, id, ...how }: Choice,
+  { topic, id, ...options }: DelayedEventQuery,
 ): Promise<number> {
-  const delivered = { id, topic: await deliverEventNow(line, { topic, id }, how) };
+  const delivered = { id, topic: await deliverEventNow(line, { topic, id }, options) };
   io.out(`${io.json ? jsonLine({ delivered }) : clean(`Delivering ${id} of ${delivered.topic} now`)}\n`);
   return 0;
 }

@@ -1,5 +1,5 @@
 /**
- * Looks for the files that a command needs.
+ * Checks whether the local files that a command needs exist.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import { type CommandError, wrongUse } from "./command.ts";
 /**
  * Whether a file or folder exists.
  *
- * @throws {CommandError} If the system cannot tell, where `existsSync` would return `false`.
+ * @throws {CommandError} If the file system cannot tell. `existsSync` would return `false` in that case.
  */
 export function pathExists(path: string): boolean {
   try {
@@ -24,7 +24,7 @@ export function pathExists(path: string): boolean {
   }
 }
 
-/** Returns the error for a file or folder that the system could not read. */
+/** Returns the error for a file or folder that could not be read. */
 export function unreadableFile(path: string, cause: NodeJS.ErrnoException): CommandError {
   return wrongUse(`Cannot read ${path}: ${fileReason(cause)}`, "muon help");
 }

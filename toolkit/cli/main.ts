@@ -1,5 +1,5 @@
 /**
- * Runs a command of `muon`: finds it, reads its flags, shows what went wrong.
+ * Runs a `muon` command line: finds the command, parses its flags, and reports errors.
  *
  * @module
  */
@@ -17,17 +17,17 @@ export type { MainOptions };
  * Runs one command.
  *
  * @param args The words after `muon`.
- * @param given Where it writes.
- * @returns The exit code: 0; 1 for an error that was answered, or something that is not well; 2 if the command line, a
- * variable or a file is wrong; 130 if it was interrupted.
+ * @param baseIo Where the command writes its output.
+ * @returns The exit code: 0 for success; 1 if a call responded with an error, or the command found a problem; 2 if the
+ *   command line, a variable or a file is wrong; 130 if the command was interrupted.
  *
  * @example
  * ```ts
  * process.exitCode = await main(["list", "--json"], terminal());
  * ```
  */
-export async function main(args: readonly string[], given: Io, options: MainOptions = {}): Promise<number> {
-  const io: Io = { ...given, json: given.json || hasFlag(args, "--json") };
+export async function main(args: readonly string[], baseIo: Io, options: MainOptions = {}): Promise<number> {
+  const io: Io = { ...baseIo, json: baseIo.json || hasFlag(args, "--json") };
   try {
     return await runCommand(args, io, options);
   } catch (error) {
@@ -36,7 +36,7 @@ export async function main(args: readonly string[], given: Io, options: MainOpti
 }
 
 async function runCommand(args: readonly string[], io: Io, options: MainOptions): Promise<number> {
-  const { entry, rest, word } = find(args);
+  const { entry, rest, word } = splitCommand(args);
   if (entry === undefined) {
     if (word !== undefined) throw unknownCommand(word);
     if (hasFlag(args, "--version") || hasFlag(args, "-v")) {
@@ -58,21 +58,24 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
   return await run(entry, rest, io, options);
 }
 
-/** The command among the words, wherever flags stand: `muon --registry=kv list` is `muon list --registry=kv`. */
-function find(
+/**
+ * Finds the command among the arguments, wherever the flags are: `muon --registry=kv list` is the same as `muon list
+ * --registry=kv`.
+ */
+function splitCommand(
   args: readonly string[],
 ): { readonly entry?: CommandEntry; readonly word?: string; readonly rest: readonly string[] } {
-  for (let at = 0; at < args.length; at++) {
-    const word = args[at]!;
+  for (let index = 0; index < args.length; index++) {
+    const word = args[index]!;
     if (word === "--") break;
     if (word.startsWith("-")) {
-      if (hasValue(word, args.slice(at + 1))) at++;
+      if (hasValue(word, args.slice(index + 1))) index++;
       continue;
     }
-    const rest = args.toSpliced(at, 1);
-    // Go Micro writes `registry list` for `list`.
-    if (word === "registry" && findCommand(rest[at] ?? "") !== undefined) {
-      return { entry: findCommand(rest[at]!)!, rest: rest.toSpliced(at, 1) };
+    const rest = args.toSpliced(index, 1);
+    // Accept `registry list` for `list`, and likewise for other commands, because Go Micro writes them that way.
+    if (word === "registry" && findCommand(rest[index] ?? "") !== undefined) {
+      return { entry: findCommand(rest[index]!)!, rest: rest.toSpliced(index, 1) };
     }
     const entry = findCommand(word);
     return entry === undefined ? { word, rest } : { entry, rest };
@@ -83,19 +86,20 @@ function find(
 /** Whether the word after a flag is its value. */
 function hasValue(flag: string, rest: readonly string[]): boolean {
   if (flag.includes("=")) return false;
-  const common = COMMON_FLAGS[flag.slice(2) as keyof typeof COMMON_FLAGS];
-  if (common !== undefined) return common.type !== "boolean";
+  const commonFlag = COMMON_FLAGS[flag.slice(2) as keyof typeof COMMON_FLAGS];
+  if (commonFlag !== undefined) return commonFlag.type !== "boolean";
   const isCommand = (word = "") => word === "registry" || findCommand(word) !== undefined;
-  // A flag of the command's own is not known yet.
+  // Guess for a command-specific flag, whose type is not known yet: the next word is its value if that word is not a
+  // command or a flag, and a command follows later.
   return takesValue(flag) ?? globalTakesValue(flag) ??
     (!isCommand(rest[0]) && !rest[0]?.startsWith("-") && rest.some((word) => isCommand(word)));
 }
 
 function unknownCommand(word: string): Error {
   const names = COMMANDS.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
-  const meant = nearest(word, names);
+  const suggestion = nearest(word, names);
   return wrongUse(
-    `There is no command ${word}${meant === undefined ? "" : `; did you mean ${meant}?`}`,
+    `There is no command ${word}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
     "muon help",
   );
 }

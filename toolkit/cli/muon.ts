@@ -1,13 +1,14 @@
 #!/usr/bin/env node
 /**
- * The program `muon`.
+ * The entry point of the `muon` executable.
  *
  * @module
  */
 
 import process from "node:process";
 
-// Import everything else after this check: an older Node cannot load it, and would not say why.
+// Check the Node version before importing anything else: an older Node cannot load the other modules, and would not say
+// why.
 const [major = 0, minor = 0] = process.versions.node.split(".").map(Number);
 const isNode = !("Deno" in globalThis) && !("Bun" in globalThis);
 if (isNode && (major < 22 || (major === 22 && minor < 18) || (major === 24 && minor < 2) || major === 23)) {
@@ -22,6 +23,6 @@ const [{ main }, { terminal }, { commandSystem }] = await Promise.all([
   import("./terminal.ts"),
   import("./command_system.ts"),
 ]);
-// A registry's watch does not keep a process alive: Node would end it while it waits.
+// Keep the process alive with a timer. Watching a registry does not do that, so Node would exit while a command waits.
 setInterval(() => {}, 2 ** 30);
 process.exit(await main(process.argv.slice(2), terminal(), { system: await commandSystem() }));

@@ -1,5 +1,5 @@
 /**
- * Asks each node for its health and its failing checks.
+ * Queries each node for its health and its failing checks.
  *
  * @module
  */
@@ -9,39 +9,40 @@ import { isObject } from "../../runtime/model/record/record.ts";
 import type { Health } from "../../runtime/server/debug.ts";
 import { eachNode, type NodeAnswer } from "./nodes.ts";
 
-/** What a node said to `Debug.Health`, and its failing checks. */
+/** A node's response to `Debug.Health`, together with its failing checks. */
 export interface HealthAnswer extends NodeAnswer<Health> {
-  /** Why its checks fail, by their names; `undefined`: none fails. */
+  /** The reason for each failing check, by the check's name. It is `undefined` if no check fails. */
   readonly failing: Readonly<Record<string, unknown>> | undefined;
 }
 
 /**
- * Asks all nodes. Unless `runsChecks` is `false`, they also run their checks now: an idle node has an old result, and
- * older releases keep none.
+ * Queries the health of all nodes. Unless `runsChecks` is `false`, it also makes the nodes run their readiness checks,
+ * because an idle node has only a stale result, and older releases store no result.
  */
 export async function healthOfNodes(
   line: Parameters<typeof eachNode>[0],
   records: readonly ServiceRecord[],
-  { runsChecks = true, ...how }: {
+  { runsChecks = true, ...options }: {
     readonly signal: AbortSignal;
     readonly warm?: boolean;
     readonly runsChecks?: boolean;
   },
 ): Promise<readonly HealthAnswer[]> {
-  const answers = await eachNode<Health>(line, records, { ...how, endpoint: "Debug.Health" });
-  const running = answers.filter(({ value }) => runsChecks && value?.status === "ok")
+  const responses = await eachNode<Health>(line, records, { ...options, endpoint: "Debug.Health" });
+  const recordsToCheck = responses.filter(({ value }) => runsChecks && value?.status === "ok")
     .map(({ record, node }) => ({ ...record, nodes: [node] }));
-  const checked = await eachNode<{ readonly failing?: unknown }>(line, running, {
+  const readyResponses = await eachNode<{ readonly failing?: unknown }>(line, recordsToCheck, {
     endpoint: "Debug.Ready",
-    signal: how.signal,
+    signal: options.signal,
   });
-  const failingNow = new Map(checked.map(({ node, value }) => [node, value?.failing]));
-  return answers.map((answer) => {
-    const { unready, deaf, warnings } = answer.value ?? {};
-    const failing = [unready, failingNow.get(answer.node)].filter(isObject)
+  const failingNow = new Map(readyResponses.map(({ node, value }) => [node, value?.failing]));
+  return responses.map((response) => {
+    const { unready, deaf, warnings } = response.value ?? {};
+    const failing = [unready, failingNow.get(response.node)].filter(isObject)
       .flatMap((checks) => Object.entries(checks))
-      // `Debug.Ready` also lists the subscriptions with a problem or a warning, which have a message of their own.
+      // Leave out the subscriptions that have a problem or a warning: `Debug.Ready` lists them too, but they are
+      // reported separately.
       .filter(([name]) => !Object.hasOwn({ ...Object(deaf), ...Object(warnings) }, name));
-    return { ...answer, failing: failing.length === 0 ? undefined : Object.fromEntries(failing) };
+    return { ...response, failing: failing.length === 0 ? undefined : Object.fromEntries(failing) };
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Asks each node of a service by itself.
+ * Calls each node of a service directly, and collects the responses.
  *
  * @module
  */
@@ -13,37 +13,33 @@ import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
 export { type Described, describeRecord, toNode };
 
-/** How long a node has to answer, in ms. */
-const PATIENCE = 2_000;
+/** The default timeout for a node's response, in ms. */
+const NODE_TIMEOUT = 2_000;
 
-/** What one node said. */
+/** The result of calling one node: its response, or an error. */
 export interface NodeAnswer<T> {
-  /** The record that contains it. */
+  /** The service record that lists the node. */
   readonly record: ServiceRecord;
-  /** The node. */
+  /** The node that was called. */
   readonly node: Node;
-  /** Its answer. */
+  /** The node's response, if the call succeeded. */
   readonly value?: T;
-  /** Why there is none. */
+  /** The error, if the call failed. */
   readonly error?: MuonError;
-  /** How long it took, in ms. */
+  /** Duration of the call, in ms. */
   readonly ms: number;
 }
 
-/**
- * Calls an endpoint of every node, each directly.
- *
- * @param ask Calls; by default the endpoint once.
- */
+/** Calls an endpoint on every node directly, and returns the response or error of each node. */
 export async function eachNode<T>(
   line: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
   records: readonly ServiceRecord[],
-  { endpoint, signal, warm = false, patience = PATIENCE }: {
+  { endpoint, signal, warm = false, patience = NODE_TIMEOUT }: {
     readonly endpoint: string;
     readonly signal: AbortSignal;
-    /** Whether a second call is timed, as the first one connects. */
+    /** Whether to call twice and time only the second call, because the first call also opens the connection. */
     readonly warm?: boolean;
-    /** How long a node has to answer if there is no `--timeout`, in ms. */
+    /** The timeout of each call if `--timeout` is not set, in ms. */
     readonly patience?: number;
   },
 ): Promise<readonly NodeAnswer<T>[]> {
@@ -52,34 +48,40 @@ export async function eachNode<T>(
   const timeout = line.flags.timeout ?? patience;
   return await askEach(placesOf(records), async ({ record, node }) => {
     const call = () => mesh.call<T>(record.name, endpoint, undefined, { ...toNode(node), timeout, signal });
-    let started = clock.now();
+    let startedAt = clock.now();
     try {
       let value = await call();
       if (warm) {
-        started = clock.now();
+        startedAt = clock.now();
         value = await call();
       }
-      return { record, node, value, ms: clock.now() - started };
+      return { record, node, value, ms: clock.now() - startedAt };
     } catch (error) {
       signal.throwIfAborted();
-      return { record, node, error: MuonError.from(error), ms: clock.now() - started };
+      return { record, node, error: MuonError.from(error), ms: clock.now() - startedAt };
     }
   });
 }
 
-/** Whether a node answered, if only that it has no `Debug`, as Go Micro's of some versions have none. */
+/**
+ * Returns whether a node responded. An error that says that the node has no `Debug` endpoint counts as a response,
+ * because the nodes of some Go Micro versions lack it.
+ */
 export function isAlive({ node, error }: NodeAnswer<unknown>): boolean {
   if (error === undefined || lacksEndpoint(error)) return true;
   return isWebServer(node) && MuonError.from(error.cause ?? error).code === 404;
 }
 
-/** Why a node did not answer, in a few words. */
+/** Returns a short text that says why a call to a node failed. */
 export function reasonOf({ status, detail }: MuonError): string {
   const reason = detail.slice(detail.lastIndexOf(": ") + 1).trim();
   return reason.length > 0 && reason.length < 60 ? `${status}: ${reason}` : status;
 }
 
-/** Returns the records with their methods. The nodes are asked only if the registry does not know them. */
+/**
+ * Returns the records with their methods filled in. A service's nodes are queried only if the registry does not list
+ * its methods.
+ */
 export function withAllMethods(
   line: Parameters<typeof describeRecord>[0],
   records: readonly ServiceRecord[],

@@ -1,5 +1,5 @@
 /**
- * Notes for a command that uses another broker or store than the running services, and so has no effect on them.
+ * Warns if a command uses a different broker or store than the running services, and so has no effect on them.
  *
  * @module
  */
@@ -19,107 +19,123 @@ import { writeNote } from "./errors.ts";
 import { describeRecord } from "./nodes.ts";
 import { allServices } from "./services.ts";
 
-type Line = CommandLine<typeof COMMON_FLAGS>;
+type CommonCommandLine = CommandLine<typeof COMMON_FLAGS>;
 
-/** How long a note may delay its command, in ms, unless `--timeout` is set. */
-const PATIENCE = 1_000;
-/** The name of the store in the default file. */
+/** The longest time for which these checks may delay the command if `--timeout` is not set, in ms. */
+const CHECK_TIMEOUT = 1_000;
+/** The name of the default store, which is a local SQLite file. */
 const DEFAULT_STORE = "sqlite";
 
-/** Names the services that use another kind of broker. Their records do not have the broker's address. */
-export async function noteOtherBrokers(io: Io, line: Line): Promise<void> {
-  // The command itself reports a broker that cannot be opened.
+/**
+ * Warns about the services that use a different kind of broker than the command. Addresses cannot be compared, because
+ * the services' records do not have the broker's address.
+ */
+export async function noteOtherBrokers(io: Io, line: CommonCommandLine): Promise<void> {
+  // Ignore a broker that cannot be opened, because the command itself reports that error.
   const broker = await line.broker().catch((): undefined => undefined);
   if (broker === undefined) return;
   const { name } = broker;
   await withRecords(io, line, (records) => {
-    for (const [other, services] of withOtherBrokers(records, name)) {
+    for (const [otherBackend, services] of withOtherBrokers(records, name)) {
       writeNote(
         io,
-        `This command uses the broker ${name}, but these services use ${other}: ${[...services].join(", ")}`,
+        `This command uses the broker ${name}, but these services use ${otherBackend}: ${
+          [...services].join(", ")
+        }`,
         "to reach their events, run it with the same MUON_BROKER or --broker as the services",
       );
     }
   });
 }
 
-/** Names the services that read a config from another store than the one at `url`, and returns them. */
+/** Warns about the services that read a config from a different store than the one at `url`, and returns their names. */
 export async function noteOtherStores(
   io: Io,
-  line: Line,
+  line: CommonCommandLine,
   { config, url }: { readonly config: string; readonly url: string },
 ): Promise<ReadonlySet<string>> {
-  const own = storeName(url);
-  if (own === undefined) return new Set();
-  const others = new Map<string, Set<string>>();
+  const commandStore = storeName(url);
+  if (commandStore === undefined) return new Set();
+  const servicesByStore = new Map<string, Set<string>>();
   await withRecords(io, line, (records, signal) =>
     Promise.all(
       records.filter(isMuon).map(async (record) => {
-        const store = await otherStoreOf(line, record, { config, own, signal });
+        const store = await otherStoreOf(line, record, { config, own: commandStore, signal });
         if (store === undefined) return;
-        others.set(store, (others.get(store) ?? new Set<string>()).add(record.name));
+        servicesByStore.set(store, (servicesByStore.get(store) ?? new Set<string>()).add(record.name));
       }),
     ));
-  for (const [other, services] of others) {
+  for (const [otherBackend, services] of servicesByStore) {
     writeNote(
       io,
-      `This command uses the store ${own}, but these services use ${other}: ${
+      `This command uses the store ${commandStore}, but these services use ${otherBackend}: ${
         [...services].sort().join(", ")
       }`,
       "to change their settings, run it with the same MUON_KV or --kv as the services",
     );
   }
-  return new Set([...others.values()].flatMap((services) => [...services]));
+  return new Set([...servicesByStore.values()].flatMap((services) => [...services]));
 }
 
-/** Describes the store from which a service reads a config, if that store is known to differ from `own`. */
+/**
+ * Describes the store from which a service reads a config, if that store is known to differ from the command's store,
+ * `own`.
+ */
 async function otherStoreOf(
-  line: Line,
+  line: CommonCommandLine,
   record: ServiceRecord,
-  { config, own, signal }: { readonly config: string; readonly own: string; readonly signal: AbortSignal },
+  { config, own: commandStore, signal }: {
+    readonly config: string;
+    readonly own: string;
+    readonly signal: AbortSignal;
+  },
 ): Promise<string | undefined> {
   const resource = `config ${config}`;
   const { resources } = await readUsage(line, record, signal);
   const report = resources.find(({ name }) => name === resource);
   const url = report?.facts.findLast(({ name }) => name === STORE_FACT)?.value;
   if (url !== undefined && storeName(url) !== DEFAULT_STORE) {
-    return storeName(url) === own ? undefined : storeName(url);
+    return storeName(url) === commandStore ? undefined : storeName(url);
   }
-  // Nodes of other users and of earlier releases do not report the store, but their metadata identifies a default file.
+  // Fall back to the nodes' metadata, which identifies a default file. Nodes of other users and of earlier releases do
+  // not report their store.
   if (report === undefined) {
     const { describe } = await describeRecord(line, record, signal);
     if (!describe?.uses?.includes(resource)) return undefined;
   }
   const files = record.nodes.flatMap(({ metadata }): string | string[] => metadata.muon_local_store ?? []);
-  if (own !== DEFAULT_STORE) return files.length > 0 ? DEFAULT_STORE : undefined;
+  if (commandStore !== DEFAULT_STORE) return files.length > 0 ? DEFAULT_STORE : undefined;
   if (files.length === 0) return url === undefined ? "another store" : undefined;
   return files.includes(localStoreId(line.system.platform))
     ? undefined
     : "the default file of another user or host";
 }
 
-/** Whether a service has nodes of muon. */
+/** Returns whether any node of a service runs muon. */
 export function isMuon({ nodes }: ServiceRecord): boolean {
   return nodes.some(({ metadata }) => metadata.server === "muon");
 }
 
-/** Names a store without its credentials. Returns `undefined` for `muon:`, because `muon os` may use any store. */
+/**
+ * Returns a name for a store that does not contain its credentials. Returns `undefined` for `muon:`, because `muon os`
+ * may use any store.
+ */
 function storeName(url: string): string | undefined {
   const { name, address } = splitUrl(url);
   return name === "muon" ? undefined : placeName(name, address);
 }
 
-/** Runs a check on the records of all services, and gives up if it fails or takes too long. */
+/** Runs a check on the records of all services. If the check fails or takes too long, it is silently abandoned. */
 async function withRecords(
   io: Io,
-  line: Line,
+  line: CommonCommandLine,
   check: (records: readonly ServiceRecord[], signal: AbortSignal) => unknown,
 ): Promise<void> {
-  using deadline = abortAfter(line.system.clock, line.flags.timeout ?? PATIENCE);
+  using deadline = abortAfter(line.system.clock, line.flags.timeout ?? CHECK_TIMEOUT);
   const signal = AbortSignal.any([io.signal, deadline.signal]);
   const checking = line.registry()
     .then((registry) => allServices(registry, signal))
     .then((services) => check(services.flatMap(({ records }) => records), signal));
-  // A note is only advice, so the command must also work without the registry.
+  // Ignore errors: the warning is only advice, and the command must also work without the registry.
   await until(signal, checking).catch(() => {});
 }

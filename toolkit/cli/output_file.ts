@@ -1,5 +1,5 @@
 /**
- * Writes what a command makes to stdout, or to the file of `--out`.
+ * Writes the result of a command to stdout, or to the file that `--out` names.
  *
  * @module
  */
@@ -9,13 +9,13 @@ import { fileReason } from "../../runtime/system/file_error.ts";
 import type { Io } from "./command.ts";
 import { wrongUse } from "./command.ts";
 
-/** The flag of commands that make a file. */
+/** The flag `--out`, for commands that generate a file. */
 export const OUT_FLAG = { out: { type: "string", help: "File to write instead of stdout" } } as const;
 
 /**
- * Writes a text.
+ * Writes a text to a file or to stdout.
  *
- * @param file Where to; `undefined`: to stdout.
+ * @param file The file to write. If it is `undefined`, the text goes to stdout.
  * @throws {CommandError} If the file cannot be written.
  */
 export async function writeOutput(

@@ -1,5 +1,5 @@
 /**
- * What `muon` says by itself: its commands, what is running here, and what to try.
+ * The output of `muon` without a command: the list of commands, the running services, and what to try next.
  *
  * @module
  */
@@ -13,11 +13,11 @@ import { VERSION } from "./version.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";
 
-/** Prints it. */
+/** Prints the overview, and returns the exit code. */
 export async function overview(io: Io, line: CommandLine): Promise<number> {
   const { bold, dim } = styleOf(io);
   const registry = await line.registry();
-  const place = `registry ${registry.name}`;
+  const registryLabel = `registry ${registry.name}`;
   let services: readonly KnownService[] = [];
   let problem: string | undefined;
   try {
@@ -46,17 +46,17 @@ export async function overview(io: Io, line: CommandLine): Promise<number> {
   );
   const [first] = services;
   if (problem !== undefined) {
-    io.out(`The ${place} cannot be read: ${clean(problem)}\nTry  ${bold("muon doctor")}\n`);
+    io.out(`The ${registryLabel} cannot be read: ${clean(problem)}\nTry  ${bold("muon doctor")}\n`);
   } else if (first === undefined) {
     io.out(
-      `Nothing is running here (${place}).\n` +
+      `Nothing is running here (${registryLabel}).\n` +
         `Create a service:  ${bold("muon new hello")}   Or name the registry that yours use:  ${
           bold("muon --registry mdns")
         }\n`,
     );
   } else {
     io.out(
-      `Here: ${count(services.length, "service")} on ${count(nodes, "node")} (${place}). ` +
+      `Here: ${countText(services.length, "service")} on ${countText(nodes, "node")} (${registryLabel}). ` +
         `Try  ${bold(`muon get ${clean(first.name)}`)}  or  ${bold("muon web")}\n`,
     );
   }
@@ -68,6 +68,6 @@ export async function overview(io: Io, line: CommandLine): Promise<number> {
   return problem === undefined ? 0 : 1;
 }
 
-function count(number: number, what: string): string {
-  return `${number} ${what}${number === 1 ? "" : "s"}`;
+function countText(number: number, noun: string): string {
+  return `${number} ${noun}${number === 1 ? "" : "s"}`;
 }

@@ -1,5 +1,6 @@
 /**
- * The copy of muon that is running. muon is in no registry, so this is what a new project depends on.
+ * Locates the running copy of muon. A new project depends on this copy, because muon is not published in any package
+ * registry.
  *
  * @module
  */
@@ -9,39 +10,40 @@ import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** Where a project finds muon. */
+/** The location of the muon package that a project depends on. */
 export interface OwnPackage {
-  /** Its folder, from the project's, with `/`. */
+  /** The package's folder, relative to the project's folder, with `/` as the separator. */
   readonly path: string;
-  /** Whether it is a clone, which runs from its sources. */
+  /** Whether the package is a clone of muon's repository, which runs from its sources. */
   readonly isClone: boolean;
 }
 
-/** Where a project keeps its own copy of muon. */
+/** The folder in which a project keeps its own copy of muon. */
 export const VENDOR = "./vendor/muon";
 
 /**
- * Makes this copy of muon available to a project. A built package is copied into it, as its own folder may be a cache
- * and is outside of a container's build context. A clone stays where it is.
+ * Makes the running copy of muon available to a project. A built package is copied into the project, because its own
+ * folder may be a cache, and is outside a container's build context. A clone stays where it is.
  *
- * @returns `undefined` in a binary, which has no package.
+ * @returns `undefined` if muon runs as a single binary, which has no package.
  */
 export async function shareOwnPackage(project: string): Promise<OwnPackage | undefined> {
-  const found = await findPackage();
-  if (found === undefined) return undefined;
+  const ownPackage = await findPackage();
+  if (ownPackage === undefined) return undefined;
   if (import.meta.url.endsWith(".ts")) {
-    return { path: relative(project, found.home).replaceAll(sep, "/"), isClone: true };
+    return { path: relative(project, ownPackage.home).replaceAll(sep, "/"), isClone: true };
   }
   for (const name of ["dist", "LICENSE"]) {
-    await cp(join(found.home, name), join(project, VENDOR, name), {
+    await cp(join(ownPackage.home, name), join(project, VENDOR, name), {
       recursive: true,
       dereference: true,
       filter: (path) => existsSync(path) && !path.endsWith(".mts"),
     });
   }
-  // Package managers would try to build a folder that has the first two, and Deno warns about the third.
+  // Remove these fields: package managers would try to build a folder that has `scripts` and `devDependencies`, and
+  // Deno warns about `overrides`.
   const manifest = {
-    ...found.manifest,
+    ...ownPackage.manifest,
     scripts: undefined,
     devDependencies: undefined,
     overrides: undefined,
@@ -55,8 +57,9 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
 }
 
 /**
- * Lets Deno read the types of a project's copy of muon. npm links that folder, and outside of `node_modules`, Deno finds a
- * declaration file only by its full name. tsc accepts such names only with `skipLibCheck`.
+ * Rewrites the imports in the declaration files of a project's copy of muon to end in `.d.ts`, so that Deno can read
+ * the types. npm links that folder, and outside of `node_modules`, Deno finds a declaration file only by its full name.
+ * tsc accepts such names only with `skipLibCheck`.
  */
 export async function nameDeclarationsInFull(project: string): Promise<void> {
   const dist = join(project, VENDOR, "dist");

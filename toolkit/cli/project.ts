@@ -1,5 +1,5 @@
 /**
- * The file `muon.json`, from which commands in a project's folder take its namespace.
+ * Reads the project file `muon.json`. Commands that run in a project's folder take the namespace from this file.
  *
  * @module
  */
@@ -12,10 +12,13 @@ import { parseValue } from "../../runtime/config/flag_values.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
 import { fileReason } from "../../runtime/system/file_error.ts";
 
-/** Name of the file. */
+/** The name of the project file. */
 export const PROJECT_FILE = "muon.json";
 
-/** Returns the namespace of the working directory's project. A directory that was deleted has none. */
+/**
+ * Returns the namespace of the project that contains the working directory. Returns `undefined` if that directory was
+ * deleted.
+ */
 export async function namespaceHere(): Promise<string | undefined> {
   let folder: string;
   try {
@@ -27,10 +30,10 @@ export async function namespaceHere(): Promise<string | undefined> {
 }
 
 /**
- * Returns the namespace in the nearest `muon.json`, in a folder or above it. Its other entries count only if
- * `--config_file` names it.
+ * Returns the namespace from the nearest `muon.json`, in a folder or above it. The file's other settings apply only if
+ * `--config_file` names the file.
  *
- * @throws {UsageError} As {@link projectEntry}, and if the namespace is invalid.
+ * @throws {UsageError} In the same cases as {@link projectEntry}, and if the namespace is invalid.
  */
 export async function projectNamespace(folder: string): Promise<string | undefined> {
   const path = join(folder, PROJECT_FILE);
@@ -43,9 +46,10 @@ export async function projectNamespace(folder: string): Promise<string | undefin
 }
 
 /**
- * Returns an entry of a `muon.json`, which is read as a config file; `undefined` if there is no such file or entry.
+ * Returns the value of a key in a `muon.json`, which is parsed as a config file. Returns `undefined` if there is no
+ * such file or key.
  *
- * @throws {UsageError} If the file cannot be read, or has a fault that concerns this entry.
+ * @throws {UsageError} If the file cannot be read, or has a syntax error that may affect this key.
  */
 export async function projectEntry(path: string, key: string): Promise<unknown> {
   if (!await isFile(path)) return undefined;
@@ -53,17 +57,18 @@ export async function projectEntry(path: string, key: string): Promise<unknown> 
     throw new UsageError(`Cannot read ${path}: ${fileReason(error)}`);
   });
   const { parseConfig } = await import("../../runtime/config/config_formats.ts");
-  return await parseConfig(bytes, { path, what: path }).then(({ values }) => values[key], (fault) => {
-    // Every command in and below the folder reads the file, so a fault elsewhere in it must not stop them.
+  return await parseConfig(bytes, { path, what: path }).then(({ values }) => values[key], (parseError) => {
+    // Tolerate an error that does not affect this key. Every command in or below the folder reads the file, and such an
+    // error must not stop them all.
     const text = looseText(bytes);
     if (!new RegExp(`\\b${key}\\W?\\s*:|"${key}"`).test(text.replaceAll("\0", ""))) return undefined;
     const entry = intactEntry(text, key);
-    if (entry === undefined) throw fault;
+    if (entry === undefined) throw parseError;
     return entry.value;
   });
 }
 
-/** Reads an entry of JSON that has invalid bytes in other entries, or invisible characters around it. */
+/** Reads one key from a JSON text that has invalid bytes in other entries, or invisible characters at its start or end. */
 function intactEntry(text: string, key: string): { readonly value: unknown } | undefined {
   try {
     const value: unknown = JSON.parse(text.trim())[key];
@@ -73,7 +78,10 @@ function intactEntry(text: string, key: string): { readonly value: unknown } | u
   }
 }
 
-/** A folder that this user cannot enter is not the user's project. */
+/**
+ * Returns whether a path is a file. Any error counts as no, because a folder that this user cannot enter is not the
+ * user's project.
+ */
 function isFile(path: string): Promise<boolean> {
-  return stat(path).then((found) => found.isFile(), () => false);
+  return stat(path).then((stats) => stats.isFile(), () => false);
 }

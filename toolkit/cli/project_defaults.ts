@@ -1,6 +1,6 @@
 /**
- * A command's section in the `muon.json` of the working directory, such as `{ "dev": { "files": ["main.ts"] } }`. Only
- * that folder's file counts, so paths in the section mean the same as on the command line.
+ * Reads a command's section in the `muon.json` of the working directory, such as `{ "dev": { "files": ["main.ts"] } }`.
+ * Parent folders are not searched, so paths in the section mean the same as on the command line.
  *
  * @module
  */
@@ -14,14 +14,16 @@ import { FLAGS } from "../../runtime/config/flag_table.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
 import { PROJECT_FILE, projectEntry } from "./project.ts";
 
-/** The key for the command's words. Each other key is a flag. */
-const FILES = "files";
+/** The key in a command's section that holds its positional arguments. Every other key is a flag. */
+const FILES_KEY = "files";
 
 /**
- * Adds the flags of a command's section to its arguments, except those that the arguments or variables set.
+ * Adds the flags from a command's section to its arguments, except flags that the arguments or environment variables
+ * already set.
  *
- * @returns The arguments, and a note for each unknown key. That is no error: a program may have settings of this name.
- * @throws {UsageError} If the file is no JSON.
+ * @returns The arguments, and a notice for each unknown key. An unknown key is not an error, because the user's program
+ *   may have its own settings in a section of this name.
+ * @throws {UsageError} If the file is not valid JSON.
  */
 export async function withProjectFlags(
   args: readonly string[],
@@ -32,12 +34,12 @@ export async function withProjectFlags(
     readonly withoutVariables: readonly string[];
   },
 ): Promise<{ readonly args: readonly string[]; readonly notes: readonly string[] }> {
-  const known = [
+  const knownFlags = [
     ...Object.keys(command.flags),
     ...command.serviceFlags,
     ...Object.keys(FLAGS).filter((name) => FLAGS[name]!.mesh),
   ];
-  const given = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
+  const givenFlags = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
     .map((word) => /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_"));
   const added: string[] = [];
   const notes: string[] = [];
@@ -47,12 +49,13 @@ export async function withProjectFlags(
       ? []
       : [variableOf(name), `MICRO_${name.toUpperCase()}`];
     if (
-      name === FILES || value === null || given.includes(name) || variables.some((each) => process.env[each])
+      name === FILES_KEY || value === null || givenFlags.includes(name) ||
+      variables.some((variable) => process.env[variable])
     ) continue;
-    if (!known.includes(name)) {
+    if (!knownFlags.includes(name)) {
       notes.push(
         `"${command.name}.${key}" in ${PROJECT_FILE} is no flag of muon ${command.name}${
-          didYouMean(name, [FILES, ...known])
+          didYouMean(name, [FILES_KEY, ...knownFlags])
         }`,
       );
       continue;
@@ -60,7 +63,8 @@ export async function withProjectFlags(
     const values = isObject(value) && !Array.isArray(value)
       ? Object.entries(value).map((pair) => pair.join("="))
       : [value].flat();
-    // A command's own lists have commas, while muon's flags are repeated.
+    // Join a list with commas for a command's own string flag. For muon's general flags, repeat the flag for each
+    // value.
     const texts = command.flags[name]?.type === "string" ? [values.join(",")] : values;
     added.push(...texts.map((text) => `--${name}=${text}`));
   }
@@ -68,14 +72,14 @@ export async function withProjectFlags(
 }
 
 /**
- * Returns the files that a command's section names.
+ * Returns the files that a command's section lists.
  *
- * @throws {UsageError} If they are no list of texts, or the file is no JSON.
+ * @throws {UsageError} If `files` is not a list of strings, or the file is not valid JSON.
  */
 export async function projectFiles(command: string): Promise<readonly string[]> {
-  const files = (await sectionOf(command))[FILES] ?? [];
+  const files = (await sectionOf(command))[FILES_KEY] ?? [];
   if (Array.isArray(files) && files.every((file) => typeof file === "string")) return files;
-  throw new UsageError(`"${command}.${FILES}" in ${PROJECT_FILE} must be a list, as ["main.ts"]`);
+  throw new UsageError(`"${command}.${FILES_KEY}" in ${PROJECT_FILE} must be a list, as ["main.ts"]`);
 }
 
 async function sectionOf(command: string): Promise<Readonly<Record<string, unknown>>> {

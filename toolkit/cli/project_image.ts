@@ -6,21 +6,21 @@
 
 import { type OwnPackage, VENDOR } from "./own_package.ts";
 
-/** How a runtime's image installs and starts a project. */
-interface Image {
+/** The base image for a runtime, and the commands that install and start a project in it. */
+interface DockerImage {
   readonly from: string;
   /** The command that installs the packages. */
   readonly install: string;
-  /** The command before the name of the entry file. */
+  /** The command that starts the project, without the name of the entry file. */
   readonly entrypoint: readonly string[];
 }
 
-const IMAGES: Readonly<Record<string, Image>> = {
+const IMAGES: Readonly<Record<string, DockerImage>> = {
   node: {
     from: "node:24-slim",
-    // The image lacks the project's .npmrc, which has the first flag.
+    // Pass `--install-links` explicitly, because the image lacks the project's `.npmrc`, which sets it.
     install: "npm install --install-links --omit=dev --no-audit --no-fund",
-    // npm and npx would not pass SIGTERM on.
+    // Start Node directly, because npm and npx would not forward SIGTERM.
     entrypoint: ["node", "--import", "tsx"],
   },
   bun: { from: "oven/bun:1.4", install: "bun install --production", entrypoint: ["bun"] },
@@ -31,7 +31,7 @@ const IMAGES: Readonly<Record<string, Image>> = {
   },
 };
 
-const IGNORED = `# The image installs its own packages, and must contain no secrets.
+const DOCKERIGNORE = `# The image installs its own packages, and must contain no secrets.
 **/node_modules
 **/.env
 **/.env.*
@@ -53,14 +53,14 @@ const IGNORED = `# The image installs its own packages, and must contain no secr
 **/*.sqlite-*
 `;
 
-/** Returns the files that build the image of a server's project, by their names. */
+/** Returns the `Dockerfile` and `.dockerignore` of a server project, by file name. */
 export function imageFilesOf(runtime: string, { path }: OwnPackage): Readonly<Record<string, string>> {
   const { from, install, entrypoint } = IMAGES[runtime]!;
-  const outside = path === VENDOR
+  const outsideContextWarning = path === VENDOR
     ? ""
     : `# Docker copies only this folder, and muon is in ${path}. First move muon to ${VENDOR}, and change its path in the manifest.\n`;
   return {
-    "Dockerfile": `${outside}FROM ${from}
+    "Dockerfile": `${outsideContextWarning}FROM ${from}
 WORKDIR /app
 COPY . .
 RUN ${install}
@@ -72,6 +72,6 @@ USER 1000:1000
 ENTRYPOINT [${entrypoint.map((word) => JSON.stringify(word)).join(", ")}]
 CMD ["main.ts"]
 `,
-    ".dockerignore": IGNORED,
+    ".dockerignore": DOCKERIGNORE,
   };
 }

@@ -7,13 +7,16 @@
 import { type OwnPackage, VENDOR } from "./own_package.ts";
 import type { EdgeTemplate, Template } from "./project_template.ts";
 
-/** How a project was created. */
+/** The choices with which a project is created. */
 export interface NewProject {
   readonly template: Template & Partial<EdgeTemplate>;
   readonly runtime: string;
-  /** `undefined` if the user still has to clone muon. */
+  /** The muon package that the project uses, or `undefined` if the user still has to clone muon. */
   readonly muon: OwnPackage | undefined;
-  /** Sections about the database, for a project of `--drizzle`. @default {the project has no database} */
+  /**
+   * README sections about the database, for a project that is created with `--drizzle`.
+   * @default {the project has no database}
+   */
   readonly sections?: string;
 }
 

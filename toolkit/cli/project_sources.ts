@@ -1,5 +1,5 @@
 /**
- * The source files of a project that `muon new` creates. They are written as `deno fmt` formats them.
+ * The source files of a project that `muon new` creates. Their text is formatted as `deno fmt` would format it.
  *
  * @module
  */
@@ -7,51 +7,54 @@
 import { isNamespace } from "../../runtime/system/namespace.ts";
 import { PROJECT_FILE } from "./project.ts";
 
-/** Texts by the names of their files. */
+/** The contents of files, by file name. */
 export type Files = Readonly<Record<string, string>>;
 
 /** The default line width of `deno fmt`. */
-const WIDTH = 80;
+const LINE_WIDTH = 80;
 
 /** Returns the text of a JSON file. */
 export function json(value: object): string {
   return `${JSON.stringify(value, null, 2)}\n`;
 }
 
-/** Returns a statement with a list in braces: on one line if that fits, and otherwise with a line for each member. */
+/** Formats a statement that has a list in braces: on one line if that fits, and otherwise with one line for each member. */
 export function withBraces(before: string, members: readonly string[], after: string): string {
   const line = `${before}{ ${members.join(", ")} }${after}`;
-  if (line.length <= WIDTH) return line;
+  if (line.length <= LINE_WIDTH) return line;
   const indent = /^ */.exec(before)![0];
   return `${before}{\n${members.map((member) => `${indent}  ${member},\n`).join("")}${indent}}${after}`;
 }
 
-/** Returns a statement that ends with a call of one argument: on one line if that fits, and otherwise on three lines. */
+/** Formats a statement that ends in a call with one argument: on one line if that fits, and otherwise on three lines. */
 export function withParentheses(before: string, argument: string): string {
   const line = `${before}(${argument});`;
-  return line.length <= WIDTH ? line : `${before}(\n    ${argument},\n  );`;
+  return line.length <= LINE_WIDTH ? line : `${before}(\n    ${argument},\n  );`;
 }
 
-/** Returns the namespace of a project. The services `shop.orders` and `shop.users` share `shop`. */
+/** Derives a project's namespace from the name of its service. The services `shop.orders` and `shop.users` share `shop`. */
 export function namespaceOf(name: string): string {
   const word = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
-  return [word, `app-${word}`].map((one) => one.slice(0, 32).replace(/-+$/, "")).find(isNamespace)!;
+  return [word, `app-${word}`].map((candidate) => candidate.slice(0, 32).replace(/-+$/, "")).find(
+    isNamespace,
+  )!;
 }
 
-/** Returns the name of a service's class, and its option `handler` if it needs one. */
+/** Returns the name of a service's class, and the source text of its option `handler` if the service needs that option. */
 export function namesOf(name: string): { readonly type: string; readonly handler: readonly string[] } {
   const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
   const pascal = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
-  // Names that a class cannot have, or that the file imports.
+  // Prefix a name with `The` if it is not a valid class name, or if it clashes with another name in the generated file.
   const type = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascal) ? `The${pascal}` : pascal;
   const handler = /^\d|^Debug$/.test(pascal) ? [`handler: "The${pascal}"`] : [];
   return { type, handler };
 }
 
 /**
- * Returns a service of this name, its test, its site, and the file with its namespace.
+ * Returns the source files for a service of this name: the service, its test, its site, and `muon.json`.
  *
- * @param options `route`: whether its method has an `http` route, and its constructor a setting, as on the edge.
+ * @param options `route`: whether the method gets an `http` route and the constructor a setting, as in the edge
+ *   templates.
  */
 export function sourcesOf(name: string, { route = false }: { readonly route?: boolean } = {}): Files {
   const { type, handler } = namesOf(name);

@@ -9,24 +9,27 @@ import { PROJECT_FILE } from "./project.ts";
 import { type Files, json, namesOf, withBraces } from "./project_sources.ts";
 import { VERSION } from "./version.ts";
 
-/** How a runtime installs a project and runs `muon` in it. */
+/**
+ * The project template for a runtime: the commands that install the project, run `muon` and run the tests, and the
+ * project's manifests.
+ */
 export interface Template {
   readonly install: string;
   readonly muon: string;
   readonly test: string;
-  /** Returns the files that name the project's dependencies and scripts. */
+  /** Returns the files that list the project's dependencies and scripts. */
   manifests(name: string, muon: OwnPackage): Files;
 }
 
-const ZOD = "^4.0.0";
+const ZOD_VERSION = "^4.0.0";
 const NODE_TYPES = { "@types/node": "^24.0.0" };
 
-const NODE_TEST = 'tsx --test "*[._]test.ts" "src/**/*[._]test.ts"';
-const IGNORED = "node_modules\n.env\n.env.*\n!.env.example\n";
+const NODE_TEST_COMMAND = 'tsx --test "*[._]test.ts" "src/**/*[._]test.ts"';
+const GITIGNORE = "node_modules\n.env\n.env.*\n!.env.example\n";
 
 const TSCONFIG = json({
   compilerOptions: {
-    // With `lib` in its place, Deno would lack its own types.
+    // Set `target` instead of `lib`, because with `lib` Deno would lack its own types.
     target: "esnext",
     module: "nodenext",
     types: ["node"],
@@ -47,15 +50,15 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
     test: "npm test",
     manifests: (name, muon) => ({
       "package.json": json({
-        // Node runs TypeScript, but no decorators.
-        ...packageOf(name, muon, { tsx: "^4.23.0" }),
+        // Add tsx, because Node runs TypeScript, but not decorators.
+        ...packageJsonOf(name, muon, { tsx: "^4.23.0" }),
         devDependencies: NODE_TYPES,
-        scripts: { start: "tsx main.ts", test: NODE_TEST },
+        scripts: { start: "tsx main.ts", test: NODE_TEST_COMMAND },
       }),
       ".npmrc":
         "# Copy muon into node_modules, where it finds the packages of this project.\ninstall-links=true\n",
       "tsconfig.json": TSCONFIG,
-      ".gitignore": IGNORED,
+      ".gitignore": GITIGNORE,
     }),
   },
   bun: {
@@ -64,21 +67,22 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
     test: "bun run test",
     manifests: (name, muon) => ({
       "package.json": json({
-        ...packageOf(name, muon),
+        ...packageJsonOf(name, muon),
         devDependencies: NODE_TYPES,
         scripts: {
           start: "bun main.ts",
           test: "bun test '--path-ignore-patterns=vendor/**'",
-          // Bytecode spares the binary most of its start. Without --format=esm, it would have no top-level await.
-          // The binary contains the source maps, which Bun also writes beside it.
+          // `--bytecode` removes most of the binary's startup time. `--format=esm` is needed for top-level await. The
+          // `.map` files that Bun writes are deleted, because the binary contains the source maps.
           build:
             `bun build --compile --bytecode --splitting --format=esm --sourcemap main.ts --outfile dist/${name} && rm dist/*.map`,
-          // Bun does not build a folder that it installs.
+          // Build a clone of muon after the installation, because Bun does not build a dependency that it installs from
+          // a folder.
           ...(muon.isClone ? { postinstall: "bun run --cwd node_modules/@muon/muon prepare" } : {}),
         },
       }),
       "tsconfig.json": TSCONFIG,
-      ".gitignore": `${IGNORED}/dist\n`,
+      ".gitignore": `${GITIGNORE}/dist\n`,
     }),
   },
   deno: {
@@ -87,7 +91,7 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
     test: "deno task test",
     manifests: (_, muon) => ({
       "deno.json": json(denoConfigOf(muon)),
-      ".gitignore": IGNORED,
+      ".gitignore": GITIGNORE,
     }),
   },
 };
@@ -103,13 +107,14 @@ function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
         "@muon/muon": `npm:@muon/muon@${VERSION}`,
         "@types/node": `npm:@types/node@${NODE_TYPES["@types/node"]}`,
       }),
-      zod: `npm:zod@${ZOD}`,
+      zod: `npm:zod@${ZOD_VERSION}`,
     },
-    // With "auto", each process copies a linked package anew, while the other processes read that copy.
+    // Use "auto" only for a clone. With "auto", each process copies a linked package again, while other processes are
+    // reading that copy.
     nodeModulesDir: isClone ? "auto" : "manual",
     exclude: ["vendor"],
-    // "kv" is for the registry denokv and the store deno, also in the muon command. Without the other entry, Deno warns
-    // when the signal of a request is read.
+    // "kv" is needed by the registry `denokv` and the store `deno`, also in the `muon` command. Without
+    // "no-legacy-abort", Deno warns when the signal of a request is read.
     unstable: ["kv", "no-legacy-abort"],
     tasks: {
       start: "deno run -A main.ts",
@@ -119,11 +124,11 @@ function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
   };
 }
 
-/** A template of `--edge`. */
+/** A project template for `muon new --edge`. */
 export interface EdgeTemplate extends Template {
   /** The command that serves the site on this machine. */
   readonly dev: string;
-  /** The port of that site. */
+  /** The port on which `dev` serves the site. */
   readonly port: number;
 }
 
@@ -145,15 +150,16 @@ ${withBraces(`await denoDeploy([${namesOf(name).type}], `, ["namespace: project.
       ...TEMPLATES.deno!.manifests(name, muon),
       "deno.json": json({
         ...config,
-        // The platform runs Deno 2.5, which links only packages that are also on npm.
+        // Use a workspace instead of `links`, because Deno Deploy runs Deno 2.5, which links only packages that are
+        // also on npm.
         ...!muon.isClone && { links: undefined, workspace: [muon.path], nodeModulesDir: "auto" },
-        // Deno cannot read the range of Hono's versions in the manifest of a workspace's member.
+        // List Hono here, because Deno cannot read its version range in the manifest of a workspace member.
         imports: {
           ...config.imports,
           ...!muon.isClone && { hono: "npm:hono@^5.0.0" },
           postgres: "npm:postgres@^4.0.0",
         },
-        // Only these tools leave out the project's copy of muon, which the platform needs.
+        // Exclude the project's copy of muon only for `fmt`, `lint` and `test`, because Deno Deploy needs that copy.
         exclude: undefined,
         fmt: { exclude: config.exclude },
         lint: { exclude: config.exclude },
@@ -192,10 +198,10 @@ const app = cloudflare(service, { web });
 export default app;
 export const { internal, MuonObject } = app;
 `,
-    "wrangler.jsonc": wranglerOf(name),
+    "wrangler.jsonc": wranglerConfigOf(name),
     ...TEMPLATES.node!.manifests(name, muon),
     "package.json": json({
-      ...packageOf(name, muon),
+      ...packageJsonOf(name, muon),
       devDependencies: {
         ...NODE_TYPES,
         tsx: "^4.23.0",
@@ -206,18 +212,19 @@ export const { internal, MuonObject } = app;
         dev: "wrangler dev",
         deploy: "wrangler deploy",
         check: "wrangler types --strict-vars=false && tsc",
-        test: NODE_TEST,
+        test: NODE_TEST_COMMAND,
       },
     }),
-    ".gitignore": `${IGNORED}.wrangler\n.dev.vars*\nworker-configuration.d.ts\n`,
+    ".gitignore": `${GITIGNORE}.wrangler\n.dev.vars*\nworker-configuration.d.ts\n`,
   }),
 };
 
-/** The templates of `--edge`, by runtime. wrangler needs Node. */
+/** The templates for `--edge`, by runtime. Cloudflare is listed under `node`, because wrangler needs Node. */
 export const EDGE_TEMPLATES: Readonly<Record<string, EdgeTemplate>> = { node: CLOUDFLARE, deno: DENO_DEPLOY };
 
-function wranglerOf(name: string): string {
-  // A Worker and its queue have names of up to 63 letters, digits and dashes.
+function wranglerConfigOf(name: string): string {
+  // Shorten and clean the name, because the names of a Worker and its queues may have only up to 63 letters, digits and
+  // dashes.
   const worker = name.toLowerCase().replaceAll(/[._]/g, "-").slice(0, 56).replace(/-+$/, "");
   return `{
   "name": "${worker}",
@@ -249,7 +256,11 @@ function wranglerOf(name: string): string {
 `;
 }
 
-function packageOf(name: string, { path }: OwnPackage, more: Readonly<Record<string, string>> = {}): object {
-  const dependencies = { "@muon/muon": `file:${path}`, ...more, zod: ZOD };
+function packageJsonOf(
+  name: string,
+  { path }: OwnPackage,
+  extraDependencies: Readonly<Record<string, string>> = {},
+): object {
+  const dependencies = { "@muon/muon": `file:${path}`, ...extraDependencies, zod: ZOD_VERSION };
   return { name: name.toLowerCase(), version: "0.1.0", private: true, type: "module", dependencies };
 }

@@ -13,9 +13,9 @@ import { writeNote } from "./errors.ts";
 import { linesOf, readInputFile, textOf } from "./input.ts";
 import { writeOutput } from "./output_file.ts";
 
-/** Path at which a sidecar runs commands. */
+/** The URL path at which a sidecar runs commands. */
 export const COMMAND_PATH = "/-/command";
-/** Content type of their output. */
+/** The content type of a command's streamed output. */
 export const OUTPUT_TYPE = "application/x-ndjson";
 /** A sidecar sends a line at least this often, in ms, so that proxies keep the connection open. */
 export const KEEP_ALIVE = 5_000;
@@ -26,32 +26,35 @@ export interface CommandOutput {
   readonly out?: string;
   /** Text for stderr. */
   readonly err?: string;
-  /** A change that the command did not make, because the dashboard must ask first. */
+  /** A change that the command did not make, because the dashboard must first ask the user to confirm it. */
   readonly confirm?: string;
   /** The exit code, in the last line. */
   readonly code?: number;
 }
 
-type Line = CommandLine<typeof PROXY_FLAGS>;
-
-/** Of muon's flags, only these apply. The sidecar has its own registry, broker and so on. */
-const USED = /^MUON_(?:TLS_|CONFIG_FILE|REGISTER_TTL|LOG_)/;
-const NEXT = "check --proxy_address, and that muon sidecar runs there";
+type ProxyCommandLine = CommandLine<typeof PROXY_FLAGS>;
 
 /**
- * Runs a command at the sidecar. Files and stdin are read and written here.
+ * Matches the variables of muon's general flags that still apply with a proxy. The others do not, because the sidecar
+ * has its own registry, broker and so on.
+ */
+const APPLICABLE_VARIABLE = /^MUON_(?:TLS_|CONFIG_FILE|REGISTER_TTL|LOG_)/;
+const PROXY_ADVICE = "check --proxy_address, and that muon sidecar runs there";
+
+/**
+ * Runs a command at the sidecar. Files and stdin are read and written locally.
  *
- * @param command Its name, and the flags that are sent.
- * @returns Its exit code.
+ * @param command The command's name, and the flags that are forwarded to the sidecar.
+ * @returns The command's exit code.
  * @throws {CommandError} If the sidecar cannot be reached, or refuses the request.
  */
 export async function runAtProxy(
   io: Io,
-  line: Line,
+  line: ProxyCommandLine,
   command: { readonly name: string; readonly flags: OwnFlags },
 ): Promise<number> {
   const url = urlOf(line);
-  for (const variable of Object.keys(line.variables).filter((name) => !USED.test(name))) {
+  for (const variable of Object.keys(line.variables).filter((name) => !APPLICABLE_VARIABLE.test(name))) {
     writeNote(
       io,
       `--${variable.slice(5).toLowerCase()} has no effect with --proxy_address: the sidecar uses its own`,
@@ -73,7 +76,7 @@ export async function runAtProxy(
   let text = "";
   try {
     const body = JSON.stringify({ args, stdin, terminal, width, colour });
-    for await (const { out = "", err = "", code } of request(line, { url, body, signal })) {
+    for await (const { out = "", err = "", code } of requestOutput(line, { url, body, signal })) {
       if (file === undefined) io.out(out);
       else text += out;
       io.err(err);
@@ -84,17 +87,17 @@ export async function runAtProxy(
   } catch (cause) {
     if (cause instanceof CommandError) throw cause;
     const message = `Cannot run ${command.name} at ${url.origin}: ${networkReason(cause)}`;
-    throw new CommandError(message, { next: NEXT, status: "unavailable", cause });
+    throw new CommandError(message, { next: PROXY_ADVICE, status: "unavailable", cause });
   }
 }
 
-async function* request(
-  { flags: { proxy_token: token }, options: { tls }, system: { clock, platform } }: Line,
+async function* requestOutput(
+  { flags: { proxy_token: token }, options: { tls }, system: { clock, platform } }: ProxyCommandLine,
   { url, body, signal }: { readonly url: URL; readonly body: string; readonly signal: AbortSignal },
 ): AsyncGenerator<CommandOutput> {
-  const silent = new AbortController();
-  const watch = () => clock.after(4 * KEEP_ALIVE, () => silent.abort());
-  let timer = watch();
+  const idleController = new AbortController();
+  const startIdleTimer = () => clock.after(4 * KEEP_ALIVE, () => idleController.abort());
+  let timer = startIdleTimer();
   try {
     const send = (tls && platform.fetchWith?.(tls)) ?? fetch;
     const response = await send(url, {
@@ -105,13 +108,13 @@ async function* request(
       },
       body,
       redirect: "manual",
-      signal: AbortSignal.any([signal, silent.signal]),
+      signal: AbortSignal.any([signal, idleController.signal]),
     });
     if (response.headers.get("content-type") !== OUTPUT_TYPE) throw await refusalOf(response, url);
     for await (const text of linesOf(response.body!)) {
       timer.cancel();
       yield JSON.parse(text);
-      timer = watch();
+      timer = startIdleTimer();
     }
   } finally {
     timer.cancel();
@@ -129,7 +132,7 @@ async function refusalOf(response: Response, { origin }: URL): Promise<Error> {
   });
 }
 
-function urlOf({ flags: { proxy_address: address = "", proxy_token: token } }: Line): URL {
+function urlOf({ flags: { proxy_address: address = "", proxy_token: token } }: ProxyCommandLine): URL {
   const hasScheme = address.includes("://");
   const base = hasScheme ? address : `http://${address.replace(/^:/, "127.0.0.1:")}`;
   const url = URL.parse(base.replace(/\/$/, "") + COMMAND_PATH);
@@ -148,7 +151,7 @@ function urlOf({ flags: { proxy_address: address = "", proxy_token: token } }: L
   return url;
 }
 
-/** Writes the values of flags as a command line. */
+/** Converts the values of flags back into command-line arguments. */
 function argumentsOf(flags: OwnFlags, values: CommandLine["flags"]): readonly string[] {
   return Object.entries(flags).flatMap(([name, { type }]) => {
     const value = values[name];

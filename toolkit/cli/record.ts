@@ -1,5 +1,5 @@
 /**
- * The record that `register` and `deregister` take.
+ * Parses the service record that `muon register` and `muon deregister` take.
  *
  * @module
  */
@@ -10,13 +10,13 @@ import type { ServiceRecord } from "../../plugin.ts";
 import { type Io, wrongUse } from "./command.ts";
 import { readInput } from "./input.ts";
 
-/** A record, for errors and help. */
+/** An example record, for error messages and help. */
 export const EXAMPLE = `'{"name":"foo","nodes":[{"id":"foo-1","address":"10.0.0.5:90"}]}'`;
 
 /**
- * Reads a record from the command line, a file or stdin, in Go Micro's form.
+ * Reads a record in Go Micro's format from the command line, a file or stdin.
  *
- * @throws {CommandError} That names the field that is wrong.
+ * @throws {CommandError} If the record is invalid. The error names the wrong field.
  */
 export async function readRecord(
   io: Io,
@@ -35,9 +35,9 @@ export async function readRecord(
 }
 
 /**
- * Checks a record that is to be registered. As in Go, field names may be capitalized: `Name`, `Nodes`.
+ * Checks and normalizes a record that is to be registered. As in Go, field names may be capitalized: `Name`, `Nodes`.
  *
- * @throws {TypeError} That names the field that is wrong.
+ * @throws {TypeError} If the record is invalid. The error names the wrong field.
  */
 export function checkedRecord(value: unknown): ServiceRecord {
   const record = parseRecord(withLowerCaseFields(value));

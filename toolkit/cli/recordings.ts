@@ -18,36 +18,37 @@ import type { ServiceRecord } from "../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, type Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
 
-/** Returns what a command needs to ask nodes. */
+/** Returns the client, system and timeout that a command needs in order to query nodes. */
 export async function accessOf(line: CommandLine<typeof COMMON_FLAGS>): Promise<NodeAccess> {
   return { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
 }
 
 /**
- * Asks all processes for their records. Those that cannot be read are named on stderr.
+ * Reads the recordings of all processes. The processes that cannot be read are reported on stderr.
  *
- * @throws {CommandError} If none can be read.
+ * @throws {CommandError} If no process can be read.
  */
 export async function readRecordings(
   line: CommandLine<typeof COMMON_FLAGS>,
   records: readonly ServiceRecord[],
   { request, io }: { readonly request: RecentRequest; readonly io: Io },
 ): Promise<readonly Recording[]> {
-  const found: Recording[] = [];
+  const recordings: Recording[] = [];
   const failures = await read(await accessOf(line), records, {
     request,
     signal: io.signal,
-    take: (part) => found.push(part),
+    take: (recording) => recordings.push(recording),
   });
   reportUnread(io, failures, { all: failures.length === processesOf(records).length });
-  // Nodes respond in any order. Entries with the same time must not change places between two runs.
-  return found.sort((a, b) => a.node.id.localeCompare(b.node.id, "en"));
+  // Sort by node id, because nodes respond in any order. Entries with the same time must appear in the same order in
+  // every run.
+  return recordings.sort((a, b) => a.node.id.localeCompare(b.node.id, "en"));
 }
 
 /**
- * Names the nodes that could not be read on stderr. Nodes of Go Micro, which record nothing, are left out.
+ * Reports on stderr the nodes that could not be read. Nodes of Go Micro, which record nothing, are left out.
  *
- * @throws {CommandError} If `all` could not be read.
+ * @throws {CommandError} If `all` is true, which means that no node could be read.
  */
 export function reportUnread(io: Io, failures: readonly Unread[], { all }: { readonly all: boolean }): void {
   const [first] = failures;

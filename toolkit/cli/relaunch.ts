@@ -12,11 +12,15 @@ import { nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
 import { commandArguments, commandFor } from "./dev/own_command.ts";
 import { argumentsFor, OWN_RUNTIME } from "./dev/program.ts";
 
-/** Is set for the second run. The command moves only once, because two files may need different runtimes. */
-const HAS_MOVED = "_MUON_HAS_MOVED";
+/**
+ * The environment variable that marks a relaunched process. The command relaunches only once, because two files may
+ * need different runtimes.
+ */
+const RELAUNCHED_VARIABLE = "_MUON_HAS_MOVED";
 
 /**
- * Replaces this process, whose import of a file has failed. Returns if no other runtime can do better.
+ * Relaunches the command in another runtime, or with tsx, after this process has failed to import a file. Returns only
+ * if a relaunch would not help.
  *
  * @param options `hasTsx`: whether this process has loaded tsx.
  */
@@ -25,19 +29,20 @@ export async function relaunchFor(
   { hasTsx }: { readonly hasTsx: boolean },
 ): Promise<void> {
   const file = resolve(specifier);
-  if (process.env[HAS_MOVED] !== undefined || !existsSync(file)) return;
+  if (process.env[RELAUNCHED_VARIABLE] !== undefined || !existsSync(file)) return;
   const runtime = await nextRuntime(file, { failed: OWN_RUNTIME }) ?? OWN_RUNTIME;
-  const before = argumentsFor(file, runtime);
+  const runtimeArgs = argumentsFor(file, runtime);
   if (runtime === OWN_RUNTIME) {
-    const wouldAddTsx = runtime.name === "node" && !hasTsx && before.length > 0;
+    const wouldAddTsx = runtime.name === "node" && !hasTsx && runtimeArgs.length > 0;
     if (!wouldAddTsx || await nodeCanLoad(file)) return;
   }
   const command = commandFor(file, runtime);
-  // A compiled binary has no file that another runtime could run.
+  // Do not relaunch a compiled binary, because it has no script that another runtime could run.
   if (/\$bunfs|~BUN/.test(command)) return;
-  const args = [...before, ...commandArguments(file, { runtime }), command, ...process.argv.slice(2)];
-  const env = { ...process.env, [HAS_MOVED]: "true" };
-  // With `execve`, the process keeps its id, so signals reach the new runtime. Windows and Deno lack that function.
+  const args = [...runtimeArgs, ...commandArguments(file, { runtime }), command, ...process.argv.slice(2)];
+  const env = { ...process.env, [RELAUNCHED_VARIABLE]: "true" };
+  // Prefer `execve`, which keeps the process id, so that signals reach the new runtime. Windows and Deno lack that
+  // function, and start a child process instead.
   if (process.platform !== "win32") process.execve?.(runtime.path, [runtime.path, ...args], env);
   process.exit(spawnSync(runtime.path, args, { env, stdio: "inherit" }).status ?? 1);
 }

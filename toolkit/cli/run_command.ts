@@ -1,6 +1,6 @@
 /**
- * Runs one command: reads its flags, and shows what went wrong. It does not know the other commands, so a program with only one
- * of them does not bundle the rest.
+ * Runs one command: parses its flags, and reports errors. This module does not import the other commands, so a program
+ * that needs only one command does not bundle the rest.
  *
  * @module
  */
@@ -26,18 +26,21 @@ import { type CommandFlags, unusedVariables, withoutUnusedFlags } from "./global
 import { namespaceHere } from "./project.ts";
 import { COMMAND_VARIABLES } from "../../runtime/config/unknown_variables.ts";
 
-/** How a command runs. */
+/** Options for running a command. */
 export interface MainOptions {
-  /** Time, chance and the machine. @default {those of the runtime} */
+  /** The clock, randomness and platform that the command uses. @default {those of the runtime} */
   readonly system?: System;
-  /** Options for what no flag, variable or file says. @default {only errors are logged} */
+  /** Default options, for the settings that no flag, variable or file sets. @default {only errors are logged} */
   readonly code?: MeshOptions;
 }
 
-/** How long what was opened has to close, in ms: a process that is asked for one answer is not to hang after it. */
-const CLOSING = 1_000;
+/**
+ * How long to wait for a command's connections to close, in ms. A process must not hang after it has printed its
+ * result.
+ */
+const CLOSE_TIMEOUT = 1_000;
 
-/** Writes an error, and returns the exit code. */
+/** Writes an error to stderr, and returns the exit code. */
 export function fail(io: Io, error: unknown, command?: CommandFlags): number {
   if (io.signal.aborted) return 130;
   const failure = failureOf(error, command) ?? bugOf(error);
@@ -45,7 +48,7 @@ export function fail(io: Io, error: unknown, command?: CommandFlags): number {
   return failure.exitCode;
 }
 
-/** Runs a command with the words after its name, and returns the exit code. */
+/** Runs a command with the arguments that follow its name, and returns the exit code. */
 export async function run(
   entry: CommandEntry,
   args: readonly string[],
@@ -58,10 +61,14 @@ export async function run(
   const ownVariables = {
     test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !withoutVariables.includes(flag),
   };
-  const own = { ...COMMON_FLAGS, ...command.flags };
+  const commandFlags = { ...COMMON_FLAGS, ...command.flags };
   const hasWorker = WORKER_COMMANDS.includes(name);
-  const flags = { ...own, ...remote && PROXY_FLAGS, ...hasWorker && WORKER_FLAGS } as typeof own;
-  const known = { name, flags: [...Object.keys(flags), ...serviceFlags] };
+  const flags = {
+    ...commandFlags,
+    ...remote && PROXY_FLAGS,
+    ...hasWorker && WORKER_FLAGS,
+  } as typeof commandFlags;
+  const acceptedFlags = { name, flags: [...Object.keys(flags), ...serviceFlags] };
   const project = command.hasProjectSection
     ? await (await import("./project_defaults.ts")).withProjectFlags(args, {
       name,
@@ -70,8 +77,9 @@ export async function run(
       withoutVariables,
     })
     : undefined;
-  const { rest, notes } = withoutUnusedFlags(project?.args ?? args, known);
-  // The other commands pass the flag to each of their calls, as some of these have a default of their own.
+  const { rest, notes } = withoutUnusedFlags(project?.args ?? args, acceptedFlags);
+  // Only a server applies `--timeout` to its whole mesh. The other commands pass the flag to each call, because some of
+  // their calls have their own default.
   const timeoutFlag = command.serves ? "timeout" : undefined;
   return await withLine(
     rest,
@@ -80,7 +88,7 @@ export async function run(
       serviceFlags,
       ownVariables,
       timeoutFlag,
-      // The other commands report at once that a Worker is down.
+      // Retry calls to a Worker only for `muon store`. The other commands report at once that the Worker is down.
       repeats: name === "store",
       signal: io.signal,
       ...options,
@@ -88,17 +96,17 @@ export async function run(
     },
     async (line) => {
       checkCommonFlags(line.flags);
-      const variables = command.needs === "nothing"
+      const variableNotices = command.needs === "nothing"
         ? []
-        : [...unusedVariables(line.system.platform, known), ...line.misspelt];
-      for (const note of [...project?.notes ?? [], ...notes, ...variables]) writeNote(io, note);
+        : [...unusedVariables(line.system.platform, acceptedFlags), ...line.misspelt];
+      for (const note of [...project?.notes ?? [], ...notes, ...variableNotices]) writeNote(io, note);
       if (!hasProxy(line)) return await command.run({ ...io, json: io.json || line.flags.json }, line);
       const { runAtProxy } = await import("./proxy.ts");
-      return await runAtProxy(io, line, { name, flags: own });
+      return await runAtProxy(io, line, { name, flags: commandFlags });
     },
   ).catch((error) => {
     if (command.serves && error instanceof Terminated) return 0;
-    return fail(io, error, { name, flags: [...Object.keys(own), ...serviceFlags] });
+    return fail(io, error, { name, flags: [...Object.keys(commandFlags), ...serviceFlags] });
   });
 }
 
@@ -106,7 +114,10 @@ function hasProxy(line: CommandLine): line is CommandLine<typeof PROXY_FLAGS> {
   return line.flags.proxy_address !== undefined;
 }
 
-/** Reads a command line, and closes what an action has opened with it. */
+/**
+ * Parses a command line, runs an action with it, and then closes everything that the action has opened through the
+ * command line.
+ */
 export async function withLine<F extends OwnFlags>(
   args: readonly string[],
   { code, signal, ...options }:
@@ -121,27 +132,28 @@ export async function withLine<F extends OwnFlags>(
     ...options,
     code: { logLevel: "error", namespace: await namespaceHere(), ...code },
   }).catch((error) => {
-    // Nothing has started yet: a flag names a file or a plugin that cannot be read.
+    // Report this as a usage error: nothing has started yet, so a flag must name a file or a plugin that cannot be
+    // read.
     throw error instanceof StartError ? new UsageError(error.message) : error;
   });
   try {
     return await action(line);
   } catch (error) {
-    // Ctrl-C is how a server ends.
+    // Do not log an interruption as a failure, because Ctrl-C is the normal way to end a server.
     if (!signal.aborted) {
       noteInLogFile(line.system, (failureOf(error) ?? bugOf(error)).detail, line.options.logFile);
     }
     throw error;
   } finally {
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const late = new Promise<void>((resolve) => timer = setTimeout(resolve, CLOSING));
-    // What fails to close has nothing to do with the answer.
-    await Promise.race([Promise.resolve(line[Symbol.asyncDispose]()).catch(() => {}), late]);
+    const closeTimeout = new Promise<void>((resolve) => timer = setTimeout(resolve, CLOSE_TIMEOUT));
+    // Ignore errors while closing, because they do not affect the command's result.
+    await Promise.race([Promise.resolve(line[Symbol.asyncDispose]()).catch(() => {}), closeTimeout]);
     clearTimeout(timer);
   }
 }
 
-/** Whether a flag stands before the word `--`. */
+/** Returns whether the arguments contain a flag before `--`. */
 export function hasFlag(args: readonly string[], flag: string): boolean {
   const end = args.indexOf("--");
   return (end < 0 ? args : args.slice(0, end)).includes(flag);

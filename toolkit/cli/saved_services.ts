@@ -1,5 +1,6 @@
 /**
- * The file of `muon check --save`. Equal code gives an equal file, so a diff shows only what has changed.
+ * Writes and reads the file of `muon check --save`. The same code always gives the same file, so a diff shows only real
+ * changes.
  *
  * @module
  */
@@ -15,10 +16,13 @@ import { pathExists } from "./local_file.ts";
 
 type SavedService = Omit<Description, "node">;
 
-/** The members whose keys are names of the program, and no keywords of JSON Schema. */
-const NAMED_PARTS: readonly string[] = ["properties", "$defs", "signals", "errors", "metadata"];
+/** The members whose keys are names that the program has chosen, and not JSON Schema keywords. */
+const USER_KEYED_MEMBERS: readonly string[] = ["properties", "$defs", "signals", "errors", "metadata"];
 
-/** Returns descriptions as they are saved: sorted, and without the values of defaults, which may be random or a time. */
+/**
+ * Returns descriptions in the format in which they are saved: sorted, and with placeholders for default values, which
+ * may be random or depend on the time.
+ */
 export function stableForm(services: readonly SavedService[]): SavedService[] {
   const byName = ({ name }: { readonly name: string }): string => name;
   return sorted(services, ({ name, version }) => `${name} ${version}`).map(({ editionRows: _, ...service }) =>
@@ -37,29 +41,32 @@ function sorted<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
   return items.toSorted((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)));
 }
 
-function withoutDefaults(value: unknown, hasNames = false): unknown {
+function withoutDefaults(value: unknown, hasUserKeys = false): unknown {
   if (Array.isArray(value)) return value.map((item) => withoutDefaults(item));
   if (!isObject(value)) return value;
   return Object.fromEntries(
     Object.entries(value).map(([key, part]) => {
-      if (hasNames) return [key, withoutDefaults(part)];
+      if (hasUserKeys) return [key, withoutDefaults(part)];
       return [
         key,
-        key === "default" ? placeholderOf(part) : withoutDefaults(part, NAMED_PARTS.includes(key)),
+        key === "default" ? placeholderOf(part) : withoutDefaults(part, USER_KEYED_MEMBERS.includes(key)),
       ];
     }),
   );
 }
 
-/** The check asks only whether a query could find a default. */
+/**
+ * Returns a placeholder with the same type as a default value. The exact value is not needed, because the check asks
+ * only whether a query could find a default.
+ */
 function placeholderOf(value: unknown): unknown {
   if (Array.isArray(value)) return value.slice(0, 1).map(placeholderOf);
   return value === null ? null : typeof value === "object" ? {} : `(a ${typeof value})`;
 }
 
-/** @throws {CommandError} If the file cannot be written, or is another kind of file. */
+/** @throws {CommandError} If the file cannot be written, or exists and was not written by `muon check --save`. */
 export async function saveServices(file: string, services: readonly SavedService[]): Promise<void> {
-  // `muon check --save main.ts` must not destroy the source.
+  // Overwrite only a file of saved services, so that `muon check --save main.ts` does not destroy the source file.
   if (pathExists(file)) await readServices(file, "name another file after --save, or delete this file");
   const text = `${JSON.stringify({ format: 1, services: stableForm(services) }, null, 2)}\n`;
   await writeFile(file, text).catch((error) => {
@@ -70,12 +77,12 @@ export async function saveServices(file: string, services: readonly SavedService
   });
 }
 
-/** @throws {CommandError} With the advice `next`, if {@link saveServices} has not written the file. */
+/** @throws {CommandError} If the file was not written by {@link saveServices}. The error carries the advice `next`. */
 export async function readServices(file: string, next: string): Promise<readonly SavedService[]> {
   const bytes = await readFile(file).catch((error) => {
     throw wrongUse(`Cannot read ${file}: ${fileReason(error)}`, next);
   });
-  const { format, services } = Object(parsed(bytes));
+  const { format, services } = Object(parseOrUndefined(bytes));
   if (typeof format === "number") checkFormat(file, format);
   if (format === 1 && Array.isArray(services) && services.length > 0 && services.every(isService)) {
     return services;
@@ -83,7 +90,7 @@ export async function readServices(file: string, next: string): Promise<readonly
   throw wrongUse(`${file} is not a file of muon check --save`, next);
 }
 
-function parsed(bytes: Uint8Array): unknown {
+function parseOrUndefined(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(fileText(bytes));
   } catch {
@@ -93,10 +100,10 @@ function parsed(bytes: Uint8Array): unknown {
 
 function isService(value: unknown): value is SavedService {
   const { name, version, endpoints, subscriptions, buckets = [], workflows = [] } = Object(value);
-  const hasItems = (list: unknown, text: string, schemas: readonly string[]): boolean =>
+  const hasItems = (list: unknown, nameKey: string, schemas: readonly string[]): boolean =>
     Array.isArray(list) &&
     list.every((item) =>
-      typeof item?.[text] === "string" && schemas.every((key) => typeof item[key] === "object")
+      typeof item?.[nameKey] === "string" && schemas.every((key) => typeof item[key] === "object")
     );
   return typeof name === "string" && typeof version === "string" &&
     hasItems(endpoints, "name", ["input", "output"]) &&

@@ -1,5 +1,6 @@
 /**
- * What commands read from the registry, and what they say where it is not there.
+ * Looks up services, methods and nodes in the registry for commands, and builds the error messages for those that are
+ * missing.
  *
  * @module
  */
@@ -13,26 +14,32 @@ import type { EndpointRecord, Node, Registry, ServiceRecord } from "../../plugin
 import { CommandError, wrongUse } from "./command.ts";
 import { hasProtocol, isDatabase, UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 
-/** A service with its records, one a version. */
+/** A service with its registry records, one for each version. */
 export interface KnownService {
-  /** Its name. */
+  /** The service's name. */
   readonly name: string;
-  /** Its versions. */
+  /** The service's records, sorted by version. */
   readonly records: readonly ServiceRecord[];
 }
 
-/** Every service, by name. The http broker's subscriptions are in the registry, too, and are left out. */
+/**
+ * Returns all services, sorted by name. The subscriptions of the `http` broker, which are also in the registry, are
+ * left out.
+ */
 export async function allServices(registry: Registry, signal?: AbortSignal): Promise<KnownService[]> {
-  // The first event has all records, which a registry reads at once.
+  // Use the first `sync` event of a watch, because it has all records, which a registry reads in one step.
   for await (const event of registry.watch({ signal })) {
     if (event.type !== "sync") continue;
-    // A watch continues while the registry is away. A lookup fails, and says why.
+    // If the registry is unreachable, do a lookup to get an error with the reason. A watch would only keep waiting.
     if (event.services.length === 0 && registry.away) await registry.listServices({ signal });
     const byName = Map.groupBy(event.services, ({ name }) => name);
     return [...byName]
       .filter(([name]) => name !== BROKER_SERVICE)
-      .map(([name, records]) => ({ name, records: records.toSorted((a, b) => order(a.version, b.version)) }))
-      .sort((a, b) => order(a.name, b.name));
+      .map(([name, records]) => ({
+        name,
+        records: records.toSorted((a, b) => compareNaturally(a.version, b.version)),
+      }))
+      .sort((a, b) => compareNaturally(a.name, b.name));
   }
   signal?.throwIfAborted();
   throw new CommandError(`The ${placeOf(registry)} does not respond`, {
@@ -42,9 +49,9 @@ export async function allServices(registry: Registry, signal?: AbortSignal): Pro
 }
 
 /**
- * The records of a service.
+ * Returns the records of a service, sorted by version.
  *
- * @throws {CommandError} If there is none; it suggests the nearest name.
+ * @throws {CommandError} If the service has no record. The error suggests the most similar name.
  */
 export async function findService(
   registry: Registry,
@@ -52,21 +59,27 @@ export async function findService(
   signal?: AbortSignal,
 ): Promise<readonly ServiceRecord[]> {
   const records = await registry.getService(name, { signal });
-  if (records.length > 0) return records.toSorted((a, b) => order(a.version, b.version));
+  if (records.length > 0) return records.toSorted((a, b) => compareNaturally(a.version, b.version));
   const unreadable = unreadableIn(registry, name);
   if (unreadable !== undefined) throw new CommandError(unreadable, { next: "muon doctor" });
-  const why = registry.whyMissing?.(name);
-  const detail = `No node of service "${name}" is known to the ${placeOf(registry)}${why ? `. ${why}` : ""}`;
-  // It may be unable to list its services.
+  const missingReason = registry.whyMissing?.(name);
+  const detail = `No node of service "${name}" is known to the ${placeOf(registry)}${
+    missingReason ? `. ${missingReason}` : ""
+  }`;
+  // Suggest no similar name for a read-only registry, which may be unable to list its services.
   if (registry.readOnly) {
     throw new CommandError(detail, { next: `check that it is listed in ${registry.address}` });
   }
   const names = (await allServices(registry, signal)).map((service) => service.name);
-  const meant = names.find((each) => each.endsWith(`.${name}`)) ??
+  const suggestion = names.find((candidate) => candidate.endsWith(`.${name}`)) ??
     // gRPC names a service with its handler: acme.shop.v1.Shop.
-    names.findLast((each) => name.startsWith(`${each}.`) && /^[A-Z]/.test(name.slice(each.length + 1))) ??
+    names.findLast((candidate) =>
+      name.startsWith(`${candidate}.`) && /^[A-Z]/.test(name.slice(candidate.length + 1))
+    ) ??
     nearest(name, names);
-  if (meant !== undefined) throw new CommandError(`${detail}. Did you mean ${meant}?`, { next: "muon list" });
+  if (suggestion !== undefined) {
+    throw new CommandError(`${detail}. Did you mean ${suggestion}?`, { next: "muon list" });
+  }
   throw new CommandError(names.length === 0 ? `${detail}, which is empty` : detail, {
     next: names.length === 0
       ? `start the service, or name the registry that it uses: --registry, --registry_address${
@@ -76,17 +89,26 @@ export async function findService(
   });
 }
 
-/** Describes a record that the last read skipped for its newer format; `undefined` if there is none. */
+/**
+ * Describes a record that the registry's last read skipped because its format is too new. Returns `undefined` if there
+ * is none.
+ */
 export function unreadableIn(registry: Pick<Registry, "unreadable">, service?: string): string | undefined {
   const record = registry.unreadable?.(service);
   return record && `Cannot read the registry record ${record}`;
 }
 
-/** The services that a command is about: the one that is named, or all that can be called. */
+/**
+ * Returns the records that a command acts on: those of the service in its arguments, or else those of all services that
+ * can be called.
+ */
 export async function servicesOf(line: CommandLine, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-  const [name, extra] = withoutWord(line.words, "service");
-  if (extra !== undefined) {
-    throw wrongUse(`Expected one service, but also got ${extra}`, "name one service, or none for all");
+  const [name, unexpectedWord] = withoutWord(line.words, "service");
+  if (unexpectedWord !== undefined) {
+    throw wrongUse(
+      `Expected one service, but also got ${unexpectedWord}`,
+      "name one service, or none for all",
+    );
   }
   const registry = await line.registry();
   if (name === undefined) {
@@ -97,22 +119,25 @@ export async function servicesOf(line: CommandLine, signal: AbortSignal): Promis
   throw new CommandError(`${name} is a database, not a service`, { next: `muon get ${name}` });
 }
 
-/** Returns what a command prints instead of an empty table. */
+/** Returns the message that a command prints instead of an empty table. */
 export function nothingIn(registry: Registry): string {
   return `Nothing is registered in the ${placeOf(registry)}.\n`;
 }
 
-/** A registry for messages: `file registry`. */
+/** Returns the name of a registry for messages, such as `file registry`. */
 export function placeOf({ name, namespace }: Pick<Registry, "name" | "namespace">): string {
   return `${name} registry${namespace === undefined ? "" : ` of the namespace "${namespace}"`}`;
 }
 
-/** Go Micro writes `get service greeter` where muon writes `get greeter`. */
+/**
+ * Removes an optional first word from the arguments. Go Micro writes `get service greeter` where muon writes `get
+ * greeter`.
+ */
 export function withoutWord(words: readonly string[], word: string): readonly string[] {
   return words.length > 1 && words[0] === word ? words.slice(1) : words;
 }
 
-/** The endpoints that can be called; a record has subscriptions, too. */
+/** Returns the endpoints that can be called. The subscriptions, which a record also lists as endpoints, are left out. */
 export function methodsOf(records: readonly ServiceRecord[]): readonly EndpointRecord[] {
   const byName = new Map<string, EndpointRecord>();
   for (const { endpoints } of records) {
@@ -123,47 +148,49 @@ export function methodsOf(records: readonly ServiceRecord[]): readonly EndpointR
   return [...byName.values()];
 }
 
-/** What a method is called in a command: `hello`. */
+/** Returns the name that commands use for a method, such as `hello`. */
 export function memberOf({ name, metadata }: EndpointRecord): string {
   return metadata.member ?? name;
 }
 
 /**
- * The endpoint that somebody means: by member (`hello`), by endpoint (`Greeter.Hello`), or by the endpoint's last part.
+ * Finds the endpoint that a user means: by member name (`hello`), by endpoint name (`Greeter.Hello`), or by the last
+ * part of the endpoint name.
  *
- * @returns `undefined` for an endpoint that no record has and that may be there all the same, as `Debug.Stats`.
- * @throws {CommandError} That names the methods there are.
+ * @returns `undefined` for an endpoint that no record lists, but that may still exist, such as `Debug.Stats`.
+ * @throws {CommandError} If there is no such method. The error lists the existing methods.
  */
 export function findMethod(records: readonly ServiceRecord[], word: string): EndpointRecord | undefined {
   const methods = methodsOf(records);
   const lower = word.toLowerCase();
   const byLastPart = methods.filter(({ name }) => name.slice(name.indexOf(".") + 1).toLowerCase() === lower);
-  // Two handlers of a service may have a method of the same name.
-  const found = methods.find((method) => memberOf(method) === word || method.name === word) ??
+  // Accept a match by the last part only if it is unique, because two handlers of a service may have methods of the
+  // same name.
+  const match = methods.find((method) => memberOf(method) === word || method.name === word) ??
     (byLastPart.length === 1 ? byLastPart[0] : undefined);
-  if (found !== undefined) return found;
+  if (match !== undefined) return match;
   const unlisted = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
   if (unlisted !== undefined) return unlisted;
   if (/^[^.\s]+\.[^.\s]+$/.test(word)) return undefined;
   throw noSuchMethod(records, word);
 }
 
-/** Returns the error for a method that no record has. It suggests the nearest one. */
+/** Returns the error for a method that no record lists. The error suggests the most similar method. */
 export function noSuchMethod(records: readonly ServiceRecord[], word: string): CommandError {
   const { name } = records[0]!;
   const members = methodsOf(records).map(memberOf);
-  const meant = nearest(memberOfEndpoint(word), members);
+  const suggestion = nearest(memberOfEndpoint(word), members);
   return new CommandError(
     `${name} has no method ${word}; ${
       members.length === 0 ? "its record names none" : `it has ${members.join(", ")}`
-    }${meant === undefined ? "" : `. Did you mean ${meant}?`}`,
+    }${suggestion === undefined ? "" : `. Did you mean ${suggestion}?`}`,
     {
       next: members.length === 0 ? `name its endpoint: muon call ${name} Handler.Method` : `muon get ${name}`,
     },
   );
 }
 
-/** A method of a program that was registered without a list of its methods. */
+/** Builds an endpoint record for a method of a program that was registered without a list of its methods. */
 function unlistedMethod({ name: service, nodes }: ServiceRecord, word: string): EndpointRecord | undefined {
   const isMember = /^\w+$/.test(word) && nodes.some(({ metadata }) => metadata.muon === "connect");
   if (!isMember && !/^\w+\.\w+$/.test(word)) return undefined;
@@ -171,7 +198,7 @@ function unlistedMethod({ name: service, nodes }: ServiceRecord, word: string): 
   return { name, request: null, response: null, metadata: { member: memberOfEndpoint(name) } };
 }
 
-/** The usual name of an endpoint on a typed client: `hello` for `Greeter.Hello`. */
+/** Returns the usual name of an endpoint on a typed client: `hello` for `Greeter.Hello`. */
 export function memberOfEndpoint(endpoint: string): string {
   return endpoint.slice(endpoint.indexOf(".") + 1).replace(
     /^[A-Z](?![A-Z])/,
@@ -179,52 +206,61 @@ export function memberOfEndpoint(endpoint: string): string {
   );
 }
 
-/** Characters of an id that are shown, where they tell the nodes apart. */
-const SHORT = 8;
+/** The minimum length of a node's short id. Short ids get longer if that is needed to tell the nodes apart. */
+const MIN_SHORT_ID_LENGTH = 8;
 
-/** How nodes are called in tables: their ids without the service's name, cut as far as that stays clear. */
+/**
+ * Returns the short id under which tables show each node: its id without the service's name, truncated as far as the
+ * ids stay unique.
+ */
 export function shortIds(records: readonly ServiceRecord[]): ReadonlyMap<Node, string> {
-  const bare = new Map<Node, string>();
-  // The ids of other programs' nodes are names and addresses, which a cut would garble.
-  const whole = new Set(records.flatMap(({ metadata, nodes }) => metadata[UNLISTED] === "true" ? nodes : []));
+  const unprefixedIds = new Map<Node, string>();
+  // Keep the full ids of other programs' nodes: they are names and addresses, which truncation would garble.
+  const nodesWithFullId = new Set(
+    records.flatMap(({ metadata, nodes }) => metadata[UNLISTED] === "true" ? nodes : []),
+  );
   for (const { name, nodes } of records) {
-    for (const node of nodes) if (!whole.has(node)) bare.set(node, bareId(name, node));
+    for (const node of nodes) {
+      if (!nodesWithFullId.has(node)) unprefixedIds.set(node, idWithoutService(name, node));
+    }
   }
-  const ids = [...new Set(bare.values())];
-  let length = SHORT;
+  const ids = [...new Set(unprefixedIds.values())];
+  let length = MIN_SHORT_ID_LENGTH;
   while (new Set(ids.map((id) => id.slice(0, length))).size < ids.length) length++;
   return new Map(
-    records.flatMap(({ nodes }) => nodes).map((node) => [node, bare.get(node)?.slice(0, length) ?? node.id]),
+    records.flatMap(({ nodes }) => nodes).map((
+      node,
+    ) => [node, unprefixedIds.get(node)?.slice(0, length) ?? node.id]),
   );
 }
 
 /**
- * The node that somebody means: by the beginning of its id, or by its address.
+ * Finds the node that a user means: by the beginning of its id, or by its address.
  *
- * @throws {CommandError} If there is none, or more than one.
+ * @throws {CommandError} If no node matches, or more than one.
  */
 export function findNode(records: readonly ServiceRecord[], word: string): Node {
   const { name } = records[0]!;
   const nodes = records.flatMap((record) => record.nodes);
-  const found = nodes.filter((node) =>
+  const matches = nodes.filter((node) =>
     node.address === word || node.id === word || node.id.startsWith(word) ||
-    bareId(name, node).startsWith(word)
+    idWithoutService(name, node).startsWith(word)
   );
-  if (found.length === 1) return found[0]!;
+  if (matches.length === 1) return matches[0]!;
   const ids = shortIds(records);
-  const shown = (some: readonly Node[]) => some.map((node) => ids.get(node)).join(", ");
-  throw found.length === 0
-    ? new CommandError(`${name} has no node ${word}; it has ${shown(nodes)}`, { next: `muon get ${name}` })
+  const idListOf = (listedNodes: readonly Node[]) => listedNodes.map((node) => ids.get(node)).join(", ");
+  throw matches.length === 0
+    ? new CommandError(`${name} has no node ${word}; it has ${idListOf(nodes)}`, { next: `muon get ${name}` })
     : wrongUse(
-      `${found.length} nodes of ${name} begin with ${word}: ${shown(found)}`,
+      `${matches.length} nodes of ${name} begin with ${word}: ${idListOf(matches)}`,
       "write more of the id",
     );
 }
 
-function bareId(service: string, { id }: Node): string {
+function idWithoutService(service: string, { id }: Node): string {
   return id.startsWith(`${service}-`) ? id.slice(service.length + 1) : id;
 }
 
-function order(a: string, b: string): number {
+function compareNaturally(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true });
 }

@@ -23,14 +23,14 @@ import { clean } from "./view/style.ts";
 import { table } from "./view/table.ts";
 
 /** Number of rows that `find` prints if the query has no limit. */
-const LIMIT = 20;
-const BUCKETS = "muon store buckets";
+const DEFAULT_ROW_LIMIT = 20;
+const BUCKETS_COMMAND = "muon store buckets";
 
-const AS_STORED: StandardSchemaV1 = {
+const PASS_THROUGH_SCHEMA: StandardSchemaV1 = {
   "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value }) },
 };
 
-/** The stores of the command. */
+/** The stores that the command's flags have chosen. */
 export interface ChosenStores {
   readonly mesh: Mesh;
   readonly opened: OpenedStores;
@@ -38,17 +38,21 @@ export interface ChosenStores {
 }
 
 /** Prints the buckets and tables of some stores, each with its number of entries. */
-export async function printBuckets(io: Io, all: readonly OpenStore[], context: TransferContext): Promise<0> {
-  const found: { readonly bucket: string; readonly entries: number; readonly store: string }[] = [];
-  for (const store of all) {
+export async function printBuckets(
+  io: Io,
+  openStores: readonly OpenStore[],
+  context: TransferContext,
+): Promise<0> {
+  const bucketCounts: { readonly bucket: string; readonly entries: number; readonly store: string }[] = [];
+  for (const store of openStores) {
     const counts = await countsIn(store, context);
     if (counts.size === 0) context.note(`${store.url} has no entries: check its address and namespace`);
     for (const bucket of [...counts.keys()].sort()) {
-      found.push({ bucket, entries: counts.get(bucket)!, store: store.url });
+      bucketCounts.push({ bucket, entries: counts.get(bucket)!, store: store.url });
     }
   }
-  const rows = found.map(({ bucket, entries, store }) => [bucket, String(entries), store]);
-  if (io.json) io.out(`${jsonLine(found)}\n`);
+  const rows = bucketCounts.map(({ bucket, entries, store }) => [bucket, String(entries), store]);
+  if (io.json) io.out(`${jsonLine(bucketCounts)}\n`);
   else if (rows.length > 0) {
     io.out(table(["BUCKET", { title: "ENTRIES", right: true }, "STORE"], rows, { io }));
   }
@@ -82,12 +86,15 @@ export async function printRows(
   const input = await readInput(words, { io });
   const query = (/^\w+:?=/.test(words[0] ?? "") ? { where: input } : input ?? {}) as AnyQuery;
   compile(name, query);
-  const { limit = LIMIT, ...search } = query;
+  const { limit = DEFAULT_ROW_LIMIT, ...search } = query;
   const bucket = await tableOf(name, chosen);
-  // A store that cannot search can still list a bucket.
+  // Use `list` if the query has no conditions, because a store that cannot search can still list a bucket.
   const rows: AsyncIterable<Entry<unknown>> = Object.keys(search).length === 0
     ? bucket.list()
-    : (await withDateFields(bucket, { name, query })).find({ ...search, limit: query.limit ?? LIMIT + 1 });
+    : (await withDateFields(bucket, { name, query })).find({
+      ...search,
+      limit: query.limit ?? DEFAULT_ROW_LIMIT + 1,
+    });
   let count = 0;
   for await (const row of rows) {
     io.signal.throwIfAborted();
@@ -102,34 +109,44 @@ export async function printRows(
     );
   }
   if (count > limit && query.limit === undefined) {
-    writeNote(io, `These are the first ${LIMIT} rows`, `write a query with a limit, as in '{"limit":1000}'`);
+    writeNote(
+      io,
+      `These are the first ${DEFAULT_ROW_LIMIT} rows`,
+      `write a query with a limit, as in '{"limit":1000}'`,
+    );
   }
   return 0;
 }
 
-/** The command knows no schema, so a field counts as a date if a row has there what muon stores for a date. */
+/**
+ * Returns a table that treats the date fields of a query as dates. The command knows no schema, so a field counts as a
+ * date if a row has a value there in muon's stored date format.
+ */
 async function withDateFields(
   bucket: TableCore,
   { name, query }: { readonly name: string; readonly query: AnyQuery },
 ): Promise<TableCore> {
-  const withTimes = new Set<string>();
-  compile(name, query, { mayBeDate: () => false, isDate: (field) => (withTimes.add(field), false) });
+  const dateCandidates = new Set<string>();
+  compile(name, query, { mayBeDate: () => false, isDate: (field) => (dateCandidates.add(field), false) });
   const properties: Record<string, unknown> = {};
-  for (const field of withTimes) {
+  for (const field of dateCandidates) {
     const where = { [field]: { from: "0000", to: "9999-13" } };
     for await (const { value } of bucket.find({ where, limit: 1 })) {
       if (isStoredDate(Object(value)[field])) properties[field] = { "x-type": "Date" };
     }
   }
-  // Only as an output, so that the rows are printed as they are stored.
+  // Declare the date fields only in the output schema, so that the rows are printed as they are stored.
   const jsonSchema = { input: () => ({}), output: () => ({ properties }) };
-  const schema = { "~standard": { ...AS_STORED["~standard"], jsonSchema } };
+  const schema = { "~standard": { ...PASS_THROUGH_SCHEMA["~standard"], jsonSchema } };
   return new TableCore({ ...bucket.binding().options, schema, index: [], indexed: true });
 }
 
-/** The command knows no declarations, so it seeks a name in the store of `--db`, and then in that of `--kv`. */
+/**
+ * Opens a table or bucket by name. The command knows no declarations, so it looks for the name in the store of `--db`,
+ * and then in the store of `--kv`.
+ */
 async function tableOf(name: string, { mesh, opened, namespace }: ChosenStores): Promise<TableCore> {
-  await checked(() => checkName("bucket", name), BUCKETS);
+  await checked(() => checkName("bucket", name), BUCKETS_COMMAND);
   if (/^muon\./i.test(name)) {
     throw wrongUse(
       `${name} belongs to muon, and is not shown, because it may have keys, tokens or secret settings`,
@@ -137,18 +154,25 @@ async function tableOf(name: string, { mesh, opened, namespace }: ChosenStores):
     );
   }
   const searched = new Set<string>();
-  for (const all of [mesh.use(databases), mesh.use(stores)]) {
-    const { url, isCreated, canList } = await opened.inspect(all.urlOf(name), namespace);
+  for (const storeSet of [mesh.use(databases), mesh.use(stores)]) {
+    const { url, isCreated, canList } = await opened.inspect(storeSet.urlOf(name), namespace);
     searched.add(url);
     if (!isCreated) continue;
-    const store = all.of(name);
+    const store = storeSet.of(name);
     store.leaveEvents();
     if (canList && !await hasBucket(store, name)) continue;
-    return new TableCore({ name, schema: AS_STORED, index: [], indexed: true, store, locks: store });
+    return new TableCore({
+      name,
+      schema: PASS_THROUGH_SCHEMA,
+      index: [],
+      indexed: true,
+      store,
+      locks: store,
+    });
   }
   throw new CommandError(`${name} has no entries in ${[...searched].join(" or ")}`, {
     status: "not_found",
-    next: BUCKETS,
+    next: BUCKETS_COMMAND,
   });
 }
 

@@ -1,5 +1,5 @@
 /**
- * The standard streams: a terminal, pipes, files or none.
+ * Connects a command to the process's standard streams, which may be a terminal, pipes, files or closed.
  *
  * @module
  */
@@ -9,25 +9,26 @@ import process from "node:process";
 import { isatty } from "node:tty";
 import { type Io, Terminated } from "./command.ts";
 
-/** How long a command has to end after Ctrl-C, in ms. */
-const PATIENCE = 2_000;
-/** How long to wait until a full pipe is tried again, in ms. */
-const RETRY = 5;
+/** How long a command may take to end after Ctrl-C, in ms. */
+const DEFAULT_EXIT_TIMEOUT = 2_000;
+/** How long to wait before a write to a full pipe is retried, in ms. */
+const RETRY_DELAY = 5;
 
 /**
- * Stdin, stdout and stderr of this process, and Ctrl-C.
+ * Returns an `Io` for the stdin, stdout and stderr of this process, and handles Ctrl-C.
  *
- * The first Ctrl-C aborts `signal`; the second ends the process. `replaced` aborts `signal` too, and leaves Ctrl-C to others.
+ * The first Ctrl-C aborts `signal`; the second ends the process. Aborting `replaced` also aborts `signal`, and removes
+ * the signal handlers, so that other code can handle Ctrl-C.
  */
 export function terminal(replaced?: AbortSignal): Io {
   const { env } = process;
   const isTerminal = isatty(1);
   const interrupt = new AbortController();
-  let patience = PATIENCE;
+  let exitTimeout = DEFAULT_EXIT_TIMEOUT;
   const onSignal = (reason: Error) => {
     if (interrupt.signal.aborted) process.exit(130);
     interrupt.abort(reason);
-    setTimeout(() => process.exit(130), patience).unref();
+    setTimeout(() => process.exit(130), exitTimeout).unref();
   };
   const onInterrupt = (): void => onSignal(new Error("interrupted"));
   const onTerminate = (): void => onSignal(new Terminated("interrupted"));
@@ -44,12 +45,12 @@ export function terminal(replaced?: AbortSignal): Io {
     width: isTerminal ? Number(env.COLUMNS) || process.stdout.columns || 80 : Infinity,
     colour: isTerminal && !env.NO_COLOR && env.TERM !== "dumb",
     signal: interrupt.signal,
-    endWithin: (time) => void (patience = time),
+    endWithin: (time) => void (exitTimeout = time),
     input: () => process.stdin,
   };
 }
 
-/** Writes all of a text before it returns: a slow reader makes a stream wait, and loses nothing. */
+/** Writes a whole text synchronously. A slow reader therefore makes the command wait, and no output is lost. */
 function write(fd: 1 | 2, text: string): void {
   let rest: Uint8Array = Buffer.from(text);
   while (rest.length > 0) {
@@ -58,13 +59,13 @@ function write(fd: 1 | 2, text: string): void {
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       if (code === "EAGAIN") {
-        // Another process has made the pipe non-blocking.
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY);
+        // Wait and retry: the pipe is full, and another process has made it non-blocking.
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_DELAY);
         continue;
       }
-      // Nobody reads stderr: the answer is wanted all the same.
+      // Ignore errors on stderr, because the command's result is still wanted if nobody reads stderr.
       if (fd === 2) return;
-      // The reader has what it wanted, as in `muon list | head -1`.
+      // Exit successfully if the reader has closed the pipe: it has all that it wanted, as in `muon list | head -1`.
       if (code === "EPIPE") process.exit(0);
       throw error;
     }

@@ -1,5 +1,5 @@
 /**
- * Reads and checks the words and flags of `muon workflows`.
+ * Reads and checks the arguments and flags of `muon workflows`.
  *
  * @module
  */
@@ -18,20 +18,23 @@ import type { OwnFlagValues } from "../../plugin.ts";
 import { wrongUse } from "./command.ts";
 import { OUT_FLAG } from "./output_file.ts";
 
-const HELP = "muon help workflows";
-const CRITERIA = ["state", "prefix", "step", "group", "older_than"] as const;
-const PAGING = ["after", "first", "latest"] as const;
-/** The state that all runs have which an action changes. */
-const STATES: Readonly<Partial<Record<BulkAction, RunState>>> = { retry: "failed", resume: "blocked" };
+const HELP_COMMAND = "muon help workflows";
+const CRITERIA_FLAGS = ["state", "prefix", "step", "group", "older_than"] as const;
+const PAGING_FLAGS = ["after", "first", "latest"] as const;
+/** The state that a run must have for each bulk action, if the action requires one. */
+const REQUIRED_STATES: Readonly<Partial<Record<BulkAction, RunState>>> = {
+  retry: "failed",
+  resume: "blocked",
+};
 
 type RunAction = BulkAction | "export";
 
-/** What the words of the command say. */
+/** The parsed positional arguments of `muon workflows`. */
 export interface Words extends Readonly<Partial<Record<"service" | "workflow" | "id", string>>> {
   readonly action: RunAction | undefined;
 }
 
-/** The flags of the command. */
+/** The flags of `muon workflows`. */
 export const FLAGS = {
   state: { type: "string", help: "Only runs in this state, such as waiting, blocked or failed" },
   prefix: { type: "string", help: "Only runs whose ids begin with this text" },
@@ -51,10 +54,10 @@ export const FLAGS = {
   ...OUT_FLAG,
 } as const;
 
-/** Their values. */
+/** The values of the flags of `muon workflows`. */
 export type Flags = OwnFlagValues<typeof FLAGS>;
 
-/** Whether an action can change many runs. */
+/** Returns whether an action can change many runs at once. */
 export function isBulk(action: RunAction | undefined): action is BulkAction {
   return BULK_ACTIONS.includes(action as BulkAction);
 }
@@ -62,59 +65,71 @@ export function isBulk(action: RunAction | undefined): action is BulkAction {
 /** @throws {CommandError} If an action has neither an id nor a filter. */
 export function readWords(words: readonly string[], flags: Flags): Words {
   const action = [...CHANGES, "export"].find((name) => name === words[0]) as RunAction | undefined;
-  // `show` lets a service have the name of an action.
-  const [service, workflow, id, extra] = words.slice(action !== undefined || words[0] === "show" ? 1 : 0);
-  // An empty variable of a script must not choose all runs.
-  const hasFilter = CRITERIA.some((name) => flags[name]) || flags.older_than === 0;
+  // Skip an explicit `show`, which makes it possible to name a service that has the same name as an action.
+  const [service, workflow, id, unexpectedWord] = words.slice(
+    action !== undefined || words[0] === "show" ? 1 : 0,
+  );
+  // Do not count an empty value as a filter: it may come from an unset variable in a script, and must not select all
+  // runs.
+  const hasFilter = CRITERIA_FLAGS.some((name) => flags[name]) || flags.older_than === 0;
   const isComplete = id !== undefined || (isBulk(action) && workflow !== undefined && hasFilter);
-  if (extra !== undefined || (action !== undefined && !isComplete)) {
+  if (unexpectedWord !== undefined || (action !== undefined && !isComplete)) {
     throw wrongUse(
       "Write an action, and then SERVICE WORKFLOW ID. For retry, resume, cancel and delete, a filter such as --state can replace ID",
-      HELP,
+      HELP_COMMAND,
     );
   }
   return { action, service, workflow, id };
 }
 
-/** @throws {CommandError} If a flag does not fit the words. */
+/** @throws {CommandError} If a flag cannot be used with the given arguments. */
 export function checkFlags({ action, workflow, id }: Words, flags: Flags): void {
   const isGiven = (name: keyof Flags): boolean => flags[name] !== undefined && flags[name] !== false;
-  const filter = [...CRITERIA, ...PAGING].find(isGiven);
+  const filter = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find(isGiven);
   if (filter !== undefined && (workflow === undefined || id !== undefined)) {
-    throw wrongUse(`--${filter} is for a list of runs: name a service and a workflow, and no id`, HELP);
+    throw wrongUse(
+      `--${filter} is for a list of runs: name a service and a workflow, and no id`,
+      HELP_COMMAND,
+    );
   }
-  if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP);
-  if (flags.no_effect && action !== "resume") throw wrongUse("Only resume has --no_effect", HELP);
+  if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP_COMMAND);
+  if (flags.no_effect && action !== "resume") throw wrongUse("Only resume has --no_effect", HELP_COMMAND);
   if (flags.values && (action !== undefined || id === undefined)) {
-    throw wrongUse("--values is for showing one run: write SERVICE WORKFLOW ID", HELP);
+    throw wrongUse("--values is for showing one run: write SERVICE WORKFLOW ID", HELP_COMMAND);
   }
   if (flags.account !== undefined && workflow === undefined) {
-    throw wrongUse("--account needs a service and a workflow", HELP);
+    throw wrongUse("--account needs a service and a workflow", HELP_COMMAND);
   }
   const changesMany = isBulk(action) && id === undefined;
-  const empty = (["step", "group", "account", ...changesMany ? CRITERIA : []] as const)
+  const empty = (["step", "group", "account", ...changesMany ? CRITERIA_FLAGS : []] as const)
     .find((name) => flags[name] === "");
   if (empty !== undefined) throw wrongUse(`--${empty} is empty`, "give it a value, or leave it out");
   if (!changesMany) return;
-  const paging = PAGING.find(isGiven);
+  const paging = PAGING_FLAGS.find(isGiven);
   if (paging !== undefined) {
-    throw wrongUse(`--${paging} is only for lists: an action takes all runs that fit`, HELP);
+    throw wrongUse(`--${paging} is only for lists: an action takes all runs that fit`, HELP_COMMAND);
   }
-  const state = STATES[action];
+  const state = REQUIRED_STATES[action];
   if (state !== undefined && (flags.state ?? state) !== state) {
-    throw wrongUse(`${action} is only for runs in the state ${state}`, HELP);
+    throw wrongUse(`${action} is only for runs in the state ${state}`, HELP_COMMAND);
   }
   if (
     action === "delete" && RUN_STATES.some((state) => state === flags.state && groupOfState(state) === "live")
   ) {
-    throw wrongUse("With a filter, delete is only for runs that have ended: done, failed or canceled", HELP);
+    throw wrongUse(
+      "With a filter, delete is only for runs that have ended: done, failed or canceled",
+      HELP_COMMAND,
+    );
   }
   if (flags.older_than !== undefined && (action === "resume" || action === "cancel")) {
-    throw wrongUse(`--older_than chooses runs that have ended, and ${action} is not for these`, HELP);
+    throw wrongUse(`--older_than chooses runs that have ended, and ${action} is not for these`, HELP_COMMAND);
   }
 }
 
-/** @throws {CommandError} If only an operator may do this, even where guests may change things. */
+/**
+ * @throws {CommandError} If only an operator may perform the action. That applies even if remote users may otherwise
+ *   make changes.
+ */
 export function checkGuest({ action, id }: Words, { values, no_effect: noEffect }: Flags): void {
   const next = "run muon itself, as the user who runs the service";
   if (action === "export" || values) {
@@ -126,10 +141,10 @@ export function checkGuest({ action, id }: Words, { values, no_effect: noEffect 
   }
 }
 
-/** Returns what the flags ask of a run. */
+/** Returns the criteria by which the flags select runs. */
 export function criteriaOf({ state, prefix, step, group, account, older_than: age }: Flags): RunCriteria {
   if (state !== undefined && !RUN_STATES.includes(state as RunState)) {
-    throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP);
+    throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP_COMMAND);
   }
   return {
     state: state as RunState | undefined,
@@ -141,10 +156,12 @@ export function criteriaOf({ state, prefix, step, group, account, older_than: ag
   };
 }
 
-/** Returns the filter of a list. */
+/** Returns the filter and the paging options for a list of runs. */
 export function filterOf(flags: Flags): RunFilter & { readonly limit: number } {
   const { after, first = PAGE_SIZE.usual } = flags;
   const criteria = criteriaOf(flags);
-  if (!Number.isInteger(first) || first < 1) throw wrongUse("--first must be a whole number from 1", HELP);
+  if (!Number.isInteger(first) || first < 1) {
+    throw wrongUse("--first must be a whole number from 1", HELP_COMMAND);
+  }
   return { ...criteria, after: after || undefined, latest: flags.latest || undefined, limit: first };
 }

@@ -18,17 +18,23 @@ import { serveApi, type ServeOptions } from "./serve.ts";
 import { HANDOVER, newsLine, WITH_REQUESTS } from "./handover.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
-const DRAIN = 10_000;
+const DRAIN_TIMEOUT = 10_000;
 
-/** What `runGateway` passes in code. With `web`, the command has no flag `--api_web`. */
+/**
+ * The options that `runGateway` passes in code instead of as flags. If `web` is set, the command has no flag
+ * `--api_web`.
+ */
 export interface ApiCode extends Pick<ServeOptions, "web" | "withScope"> {
-  /** Called once the gateway listens. Returns how long the process may need after the command, in ms. */
+  /**
+   * Called once the gateway listens. Returns the extra time that the process may need to shut down after the command
+   * has ended, in ms.
+   */
   readonly started?: (line: Pick<CommandLine, "log" | "system">) => number;
 }
 
-/** Returns the command. */
+/** Returns the `muon api` command. */
 export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
-  const { api_web: _, ...withoutSite } = API_FLAGS;
+  const { api_web: _, ...flagsWithoutWeb } = API_FLAGS;
   return defineCommand({
     summary: "Serves methods as a REST API to browsers, phones and partners",
     usage: "",
@@ -42,15 +48,18 @@ export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
     details:
       'It serves what methods declare, as @Method({ http: "GET /users/:id" }), and what --expose names.\n' +
       "Beyond this machine it needs to know who calls: --api_auth.",
-    flags: web === undefined ? API_FLAGS : withoutSite as typeof API_FLAGS,
+    flags: web === undefined ? API_FLAGS : flagsWithoutWeb as typeof API_FLAGS,
     serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file", "overload_queue"],
     logLevel: "warn",
     serves: true,
     needs: "mesh",
     async run(io, line) {
-      const [extra] = line.words;
-      if (extra !== undefined) {
-        throw wrongUse(`api takes no name, and ${extra} was given`, `muon api --expose ${extra}`);
+      const [unexpectedWord] = line.words;
+      if (unexpectedWord !== undefined) {
+        throw wrongUse(
+          `api takes no name, and ${unexpectedWord} was given`,
+          `muon api --expose ${unexpectedWord}`,
+        );
       }
       const { flags } = line;
       const handover = line.system.platform.env(HANDOVER);
@@ -67,29 +76,31 @@ export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
           : undefined,
       });
       const { gateway } = api;
-      const unmatched = listOf(flags.expose).filter((pattern) =>
+      const unmatchedPatterns = listOf(flags.expose).filter((pattern) =>
         !matchesAny(pattern, gateway.catalog.records)
       );
-      for (const pattern of unmatched) {
+      for (const pattern of unmatchedPatterns) {
         writeNote(io, `--expose ${pattern} matches nothing that is running now`, "muon list");
       }
-      const awaited = listOf(flags.api_expect).filter((name) => gateway.catalog.recordsOf(name).length === 0);
-      for (const name of awaited) {
+      const missingServices = listOf(flags.api_expect).filter((name) =>
+        gateway.catalog.recordsOf(name).length === 0
+      );
+      for (const name of missingServices) {
         writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
       }
-      const afterDrain = (reports === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
-      io.endWithin?.(DRAIN + afterDrain + 1_000);
+      const timeAfterDrain = (reports === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
+      io.endWithin?.(DRAIN_TIMEOUT + timeAfterDrain + 1_000);
       if (isForDev) io.out(newsLine({ state: "ready", paths: gateway.paths }));
-      else report(io, { url: api.url, gateway, isWaiting: awaited.length > 0 });
+      else printRoutes(io, { url: api.url, gateway, isWaiting: missingServices.length > 0 });
       await interrupted(io).catch(() => {});
-      await api.drain(AbortSignal.timeout(DRAIN));
+      await api.drain(AbortSignal.timeout(DRAIN_TIMEOUT));
       throw io.signal.reason;
     },
   });
 }
 
-/** Prints where it listens, and what it serves. */
-function report(
+/** Prints the gateway's URL and the routes that it serves. */
+function printRoutes(
   io: Io,
   { url, gateway: { routes, paths }, isWaiting }: {
     readonly url: string;
@@ -97,7 +108,7 @@ function report(
     readonly isWaiting: boolean;
   },
 ): void {
-  const lines = linesOf(routes);
+  const lines = routeLinesOf(routes);
   if (io.json) return io.out(`${jsonLine({ url, routes: lines, paths })}\n`);
   const { bold, dim } = styleOf(io);
   io.out(`muon api on ${bold(url)}\n`);
@@ -116,15 +127,15 @@ function report(
       }\n`,
     );
   }
-  const shown = lines.flatMap(({ method, path, methods }) =>
-    methods.map((one) => `${method} ${path.replace("…", one)}`)
+  const printedPaths = lines.flatMap(({ method, path, methods }) =>
+    methods.map((member) => `${method} ${path.replace("…", member)}`)
   );
-  for (const other of paths.filter((path) => !shown.includes(path))) {
-    io.out(`  ${dim(clean(other.replace(/^\w+ /, (method) => method.padEnd(7))))}\n`);
+  for (const otherPath of paths.filter((path) => !printedPaths.includes(path))) {
+    io.out(`  ${dim(clean(otherPath.replace(/^\w+ /, (method) => method.padEnd(7))))}\n`);
   }
 }
 
-interface Line {
+interface RouteLine {
   readonly method: string;
   readonly path: string;
   readonly service: string;
@@ -133,22 +144,28 @@ interface Line {
   readonly by: string;
 }
 
-/** One line for each route, and one for each service whose methods are served by their names. */
-function linesOf({ methods, conflicts }: Routes): readonly Line[] {
+/**
+ * Returns the lines of the route table: one for each declared route, and one for each service whose methods are exposed
+ * by name.
+ */
+function routeLinesOf({ methods, conflicts }: Routes): readonly RouteLine[] {
   const served = methods.filter((method) => !conflicts.some(({ second }) => second === method));
-  const routed = served.flatMap(({ route, service, member, streams }): readonly Line[] =>
+  const declaredRouteLines = served.flatMap(({ route, service, member, streams }): readonly RouteLine[] =>
     route === undefined
       ? []
       : [{ method: route.method, path: route.path, service, methods: [member], stream: streams, by: "" }]
   );
-  const named = Map.groupBy(methods.filter(({ route }) => route === undefined), ({ service }) => service);
+  const exposedByService = Map.groupBy(
+    methods.filter(({ route }) => route === undefined),
+    ({ service }) => service,
+  );
   return [
-    ...routed,
-    ...[...named].map(([service, some]): Line => ({
+    ...declaredRouteLines,
+    ...[...exposedByService].map(([service, serviceMethods]): RouteLine => ({
       method: "POST",
       path: `/${service}/…`,
       service,
-      methods: some.map(({ member }) => member),
+      methods: serviceMethods.map(({ member }) => member),
       stream: false,
       by: "by --expose",
     })),

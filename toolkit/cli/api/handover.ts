@@ -1,6 +1,6 @@
 /**
- * What the gateway of a site tells `muon dev`. Under the `muon dev` of an earlier release, it also takes the port from its
- * predecessor.
+ * The messages that the gateway process of a site sends to `muon dev`. Under the `muon dev` of an earlier release, a
+ * restarted gateway also takes over the port from the previous gateway process.
  *
  * @module
  */
@@ -10,35 +10,47 @@ import type { RecordedRequest } from "../../../runtime/model/span.ts";
 
 export { HANDOVER } from "../../../runtime/system/under_dev.ts";
 
-/** The value of `HANDOVER` that also asks for requests. The `muon dev` of an earlier release could not read them. */
+/**
+ * The value of the variable `HANDOVER` with which `muon dev` also asks for a message about each request. These messages
+ * are optional because the `muon dev` of an earlier release could not read them.
+ */
 export const WITH_REQUESTS = "requests";
 
-/** Begins the line of each {@link GatewayNews}. The site may print lines of its own. */
+/**
+ * The prefix of each output line that carries a {@link GatewayNews}. It separates these lines from those that the
+ * site's own code prints.
+ */
 export const NEWS_MARK = "muon-gateway ";
 
-/** The site has loaded and needs the port, the gateway listens, or it has responded to a request. */
+/**
+ * A message from the gateway to `muon dev`. `loaded`: the site has loaded and needs the port. `ready`: the gateway
+ * listens. `request`: the gateway has responded to a request.
+ */
 export type GatewayNews = { readonly state: "loaded" } | {
   readonly state: "ready";
   readonly paths: readonly string[];
 } | { readonly state: "request"; readonly request: RecordedRequest };
 
-/** How long the predecessor may keep the port, and the pause between two tries, in ms. */
-const PATIENCE = 5_000;
-const PAUSE = 10;
+/**
+ * How long to wait for the previous gateway process to release the port, and the delay between two attempts to listen,
+ * in ms.
+ */
+const PORT_TIMEOUT = 5_000;
+const RETRY_DELAY = 10;
 
-/** Returns the line for news. */
-export function newsLine(news: GatewayNews): string {
-  return `${NEWS_MARK}${JSON.stringify(news)}\n`;
+/** Formats a message for `muon dev` as a line of output. */
+export function newsLine(message: GatewayNews): string {
+  return `${NEWS_MARK}${JSON.stringify(message)}\n`;
 }
 
-/** Listens as soon as the port is free. */
+/** Calls `listen`, and retries for a limited time while the port is in use. */
 export async function whenPortIsFree<T>(listen: () => Promise<T>): Promise<T> {
-  for (let waited = 0;; waited += PAUSE) {
+  for (let waited = 0;; waited += RETRY_DELAY) {
     try {
       return await listen();
     } catch (error) {
-      if (waited >= PATIENCE || errorReason(error) !== "address_in_use") throw error;
-      await new Promise((resolve) => setTimeout(resolve, PAUSE));
+      if (waited >= PORT_TIMEOUT || errorReason(error) !== "address_in_use") throw error;
+      await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY));
     }
   }
 }

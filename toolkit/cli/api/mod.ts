@@ -1,5 +1,6 @@
 /**
- * The gateway of `muon api` as a program of your own, which you can build into one file with its site.
+ * Runs the gateway of `muon api` inside your own program, so that you can bundle the gateway and its site into one
+ * file.
  *
  * @module
  */
@@ -42,20 +43,21 @@ import { apiCommand } from "./api_command.ts";
 export async function runGateway(
   options: MeshOptions & Pick<ServiceOptions, "withScope"> & {
     readonly web?: Web | undefined;
-    // The hooks get no service. Their type also takes the hooks of `ServiceOptions`, so that programs can share options.
+    // The hooks get no service argument. Their type also accepts the hooks of `ServiceOptions`, so that programs can
+    // share options.
     readonly afterStop?: ((...given: never[]) => unknown) | readonly ((...given: never[]) => unknown)[];
   } = {},
 ): Promise<never> {
-  const { web, withScope, afterStop, ...code } = withoutNull(options);
+  const { web, withScope, afterStop, ...meshOptions } = withoutNull(options);
   checkWeb(web);
-  checkOptions({ ...code, withScope, afterStop }, {
+  checkOptions({ ...meshOptions, withScope, afterStop }, {
     of: "runGateway",
     names: { ...MESH_OPTIONS, withScope: true, afterStop: true },
   });
   const { stopTimeout } = SERVICE_DEFAULTS;
-  let running: Pick<CommandLine, "log" | "system"> | undefined;
-  const started = (line: typeof running): number => {
-    running = line;
+  let startedLine: Pick<CommandLine, "log" | "system"> | undefined;
+  const started = (line: typeof startedLine): number => {
+    startedLine = line;
     return afterStop === undefined ? 0 : stopTimeout;
   };
   const [replaced, ended] = [new AbortController(), Promise.withResolvers<void>()];
@@ -66,10 +68,11 @@ export async function runGateway(
     io.out(`${command.summary}.\n\n${flags}\n${await flagsHelp()}`);
     process.exit(0);
   }
-  // A registry's watch does not keep a process alive: Node would end it while it waits.
+  // Keep the process alive with a timer. Watching a registry does not do that, so Node would exit while the gateway
+  // waits.
   setInterval(() => {}, 2 ** 30);
   const entry = { name: "api", aliases: [], load: () => Promise.resolve({ default: command }) };
-  const how = { code, ...code.system && { system: code.system } };
+  const runOptions = { code: meshOptions, ...meshOptions.system && { system: meshOptions.system } };
   const hotRun: HotRun = {
     evaluation: runGateway,
     services: ["muon api"],
@@ -79,22 +82,23 @@ export async function runGateway(
       return ended.promise;
     },
   };
-  const machine = code.system ?? await system();
-  const { reloadsInPlace } = machine.platform as ModuleLoading;
-  // The platform must see Ctrl-C too, to end a process whose timers a failed save has halted.
-  const listener = reloadsInPlace ? machine.platform.onSignal("SIGINT", () => {}) : undefined;
-  if (reloadsInPlace) await replaceEarlierRuns(machine, hotRun);
-  const exitCode = await run(entry, args, io, how).catch((error) => fail(io, error));
+  const currentSystem = meshOptions.system ?? await system();
+  const { reloadsInPlace } = currentSystem.platform as ModuleLoading;
+  // Let the platform see Ctrl-C too: after a failed hot reload the timers are halted, and the platform must end the
+  // process.
+  const listener = reloadsInPlace ? currentSystem.platform.onSignal("SIGINT", () => {}) : undefined;
+  if (reloadsInPlace) await replaceEarlierRuns(currentSystem, hotRun);
+  const exitCode = await run(entry, args, io, runOptions).catch((error) => fail(io, error));
   const errors: unknown[] = [];
-  if (running !== undefined) {
-    using deadline = deadlineIn(running.system.clock, stopTimeout);
+  if (startedLine !== undefined) {
+    using deadline = deadlineIn(startedLine.system.clock, stopTimeout);
     await runStopHooks("afterStop", {
       service: undefined as never,
       options: { afterStop },
       deadline,
       errors,
     });
-    for (const error of errors) running.log.error("afterStop has failed", { error });
+    for (const error of errors) startedLine.log.error("afterStop has failed", { error });
   }
   listener?.[Symbol.dispose]();
   ended.resolve();

@@ -1,5 +1,5 @@
 /**
- * Runs the gateway as its flags say, for `muon api` and `muon dev`.
+ * Configures the gateway from its flags and runs it, for `muon api` and `muon dev`.
  *
  * @module
  */
@@ -37,12 +37,12 @@ import type { API_FLAGS } from "./flags.ts";
 import { loadWeb } from "./web_file.ts";
 import { whenPortIsFree } from "./handover.ts";
 
-/** The line of a command that has the gateway's flags. */
+/** The parsed command line of a command that has the gateway's flags. */
 export type ApiLine = CommandLine<typeof API_FLAGS & typeof COMMON_FLAGS>;
 
 /** Options of {@link serveApi}. */
 export interface ServeOptions {
-  /** The settings of the gateway. @default {the flags of the line} */
+  /** The settings of the gateway. @default {the flags of the command line} */
   readonly flags?: ApiLine["flags"];
   /** The site. @default {that of `--api_web`, if the flag is set} */
   readonly web?: Web | undefined;
@@ -50,13 +50,16 @@ export interface ServeOptions {
   readonly withScope?: WithScope | undefined;
   /** Whether the gateway is only for this machine, and refuses what comes through a proxy. @default {false} */
   readonly isPrivate?: boolean;
-  /** Asks another process to give up the port. @default {a port that is taken is an error} */
+  /**
+   * Asks another process to release the port. The gateway then waits until the port is free.
+   * @default {a port that is taken is an error}
+   */
   readonly claimPort?: (() => void) | undefined;
-  /** Gets each request, for the dashboard. @default {nothing is recorded} */
+  /** Called with each handled request, so that the dashboard can show it. @default {nothing is recorded} */
   readonly record?: ((request: RecordedRequest) => void) | undefined;
 }
 
-/** A gateway at its port. Disposing it closes both. */
+/** A gateway together with its listening server. Disposing this object closes both. */
 export interface ApiServer extends GuardedServer {
   readonly gateway: ListedGateway;
 }
@@ -69,19 +72,19 @@ export interface ApiServer extends GuardedServer {
 export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promise<ApiServer> {
   const opened: AsyncDisposable[] = [];
   const close = async (): Promise<void> => {
-    for (const part of opened.splice(0).reverse()) await part[Symbol.asyncDispose]();
+    for (const resource of opened.splice(0).reverse()) await resource[Symbol.asyncDispose]();
   };
   try {
-    return { ...await start(line, options, opened), [Symbol.asyncDispose]: close };
+    return { ...await startGateway(line, options, opened), [Symbol.asyncDispose]: close };
   } catch (error) {
     await close();
     throw error;
   }
 }
 
-async function start(
+async function startGateway(
   line: ApiLine,
-  { flags = line.flags, web: inCode, withScope, isPrivate = false, claimPort, record }: ServeOptions,
+  { flags = line.flags, web: webFromCode, withScope, isPrivate = false, claimPort, record }: ServeOptions,
   opened: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
   const { options: { tls, policy }, system: { clock, platform } } = line;
@@ -111,7 +114,7 @@ async function start(
     limits: meshLimits(limits, line.options.limits),
     ...(flags.api_routed && { callInterceptors: [(await import("../../../os/mod.ts")).routed] }),
   });
-  const web = flags.api_web === undefined ? inCode : await loadWeb(flags.api_web, platform);
+  const web = flags.api_web === undefined ? webFromCode : await loadWeb(flags.api_web, platform);
   const site = web && await checked(() => settingsOf(web), "export default defineWeb({ … })");
   const hosts = [
     ...listOf(flags.api_host),
@@ -132,9 +135,9 @@ async function start(
     : [...files];
   if (flags.enable_rpc) handlers.unshift(rpc);
   const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
-  const named = await handlerNamed(name, { mesh, clock, namespace, topics, expose, line });
+  const goMicroHandlers = await handlerNamed(name, { mesh, clock, namespace, topics, expose, line });
   handlers.push(
-    ...named.map((handler) => withPaths([`ALL /* (--api_handler ${name})`], handler)),
+    ...goMicroHandlers.map((handler) => withPaths([`ALL /* (--api_handler ${name})`], handler)),
     ...fallback,
   );
   const gateway = await checked(
@@ -168,18 +171,22 @@ async function start(
     "muon help api",
   );
   opened.push(gateway);
-  const proxies = ["http", "proxy", "web"].includes(name);
-  const needs = site && needsOf(site);
-  if (needs?.native !== undefined) {
-    const others = {
-      [`--api_handler ${name}`]: proxies,
+  const isProxy = ["http", "proxy", "web"].includes(name);
+  const siteNeeds = site && needsOf(site);
+  if (siteNeeds?.native !== undefined) {
+    const otherFeatures = {
+      [`--api_handler ${name}`]: isProxy,
       "client certificates (--tls_client_ca_file)": tls?.clientCa !== undefined && line.tlsEnabled !== false,
     };
-    checkNativeServer(needs.native, { runtime: platform.runtime, limits: givenLimits, others });
+    checkNativeServer(siteNeeds.native, {
+      runtime: platform.runtime,
+      limits: givenLimits,
+      others: otherFeatures,
+    });
   }
-  // In the request's own context, which has the span of a tracer.
+  // Use `here`, so that the scope opens inside the request's own async context, which may hold the span of a tracer.
   const inScope = withScope && scopeRunner(withScope, { platform, log: line.log }).here;
-  const routeOf = routeNames(gateway, { proxies, namespace, app: site?.app, prefix: site?.prefix });
+  const routeOf = routeNames(gateway, { proxies: isProxy, namespace, app: site?.app, prefix: site?.prefix });
   const ops = await openOps(line, { mesh, routeOf });
   opened.push(ops);
   const listen = (): Promise<GuardedServer> =>
@@ -190,17 +197,18 @@ async function start(
       hosts,
       servesAnyHost: site?.hosts?.includes("*"),
       origins,
-      // Each handler says which types it reads.
+      // Accept every content type here, because each handler decides which types it reads.
       types: ["*"],
       limits,
       authFlag: isPrivate ? null : "--api_auth",
       authenticates: !isPrivate && flags.api_auth !== undefined,
       fetch: scoped(inScope, gateway.respond),
-      // A proxy needs the real URL of a `Request`, and its `Response` gets all headers of the guard.
-      ...!proxies && { answer: scoped(inScope, gateway.answer) },
-      ...(proxies || site) && { upgrade: scoped(inScope, gateway.upgrade) },
+      // Leave out the lightweight `answer` path if a proxy handler is used: a proxy needs the real URL of a `Request`,
+      // and its `Response` gets all headers of the guard.
+      ...!isProxy && { answer: scoped(inScope, gateway.answer) },
+      ...(isProxy || site) && { upgrade: scoped(inScope, gateway.upgrade) },
       hasApp: false,
-      ...needs,
+      ...siteNeeds,
       sockets: gateway,
       hasTypedSockets: true,
       isReady: () => routeOf("GET", READINESS) === undefined ? gateway.isReady() : undefined,
@@ -212,13 +220,16 @@ async function start(
   const drain = async (signal: AbortSignal): Promise<void> => {
     await server.handOver?.(signal, claimPort === undefined);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
-    // The last requests may have begun calls, or left further work.
+    // Drain the gateway again, because the last requests may have started calls or left background work.
     await gateway.drain(signal);
   };
   return { url: server.url, gateway, drain };
 }
 
-/** A file wins over muon's own pages, but the fallback gets only what no other handler serves. */
+/**
+ * Returns the handlers for `--api_static`. They are separate because a static file takes precedence over muon's own
+ * pages, while the fallback page gets only the requests that no other handler serves.
+ */
 function staticHandlers(
   folder: string | undefined,
   fallback: string | undefined,
@@ -233,19 +244,23 @@ function staticHandlers(
   };
 }
 
-/** What requests may have must pass the mesh. Lower limits are not for the responses and schemas of services. */
-function meshLimits(requests: Limits, given: Partial<Limits> | undefined): Limits {
-  const own = limitsOf(given);
-  const most = (name: "maxMessage" | "maxMetadata" | "maxDepth") => Math.max(own[name], requests[name]);
+/**
+ * Returns the limits for the mesh, raised where needed so that every request that the gateway accepts can be forwarded.
+ * Lower request limits are ignored, because they must not restrict the responses and schemas of services.
+ */
+function meshLimits(requestLimits: Limits, given: Partial<Limits> | undefined): Limits {
+  const configured = limitsOf(given);
+  const largerOf = (name: "maxMessage" | "maxMetadata" | "maxDepth") =>
+    Math.max(configured[name], requestLimits[name]);
   return {
-    ...own,
-    maxMessage: most("maxMessage"),
-    maxMetadata: most("maxMetadata"),
-    maxDepth: most("maxDepth"),
+    ...configured,
+    maxMessage: largerOf("maxMessage"),
+    maxMetadata: largerOf("maxMetadata"),
+    maxDepth: largerOf("maxDepth"),
   };
 }
 
-/** Reads `a=1,b=2`. A value that is no number stays a text, for the error. */
+/** Parses a list such as `a=1,b=2`. A value that is not a number stays a string, so that the error message can show it. */
 function numbersIn(list: string | undefined): Readonly<Record<string, unknown>> {
   return Object.fromEntries(
     listOf(list).map((pair) => {
@@ -255,7 +270,7 @@ function numbersIn(list: string | undefined): Readonly<Record<string, unknown>> 
   );
 }
 
-/** Go Micro's handlers, by the names of `--api_handler`. */
+/** Returns the Go Micro handlers that a value of `--api_handler` selects. */
 async function handlerNamed(
   name: string,
   { mesh, clock, namespace, topics, expose, line: { options, log } }: {

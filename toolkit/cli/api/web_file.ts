@@ -11,16 +11,17 @@ import type { Platform } from "../../../runtime/system/platform.ts";
 import { CommandError, wrongUse } from "../command.ts";
 
 /**
- * Returns the default export of a file, or its export `web`. The caller checks that the value is a site.
+ * Imports a file, and returns its export `web`, or else its default export. The caller checks that the value is a site.
  *
- * @throws {CommandError} If the file is missing, or fails.
+ * @throws {CommandError} If the file is missing, or fails to load.
  */
 export async function loadWeb(file: string, platform: Platform): Promise<Web> {
-  // Node itself runs neither decorators nor imports without an extension. A project that needs them has tsx.
+  // Load tsx first if it is installed, because Node itself supports neither decorators nor imports without an
+  // extension. A project that needs those has tsx.
   if (platform.runtime === "node" && /\.[cm]?tsx?$/.test(file)) await platform.importModule?.("tsx");
   const exports = await platform.importModule?.(resolve(file)).catch((cause) => {
-    const how = { status: "failed_precondition", next: `fix ${file}`, cause } as const;
-    throw new CommandError(`Cannot load ${file}: ${messageOf(cause)}`, how);
+    const errorOptions = { status: "failed_precondition", next: `fix ${file}`, cause } as const;
+    throw new CommandError(`Cannot load ${file}: ${messageOf(cause)}`, errorOptions);
   });
   if (exports === undefined) {
     throw wrongUse(`--api_web must be a file, and there is no ${file}`, "--api_web web.ts");

@@ -46,11 +46,14 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   async run(io, line) {
-    const { flags, words: [extra], system: { clock } } = line;
-    if (extra !== undefined) {
-      throw wrongUse(`bot takes no name, and ${extra} was given`, `muon bot --inputs ${extra}`);
+    const { flags, words: [unexpectedWord], system: { clock } } = line;
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(
+        `bot takes no name, and ${unexpectedWord} was given`,
+        `muon bot --inputs ${unexpectedWord}`,
+      );
     }
-    const names = [...new Set(listOf(flags.inputs))];
+    const inputNames = [...new Set(listOf(flags.inputs))];
     const botFor = (expose: string | undefined, changes: boolean, outside = false) =>
       new Bot(
         {
@@ -64,49 +67,49 @@ export default defineCommand({
         flags.bot_namespace,
       );
     const bot = botFor(flags.expose, flags.allow_changes, true);
-    const allowed = listOf(flags.bot_allow);
+    const allowedUsers = listOf(flags.bot_allow);
     const ended = new AbortController();
     const signal = AbortSignal.any([io.signal, ended.signal]);
     try {
       const chats = await Promise.all(
-        names.filter((name) => name !== "terminal").map(async (name) => {
+        inputNames.filter((name) => name !== "terminal").map(async (name) => {
           const log = (text: string) =>
             io.err(`${io.json ? jsonLine({ input: name, text }) : clean(`${name}  ${text}`)}\n`);
           const context = { clock, signal, log };
-          return { context, input: await inputNamed(name, { line, context }) };
+          return { context, input: await createInput(name, { line, context }) };
         }),
       );
       await using _ = await openOps(line, { mesh: await line.mesh() });
       const serving = chats.map(async ({ input, context }) => {
-        if (allowed.length === 0) {
+        if (allowedUsers.length === 0) {
           context.log("nobody may use the bot yet: write to it, and add your id to --bot_allow");
         }
-        await serveChat(input, { bot, allowed, context });
+        await serveChat(input, { bot, allowed: allowedUsers, context });
         return 0;
       });
-      // The user of the terminal can run every command anyway.
-      if (names.includes("terminal") || names.length === 0) {
+      // Give the terminal user a bot without restrictions, because that user can run every command anyway.
+      if (inputNames.includes("terminal") || inputNames.length === 0) {
         serving.push(runShell({ ...io, signal }, { bot: botFor("*", true), line }));
       }
-      const codes = await Promise.all(serving);
+      const exitCodes = await Promise.all(serving);
       io.signal.throwIfAborted();
-      return Math.max(...codes);
+      return Math.max(...exitCodes);
     } finally {
       ended.abort();
     }
   },
 });
 
-async function inputNamed(
+async function createInput(
   name: string,
   { line: { flags, system }, context }: {
     readonly line: CommandLine<typeof FLAGS>;
     readonly context: InputContext;
   },
 ): Promise<Input> {
-  const required = (flag: "slack_token" | "slack_app_token" | "discord_token"): string => {
+  const requireToken = (flag: "slack_token" | "slack_app_token" | "discord_token"): string => {
     const token = flags[flag]?.trim() ?? "";
-    // fetch would put a token with other characters into its error.
+    // Accept only visible ASCII characters: `fetch` would reject any other token with an error that reveals the token.
     if (/^[!-~]+$/.test(token)) return token;
     throw wrongUse(`The input ${name} needs a valid --${flag}`, `set MUON_${flag.toUpperCase()}`);
   };
@@ -116,14 +119,14 @@ async function inputNamed(
   };
   if (name === "slack") {
     const options = {
-      token: required("slack_token"),
-      appToken: required("slack_app_token"),
+      token: requireToken("slack_token"),
+      appToken: requireToken("slack_app_token"),
       url: urlOf("slack_url"),
     };
     return (await import("../../bot/slack.ts")).slack(options, context);
   }
   if (name === "discord") {
-    const options = { token: required("discord_token"), url: urlOf("discord_url") };
+    const options = { token: requireToken("discord_token"), url: urlOf("discord_url") };
     return (await import("../../bot/discord.ts")).discord(options, context);
   }
   if (!/^(?:[./]|[a-z]:[\\/])/i.test(name)) {

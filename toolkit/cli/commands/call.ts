@@ -1,4 +1,4 @@
-/** `muon call`, also as `query` and `stream` */
+/** `muon call`, which also has the aliases `query` and `stream`. */
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { formatDecision } from "../../../runtime/selector/decision.ts";
 import { redact } from "../../../runtime/system/redact.ts";
@@ -52,48 +52,55 @@ export default defineCommand({
       throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help call");
     }
     const mesh = await line.mesh();
-    // A guest must not choose where this process connects to.
+    // Accept a direct address only from a local user: a remote user must not choose where this process connects to.
     const address = io.guest === undefined && /^wss?:\/\//.test(node ?? "") ? node : undefined;
-    const atAddress = address === undefined ? undefined : await checked(
+    const recordAtAddress = address === undefined ? undefined : await checked(
       () => describeAt(mesh, service, { address, timeout, metadata, signal: io.signal }),
       "muon help call",
     );
-    const records = atAddress === undefined
+    const records = recordAtAddress === undefined
       ? await withAllMethods(line, await findService(mesh.registry, service, io.signal), io.signal)
-      : [atAddress];
+      : [recordAtAddress];
     const endpoint = io.guest?.method(records, method) ?? findMethod(records, method);
     const { kind, stream } = endpoint?.metadata ?? {};
-    const how = { io, type: endpoint?.request };
-    let asked: Promise<EndpointDescription | undefined> | undefined;
-    const described = () =>
-      asked ??= Promise.resolve(atAddress ?? describeRecord(line, records.at(-1)!, io.signal)).then((
+    const inputOptions = { io, type: endpoint?.request };
+    let descriptionPromise: Promise<EndpointDescription | undefined> | undefined;
+    const describeEndpoint = () =>
+      descriptionPromise ??= Promise.resolve(
+        recordAtAddress ?? describeRecord(line, records.at(-1)!, io.signal),
+      ).then((
         { describe },
       ) => describe?.endpoints.find(({ name }) => name === endpoint!.name));
-    // JSON has no dates and bytes. Where a method takes some, its record has no type.
-    const schema = endpoint?.metadata.schema !== undefined && hasUntyped(endpoint.request)
-      ? (await described())?.input
+    // Fetch the input schema if the registry record has fields without a type. These may be dates or bytes, which JSON
+    // cannot express, so the input must be converted.
+    const schema = endpoint?.metadata.schema !== undefined && hasUntypedField(endpoint.request)
+      ? (await describeEndpoint())?.input
       : undefined;
-    const typed = (value: unknown) => schema ? withNativeTypes(Shape.of(schema), value) : value;
+    const toNativeTypes = (value: unknown) => schema ? withNativeTypes(Shape.of(schema), value) : value;
     let input = kind === "client" || kind === "bidi"
-      ? mapped(readItems(words, how), typed)
-      : typed(await readInput(words, how));
+      ? mapAsync(readItems(words, inputOptions), toNativeTypes)
+      : toNativeTypes(await readInput(words, inputOptions));
     const fields = endpoint?.request?.values?.map(({ name }) => name);
     if (fields !== undefined && (input === undefined || unknownFields(input, fields).length > 0)) {
-      const found = await described();
-      if (input !== undefined) warnOfIgnoredFields(io, { input, schema: found?.input });
+      const description = await describeEndpoint();
+      if (input !== undefined) warnOfIgnoredFields(io, { input, schema: description?.input });
       // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
-      else if (found === undefined || found.input?.type === "object" && !found.inputOptional) input = {};
+      else if (
+        description === undefined || description.input?.type === "object" && !description.inputOptional
+      ) input = {};
     }
-    // A program behind a sidecar expects JSON, and an empty body is none.
+    // Send `{}` instead of no input to a program behind a sidecar: it expects JSON, and an empty body is not valid
+    // JSON.
     if (input === undefined && records.at(-1)!.nodes[0]?.metadata.sidecar !== undefined) input = {};
     const sent = { ...metadata, ...io.guest?.metadata };
-    // A route chooses among versions, so most calls need no store.
+    // Read the routes only if several versions are running. Routes only choose among versions, so most calls need no
+    // store.
     const weights = records.length > 1 && node === undefined
-      ? await routeOf(io, { mesh, service, sent })
+      ? await routeWeightsOf(io, { mesh, service, sent })
       : [];
     let decision: Decision | undefined;
     const { clock } = line.system;
-    const started = clock.now();
+    const startedAt = clock.now();
     const start = () =>
       mesh.call(service, endpoint?.name ?? method, input, {
         ...(address !== undefined
@@ -104,41 +111,46 @@ export default defineCommand({
         ...(timeout === undefined ? {} : { timeout }),
         metadata: sent,
         ...(weights.length === 0 ? {} : { weights }),
-        ...(why ? { explain: (made: Decision) => void (decision = made) } : {}),
+        ...(why ? { explain: (nodeDecision: Decision) => void (decision = nodeDecision) } : {}),
         credentials: mesh.use(osCredentials),
         signal: io.signal,
       });
-    // Inside an object, so that the call is not awaited here.
+    // Wrap the call in an object, so that `await` does not wait for the call itself.
     const { call } = await checked(() => ({ call: start() }), "muon help call");
     const isStream = stream === "true" && kind !== "client";
-    const text = (value: unknown) =>
+    const formatValue = (value: unknown) =>
       io.json || !io.terminal || isStream ? jsonLine(value) : jsonText(value, io.width);
     let count = 0;
     try {
-      // A call that returns one value is a stream of one.
+      // This loop also handles a unary call, which iterates as a stream with one value.
       for await (const value of call) {
-        io.out(`${text(value)}\n`);
+        io.out(`${formatValue(value)}\n`);
         if (++count >= first) break;
       }
     } finally {
       if (why && decision !== undefined) {
-        const took = `${(clock.now() - started).toFixed(1)} ms, ${count} ${
+        const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${count} ${
           count === 1 ? "answer" : "answers"
         }`;
         io.err(
-          io.json ? `${jsonLine(decision)}\n` : `${styleOf(io).dim(took)}\n${formatDecision(decision)}\n`,
+          io.json
+            ? `${jsonLine(decision)}\n`
+            : `${styleOf(io).dim(timingText)}\n${formatDecision(decision)}\n`,
         );
       }
     }
-    // Only muon's own services set it.
+    // Read the warning header only from muon's own services, because only they set it.
     const warning = isOsService(service) ? (await call.header).get(WARNING) : undefined;
     if (warning !== undefined) warn(io, warning);
     return 0;
   },
 });
 
-/** Returns the weights that send a call where the routes say; none if they cannot be read. */
-async function routeOf(io: Io, { mesh, service, sent }: {
+/**
+ * Returns the weights that direct a call according to the stored routes. If the routes cannot be read, it warns and
+ * returns no weights.
+ */
+async function routeWeightsOf(io: Io, { mesh, service, sent }: {
   readonly mesh: Mesh;
   readonly service: string;
   readonly sent: Readonly<Record<string, string>>;
@@ -148,33 +160,39 @@ async function routeOf(io: Io, { mesh, service, sent }: {
     return await untilAborted(mesh.use(routeOfCall)(service, sent), io.signal);
   } catch (error) {
     io.signal.throwIfAborted();
-    // Where the store is, is no business of a guest.
-    const why = io.guest === undefined ? `: ${redact(MuonError.from(error).detail)}` : "";
-    warn(io, `The routes cannot be read, so any version may get the call${why}`);
+    // Hide the error's text from a remote user, because it may reveal the store's location.
+    const reasonText = io.guest === undefined ? `: ${redact(MuonError.from(error).detail)}` : "";
+    warn(io, `The routes cannot be read, so any version may get the call${reasonText}`);
     return [];
   }
 }
 
-function hasUntyped(value: ValueRecord | null): boolean {
+function hasUntypedField(value: ValueRecord | null): boolean {
   if (value === null) return false;
-  return value.values?.some(hasUntyped) ?? !/(?:string|int64|float64|bool)$/.test(value.type);
+  return value.values?.some(hasUntypedField) ?? !/(?:string|int64|float64|bool)$/.test(value.type);
 }
 
-async function* mapped(
+async function* mapAsync(
   items: AsyncIterable<unknown>,
   convert: (item: unknown) => unknown,
 ): AsyncGenerator<unknown> {
   for await (const item of items) yield convert(item);
 }
 
-/** Returns the keys of an input that are not fields. Protobuf accepts `user_id` for `userId`. */
+/**
+ * Returns the keys of an input that are not fields of the method. A key such as `user_id` matches the field `userId`,
+ * as in Protobuf.
+ */
 function unknownFields(input: unknown, fields: readonly string[]): readonly string[] {
   if (typeof input !== "object" || input === null || Array.isArray(input)) return [];
   const camelCase = (key: string) => key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase());
   return Object.keys(input).filter((key) => !fields.includes(key) && !fields.includes(camelCase(key)));
 }
 
-/** Protobuf and most schemas drop unknown fields, which would hide a typo. */
+/**
+ * Warns about input fields that the method does not have. Protobuf and most schemas silently drop unknown fields, which
+ * would hide a typo.
+ */
 function warnOfIgnoredFields(
   io: Io,
   { input, schema }: { readonly input: unknown; readonly schema: Record<string, unknown> | null | undefined },
@@ -182,8 +200,11 @@ function warnOfIgnoredFields(
   if (!schema?.properties || schema.additionalProperties !== undefined) return;
   const fields = Object.keys(schema.properties);
   for (const key of unknownFields(input, fields)) {
-    const meant = nearest(key, fields);
-    warn(io, `The method has no field ${key}${meant === undefined ? "" : `; did you mean ${meant}?`}`);
+    const suggestion = nearest(key, fields);
+    warn(
+      io,
+      `The method has no field ${key}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
+    );
   }
 }
 

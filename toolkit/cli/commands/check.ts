@@ -19,29 +19,32 @@ import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
-type Line = CommandLine<typeof COMMON_FLAGS>;
-type Described = Omit<Description, "node">;
+type CheckCommandLine = CommandLine<typeof COMMON_FLAGS>;
+type ServiceDescription = Omit<Description, "node">;
 
 /** An old and a new version of a service. */
-interface Pair {
-  readonly before: Described;
-  readonly after: Described;
-  /** Whether no file has the service any more. `after` then has only its name. @default {false} */
+interface VersionPair {
+  readonly before: ServiceDescription;
+  readonly after: ServiceDescription;
+  /**
+   * Whether the service is missing from all checked files. `after` is then a placeholder with the service's name.
+   * @default {false}
+   */
   readonly isRemoved?: boolean;
 }
 
 /** A change that breaks callers or stored data. */
 interface Finding {
   readonly service: string;
-  /** The endpoint, or what holds the data: `topic renewal.due`. */
+  /** The affected endpoint, or the holder of the affected data, such as `topic renewal.due`. */
   readonly endpoint: string;
   /** Set if the change breaks stored data. */
   readonly data?: Omit<DataChange, "reason">;
-  /** What changed: `input.note is required now`. */
+  /** A description of the change, such as `input.note is required now`. */
   readonly what: string;
-  /** Versions of the service, the old and the new one. */
+  /** The old and the new version of the service. */
   readonly versions: readonly [string, string];
-  /** Who calls it now. */
+  /** The services that currently call the endpoint. */
   readonly callers: readonly string[];
 }
 
@@ -75,7 +78,7 @@ export default defineCommand({
       for (const pair of pairs) {
         for (const warning of warningsOf(pair, accepted)) writeNote(io, `${titleOf(pair)}: ${warning}`);
       }
-    } else report(io, { pairs, alone, findings, accepted, against });
+    } else printReport(io, { pairs, alone, findings, accepted, against });
     for (const service of checked) writeEditionAdvice(io, service);
     const cannotStart = checked.some(({ edition, editionRows }) =>
       edition !== undefined && editionRows !== undefined
@@ -89,46 +92,54 @@ export default defineCommand({
   },
 });
 
-/** What to compare, and what there is nothing to compare with. */
-interface Compared {
-  readonly pairs: readonly Pair[];
-  readonly alone: readonly Described[];
+/**
+ * The input of the comparison: `pairs` are the versions to compare, and `alone` are the services that have no other
+ * version to compare with.
+ */
+interface Comparison {
+  readonly pairs: readonly VersionPair[];
+  readonly alone: readonly ServiceDescription[];
   /** The services of the file, or the newest running version of the service. */
-  readonly checked: readonly Described[];
+  readonly checked: readonly ServiceDescription[];
 }
 
-async function pairsWithRunning(io: Io, line: Line): Promise<Compared> {
-  const [word, extra] = line.words;
-  const named = word === undefined && io.guest === undefined ? await projectFiles("dev") : [];
-  if (word === undefined && named.length === 0) {
+async function pairsWithRunning(io: Io, line: CheckCommandLine): Promise<Comparison> {
+  const [word, unexpectedWord] = line.words;
+  const entryPaths = word === undefined && io.guest === undefined ? await projectFiles("dev") : [];
+  if (word === undefined && entryPaths.length === 0) {
     throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
   }
-  if (extra !== undefined) {
-    throw wrongUse(`check takes one file or service, but also got ${extra}`, "muon help check");
+  if (unexpectedWord !== undefined) {
+    throw wrongUse(`check takes one file or service, but also got ${unexpectedWord}`, "muon help check");
   }
   return word === undefined
-    ? await pairsOfFiles(io, line, await requireEntries(named, ({ message }) => writeNote(io, message)))
+    ? await pairsOfFiles(io, line, await requireEntries(entryPaths, ({ message }) => writeNote(io, message)))
     : namesFile(io, word)
     ? await pairsOfFiles(io, line, [word])
     : await pairsOfService(io, line, word);
 }
 
-async function pairsWithSaved(io: Io, line: Line, against: string | undefined): Promise<Compared> {
+async function pairsWithSaved(
+  io: Io,
+  line: CheckCommandLine,
+  against: string | undefined,
+): Promise<Comparison> {
   const saved = against === undefined
     ? undefined
     : await readServices(against, `muon check --save ${against}`);
-  const named = line.words.length > 0 ? line.words : await projectFiles("dev");
-  const checked: Described[] = [];
-  for (const file of await requireEntries(named, ({ message }) => writeNote(io, message))) {
-    checked.push(...await servicesOfEntry(file, describing(io, line)));
+  const entryPaths = line.words.length > 0 ? line.words : await projectFiles("dev");
+  const checked: ServiceDescription[] = [];
+  for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {
+    checked.push(...await servicesOfEntry(file, describeOptionsOf(io, line)));
   }
   if (saved === undefined) return { pairs: [], alone: [], checked };
   const services = stableForm(checked);
-  const pairs = saved.flatMap((before): Pair | Pair[] => {
+  const pairs = saved.flatMap((before): VersionPair | VersionPair[] => {
     const { name, version } = before;
     const versions = services.filter((service) => service.name === name);
     if (versions.length === 0) {
-      // A service describes the buckets of its whole process, which other services may still declare.
+      // Keep the buckets that other services still declare, so that they are not reported as removed. A service's
+      // description lists the buckets of its whole process.
       const buckets = services.flatMap((service) => service.buckets ?? [])
         .filter((bucket) => before.buckets?.some((old) => old.name === bucket.name));
       return {
@@ -137,70 +148,85 @@ async function pairsWithSaved(io: Io, line: Line, against: string | undefined): 
         isRemoved: true,
       };
     }
-    // A project may run two versions of a service side by side.
-    const same = versions.filter((service) => service.version === version);
-    return (same.length > 0 ? same : versions).map((after) => ({ before, after }));
+    // Prefer the service with the same version, because a project may run two versions of a service side by side.
+    const sameVersion = versions.filter((service) => service.version === version);
+    return (sameVersion.length > 0 ? sameVersion : versions).map((after) => ({ before, after }));
   });
   return { pairs, alone: services.filter(({ name }) => !saved.some((old) => old.name === name)), checked };
 }
 
-/** Describes the entry file of a process or of a Worker. */
-async function servicesOfEntry(file: string, options: DescribeOptions): Promise<readonly Described[]> {
+/**
+ * Returns the descriptions of the services in an entry file. It tries the file as a process first, and then as a
+ * Worker.
+ */
+async function servicesOfEntry(
+  file: string,
+  options: DescribeOptions,
+): Promise<readonly ServiceDescription[]> {
   try {
-    return await describeFile<Described>(file, options);
-  } catch (asProcess) {
-    return await describeFile<Described>(file, { ...options, isWorker: true }).catch((asWorker) => {
-      const hasCrashed = (error: unknown): boolean => Object(error).status === "failed_precondition";
-      throw hasCrashed(asProcess) && !hasCrashed(asWorker) ? asProcess : asWorker;
-    });
+    return await describeFile<ServiceDescription>(file, options);
+  } catch (processError) {
+    return await describeFile<ServiceDescription>(file, { ...options, isWorker: true }).catch(
+      (workerError) => {
+        const hasCrashed = (error: unknown): boolean => Object(error).status === "failed_precondition";
+        throw hasCrashed(processError) && !hasCrashed(workerError) ? processError : workerError;
+      },
+    );
   }
 }
 
-function describing({ signal }: Io, { flags, system }: Line): DescribeOptions {
+function describeOptionsOf({ signal }: Io, { flags, system }: CheckCommandLine): DescribeOptions {
   return { flag: "--describe", signal, timeout: flags.timeout, clock: system.clock };
 }
 
-async function pairsOfFiles(io: Io, line: Line, files: readonly string[]): Promise<Compared> {
-  const services: Described[] = [];
-  for (const file of files) services.push(...await describeFile<Described>(file, describing(io, line)));
+async function pairsOfFiles(io: Io, line: CheckCommandLine, files: readonly string[]): Promise<Comparison> {
+  const services: ServiceDescription[] = [];
+  for (const file of files) {
+    services.push(...await describeFile<ServiceDescription>(file, describeOptionsOf(io, line)));
+  }
   const registry = await line.registry();
-  const others = (await allServices(registry, io.signal)).filter(({ name }) =>
-    !services.some((own) => own.name === name)
+  const otherServices = (await allServices(registry, io.signal)).filter(({ name }) =>
+    !services.some((service) => service.name === name)
   );
-  const shared = new Set(placesOf(others.flatMap(({ records }) => records)).map(processKey));
-  const pairs: Pair[] = [];
-  const alone: Described[] = [];
+  const sharedProcesses = new Set(placesOf(otherServices.flatMap(({ records }) => records)).map(processKey));
+  const pairs: VersionPair[] = [];
+  const alone: ServiceDescription[] = [];
   for (const after of services) {
     const records = await registry.getService(after.name, { signal: io.signal });
     if (records.length === 0) alone.push(after);
-    for (const [at, before] of (await describeAll(io, line, records)).entries()) {
-      const isShared = placesOf([records[at]!]).some((place) => shared.has(processKey(place)));
+    for (const [index, before] of (await describeAll(io, line, records)).entries()) {
+      const isShared = placesOf([records[index]!]).some((location) =>
+        sharedProcesses.has(processKey(location))
+      );
       pairs.push({ before: isShared ? withOwnBuckets({ before, after }) : before, after });
     }
   }
   return { pairs, alone, checked: services };
 }
 
-/** A node describes the buckets of its whole process. Those that its service does not name may belong to the other services. */
-function withOwnBuckets({ before, after }: Pair): Described {
+/**
+ * Returns the old description without the buckets that may belong to other services, because a node describes the
+ * buckets of its whole process. A bucket stays if the service lists it in `uses`, or if the new version has it too.
+ */
+function withOwnBuckets({ before, after }: VersionPair): ServiceDescription {
   const buckets = before.buckets?.filter(({ kind, name }) =>
     before.uses?.includes(`${kind === "table" ? kind : "kv"} ${name}`) ||
-    after.buckets?.some((now) => now.name === name)
+    after.buckets?.some((newBucket) => newBucket.name === name)
   );
   return { ...before, buckets };
 }
 
-async function pairsOfService(io: Io, line: Line, name: string): Promise<Compared> {
+async function pairsOfService(io: Io, line: CheckCommandLine, name: string): Promise<Comparison> {
   const versions = await describeAll(io, line, await findService(await line.registry(), name, io.signal));
-  const pairs = versions.slice(1).map((after, at) => ({ before: versions[at]!, after }));
+  const pairs = versions.slice(1).map((after, index) => ({ before: versions[index]!, after }));
   return { pairs, alone: versions.length === 1 ? versions : [], checked: versions.slice(-1) };
 }
 
 async function describeAll(
   io: Io,
-  line: Line,
+  line: CheckCommandLine,
   records: readonly ServiceRecord[],
-): Promise<readonly Described[]> {
+): Promise<readonly ServiceDescription[]> {
   const described = await Promise.all(records.map((record) => describeRecord(line, record, io.signal)));
   return described.map(({ name, version, describe }) => {
     if (describe !== null) return describe;
@@ -211,7 +237,7 @@ async function describeAll(
   });
 }
 
-function findingsIn(pairs: readonly Pair[]): readonly Finding[] {
+function findingsIn(pairs: readonly VersionPair[]): readonly Finding[] {
   return pairs.flatMap(({ before, after, isRemoved }) => {
     const changes = isRemoved
       ? [{ endpoint: before.name, path: "", reason: "is in none of the checked files" }]
@@ -226,13 +252,20 @@ function findingsIn(pairs: readonly Pair[]): readonly Finding[] {
   });
 }
 
-async function withCallers(io: Io, line: Line, found: readonly Finding[]): Promise<readonly Finding[]> {
-  if (found.length === 0) return [];
+async function withCallers(
+  io: Io,
+  line: CheckCommandLine,
+  findings: readonly Finding[],
+): Promise<readonly Finding[]> {
+  if (findings.length === 0) return [];
   const callers = await callersOf(io, line);
-  return found.map((one) => ({ ...one, callers: callers.get(`${one.service} ${one.endpoint}`) ?? [] }));
+  return findings.map((finding) => ({
+    ...finding,
+    callers: callers.get(`${finding.service} ${finding.endpoint}`) ?? [],
+  }));
 }
 
-function dataFindings({ before, after }: Pair, accepted: readonly string[]): readonly Finding[] {
+function dataFindings({ before, after }: VersionPair, accepted: readonly string[]): readonly Finding[] {
   const changes = dataChanges(before, after).breaking.filter(({ name }) => !accepted.includes(name));
   return changes.map(({ reason, ...data }): Finding => ({
     service: after.name,
@@ -244,11 +277,11 @@ function dataFindings({ before, after }: Pair, accepted: readonly string[]): rea
   }));
 }
 
-/** Returns what the user should know, although it does not fail the check. */
-function warningsOf(pair: Pair, accepted: readonly string[]): readonly string[] {
+/** Returns the warnings about a pair of versions. Warnings do not fail the check. */
+function warningsOf(pair: VersionPair, accepted: readonly string[]): readonly string[] {
   const { breaking, warnings } = dataChanges(pair.before, pair.after);
   return [
-    ...Array.from(notCompared(pair), (value) => `${value} is not compared: it has no JSON Schema`),
+    ...Array.from(uncomparableValues(pair), (value) => `${value} is not compared: it has no JSON Schema`),
     ...lostGuards(pair).map((endpoint) => `${endpoint} has lost its last guard, so anyone can call it`),
     ...warnings,
     ...breaking.filter(({ name }) => accepted.includes(name))
@@ -256,9 +289,12 @@ function warningsOf(pair: Pair, accepted: readonly string[]): readonly string[] 
   ];
 }
 
-/** Returns the methods that had a guard, and have none now. `allowPublic` has no description, and shows as `ignoresToken`. */
-function lostGuards({ before, after }: Pair): readonly string[] {
-  const hasGuard = (method: Described["endpoints"][number]): boolean =>
+/**
+ * Returns the methods that have a guard in the old version, and none in the new. `ignoresToken` also counts as a guard,
+ * because that is the only way `allowPublic` appears in a description.
+ */
+function lostGuards({ before, after }: VersionPair): readonly string[] {
+  const hasGuard = (method: ServiceDescription["endpoints"][number]): boolean =>
     method.guards !== undefined || method.ignoresToken === true;
   const guarded = new Set(before.endpoints.filter(hasGuard).map(({ name }) => name));
   return after.endpoints.filter((method) => guarded.has(method.name) && !hasGuard(method)).map(({ name }) =>
@@ -266,7 +302,7 @@ function lostGuards({ before, after }: Pair): readonly string[] {
   );
 }
 
-/** Says how to make a change safely. */
+/** Returns advice on how to make a breaking change safely. */
 function adviceFor({ data }: Finding): string {
   if (data === undefined) {
     return "keep what callers use, or run both versions until they have moved: docs/guides/versions.md";
@@ -277,31 +313,38 @@ function adviceFor({ data }: Finding): string {
       : "keep the workflow, its version and its signals until muon workflows shows no run that needs them";
   }
   if (data.effect === "unreadable") {
-    const stored = data.kind === "topic"
+    const consequence = data.kind === "topic"
       ? "waiting events would become dead letters"
       : "reads of stored values would fail";
-    return `${stored}: let the schema take the old form too, with a default or a union`;
+    return `${consequence}: let the schema take the old form too, with a default or a union`;
   }
   return data.kind === "topic"
     ? "keep the old subscription until muon events shows nothing in its queue or for later"
     : "keep the old name, or declare both names until you have copied the values";
 }
 
-function titleOf({ before, after }: Pair): string {
+function titleOf({ before, after }: VersionPair): string {
   return `${clean(after.name)} ${clean(before.version)} → ${clean(after.version)}`;
 }
 
-/** Routes for plain HTTP that are gone, or have another path. */
-function changedRoutes(before: Described, after: Described) {
+/** Returns a breaking change for each HTTP route that was removed or changed. */
+function changedRoutes(before: ServiceDescription, after: ServiceDescription) {
   return before.endpoints.flatMap(({ name, http }) => {
-    const now = after.endpoints.find((endpoint) => endpoint.name === name);
-    if (http === undefined || now === undefined || now.http === http) return [];
-    return [{ endpoint: name, path: "http", reason: `was ${http}, and is ${now.http ?? "gone"} now` }];
+    const newEndpoint = after.endpoints.find((endpoint) => endpoint.name === name);
+    if (http === undefined || newEndpoint === undefined || newEndpoint.http === http) return [];
+    return [{
+      endpoint: name,
+      path: "http",
+      reason: `was ${http}, and is ${newEndpoint.http ?? "gone"} now`,
+    }];
   });
 }
 
-/** Returns the values whose schema in one of the versions cannot be converted: `Catalog.Find output`. */
-function notCompared({ before, after }: Pair): ReadonlySet<string> {
+/**
+ * Returns labels such as `Catalog.Find output` for the values that cannot be compared, because their schema in one of
+ * the versions cannot be converted to JSON Schema.
+ */
+function uncomparableValues({ before, after }: VersionPair): ReadonlySet<string> {
   const isEmpty = (schema: Schema | null) => schema !== null && Object.keys(schema).length === 0;
   const pathsOf = (method: EndpointDescription) => [
     ...(["input", "output"] as const).filter((side) => isEmpty(method[side]) && !isVoid(method, side)),
@@ -309,13 +352,18 @@ function notCompared({ before, after }: Pair): ReadonlySet<string> {
       .map(([type]) => `errors.${type}.data`),
   ];
   return new Set(before.endpoints.flatMap((old) => {
-    const now = after.endpoints.find(({ name }) => name === old.name);
-    return now === undefined ? [] : [old, now].flatMap(pathsOf).map((path) => `${old.name} ${path}`);
+    const newEndpoint = after.endpoints.find(({ name }) => name === old.name);
+    return newEndpoint === undefined
+      ? []
+      : [old, newEndpoint].flatMap(pathsOf).map((path) => `${old.name} ${path}`);
   }));
 }
 
-/** Who calls what, by service and endpoint: each process counts the calls that it makes. */
-async function callersOf(io: Io, line: Line): Promise<ReadonlyMap<string, readonly string[]>> {
+/**
+ * Returns the callers of each endpoint, by service and endpoint. They come from `Debug.Stats`, where each process
+ * counts the calls that it makes.
+ */
+async function callersOf(io: Io, line: CheckCommandLine): Promise<ReadonlyMap<string, readonly string[]>> {
   const records = (await allServices(await line.registry(), io.signal)).flatMap((service) => service.records);
   const callers = new Map<string, Set<string>>();
   for (
@@ -333,9 +381,9 @@ async function callersOf(io: Io, line: Line): Promise<ReadonlyMap<string, readon
   return new Map([...callers].map(([key, names]) => [key, [...names].sort()]));
 }
 
-function report(
+function printReport(
   io: Io,
-  { pairs, alone, findings, accepted, against }: Omit<Compared, "checked"> & {
+  { pairs, alone, findings, accepted, against }: Omit<Comparison, "checked"> & {
     readonly against: string | undefined;
     readonly findings: readonly Finding[];
     readonly accepted: readonly string[];
@@ -350,14 +398,14 @@ function report(
   }
   for (const { before, after } of pairs) {
     const title = titleOf({ before, after });
-    const own = findings.filter(({ service, versions: [from, to] }) =>
+    const pairFindings = findings.filter(({ service, versions: [from, to] }) =>
       service === after.name && from === before.version && to === after.version
     );
-    if (own.length === 0) io.out(`${green("✓")} ${title}: breaks no caller\n`);
+    if (pairFindings.length === 0) io.out(`${green("✓")} ${title}: breaks no caller\n`);
     else io.out(`${red("✗")} ${title}\n`);
-    for (const { endpoint, data, what, callers } of own) {
-      const by = callers.length === 0 ? "" : dim(`  called by ${clean(callers.join(", "))}`);
-      io.out(`    ${clean(endpoint)}${data === undefined ? "" : ":"} ${clean(what)}${by}\n`);
+    for (const { endpoint, data, what, callers } of pairFindings) {
+      const callersText = callers.length === 0 ? "" : dim(`  called by ${clean(callers.join(", "))}`);
+      io.out(`    ${clean(endpoint)}${data === undefined ? "" : ":"} ${clean(what)}${callersText}\n`);
     }
     for (const warning of warningsOf({ before, after }, accepted)) {
       io.out(`    ${yellow("!")} ${clean(warning)}\n`);

@@ -19,9 +19,9 @@ import { noteOtherStores } from "../other_backends.ts";
 import { jsonLine } from "../view/json.ts";
 import { table } from "../view/table.ts";
 
-const HELP = "muon help config";
-/** Most configs or changes that are asked for at once. */
-const PAGE = 20;
+const HELP_COMMAND = "muon help config";
+/** The most configs or audit log entries that one request fetches. */
+const PAGE_SIZE = 20;
 
 export default defineCommand({
   summary: "Shows and changes the settings in the store; running services follow at once",
@@ -51,9 +51,11 @@ export default defineCommand({
   needs: "mesh",
   changes: true,
   async run(io, line) {
-    const [action, given, ...words] = line.words;
+    const [action, givenName, ...words] = line.words;
     const environment = line.flags.shared ? undefined : line.setting("environment");
-    const name = environment && given?.includes("@") === false ? `${given}@${environment}` : given;
+    const name = environment && givenName?.includes("@") === false
+      ? `${givenName}@${environment}`
+      : givenName;
     const { platform } = line.system;
     const { comment, author = platform.env("USER") || platform.env("USERNAME") || platform.hostname } =
       line.flags;
@@ -68,7 +70,7 @@ export default defineCommand({
         return printConfigs(
           io,
           await allPages<StoredConfig>((last) =>
-            store.search({ limit: PAGE, ...last && { after: last.name } })
+            store.search({ limit: PAGE_SIZE, ...last && { after: last.name } })
           ),
         );
       }
@@ -76,12 +78,15 @@ export default defineCommand({
         throw wrongUse("Write an action and the name of a config", "muon config get shop");
       }
       if (action === "log" && words.length === 0) return await printLog(io, store, name);
-      if (action === "get" && words.length === 0 && name !== given) {
-        const own = await store.read(name);
-        return printConfigs(io, [await store.read(given!), ...own.version > 0 ? [own] : []]);
+      if (action === "get" && words.length === 0 && name !== givenName) {
+        const environmentConfig = await store.read(name);
+        return printConfigs(io, [
+          await store.read(givenName!),
+          ...environmentConfig.version > 0 ? [environmentConfig] : [],
+        ]);
       }
       if (action === "get" && words.length === 0) return printConfigs(io, [await store.read(name)]);
-      const { config, paths } = await perform(store, {
+      const { config, paths } = await applyChange(store, {
         action,
         name,
         words,
@@ -90,15 +95,21 @@ export default defineCommand({
       });
       printConfigs(io, [config]);
       const elsewhere = await noteOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
-      const stored = [...leaves(config.values).keys()];
-      await noteEffect(io, line, { layer: name, version: config.version, paths, stored, elsewhere });
-    }, HELP);
+      const storedPaths = [...leaves(config.values).keys()];
+      await noteEffect(io, line, {
+        layer: name,
+        version: config.version,
+        paths,
+        stored: storedPaths,
+        elsewhere,
+      });
+    }, HELP_COMMAND);
     return 0;
   },
 });
 
-/** Makes a change, and returns the config with the paths that the change is about. */
-async function perform(store: ConfigStore, { action, name, words, io, options }: {
+/** Performs `set`, `unset` or `rollback`. Returns the new config, and the paths of the settings that the action affects. */
+async function applyChange(store: ConfigStore, { action, name, words, io, options }: {
   readonly action: string;
   readonly name: string;
   readonly words: readonly string[];
@@ -132,31 +143,34 @@ async function perform(store: ConfigStore, { action, name, words, io, options }:
   }
   throw wrongUse(
     "Write get NAME, set NAME PATH=VALUE, unset NAME PATH, log NAME, or rollback NAME VERSION",
-    HELP,
+    HELP_COMMAND,
   );
 }
 
 async function valuesOf(words: readonly string[], io: Io): Promise<Tree> {
   const pairs = words.map((word) => /^([^\s{@:=]+):?=(.*)$/s.exec(word));
-  if (!pairs.every((pair) => pair !== null)) return storable(await readInput(words, { io })) as Tree;
+  if (!pairs.every((pair) => pair !== null)) return toStorable(await readInput(words, { io })) as Tree;
   return pairs.reduce<Tree>((all, [word, path, text]) => {
     const [value] = jsonOrText(text!);
     if (typeof value === "number" && String(value) !== text && word.startsWith(`${path}=`)) {
       writeNote(io, `${path} is stored as the number ${value}`, `for a text, write ${path}='"${text}"'`);
     }
-    return merge(all, treeOf(path!.split("."), storable(value)));
+    return merge(all, treeOf(path!.split("."), toStorable(value)));
   }, {});
 }
 
-/** The store would round an integer beyond 2⁵³, so it gets the digits as text. */
-function storable(value: unknown): unknown {
+/** Replaces each bigint in a value with a string of its digits, because the store would round an integer beyond 2⁵³. */
+function toStorable(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return value;
-  if (Array.isArray(value)) return value.map(storable);
-  return Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, storable(inner)]));
+  if (Array.isArray(value)) return value.map(toStorable);
+  return Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, toStorable(inner)]));
 }
 
-/** Finds the keys of a path. A key may contain dots itself, as the name of a service does. */
+/**
+ * Splits a dotted path into the keys that exist in a tree. A plain split would not work, because a key may itself
+ * contain dots, as a service name does.
+ */
 function keysOf(tree: unknown, path: string): string[] | undefined {
   if (typeof tree !== "object" || tree === null || Array.isArray(tree)) return undefined;
   for (const [key, inner] of Object.entries(tree)) {
@@ -170,16 +184,16 @@ function keysOf(tree: unknown, path: string): string[] | undefined {
   return undefined;
 }
 
-async function allPages<T>(next: (last: T | undefined) => Promise<T[]>): Promise<T[]> {
+async function allPages<T>(fetchPage: (last: T | undefined) => Promise<T[]>): Promise<T[]> {
   for (const all: T[] = [];;) {
-    const page = await next(all.at(-1));
+    const page = await fetchPage(all.at(-1));
     all.push(...page);
-    if (page.length < PAGE) return all;
+    if (page.length < PAGE_SIZE) return all;
   }
 }
 
 function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
-  if (io.json) return configs.forEach((one) => io.out(`${jsonLine(one)}\n`));
+  if (io.json) return configs.forEach((entry) => io.out(`${jsonLine(entry)}\n`));
   const rows = configs.flatMap(({ name, version, values, authors }) =>
     [...leaves(values)].map((
       [path, value],
@@ -194,13 +208,13 @@ function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
 
 async function printLog(io: Io, store: ConfigStore, name: string): Promise<void> {
   const changes = await allPages<AuditEntry>((last) =>
-    store.auditLog(name, { limit: PAGE, ...last && { before: last.version } })
+    store.auditLog(name, { limit: PAGE_SIZE, ...last && { before: last.version } })
   );
-  if (io.json) return changes.forEach((one) => io.out(`${jsonLine(one)}\n`));
+  if (io.json) return changes.forEach((entry) => io.out(`${jsonLine(entry)}\n`));
   const rows = changes.map(({ version, time, author, comment, paths, values }) => {
-    const now = leaves(values);
+    const currentValues = leaves(values);
     const changed = paths.map((path) =>
-      now.has(path) ? `${path}=${shown(path, now.get(path))}` : `${path} removed`
+      currentValues.has(path) ? `${path}=${shown(path, currentValues.get(path))}` : `${path} removed`
     );
     return [
       String(version),

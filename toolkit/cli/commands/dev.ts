@@ -17,8 +17,8 @@ import { clean, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import { FileRuntimes } from "../dev/file_runtime.ts";
 
-/** Pause after the files could not be read, in ms. */
-const RETRY = 100;
+/** Delay before the next attempt if the project's files could not be read, in ms. */
+const RETRY_DELAY = 100;
 
 export default defineCommand({
   summary: "Runs services, and replaces each without losing a call when its file changes",
@@ -41,7 +41,7 @@ export default defineCommand({
   withoutVariables: Object.keys(API_FLAGS).filter((name) => name !== "api_address" && name !== "api_cors"),
   async run(io, line) {
     const words = line.words.slice(0, line.words.length - line.afterDashes.length);
-    const named = words.length > 0 ? words : await projectFiles("dev");
+    const entryPaths = words.length > 0 ? words : await projectFiles("dev");
     const addresses = { web: line.flags.web_address, api: line.flags.api_address };
     for (const [name, address] of line.flags.no_web ? [] : Object.entries(addresses)) {
       const { hostname } = await checked(() => parseAddress(address, `--${name}_address`), "muon help dev");
@@ -56,12 +56,12 @@ export default defineCommand({
         "muon dev --registry file",
       );
     }
-    let lastNote: string | undefined;
-    const note = ({ message }: Error): void => {
-      if (message !== lastNote) writeNote(io, message);
-      lastNote = message;
+    let lastWarning: string | undefined;
+    const warnOnce = ({ message }: Error): void => {
+      if (message !== lastWarning) writeNote(io, message);
+      lastWarning = message;
     };
-    const files = await requireEntries(named, note);
+    const files = await requireEntries(entryPaths, warnOnce);
     using watcher = new Watcher();
     await watcher.add({ files, folders: [process.cwd()] });
     const runtimes = new FileRuntimes({ runtimeArgs: line.afterDashes, signal: io.signal });
@@ -81,13 +81,13 @@ export default defineCommand({
       output: io.json ? 2 : 1,
       brokenFile: (file) => workspace.brokenFile(file),
       report(event) {
-        report(io, event, { isGuess: named.length === 0 });
+        reportDevEvent(io, event, { isGuess: entryPaths.length === 0 });
         if (event.event === "ready") editionHint.consider(event);
       },
     });
     await Promise.all([...files.map((file) => supervisor.replace(file)), workspace.track(files)]);
     io.signal.throwIfAborted();
-    // Loaded after the services have started: they are what counts.
+    // Load the dashboard and the gateway only after the services have started, because the services matter most.
     await using servers = line.flags.no_web
       ? undefined
       : await (await import("../dev/servers.ts")).startDevServers(line, {
@@ -95,7 +95,7 @@ export default defineCommand({
         runtimes,
         note: (text) => writeNote(io, text),
         write: (text) => io.json ? io.err(text) : io.out(text),
-        report: (event) => void (io.signal.aborted || report(io, event, { isGuess: false })),
+        report: (event) => void (io.signal.aborted || reportDevEvent(io, event, { isGuess: false })),
       });
     const site = servers?.site;
     if (site !== undefined) {
@@ -105,25 +105,25 @@ export default defineCommand({
     for (let changed: readonly string[] = [];;) {
       try {
         if (changed.length === 0) changed = await watcher.next(io.signal);
-        const entries = await findEntries(named, note);
+        const entries = await findEntries(entryPaths, warnOnce);
         const affected = await workspace.affected(changed, entries.concat(site?.file ?? []), site?.file);
         changed = [];
-        lastNote = undefined;
+        lastWarning = undefined;
         for (const file of supervisor.files) if (!entries.includes(file)) supervisor.stop(file);
-        // The next save must not wait for a start that hangs.
+        // Do not await the restarts, so that a start that hangs does not delay the handling of the next saved file.
         for (const file of affected) void (file === site?.file ? site.start() : supervisor.replace(file));
         await workspace.track(affected);
       } catch (error) {
         io.signal.throwIfAborted();
-        // The services keep running while the files cannot be read.
-        note(error as Error);
-        await delay(RETRY, undefined, { signal: io.signal });
+        // Report the error and retry, so that the services keep running while the files cannot be read.
+        warnOnce(error as Error);
+        await delay(RETRY_DELAY, undefined, { signal: io.signal });
       }
     }
   },
 });
 
-/** Prints where the page and the API are. */
+/** Prints the URLs of the dashboard and the API. */
 function reportServers(io: Io, { web, api, paths }: DevServers): void {
   if (io.json) return io.out(`${jsonLine({ event: "serving", web, api, ...paths && { paths } })}\n`);
   const { bold, dim } = styleOf(io);
@@ -132,16 +132,19 @@ function reportServers(io: Io, { web, api, paths }: DevServers): void {
   for (const path of paths ?? []) io.out(`  ${dim(clean(path))}\n`);
 }
 
-/** Prints what happened. */
-function report(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolean }): void {
+/**
+ * Prints an event of a supervised process, such as a start or a failure. `isGuess` means that the entry files were
+ * detected, and not named by the user.
+ */
+function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolean }): void {
   const file = relative("", event.file);
   const broken = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
   if (io.json) return io.out(`${jsonLine({ ...event, hint: undefined, file, ...broken && { broken } })}\n`);
   const { green, red, yellow } = styleOf(io);
   const name = clean(file);
   if (event.event === "waiting") {
-    const why = `is not ready (${clean(event.unready)}); the old process keeps running`;
-    return io.out(`${yellow("waiting")}  ${name}  ${why}\n`);
+    const statusText = `is not ready (${clean(event.unready)}); the old process keeps running`;
+    return io.out(`${yellow("waiting")}  ${name}  ${statusText}\n`);
   }
   if (event.event === "ready" && event.unready !== undefined) {
     return io.out(
@@ -161,8 +164,8 @@ function report(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolea
     io.err(`${yellow("skipped")}  ${name}  imports run or createService, but starts no service\n`);
     return io.err(`    → ${NAME_ENTRIES}\n`);
   }
-  const rest = event.event === "failed" && event.running ? "; the old process keeps running" : "";
-  io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${rest}\n`);
+  const suffix = event.event === "failed" && event.running ? "; the old process keeps running" : "";
+  io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${suffix}\n`);
   io.err(`    → fix ${clean(broken ?? file)} and save it to start it again\n`);
   if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${clean(event.hint)}\n`);
 }

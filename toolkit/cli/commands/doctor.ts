@@ -12,7 +12,7 @@ import { allServices, shortIds, unreadableIn } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
-const RUNTIMES: Readonly<Record<string, string>> = { deno: "Deno", bun: "Bun", node: "Node" };
+const RUNTIME_NAMES: Readonly<Record<string, string>> = { deno: "Deno", bun: "Bun", node: "Node" };
 
 export default defineCommand({
   summary: "Finds what is wrong, and says what to do",
@@ -22,26 +22,29 @@ export default defineCommand({
   details: "It ends with 1 if something is broken.",
   needs: "mesh",
   async run(io, line) {
-    const [extra] = line.words;
-    if (extra !== undefined) {
-      throw wrongUse(`doctor takes no name, and ${extra} was given`, `muon health ${extra}`);
+    const [unexpectedWord] = line.words;
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(
+        `doctor takes no name, and ${unexpectedWord} was given`,
+        `muon health ${unexpectedWord}`,
+      );
     }
     const { clock, platform } = line.system;
     const findings: Finding[] = line.notes.map((what) => ({ ok: "warn", what }));
     const registry = await line.registry();
-    const runtime = RUNTIMES[platform.runtime] ?? platform.runtime;
+    const runtime = RUNTIME_NAMES[platform.runtime] ?? platform.runtime;
     const namespace = registry.namespace === undefined ? "" : `; namespace ${registry.namespace}`;
     findings.unshift({
       ok: true,
       what: `${runtime} ${platform.version}; registry ${registry.name}${namespace}`,
     });
-    const started = clock.now();
+    const startedAt = clock.now();
     let records: readonly ServiceRecord[] = [];
     try {
       records = (await allServices(registry, io.signal)).flatMap((service) => service.records).filter(
         hasProtocol,
       );
-      const ms = Math.round(clock.now() - started);
+      const ms = Math.round(clock.now() - startedAt);
       const what = `${records.length} ${records.length === 1 ? "record" : "records"} read in ${ms} ms`;
       findings.push(
         records.length > 0 || unreadableIn(registry) !== undefined ? { ok: true, what } : {
@@ -59,7 +62,7 @@ export default defineCommand({
       .map(({ value, ...answer }) =>
         answer.error === undefined ? { ...answer, value: readStats(value) } : answer
       );
-    const survey: Survey = {
+    const snapshot: Survey = {
       line,
       registry,
       registered: records,
@@ -69,13 +72,15 @@ export default defineCommand({
       signal: io.signal,
       timeout: line.flags.timeout,
     };
-    for (const { find } of CHECKS) findings.push(...await find(survey));
-    const explained = await withCauses(findings, { ...survey, line });
+    for (const { find } of CHECKS) findings.push(...await find(snapshot));
+    const findingsWithCauses = await withCauses(findings, { ...snapshot, line });
     if (io.json) {
-      io.out(`${jsonLine(explained.map(({ ok, what, next, cause }) => ({ ok, what, next, cause })))}\n`);
+      io.out(
+        `${jsonLine(findingsWithCauses.map(({ ok, what, next, cause }) => ({ ok, what, next, cause })))}\n`,
+      );
     } else {
       const { green, yellow, red, dim } = styleOf(io);
-      for (const { ok, what, next, cause } of explained) {
+      for (const { ok, what, next, cause } of findingsWithCauses) {
         const mark = ok === true ? green("✓") : ok === "warn" ? yellow("!") : red("✗");
         io.out(`${mark} ${clean(what)}\n${next === undefined ? "" : dim(`    → ${clean(next)}\n`)}`);
         if (cause !== undefined) io.out(`    cause: ${clean(cause)}\n`);

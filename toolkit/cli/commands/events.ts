@@ -20,12 +20,12 @@ import { jsonLine } from "../view/json.ts";
 import { clean } from "../view/style.ts";
 import { table } from "../view/table.ts";
 
-/** How many dead letters a terminal shows. */
-const SHOWN = 20;
+/** The most dead letters that are listed without `--json`. */
+const MAX_SHOWN_DEAD_LETTERS = 20;
 /** The flags that change something. */
-const ACTIONS = ["again", "discard", "delete_queue", "reassign", "now"] as const;
-/** The flags that choose stored events. */
-const FILTERS = ["since", "after", "trace", "follow", "first"] as const;
+const ACTION_FLAGS = ["again", "discard", "delete_queue", "reassign", "now"] as const;
+/** The flags that filter the stored events of a topic. */
+const FILTER_FLAGS = ["since", "after", "trace", "follow", "first"] as const;
 
 export default defineCommand({
   summary: "Lists topics, who publishes and handles them, waiting events and dead letters",
@@ -63,15 +63,15 @@ export default defineCommand({
     "PER S counts published events, on average since their services started. WAITING includes events that a handler has\n" +
     "now. Dead letters are events that no handler could process. With topics, it prints their stored events.",
   needs: "mesh",
-  changes: (flags) => ACTIONS.some((name) => flags[name] !== undefined),
+  changes: (flags) => ACTION_FLAGS.some((name) => flags[name] !== undefined),
   async run(io, line) {
     const { again, discard, delete_queue: queue, topic, reassign: from, to, timeout } = line.flags;
     const { later, id, now } = line.flags;
-    const [first, second] = [...ACTIONS, "later" as const].filter((name) =>
+    const [firstAction, secondAction] = [...ACTION_FLAGS, "later" as const].filter((name) =>
       (line.flags[name] ?? false) !== false
     );
-    if (second !== undefined) {
-      throw wrongUse(`Choose --${first} or --${second}, not both`, "muon help events");
+    if (secondAction !== undefined) {
+      throw wrongUse(`Choose --${firstAction} or --${secondAction}, not both`, "muon help events");
     }
     if (id !== undefined && !later) throw wrongUse("--id goes with --later", "muon help events");
     if (to !== undefined && from === undefined) {
@@ -80,108 +80,114 @@ export default defineCommand({
     if (topic !== undefined && (from !== undefined || line.words.length > 0)) {
       throw wrongUse("--topic goes neither with --reassign nor with topics after events", "muon help events");
     }
-    const ofLetters = line.words.length === 0 &&
-      (first === undefined || first === "again" || first === "discard");
-    if (line.flags.queue !== undefined && !ofLetters) {
+    const concernsDeadLetters = line.words.length === 0 &&
+      (firstAction === undefined || firstAction === "again" || firstAction === "discard");
+    if (line.flags.queue !== undefined && !concernsDeadLetters) {
       throw wrongUse("--queue goes with --again, --discard or the list of dead letters", "muon help events");
     }
     if (line.words.length > 0) {
-      if (first !== undefined) throw wrongUse(`--${first} takes no topics`, "muon help events");
+      if (firstAction !== undefined) throw wrongUse(`--${firstAction} takes no topics`, "muon help events");
       await noteOtherBrokers(io, line);
       return await (await import("../event_history.ts")).printEvents(io, line, line.flags);
     }
-    const filter = FILTERS.find((name) => (line.flags[name] ?? false) !== false);
+    const filter = FILTER_FLAGS.find((name) => (line.flags[name] ?? false) !== false);
     if (filter !== undefined && !(later && filter === "first")) {
       throw wrongUse(`--${filter} needs topics: write them after events`, "muon events");
     }
     const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
     await noteOtherBrokers(io, line);
-    const asking = { records, signal: io.signal, timeout };
-    if (later) return await printLater(io, line, { ...asking, topic, id, limit: line.flags.first });
-    if (now !== undefined) return await deliverChosen(io, line, { ...asking, topic, id: now });
-    const choosing = { ...asking, topic, queue: line.flags.queue };
-    if (again !== undefined) return await actions.again(io, line, { ...choosing, id: again });
-    if (discard !== undefined) return await actions.discard(io, line, { ...choosing, id: discard });
-    if (queue !== undefined) return await actions.deleteQueue(io, line, { ...asking, queue, topic });
-    if (from !== undefined) return await actions.reassign(io, line, { ...asking, from, to });
-    const readingLetters = readDeadLetters(line, {
-      ...choosing,
-      most: io.json ? Infinity : SHOWN,
+    const queryOptions = { records, signal: io.signal, timeout };
+    if (later) return await printLater(io, line, { ...queryOptions, topic, id, limit: line.flags.first });
+    if (now !== undefined) return await deliverChosen(io, line, { ...queryOptions, topic, id: now });
+    const deadLetterQuery = { ...queryOptions, topic, queue: line.flags.queue };
+    if (again !== undefined) return await actions.again(io, line, { ...deadLetterQuery, id: again });
+    if (discard !== undefined) return await actions.discard(io, line, { ...deadLetterQuery, id: discard });
+    if (queue !== undefined) return await actions.deleteQueue(io, line, { ...queryOptions, queue, topic });
+    if (from !== undefined) return await actions.reassign(io, line, { ...queryOptions, from, to });
+    const deadLettersPromise = readDeadLetters(line, {
+      ...deadLetterQuery,
+      most: io.json ? Infinity : MAX_SHOWN_DEAD_LETTERS,
       connectTimeout: timeout,
     });
     const [letters, publishers, backlog] = await Promise.all([
-      readingLetters.catch((): undefined => undefined),
-      publishersOf(line, asking),
-      readBacklog(line, { ...asking, topic, patience: timeout }),
+      deadLettersPromise.catch((): undefined => undefined),
+      publishersOf(line, queryOptions),
+      readBacklog(line, { ...queryOptions, topic, patience: timeout }),
     ]);
     const only = (["topic", "queue"] as const).flatMap((name) =>
-      choosing[name] === undefined ? [] : ` --${name} ${choosing[name]}`
+      deadLetterQuery[name] === undefined ? [] : ` --${name} ${deadLetterQuery[name]}`
     ).join("");
     const broker = await line.broker();
-    show(io, {
+    printTopics(io, {
       letters,
-      isCounted: (topic) => !letters?.unreadBrokers.some((one) => one.broker === brokerOf(broker, topic)),
+      isCounted: (topic) => !letters?.unreadBrokers.some((entry) => entry.broker === brokerOf(broker, topic)),
       handlers: handlersOf(records),
       publishers,
       backlog,
       only,
       now: line.system.clock.wall(),
     });
-    const unread = new Map([...backlog.unread, ...letters?.unread ?? []].map((one) => [one.node, one]));
+    const unread = new Map([...backlog.unread, ...letters?.unread ?? []].map((entry) => [entry.node, entry]));
     reportUnread(io, [...unread.values()], { all: false });
     const unreadBrokers = eachOnce(letters?.unreadBrokers ?? [], backlog.unreadBrokers ?? []);
     actions.reportUnreadBrokers(io, unreadBrokers);
-    // If the dead letters cannot be read, the command fails only after it has shown the rest.
-    await readingLetters;
+    // Await the dead letters again at the end, so that a failure to read them fails the command only after the rest has
+    // been printed.
+    await deadLettersPromise;
     return unreadBrokers.length > 0 ? 1 : 0;
   },
 });
 
-/** The services that subscribe, by topic. */
+/** Returns the names of the subscribing services, by topic. */
 function handlersOf(records: readonly ServiceRecord[]): ReadonlyMap<string, ReadonlySet<string>> {
-  const found = new Map<string, Set<string>>();
+  const byTopic = new Map<string, Set<string>>();
   for (const { name, endpoints } of records) {
     for (const { metadata } of endpoints) {
       if (metadata.subscriber !== "true" || metadata.topic === undefined) continue;
-      found.set(metadata.topic, (found.get(metadata.topic) ?? new Set()).add(name));
+      byTopic.set(metadata.topic, (byTopic.get(metadata.topic) ?? new Set()).add(name));
     }
   }
-  return found;
+  return byTopic;
 }
 
-/** Who publishes on a topic, and how much. */
+/** The services that publish on a topic, and how many events they publish. */
 interface Publishers {
   readonly services: Set<string>;
-  /** Events since the services started. */
+  /** Number of events published since the services started. */
   events: number;
-  /** Events a second since then. */
+  /** Average number of events per second since the services started. */
   rate: number;
 }
 
-/** The services that have published, by topic. A process of several services counts once. */
+/** Returns the publishers of each topic. A process that runs several services is queried only once. */
 async function publishersOf(
   line: Parameters<typeof eachNode>[0],
   { records, signal }: { readonly records: readonly ServiceRecord[]; readonly signal: AbortSignal },
 ): Promise<ReadonlyMap<string, Publishers>> {
-  const places = processesOf(records);
-  const own = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
-  const found = new Map<string, Publishers>();
-  for (const { record, value } of await eachNode<Stats>(line, own, { endpoint: "Debug.Stats", signal })) {
+  const processes = processesOf(records);
+  const processRecords = processes.map(({ record, node }) => ({ ...record, nodes: [node] }));
+  const byTopic = new Map<string, Publishers>();
+  for (
+    const { record, value } of await eachNode<Stats>(line, processRecords, {
+      endpoint: "Debug.Stats",
+      signal,
+    })
+  ) {
     for (const { topic, requests, from = record.name } of readStats(value).published) {
-      const all = found.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
-      all.services.add(from);
-      all.events += requests;
-      all.rate += requests / Math.max(1, value!.uptime);
-      found.set(topic, all);
+      const totals = byTopic.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
+      totals.services.add(from);
+      totals.events += requests;
+      totals.rate += requests / Math.max(1, value!.uptime);
+      byTopic.set(topic, totals);
     }
   }
-  return found;
+  return byTopic;
 }
 
-function show(io: Io, { letters, isCounted, handlers, publishers, backlog, only, now }: {
-  /** Whether the broker of a topic has listed its dead letters. */
+function printTopics(io: Io, { letters, isCounted, handlers, publishers, backlog, only, now }: {
+  /** Whether the dead letters of a topic could be read from the topic's broker. */
   readonly isCounted: (topic: string) => boolean;
-  /** The flags that have chosen the dead letters. */
+  /** The `--topic` and `--queue` flags that filtered the dead letters, as text for the suggested command. */
   readonly only: string;
   readonly backlog: Backlog;
   readonly now: number;
@@ -202,7 +208,7 @@ function show(io: Io, { letters, isCounted, handlers, publishers, backlog, only,
     handledBy: [...handlers.get(topic) ?? []],
     deadLetters: letters === undefined || !isCounted(topic)
       ? null
-      : letters.topics.find((each) => each.topic === topic)?.count ?? 0,
+      : letters.topics.find((row) => row.topic === topic)?.count ?? 0,
   }));
   if (io.json) {
     const deadLetters = letters?.latest.map((letter) => ({
@@ -221,13 +227,13 @@ function show(io: Io, { letters, isCounted, handlers, publishers, backlog, only,
       { title: "PER S", right: true },
       { title: "DEAD LETTERS", right: true },
     ];
-    const rows = topics.map((each) => [
-      each.topic,
-      each.publishedBy.join(", ") || "–",
-      each.handledBy.join(", ") || "–",
-      String(each.events),
-      each.perSecond.toFixed(1),
-      String(each.deadLetters ?? "?"),
+    const rows = topics.map((row) => [
+      row.topic,
+      row.publishedBy.join(", ") || "–",
+      row.handledBy.join(", ") || "–",
+      String(row.events),
+      row.perSecond.toFixed(1),
+      String(row.deadLetters ?? "?"),
     ]);
     io.out(table(columns, rows, { io }));
   }
@@ -242,10 +248,12 @@ function show(io: Io, { letters, isCounted, handlers, publishers, backlog, only,
     { title: "REASON", flexible: true },
   ];
   const rows = letters.latest.map(({ id, uniqueId, letterId, topic, queue, reason }) => {
-    // A node of an earlier release knows only the ids of events.
+    // Fall back to the event's id, because a node of an earlier release reports no id for the dead letter itself.
     return [letterId ?? uniqueId ?? id, topic, queue, reason];
   });
   io.out(`\n${table(columns, rows, { io })}`);
-  if (total > SHOWN) io.out(`The latest ${SHOWN} of ${total}; --json has more.\n`);
+  if (total > MAX_SHOWN_DEAD_LETTERS) {
+    io.out(`The latest ${MAX_SHOWN_DEAD_LETTERS} of ${total}; --json has more.\n`);
+  }
   io.out(`\nTo deliver them again:  muon events --again all${clean(only)}\n`);
 }

@@ -9,13 +9,13 @@ import { writeOutput } from "../output_file.ts";
 import { jsonLine } from "../view/json.ts";
 import { pathExists } from "../local_file.ts";
 
-const OPTIONS = "target=ts,import_extension=ts";
+const PLUGIN_OPTIONS = "target=ts,import_extension=ts";
 
-/** The files that `buf build` prints as JSON. */
-type Image = { file: { name: string; bufExtension?: { isImport?: boolean } }[] };
+/** The JSON output of `buf build`, which buf calls an image: the descriptors of the `.proto` files. */
+type BufImage = { file: { name: string; bufExtension?: { isImport?: boolean } }[] };
 
-/** The members of such a file from which code is generated. */
-const DECLARATIONS = ["messageType", "enumType", "service", "extension"];
+/** The fields of a file descriptor that hold declarations from which code is generated. */
+const DECLARATION_FIELDS = ["messageType", "enumType", "service", "extension"];
 
 export default defineCommand({
   summary: "Generates typed services and clients from .proto files",
@@ -28,8 +28,10 @@ export default defineCommand({
   flags: { out: { type: "string", help: "Folder for the generated files (default: FOLDER)" } },
   needs: "nothing",
   async run(io, line) {
-    const [folder = pathExists("proto") ? "proto" : ".", extra] = line.words;
-    if (extra !== undefined) throw wrongUse(`gen takes one folder, but also got ${extra}`, "muon help gen");
+    const [folder = pathExists("proto") ? "proto" : ".", unexpectedWord] = line.words;
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(`gen takes one folder, but also got ${unexpectedWord}`, "muon help gen");
+    }
     if (!pathExists(folder)) throw wrongUse(`There is no folder ${folder}`, "muon help gen");
     if (!statSync(folder).isDirectory()) {
       throw wrongUse("gen takes a folder, not a file", `muon gen ${dirname(folder)}`);
@@ -37,28 +39,32 @@ export default defineCommand({
     const { out = folder } = line.flags;
     const packages = join(folder, "node_modules");
     const input = [`${folder}#format=dir`, ...pathExists(packages) ? ["--exclude-path", packages] : []];
-    const how = {
+    const bufOptions = {
       signal: io.signal,
       next: `check the .proto files in ${folder}; imports are relative to that folder`,
     };
 
-    // Without erasable_syntax, the code has enums, which Node cannot run.
+    // Set `erasable_syntax`, because the generated code would otherwise contain enums, which Node cannot run.
     const plugin = {
       local: commandOf("protoc-gen-es"),
       out,
-      opt: `${OPTIONS},erasable_syntax=true`,
+      opt: `${PLUGIN_OPTIONS},erasable_syntax=true`,
       strategy: "all",
     };
     const template = JSON.stringify({ version: "v2", plugins: [plugin] });
-    const image: Image = JSON.parse(await buf(["build", ...input, "--output", "-#format=json"], how));
+    const image: BufImage = JSON.parse(
+      await buf(["build", ...input, "--output", "-#format=json"], bufOptions),
+    );
     checkDeclarations(io, image, folder);
-    await buf(["generate", ...input, "--include-imports", "--template", template], how);
+    await buf(["generate", ...input, "--include-imports", "--template", template], bufOptions);
 
-    const own = image.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) => name);
-    const services = generateServices(image, own);
+    const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) =>
+      name
+    );
+    const services = generateServices(image, sourceFiles);
     for (const { name, content } of services) await writeOutput(io, content, join(out, name));
     const written = [
-      ...own.map((name) => name.replace(/\.proto$/, "_pb.ts")),
+      ...sourceFiles.map((name) => name.replace(/\.proto$/, "_pb.ts")),
       ...services.map(({ name }) => name),
     ]
       .map((name) => join(out, name)).sort();
@@ -67,12 +73,16 @@ export default defineCommand({
   },
 });
 
-/** buf accepts a file without declarations, and the generated code would then replace good code with nothing. */
-function checkDeclarations(io: Io, image: Image, folder: string): void {
-  const own = image.file.filter(({ bufExtension }) => !bufExtension?.isImport);
-  for (const { name } of own) {
+/**
+ * Fails if the `.proto` files declare nothing, or if their line endings hide declarations. buf accepts such files, and
+ * empty generated code would then overwrite working code.
+ */
+function checkDeclarations(io: Io, image: BufImage, folder: string): void {
+  const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport);
+  for (const { name } of sourceFiles) {
     const path = join(folder, name);
-    // With a buf.yaml, names are relative to their module.
+    // Skip a file that is not at this path: with a `buf.yaml`, file names are relative to their module, and not to the
+    // folder.
     if (!pathExists(path)) continue;
     const text = readFileSync(path, "utf8");
     if (text.trim() === "") writeNote(io, `${path} is empty`);
@@ -83,9 +93,9 @@ function checkDeclarations(io: Io, image: Image, folder: string): void {
       });
     }
   }
-  if (own.some((file) => DECLARATIONS.some((kind) => kind in file))) return;
+  if (sourceFiles.some((file) => DECLARATION_FIELDS.some((kind) => kind in file))) return;
   throw new CommandError(
-    `There is no message, enum or service in ${own.map(({ name }) => join(folder, name)).join(", ")}`,
+    `There is no message, enum or service in ${sourceFiles.map(({ name }) => join(folder, name)).join(", ")}`,
     {
       next: "declare one, or name another folder",
       status: "invalid_argument",
@@ -93,12 +103,12 @@ function checkDeclarations(io: Io, image: Image, folder: string): void {
   );
 }
 
-/** Runs `protoc-gen-muon` in this process: if muon is a single binary, there is no script that buf could start. */
-function generateServices(image: Image, fileToGenerate: string[]) {
+/** Runs `protoc-gen-muon` in this process, because there is no script that buf could start if muon is a single binary. */
+function generateServices(image: BufImage, fileToGenerate: string[]) {
   const packages = loadPackages();
   const request = packages.protobuf.fromJson(
     packages.wkt.CodeGeneratorRequestSchema,
-    { fileToGenerate, parameter: OPTIONS, protoFile: image.file },
+    { fileToGenerate, parameter: PLUGIN_OPTIONS, protoFile: image.file },
     { ignoreUnknownFields: true },
   );
   return createPlugin(packages).run(request).file;

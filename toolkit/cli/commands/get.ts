@@ -20,8 +20,11 @@ import { clean, cut, type Style, styleOf, widthOf } from "../view/style.ts";
 import { table } from "../view/table.ts";
 import { typeText, valueText } from "../view/type.ts";
 
-/** Metadata of nodes that other columns show, or that says nothing to people. */
-const NOT_LABELS = new Set([
+/**
+ * Keys of node metadata that are not shown as labels, because other columns show them, or because they mean nothing to
+ * people.
+ */
+const HIDDEN_METADATA_KEYS = new Set([
   "muon",
   "protocol",
   "server",
@@ -35,7 +38,7 @@ const NOT_LABELS = new Set([
   "sidecar",
 ]);
 
-/** Most columns of a paragraph, also if the output is not a terminal. */
+/** Maximum width of a paragraph in columns. It also applies if the output is not a terminal. */
 const PARAGRAPH_WIDTH = 100;
 
 export default defineCommand({
@@ -45,46 +48,48 @@ export default defineCommand({
   examples: ["get shop.orders", "get shop.orders place", "get shop.orders --json"],
   needs: "mesh",
   async run(io, line) {
-    const [name, method, extra] = withoutWord(line.words, "service");
+    const [name, method, unexpectedWord] = withoutWord(line.words, "service");
     if (name === undefined) throw wrongUse("Which service? Write its name after get", "muon list");
-    if (extra !== undefined) {
-      throw wrongUse(`get takes a service and a method, but also got ${extra}`, "muon help get");
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(`get takes a service and a method, but also got ${unexpectedWord}`, "muon help get");
     }
-    const listed = await findService(await line.registry(), name, io.signal);
-    const records = method === undefined ? listed : await withAllMethods(line, listed, io.signal);
+    const registeredRecords = await findService(await line.registry(), name, io.signal);
+    const records = method === undefined
+      ? registeredRecords
+      : await withAllMethods(line, registeredRecords, io.signal);
     const endpoint = method === undefined ? undefined : findMethod(records, method);
     if (method !== undefined && endpoint === undefined) throw noSuchMethod(records, method);
     const described = await Promise.all(records.map(async (record) => {
-      const [found, uses] = await Promise.all([
+      const [description, uses] = await Promise.all([
         describeRecord(line, record, io.signal),
         endpoint === undefined ? readUsage(line, record, io.signal) : undefined,
       ]);
-      return { ...found, uses };
+      return { ...description, uses };
     }));
     if (io.json) io.out(`${jsonLine(described)}\n`);
     else if (endpoint !== undefined) showMethod(io, described, endpoint);
     else {
-      for (const [at, one] of described.entries()) {
-        showService(io, one, at > 0);
-        showUsage(io, one, one.uses!);
+      for (const [index, entry] of described.entries()) {
+        showService(io, entry, index > 0);
+        showUsage(io, entry, entry.uses!);
       }
     }
     return 0;
   },
 });
 
-function showService(io: Io, record: Described, further: boolean): void {
+function showService(io: Io, record: Described, needsSeparator: boolean): void {
   const style = styleOf(io);
   const { name, version, metadata, nodes } = record;
   const owner = metadata.owner === undefined ? "" : style.dim(`  owner ${clean(metadata.owner)}`);
-  io.out(`${further ? "\n" : ""}${style.bold(clean(name))} ${clean(version)}${owner}\n\n`);
+  io.out(`${needsSeparator ? "\n" : ""}${style.bold(clean(name))} ${clean(version)}${owner}\n\n`);
   const ids = shortIds([record]);
   const rows = nodes.map((node) => [
     ids.get(node)!,
     node.address,
     node.metadata.muon ?? node.metadata.protocol ?? "",
     Object.entries(node.metadata)
-      .filter(([key, value]) => !NOT_LABELS.has(key) && metadata[key] !== value)
+      .filter(([key, value]) => !HIDDEN_METADATA_KEYS.has(key) && metadata[key] !== value)
       .map(([key, value]) => `${key}=${value}`)
       .join(" "),
   ]);
@@ -98,7 +103,7 @@ function showService(io: Io, record: Described, further: boolean): void {
   if (isUnlisted(record) && record.describe === null) io.out(`  ${style.dim(clean(whyUnlisted(record)))}\n`);
   for (const endpoint of methodsOf([record])) {
     const { signature, description, notes } = methodText(record, endpoint, style);
-    // A signature is cut, not wrapped: `muon get SERVICE METHOD` has all of it.
+    // Truncate a long signature instead of wrapping it, because `muon get SERVICE METHOD` shows it in full.
     const text = `  ${memberOf(endpoint)}${cut(clean(signature), io.width - memberOf(endpoint).length - 2)}`;
     io.out(`${text.replace(memberOf(endpoint), style.green(clean(memberOf(endpoint))))}${notes}\n`);
     if (description !== undefined) io.out(`      ${style.dim(clean(description))}\n`);
@@ -128,7 +133,7 @@ function showUsage(io: Io, record: Described, { node, resources, error }: Usage)
       ...state,
       ...facts.map(({ name, value, note = "" }) => [name, name === IGNORED_FACT ? "see below" : value, note]),
     ]
-      .map((row, at) => [at === 0 ? name : "", ...row]);
+      .map((row, index) => [index === 0 ? name : "", ...row]);
   });
   const columns = [
     "USES",
@@ -138,14 +143,15 @@ function showUsage(io: Io, record: Described, { node, resources, error }: Usage)
   ];
   io.out(`\n${table(columns, rows, { io, indent: "  " })}`);
   if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${clean(node!)}`)}\n`);
-  // In the table, such a long explanation would be cut, or would widen every row.
+  // Print the reason for an ignored change below the table. It is long, so the table would truncate it, or every row
+  // would become wider.
   for (const { name, value } of resources.flatMap(({ facts }) => facts)) {
-    if (name === IGNORED_FACT) io.out(`\n${paragraph(`Ignored change: ${clean(value)}`, io)}`);
+    if (name === IGNORED_FACT) io.out(`\n${wrapParagraph(`Ignored change: ${clean(value)}`, io)}`);
   }
 }
 
 /** Indents a text, and breaks it into lines at its spaces. */
-function paragraph(text: string, { width }: Io): string {
+function wrapParagraph(text: string, { width }: Io): string {
   const lines: string[] = [];
   for (const word of text.split(" ")) {
     const fits = lines.length > 0 && widthOf(`${lines.at(-1)} ${word}`) <= Math.min(width, PARAGRAPH_WIDTH);
@@ -155,12 +161,12 @@ function paragraph(text: string, { width }: Io): string {
 }
 
 function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style) {
-  const found = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
-  const takesNothing = found === undefined ? endpoint.request === null : found.input === null;
-  const kind = found?.kind ?? endpoint.metadata.kind;
+  const description = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
+  const takesNothing = description === undefined ? endpoint.request === null : description.input === null;
+  const kind = description?.kind ?? endpoint.metadata.kind;
   const [input, output] = OS_SIGNATURES.get(`${record.name} ${memberOf(endpoint)}`) ?? [
-    takesNothing ? "" : found === undefined ? valueText(endpoint.request) : typeText(found.input),
-    found === undefined ? valueText(endpoint.response) : typeText(found.output),
+    takesNothing ? "" : description === undefined ? valueText(endpoint.request) : typeText(description.input),
+    description === undefined ? valueText(endpoint.response) : typeText(description.output),
   ];
   const takesStream = kind === "client" || kind === "bidi";
   const givesStream = kind === "server" || kind === "bidi" ||
@@ -169,7 +175,7 @@ function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style)
     givesStream ? "stream of " : ""
   }${output}`;
   const notes = endpoint.metadata.idempotent === "true" ? dim("  idempotent") : "";
-  const errors = Object.entries(found?.errors ?? {}).map(([type, { status, data, message }]) =>
+  const errors = Object.entries(description?.errors ?? {}).map(([type, { status, data, message }]) =>
     `${type} (${status})${data ? ` ${typeText(data)}` : ""}${message === undefined ? "" : `  ${message}`}`
   );
   return {
@@ -179,7 +185,7 @@ function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style)
     errors,
     takesStream,
     givesStream,
-    description: found?.description,
+    description: description?.description,
     notes,
   };
 }
@@ -199,24 +205,26 @@ function subscriptionsOf({ describe, endpoints }: Described) {
 
 function showMethod(io: Io, records: readonly Described[], endpoint: EndpointRecord): void {
   const style = styleOf(io);
-  const holders = records.filter(({ endpoints }) => endpoints.some(({ name }) => name === endpoint.name));
-  const shown = new Set<string>();
+  const recordsWithMethod = records.filter(({ endpoints }) =>
+    endpoints.some(({ name }) => name === endpoint.name)
+  );
+  const printedKeys = new Set<string>();
   const keyOf = (record: Described) => {
     const { signature, errors } = methodText(record, endpoint, style);
     return [signature, ...errors].join("\n");
   };
-  for (const record of holders) {
+  for (const record of recordsWithMethod) {
     const text = methodText(record, endpoint, style);
     const key = keyOf(record);
-    if (shown.has(key)) continue;
-    const versions = holders.filter((one) => keyOf(one) === key);
+    if (printedKeys.has(key)) continue;
+    const versions = recordsWithMethod.filter((entry) => keyOf(entry) === key);
     const title = `${style.bold(clean(record.name))} ${style.green(clean(memberOf(endpoint)))}`;
     io.out(
-      `${shown.size > 0 ? "\n" : ""}${title}  ${
+      `${printedKeys.size > 0 ? "\n" : ""}${title}  ${
         versions.map(({ version }) => clean(version)).join(", ")
       }${text.notes}\n`,
     );
-    shown.add(key);
+    printedKeys.add(key);
     if (text.description !== undefined) io.out(`    ${clean(text.description)}\n`);
     io.out(
       `\n  ${style.dim(text.takesStream ? "takes a stream of" : "takes")}  ${

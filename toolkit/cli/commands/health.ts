@@ -22,10 +22,10 @@ export default defineCommand({
   run: (io, line) =>
     again(io, line, async (io) => {
       const records = await servicesOf(line, io.signal);
-      const answers = await healthOfNodes(line, records, { signal: io.signal, warm: true });
-      const all = answers.map((answer) => ({ ...answer, status: statusOf(answer) }));
+      const responses = await healthOfNodes(line, records, { signal: io.signal, warm: true });
+      const statuses = responses.map((response) => ({ ...response, status: statusOf(response) }));
       if (io.json) {
-        const nodes = all.map((
+        const nodes = statuses.map((
           { record: { name, version }, node: { id, address }, status, ms, error, failing, value },
         ) => ({
           service: name,
@@ -43,7 +43,7 @@ export default defineCommand({
       } else if (records.length === 0) io.out(nothingIn(await line.registry()));
       else {
         const ids = shortIds(records);
-        const rows = all.map(({ record: { name, version }, node, status, ms, error }) => [
+        const rows = statuses.map(({ record: { name, version }, node, status, ms, error }) => [
           name,
           version,
           ids.get(node)!,
@@ -62,7 +62,7 @@ export default defineCommand({
           { title: "MS", right: true },
         ];
         io.out(table(columns, rows, { io }));
-        for (const { record, node, failing, value } of all) {
+        for (const { record, node, failing, value } of statuses) {
           for (const [subscription, warning] of Object.entries(Object(value?.warnings))) {
             io.out(`${clean(`${record.name} ${ids.get(node)}, ${subscription}: ${warning}`)}\n`);
           }
@@ -73,17 +73,17 @@ export default defineCommand({
           io.out(`${clean(`${record.name} ${ids.get(node)} is not ready: ${failingText(failing)}`)}\n`);
         }
       }
-      return all.every(({ status }) => status === "ok") ? 0 : 1;
+      return statuses.every(({ status }) => status === "ok") ? 0 : 1;
     }),
 });
 
-function statusOf(answer: HealthAnswer): string {
-  if (answer.error !== undefined) return isAlive(answer) ? "ok" : answer.error.status;
-  const status: unknown = answer.value?.status;
-  if (status === "ok" && answer.failing !== undefined) return "not ready";
-  if (status === "ok" && answer.value?.deaf !== undefined) return "receives no events";
-  if (status === "ok" && answer.value?.warnings !== undefined) return "needs attention";
-  if (status === "ok" && answer.value?.stalled !== undefined) return "outbox stalled";
-  // A node of another kind may say anything: it answers.
+function statusOf(response: HealthAnswer): string {
+  if (response.error !== undefined) return isAlive(response) ? "ok" : response.error.status;
+  const status: unknown = response.value?.status;
+  if (status === "ok" && response.failing !== undefined) return "not ready";
+  if (status === "ok" && response.value?.deaf !== undefined) return "receives no events";
+  if (status === "ok" && response.value?.warnings !== undefined) return "needs attention";
+  if (status === "ok" && response.value?.stalled !== undefined) return "outbox stalled";
+  // Count a response without a string status as `ok`: a node that does not run muon may respond with anything.
   return typeof status === "string" ? status : "ok";
 }

@@ -24,7 +24,7 @@ export default defineCommand({
   needs: "nothing",
   async run(io, line) {
     const [topic] = line.words;
-    if (topic === undefined) await showAll(io);
+    if (topic === undefined) await showAllCommands(io);
     else if (topic === "flags") {
       const proxy = flagLines(PROXY_FLAGS).map((line) => `  ${line}\n`).join("");
       const worker = `For a Cloudflare Worker, with ${WORKER_COMMANDS.join(", ")}:\n  ${
@@ -37,17 +37,17 @@ export default defineCommand({
   },
 });
 
-async function showAll(io: Io): Promise<void> {
-  const all = await Promise.all(
+async function showAllCommands(io: Io): Promise<void> {
+  const commands = await Promise.all(
     COMMANDS.map(async (entry) => ({ entry, command: (await entry.load()).default })),
   );
-  if (io.json) return io.out(`${jsonLine(all.map(({ entry, command }) => jsonOf(entry, command)))}\n`);
+  if (io.json) return io.out(`${jsonLine(commands.map(({ entry, command }) => jsonOf(entry, command)))}\n`);
   const { bold, dim } = styleOf(io);
-  const heads = all.map(({ entry: { name }, command: { usage } }) => `${name} ${usage}`.trimEnd());
-  const width = Math.max(...heads.map((head) => head.length));
+  const usages = commands.map(({ entry: { name }, command: { usage } }) => `${name} ${usage}`.trimEnd());
+  const width = Math.max(...usages.map((usage) => usage.length));
   io.out("muon COMMAND [FLAGS]\n\n");
-  for (const [at, { entry: { name }, command: { summary } }] of all.entries()) {
-    io.out(`  ${heads[at]!.padEnd(width).replace(name, bold(name))}  ${dim(summary)}\n`);
+  for (const [index, { entry: { name }, command: { summary } }] of commands.entries()) {
+    io.out(`  ${usages[index]!.padEnd(width).replace(name, bold(name))}  ${dim(summary)}\n`);
   }
   io.out(
     "\nmuon help COMMAND: its flags, with examples.   muon help flags: registry, TLS, timeouts and the rest.\n",
@@ -58,9 +58,9 @@ async function showAll(io: Io): Promise<void> {
 export async function showCommand(io: Io, topic: string): Promise<void> {
   const entry = findCommand(topic);
   if (entry === undefined) {
-    const meant = nearest(topic, COMMANDS.map(({ name }) => name));
+    const suggestion = nearest(topic, COMMANDS.map(({ name }) => name));
     throw wrongUse(
-      `There is no command ${topic}${meant === undefined ? "" : `; did you mean ${meant}?`}`,
+      `There is no command ${topic}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
       "muon help",
     );
   }

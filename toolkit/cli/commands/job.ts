@@ -18,13 +18,13 @@ export default defineCommand({
     "Here, --timeout has no default. A run that has begun goes on if the command ends.",
   needs: "mesh",
   async run(io, line) {
-    const [service, name, extra] = line.words;
-    if (service === undefined || name === undefined || extra !== undefined) {
+    const [service, name, unexpectedWord] = line.words;
+    if (service === undefined || name === undefined || unexpectedWord !== undefined) {
       throw wrongUse("job takes a service and one of its jobs", "muon help job");
     }
-    // `muon get` prints a job with its service.
+    // Accept `SERVICE/JOB` too, because `muon get` prints the names of jobs in that format.
     const job = name.startsWith(`${service}/`) ? name.slice(service.length + 1) : name;
-    const places = placesOf(await findService(await line.registry(), service, io.signal));
+    const locations = placesOf(await findService(await line.registry(), service, io.signal));
     const access = {
       caller: await line.mesh(),
       system: line.system,
@@ -32,14 +32,16 @@ export default defineCommand({
     };
     const call = { endpoint: "Debug.RunJob", input: { job }, signal: io.signal };
     let refusal: Error | undefined;
-    // Ready nodes come first, and among them the newest version.
+    // Try the ready nodes first, and among them those with the newest version.
     for (
-      const place of places.toReversed().sort((a, b) => Number(isReady(b.node)) - Number(isReady(a.node)))
+      const location of locations.toReversed().sort((a, b) =>
+        Number(isReady(b.node)) - Number(isReady(a.node))
+      )
     ) {
-      const result = await callAsOwner<JobResult>(access, place, call).catch((error) =>
+      const result = await callAsOwner<JobResult>(access, location, call).catch((error) =>
         MuonError.from(error)
       );
-      if (!(result instanceof MuonError)) return report(io, `${service} ${job}`, result);
+      if (!(result instanceof MuonError)) return reportJobResult(io, `${service} ${job}`, result);
       if (!result.notProcessed && !lacksEndpoint(result)) {
         if (!["deadline_exceeded", "unavailable"].includes(result.status)) throw result;
         const next = `the job may have run, or may still be running: muon logs ${service}`;
@@ -56,7 +58,7 @@ export default defineCommand({
   },
 });
 
-function report(io: Io, name: string, result: JobResult): number {
+function reportJobResult(io: Io, name: string, result: JobResult): number {
   const { status, detail, trace } = result;
   if (status !== "ok") {
     throw new CommandError(`${name} has failed: ${detail}`, { next: `muon trace ${trace}`, status });

@@ -17,32 +17,32 @@ export default defineCommand({
   details: "In a pipe it prints names, one a line.",
   needs: "registry",
   async run(io, line) {
-    const extra = line.words.find((word) => word !== "services");
-    if (extra !== undefined) {
-      throw wrongUse(`list takes no name, and ${extra} was given`, `muon get ${extra}`);
+    const unexpectedWord = line.words.find((word) => word !== "services");
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(`list takes no name, and ${unexpectedWord} was given`, `muon get ${unexpectedWord}`);
     }
     const registry = await line.registry();
     const services = await allServices(registry, io.signal);
     const unreadable = unreadableIn(registry);
     if (unreadable !== undefined) writeNote(io, unreadable);
     if (!line.flags.watch) {
-      write(io, services, registry);
+      printServices(io, services, registry);
       return 0;
     }
-    if (!io.json) write(io, services, registry);
+    if (!io.json) printServices(io, services, registry);
     await watch(io, registry);
     return 0;
   },
 });
 
-function write(io: Io, services: readonly KnownService[], registry: Registry): void {
+function printServices(io: Io, services: readonly KnownService[], registry: Registry): void {
   if (io.json) {
-    const all = services.map(({ name, records }) => ({
+    const summaries = services.map(({ name, records }) => ({
       name,
       versions: records.map(({ version, nodes }) => ({ version, nodes: nodes.length })),
       methods: methodsOf(records).map(memberOf),
     }));
-    return io.out(`${jsonLine(all)}\n`);
+    return io.out(`${jsonLine(summaries)}\n`);
   }
   if (!io.terminal) return io.out(services.map(({ name }) => `${clean(name)}\n`).join(""));
   if (services.length === 0) {
@@ -63,22 +63,22 @@ function write(io: Io, services: readonly KnownService[], registry: Registry): v
   io.out(table(columns, rows, { io }));
 }
 
-const WORDS = { create: "started", update: "changed", delete: "stopped" } as const;
+const EVENT_LABELS = { create: "started", update: "changed", delete: "stopped" } as const;
 
-/** One line for each change. */
+/** Watches the registry, and prints one line for each change. */
 async function watch(io: Io, registry: Registry): Promise<void> {
   const { green, red, dim } = styleOf(io);
   for await (const event of registry.watch({ signal: io.signal })) {
     if (event.type === "sync") {
-      if (io.json) { for (const service of event.services) show("create", service); }
+      if (io.json) { for (const service of event.services) printChange("create", service); }
       continue;
     }
-    show(event.type, event.service);
+    printChange(event.type, event.service);
   }
   io.signal.throwIfAborted();
 
-  function show(
-    type: keyof typeof WORDS,
+  function printChange(
+    type: keyof typeof EVENT_LABELS,
     service: {
       readonly name: string;
       readonly version: string;
@@ -87,14 +87,14 @@ async function watch(io: Io, registry: Registry): Promise<void> {
   ) {
     const { name, version, nodes } = service;
     if (name === BROKER_SERVICE) return;
-    const event = WORDS[type];
+    const event = EVENT_LABELS[type];
     if (io.json) {
       return io.out(
         `${jsonLine({ event, name, version, nodes: nodes.map(({ id, address }) => ({ id, address })) })}\n`,
       );
     }
     const paint = type === "delete" ? red : green;
-    const where = nodes.map(({ address }) => address).join(", ");
-    io.out(`${paint(event)}  ${clean(name)} ${clean(version)}  ${dim(clean(where))}\n`);
+    const addresses = nodes.map(({ address }) => address).join(", ");
+    io.out(`${paint(event)}  ${clean(name)} ${clean(version)}  ${dim(clean(addresses))}\n`);
   }
 }

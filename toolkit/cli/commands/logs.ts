@@ -12,7 +12,7 @@ import { allServices, servicesOf, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, type Style, styleOf } from "../view/style.ts";
 
-const COLOURS: Readonly<Record<string, keyof Style>> = { debug: "dim", warn: "yellow", error: "red" };
+const LEVEL_COLOURS: Readonly<Record<string, keyof Style>> = { debug: "dim", warn: "yellow", error: "red" };
 
 export default defineCommand({
   summary: "Shows the log lines of all nodes, in one order",
@@ -28,25 +28,30 @@ export default defineCommand({
   needs: "mesh",
   async run(io, line) {
     const { level = "debug", since, follow } = line.flags;
-    const least = LOG_LEVELS.find((known) => known === level);
-    if (least === undefined) {
+    const minLevel = LOG_LEVELS.find((candidate) => candidate === level);
+    if (minLevel === undefined) {
       throw wrongUse(`There is no level ${level}; it is one of ${LOG_LEVELS.join(", ")}`, "muon help logs");
     }
-    const query = { level: least, since: since === undefined ? undefined : line.system.clock.wall() - since };
+    const query = {
+      level: minLevel,
+      since: since === undefined ? undefined : line.system.clock.wall() - since,
+    };
     let neighbours: ReadonlySet<unknown> = new Set();
-    // The line about a call has the caller in `from`, and the called service in `service`.
+    // Hide the lines that concern only other services of the same process. A log line about a call has the caller in
+    // `from`, and the called service in `service`.
     const isOfNeighbour = ({ record, line: { from, service } }: NodeLine): boolean =>
       ![from, service].includes(record.name) && (neighbours.has(from) || neighbours.has(service));
     const print = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
-      // A stream keeps the node object with which it began.
+      // Look up short ids by the node's id, because a followed stream keeps the node object from when it began, which
+      // may not be in `records`.
       const byId = new Map(Array.from(shortIds(records), ([{ id }, short]) => [id, short]));
       const ids = new Map(lines.map(({ node }) => [node, byId.get(node.id) ?? node.id]));
-      const wanted = lines.filter((each) => matches(each.line, query) && !isOfNeighbour(each));
-      for (const each of wanted) io.out(textOf(each, { io, ids }));
+      const wanted = lines.filter((entry) => matches(entry.line, query) && !isOfNeighbour(entry));
+      for (const entry of wanted) io.out(textOf(entry, { io, ids }));
       return wanted.length;
     };
-    const find = () => servicesOf(line, io.signal);
-    const records = await find();
+    const findRecords = () => servicesOf(line, io.signal);
+    const records = await findRecords();
     if (line.words.length > 0) neighbours = await neighboursOf(records, await line.registry(), io.signal);
     if (!follow) {
       const recordings = await readRecordings(line, records, { request: { what: ["lines"] }, io });
@@ -55,7 +60,7 @@ export default defineCommand({
       }
       return 0;
     }
-    const batches = followLines(await accessOf(line), { records: find, signal: io.signal });
+    const batches = followLines(await accessOf(line), { records: findRecords, signal: io.signal });
     for await (const { lines, records, unread } of batches) {
       reportUnread(io, unread, { all: false });
       print(lines, records);
@@ -64,24 +69,27 @@ export default defineCommand({
   },
 });
 
-/** Returns the names of the other services in the processes of a service. All services of a process share one log. */
+/**
+ * Returns the names of the other services that run in the same processes as a service. All services of a process share
+ * one log.
+ */
 async function neighboursOf(
   records: readonly ServiceRecord[],
   registry: Registry,
   signal: AbortSignal,
 ): Promise<ReadonlySet<string>> {
   const processes = new Set(placesOf(records).map(processKey));
-  // A registry may allow a lookup, but no list.
+  // Ignore a failure here, because a registry may allow looking up a service, but not listing all services.
   const all = await allServices(registry, signal).catch(() => []);
   const names = new Set(
-    all.filter((other) => placesOf(other.records).some((place) => processes.has(processKey(place))))
+    all.filter((other) => placesOf(other.records).some((location) => processes.has(processKey(location))))
       .map(({ name }) => name),
   );
   for (const { name } of records) names.delete(name);
   return names;
 }
 
-/** A log line of a node, for people or as JSON. */
+/** Formats a node's log line, as text for people or as JSON. */
 export function textOf(
   { record, node, line }: NodeLine,
   { io, ids }: { readonly io: Pick<Io, "json" | "colour">; readonly ids: ReadonlyMap<Node, string> },
@@ -89,13 +97,13 @@ export function textOf(
   const { time, level, message, service = record.name, ...fields } = line;
   if (io.json) return `${jsonLine({ time, level, message, service, node: node.id, ...fields })}\n`;
   const style = styleOf(io);
-  const shown = Object.entries(fields).map(([key, value]) =>
+  const fieldTexts = Object.entries(fields).map(([key, value]) =>
     `${key}=${typeof value === "string" && /^[^\s"=]+$/.test(value) ? value : jsonLine(value)}`
   );
-  const start = `${String(time).slice(11, 19)} ${service} ${ids.get(node) ?? node.id}`;
-  const colour = COLOURS[level];
+  const prefix = `${String(time).slice(11, 19)} ${service} ${ids.get(node) ?? node.id}`;
+  const colour = LEVEL_COLOURS[level];
   const name = String(level).padEnd(5);
-  return `${style.dim(clean(start))} ${colour === undefined ? name : style[colour](name)} ${
-    clean([message, ...shown].join(" "))
+  return `${style.dim(clean(prefix))} ${colour === undefined ? name : style[colour](name)} ${
+    clean([message, ...fieldTexts].join(" "))
   }\n`;
 }

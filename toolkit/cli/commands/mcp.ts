@@ -46,9 +46,12 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   async run(io, line) {
-    const [extra] = line.words;
-    if (extra !== undefined) {
-      throw wrongUse(`mcp takes no name, and ${extra} was given`, `muon mcp --expose ${extra}`);
+    const [unexpectedWord] = line.words;
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(
+        `mcp takes no name, and ${unexpectedWord} was given`,
+        `muon mcp --expose ${unexpectedWord}`,
+      );
     }
     const { expose, allow_changes: allowChanges, mcp_address: address, mcp_host: host, mcp_token: token } =
       line.flags;
@@ -59,26 +62,26 @@ export default defineCommand({
     const exposure = exposureOf(expose);
     const mesh = await line.mesh();
     const { clock } = line.system;
-    const overHttp = address !== undefined;
+    const isOverHttp = address !== undefined;
     const { mcp_auth: auth, mcp_rules: rules } = line.flags;
-    if (!overHttp && (auth !== undefined || rules)) {
+    if (!isOverHttp && (auth !== undefined || rules)) {
       throw wrongUse("--mcp_auth and --mcp_rules are for callers over HTTP", "--mcp_address 127.0.0.1:8083");
     }
     const identify = await serverIdentify(line, { server: "mcp", mesh });
-    let changed = () => {};
-    await using catalog = await Catalog.open({ mesh, clock, changed: () => changed() });
+    let onCatalogChange = () => {};
+    await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
     const offered = { catalog, mesh, clock, exposure, allowChanges, maxResult };
     const tools = new Tools(offered);
-    const server = new McpServer(tools, { notifies: !overHttp });
-    const looked = {
+    const server = new McpServer(tools, { notifies: !isOverHttp });
+    const lookupInfo = {
       registry: mesh.registry,
       lacksExpose: expose === undefined && catalog.records.length > 0,
     };
     await using ops = await openOps(line, { mesh });
-    if (!overHttp) {
-      await explain(io, tools, looked);
+    if (!isOverHttp) {
+      await reportOfferedTools(io, tools, lookupInfo);
       const send = (message: McpMessage | readonly McpMessage[]) => io.out(`${JSON.stringify(message)}\n`);
-      changed = () => server.toolsChanged().forEach(send);
+      onCatalogChange = () => server.toolsChanged().forEach(send);
       await serveStdio(io, server, send);
       return 0;
     }
@@ -95,33 +98,33 @@ export default defineCommand({
     });
     const url = `${listener.url}/mcp`;
     io.out(io.json ? `${jsonLine({ url })}\n` : `muon mcp on ${styleOf(io).bold(url)}\n`);
-    await explain(io, tools, looked);
+    await reportOfferedTools(io, tools, lookupInfo);
     return await interrupted(io);
   },
 });
 
 /** Returns the OpenID providers whose tokens are accepted. */
 function issuersOf({ flags, setting }: CommandLine): readonly string[] {
-  const accepted = listOf(String(flags.mcp_auth)).flatMap((one) =>
-    one === "auth:" ? listOf(setting("auth")) : one
+  const accepted = listOf(String(flags.mcp_auth)).flatMap((credential) =>
+    credential === "auth:" ? listOf(setting("auth")) : credential
   );
-  return accepted.filter((one) => /^https?:/.test(one));
+  return accepted.filter((credential) => /^https?:/.test(credential));
 }
 
-/** Says on stderr what is offered, and why not more. */
-async function explain(
+/** Reports on stderr how many tools are offered, and why other methods are not. */
+async function reportOfferedTools(
   io: Io,
   tools: Tools,
   { registry, lacksExpose }: { readonly registry: Registry; readonly lacksExpose: boolean },
 ): Promise<void> {
   const list = await tools.list();
   const { leftOut } = tools;
-  const count = (number: number, what: string) => `${number} ${what}${number === 1 ? "" : "s"}`;
-  const offered = `muon mcp: ${count(list.length, "tool")}`;
+  const countText = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
+  const summary = `muon mcp: ${countText(list.length, "tool")}`;
   if (leftOut > 0) {
     writeNote(
       io,
-      `${offered}; ${count(leftOut, "method")} may change something, and ${
+      `${summary}; ${countText(leftOut, "method")} may change something, and ${
         leftOut === 1 ? "is" : "are"
       } left out`,
       "declare readOnly: true at those that do not, or start it with --allow_changes",
@@ -129,17 +132,17 @@ async function explain(
   } else if (list.length === 0) {
     writeNote(
       io,
-      `${offered} in the ${placeOf(registry)}${
+      `${summary} in the ${placeOf(registry)}${
         registry.address === undefined ? "" : ` at ${registry.address}`
       }`,
       lacksExpose
         ? "name the methods that assistants may call: muon mcp --expose SERVICE"
         : "check --expose, that the services run, and that this command has their TMPDIR, --registry and --namespace",
     );
-  } else writeNote(io, offered);
+  } else writeNote(io, summary);
 }
 
-/** Handles a message on each line of stdin, until it ends. */
+/** Handles each line of stdin as an MCP message, until stdin ends. */
 async function serveStdio(
   io: Io,
   server: McpServer,
@@ -147,20 +150,20 @@ async function serveStdio(
 ): Promise<void> {
   const decoder = new TextDecoder();
   const running = new Set<Promise<void>>();
-  let rest = "";
+  let partialLine = "";
   const handle = (text: string) => {
     const done = server.handle(text, { signal: io.signal }).then((response) => response && send(response));
     running.add(done);
     void done.finally(() => running.delete(done));
   };
   for await (const value of iterateUntil(io.input(), io.signal)) {
-    const lines = (rest + decoder.decode(value, { stream: true })).split("\n");
-    rest = lines.pop()!;
-    if (rest.length > MAX_MESSAGE) {
+    const lines = (partialLine + decoder.decode(value, { stream: true })).split("\n");
+    partialLine = lines.pop()!;
+    if (partialLine.length > MAX_MESSAGE) {
       throw wrongUse("A message on stdin is longer than 4 MiB", "send smaller messages, one on each line");
     }
     for (const text of lines) if (text.trim() !== "") handle(text);
   }
-  if (rest.trim() !== "") handle(rest);
+  if (partialLine.trim() !== "") handle(partialLine);
   await Promise.all(running);
 }

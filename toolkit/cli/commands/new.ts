@@ -27,9 +27,11 @@ export default defineCommand({
   needs: "nothing",
   changes: true,
   async run(io, line) {
-    const [name, extra] = line.words;
+    const [name, unexpectedWord] = line.words;
     if (name === undefined) throw wrongUse("Which name? Write it after new", "muon new hello");
-    if (extra !== undefined) throw wrongUse(`new takes one name, but also got ${extra}`, "muon help new");
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(`new takes one name, but also got ${unexpectedWord}`, "muon help new");
+    }
     await checked(() => checkServiceName(name), "muon new hello");
     const { edge = false, drizzle = false } = line.flags;
     if (edge && drizzle) {
@@ -38,18 +40,21 @@ export default defineCommand({
         "muon new hello --drizzle",
       );
     }
-    const chosen = line.flags.runtime ?? (edge ? "node" : line.system.platform.runtime);
-    if (edge && !Object.hasOwn(EDGE_TEMPLATES, chosen)) {
+    const runtimeName = line.flags.runtime ?? (edge ? "node" : line.system.platform.runtime);
+    if (edge && !Object.hasOwn(EDGE_TEMPLATES, runtimeName)) {
       throw wrongUse(
         "--edge takes the runtime node for Cloudflare Workers, or deno for Deno Deploy",
         "muon new hello --edge",
       );
     }
-    if (!Object.hasOwn(TEMPLATES, chosen)) {
-      throw wrongUse(`--runtime must be deno, bun or node: current value is "${chosen}"`, "muon help new");
+    if (!Object.hasOwn(TEMPLATES, runtimeName)) {
+      throw wrongUse(
+        `--runtime must be deno, bun or node: current value is "${runtimeName}"`,
+        "muon help new",
+      );
     }
-    const onEdge = edge ? EDGE_TEMPLATES[chosen] : undefined;
-    const runtime = onEdge ?? TEMPLATES[chosen]!;
+    const edgeTemplate = edge ? EDGE_TEMPLATES[runtimeName] : undefined;
+    const runtime = edgeTemplate ?? TEMPLATES[runtimeName]!;
     await mkdir(name).catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === "EEXIST") {
         throw new CommandError(`${name} already exists`, {
@@ -67,15 +72,15 @@ export default defineCommand({
     const folder = resolve(name);
     const muon = await shareOwnPackage(folder);
     if (edge && muon?.isClone === false) await nameDeclarationsInFull(folder);
-    const place = muon ?? { path: VENDOR, isClone: true };
-    const project = { template: runtime, runtime: chosen, muon };
-    const plain = {
+    const muonLocation = muon ?? { path: VENDOR, isClone: true };
+    const project = { template: runtime, runtime: runtimeName, muon };
+    const baseFiles = {
       ...sourcesOf(name, { route: edge }),
-      ...runtime.manifests(name, place),
+      ...runtime.manifests(name, muonLocation),
       "README.md": readmeOf(name, project),
-      ...!edge && imageFilesOf(chosen, place),
+      ...!edge && imageFilesOf(runtimeName, muonLocation),
     };
-    const files = drizzle ? withDrizzle(name, plain, project) : plain;
+    const files = drizzle ? withDrizzle(name, baseFiles, project) : baseFiles;
     for (const [file, text] of Object.entries(files)) {
       await mkdir(dirname(join(folder, file)), { recursive: true });
       await writeFile(join(folder, file), text);
@@ -95,19 +100,19 @@ export default defineCommand({
     }
     const { bold } = styleOf(io);
     const call = drizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
-    const then = onEdge
-      ? `Then:  ${bold(`curl http://localhost:${onEdge.port}/hello/John`)}`
+    const followUpText = edgeTemplate
+      ? `Then:  ${bold(`curl http://localhost:${edgeTemplate.port}/hello/John`)}`
       : `Then open the page that it prints, or:  ${bold(`${runtime.muon} call ${name} ${call}`)}`;
-    const dev = onEdge?.dev ?? `${runtime.muon} dev`;
+    const dev = edgeTemplate?.dev ?? `${runtime.muon} dev`;
     io.out(`${paths.join("  ")}\n`);
-    // A service on the edge is called by its URL, not through a registry.
+    // Print no namespace for a service on the edge, because it is called by its URL, and not through a registry.
     if (!edge) {
       const namespace = namespaceOf(name);
       io.out(
         `Namespace:  ${namespace} (in muon.json). A client needs connect({ namespace: "${namespace}" })\n`,
       );
     }
-    io.out(`Next:  ${bold(`cd ${name} && ${runtime.install} && ${dev}`)}\n${then}\n`);
+    io.out(`Next:  ${bold(`cd ${name} && ${runtime.install} && ${dev}`)}\n${followUpText}\n`);
     return 0;
   },
 });

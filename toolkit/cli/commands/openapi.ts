@@ -25,17 +25,17 @@ export default defineCommand({
     const routes = new Routes({ records }, {
       exposure: exposureOf(line.words.length > 0 ? "*" : ""),
     });
-    const { methods: chosen } = routes;
-    if (chosen.length === 0 && line.words.length > 0) {
+    const { methods: exposedMethods } = routes;
+    if (exposedMethods.length === 0 && line.words.length > 0) {
       throw new CommandError(`No method of ${line.words.join(", ")} can be served over HTTP`, {
         next: `muon get ${records[0]?.name ?? "SERVICE"}`,
       });
     }
-    if (chosen.length === 0) {
+    if (exposedMethods.length === 0) {
       throw new CommandError("No method declares a route", { next: "name a service: muon openapi SERVICE" });
     }
     const describe = (record: unknown) =>
-      Promise.resolve(records.find((each) => each === record)?.describe ?? undefined);
+      Promise.resolve(records.find((candidate) => candidate === record)?.describe ?? undefined);
     const document = await openApi({ routes, catalog: { describe } }, { auth: line.flags.api_auth });
     await writeOutput(
       io,

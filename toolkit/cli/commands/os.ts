@@ -48,7 +48,7 @@ export default defineCommand({
     const parts = line.words.length === 0 ? OS_PARTS : [...new Set(line.words)] as OsPart[];
     const { read_only: readOnly } = line.flags;
     if (readOnly) checkReader(line, parts);
-    const service = readOnly ? await readerOf(line) : await line.service({});
+    const service = readOnly ? await createDiscoveryReader(line) : await line.service({});
     if (!readOnly) await checked(() => serveOs(service, parts), "muon help os");
     checkSettings(line, readOnly ? [] : parts);
     io.endWithin?.((line.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
@@ -69,13 +69,16 @@ export default defineCommand({
   },
 });
 
-/** Creates a reader. It does not register, so it starts without the writer, and gets none of its calls. */
-async function readerOf(line: Pick<CommandLine, "registry" | "service">): Promise<Service> {
+/**
+ * Creates a discovery reader, which serves a read-only copy of the registry. The reader does not register itself, so it
+ * can start while the writer is down, and gets none of the writer's calls.
+ */
+async function createDiscoveryReader(line: Pick<CommandLine, "registry" | "service">): Promise<Service> {
   const source = await line.registry();
   return serveDiscoveryReader(await line.service({ registry: withoutOwnRecord(source) }), source);
 }
 
-/** Returns the settings of the registry, if it is `muon`. */
+/** Returns the settings of the registry plugin if that plugin is `muon`, and otherwise `undefined`. */
 function muonRegistryOf(
   { options: { registry } }: Pick<CommandLine, "options">,
 ): Readonly<Record<string, unknown>> | undefined {
@@ -84,7 +87,10 @@ function muonRegistryOf(
     : undefined;
 }
 
-/** @throws {CommandError} If `--read_only` does not fit the parts, or the reader could copy itself. */
+/**
+ * @throws {CommandError} If `--read_only` is used with any part other than `discovery`, or if the reader could end up
+ *   copying from itself.
+ */
 function checkReader(line: Pick<CommandLine, "options">, parts: readonly string[]): void {
   if (parts.join() !== "discovery") {
     throw wrongUse("--read_only is for the part discovery alone", "muon os discovery --read_only");
@@ -97,7 +103,10 @@ function checkReader(line: Pick<CommandLine, "options">, parts: readonly string[
   }
 }
 
-/** @throws {CommandError} If strangers could reach the services, or one of them would call itself. */
+/**
+ * @throws {CommandError} If unauthenticated callers on other hosts could reach the services, or if a service would call
+ *   itself.
+ */
 function checkSettings(line: Pick<CommandLine, "options" | "setting">, parts: readonly string[]): void {
   const { address = "" } = line.options;
   if (!isLoopback(parseAddress(address).hostname) && line.setting("auth") === undefined) {

@@ -26,9 +26,9 @@ export default defineCommand({
   },
   needs: "nothing",
   async run(io, line) {
-    const [file, service, extra] = line.words;
+    const [file, service, unexpectedWord] = line.words;
     const { out, against } = line.flags;
-    if (file === undefined || extra !== undefined) {
+    if (file === undefined || unexpectedWord !== undefined) {
       throw wrongUse("proto takes the file that starts a service", "muon proto main.ts");
     }
     for (const path of [file, against ?? file]) {
@@ -40,20 +40,20 @@ export default defineCommand({
       timeout: line.flags.timeout,
       clock: line.system.clock,
     });
-    const source = choose(sources, { file, service });
+    const source = chooseSource(sources, { file, service });
     if (against === undefined) {
       await writeOutput(io, io.json && out === undefined ? `${jsonLine(source)}\n` : source.proto, out);
       return 0;
     }
     const changes = await breakingChanges(source.proto, { against, signal: io.signal });
-    report(io, changes, against);
+    printChanges(io, changes, against);
     if (changes.length > 0) return 1;
     if (out !== undefined) await writeOutput(io, source.proto, out);
     return 0;
   },
 });
 
-function choose(
+function chooseSource(
   sources: readonly ProtoSource[],
   { file, service }: { readonly file: string; readonly service: string | undefined },
 ): ProtoSource {
@@ -62,8 +62,8 @@ function choose(
       next: "give clients those files",
     });
   }
-  const found = sources.filter(({ name }) => name === (service ?? name));
-  if (found.length === 1) return found[0]!;
+  const matching = sources.filter(({ name }) => name === (service ?? name));
+  if (matching.length === 1) return matching[0]!;
   const names = sources.map(({ name }) => name);
   throw wrongUse(
     `Name one of the services of ${file}: ${names.join(", ")}`,
@@ -71,20 +71,23 @@ function choose(
   );
 }
 
-/** Compares two versions with `buf breaking`. They get the same name, each in a folder of its own. */
+/**
+ * Compares two versions of a `.proto` file with `buf breaking`. Both are written under the same file name, each in its
+ * own temporary folder.
+ */
 async function breakingChanges(
   text: string,
   { against, signal }: { readonly against: string; readonly signal: AbortSignal },
 ): Promise<string[]> {
   const folder = await mkdtemp(join(tmpdir(), "muon-proto-"));
-  const how = { signal, next: "--against takes a file that muon proto --out wrote" };
+  const bufOptions = { signal, next: "--against takes a file that muon proto --out wrote" };
   const compile = async (version: string, content: string) => {
     const path = join(folder, version);
     await mkdir(path);
     await writeFile(join(path, `${basename(against, ".proto")}.proto`), content);
-    // A step of its own, because `buf breaking` reports a syntax error like a breaking change.
-    await buf(["build", path, "--output", `${path}.binpb`], how).catch((error) => {
-      // The user knows the file, not its temporary copy.
+    // Compile in a separate step, because `buf breaking` would report a syntax error as if it were a breaking change.
+    await buf(["build", path, "--output", `${path}.binpb`], bufOptions).catch((error) => {
+      // Replace the path of the temporary copy in the message with the path that the user gave.
       if (error instanceof CommandError && version === "old") {
         error.message = error.message.replaceAll(/^.*?\.proto(?=:\d)/gm, () => against);
       }
@@ -95,7 +98,7 @@ async function breakingChanges(
   try {
     const before = await compile("old", await readInputFile(against));
     const after = await compile("new", text);
-    // The project's own buf.yaml is for other files.
+    // Pass an empty configuration, so that buf ignores the project's `buf.yaml`, which is meant for other files.
     const args = [
       "breaking",
       after,
@@ -106,14 +109,14 @@ async function breakingChanges(
       "--error-format",
       "json",
     ];
-    const found = await buf(args, { ...how, allow: FOUND_PROBLEMS });
-    return found.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line).message);
+    const output = await buf(args, { ...bufOptions, allow: FOUND_PROBLEMS });
+    return output.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line).message);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
 }
 
-function report(io: Io, changes: readonly string[], against: string): void {
+function printChanges(io: Io, changes: readonly string[], against: string): void {
   if (io.json) return io.out(`${jsonLine(changes)}\n`);
   const { green, red } = styleOf(io);
   if (changes.length === 0) io.out(`${green("✓")} breaks no client of ${against}\n`);

@@ -33,7 +33,7 @@ export default defineCommand({
     const mesh = await line.mesh();
     const publisher = io.guest?.publisher;
     publisher?.check(topic);
-    const given = await checked(
+    const eventMetadata = await checked(
       () => Metadata.from(metadata ?? {}).with(publisher ? io.guest!.metadata : {}),
       "muon help publish",
     );
@@ -41,7 +41,7 @@ export default defineCommand({
     const options = {
       required,
       signal: io.signal,
-      ...await withAccount(io, { mesh, metadata: given, token }),
+      ...await withAccount(io, { mesh, metadata: eventMetadata, token }),
       ...(key === undefined ? {} : { key }),
     };
     const { id, accepted } = await checked(
@@ -54,7 +54,10 @@ export default defineCommand({
   },
 });
 
-/** Returns the options that give an event the account of the guest, of the token in its metadata, or of `token`. */
+/**
+ * Returns the publish options that attach an account to an event. The account is that of the remote user, of the token
+ * in the event's metadata, or of `token`.
+ */
 async function withAccount(
   io: Io,
   { mesh, metadata, token }: {
@@ -63,20 +66,20 @@ async function withAccount(
     readonly token: string | undefined;
   },
 ): Promise<{ readonly metadata: Metadata }> {
-  const isGiven = metadata.has("authorization");
-  if (!isGiven && !token) return { metadata };
+  const hasAuthorization = metadata.has("authorization");
+  if (!hasAuthorization && !token) return { metadata };
   const { publishingAs } = await import("../../../web/access/publishing.ts");
-  if (isGiven) return await publishingAs(mesh, metadata, io.guest?.publisher?.account);
+  if (hasAuthorization) return await publishingAs(mesh, metadata, io.guest?.publisher?.account);
   const { authOf } = await import("../../../web/access/tokens.ts");
   try {
     const account = encodeAccount(await authOf(mesh).verify(token!));
     return await publishingAs(mesh, metadata.with({ authorization: `Bearer ${token}` }), account);
   } catch (error) {
-    // The token may be meant for the registry or the store.
-    const why = MuonError.from(error).detail;
+    // Only warn, and publish without an account, because the token may be meant for the registry or the store.
+    const reason = MuonError.from(error).detail;
     writeNote(
       io,
-      `The event has no account, as MUON_AUTH_TOKEN was not accepted: ${why}`,
+      `The event has no account, as MUON_AUTH_TOKEN was not accepted: ${reason}`,
       "name its provider with --auth",
     );
     return { metadata };

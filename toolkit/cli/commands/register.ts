@@ -3,10 +3,10 @@ import { checked, defineCommand, wrongUse } from "../command.ts";
 import { EXAMPLE, readRecord } from "../record.ts";
 import { jsonLine } from "../view/json.ts";
 
-/** How long a record lives where nobody says it, in ms. */
-const TTL = 60_000;
+/** The time to live of a record if `--register_ttl` is not set, in ms. */
+const DEFAULT_TTL = 60_000;
 /** Registries in which a record lives only as long as the process that registered it. */
-const IN_PROCESS = new Set(["gossip", "mdns", "memory", "nats"]);
+const PROCESS_BOUND_REGISTRIES = new Set(["gossip", "mdns", "memory", "nats"]);
 
 export default defineCommand({
   summary: "Registers a service that cannot do so itself",
@@ -20,13 +20,13 @@ export default defineCommand({
   async run(io, line) {
     const record = await readRecord(io, { words: line.words, command: "register" });
     const registry = await line.registry();
-    if (IN_PROCESS.has(registry.name) && io.guest === undefined) {
+    if (PROCESS_BOUND_REGISTRIES.has(registry.name) && io.guest === undefined) {
       throw wrongUse(
         `The ${registry.name} registry stores nothing: the record would end with this command`,
         "muon sidecar --server_name NAME --server_address HOST:PORT keeps a program registered",
       );
     }
-    const ttl = line.options.registerTtl ?? TTL;
+    const ttl = line.options.registerTtl ?? DEFAULT_TTL;
     await checked(() => registry.register(record, { ttl, detached: true }), "muon help register");
     const until = new Date(line.system.clock.wall() + ttl).toISOString();
     io.out(io.json ? `${jsonLine({ ok: true, until })}\n` : "ok\n");

@@ -22,8 +22,11 @@ import { withoutOwnRecord } from "../own_record.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
-/** Content types of requests. Python's `urllib` and `curl -d` send JSON as a form; `/broker` takes bytes. */
-const TYPES = [
+/**
+ * The content types that requests may have. Forms are included because Python's `urllib` and `curl -d` label JSON as a
+ * form. Binary types are included because `/broker` takes bytes.
+ */
+const ACCEPTED_CONTENT_TYPES = [
   "application/json",
   "application/x-www-form-urlencoded",
   "application/octet-stream",
@@ -89,30 +92,31 @@ export default defineCommand({
         "name the origins, or set --sidecar_token",
       );
     }
-    const listening = {
+    const listenOptions = {
       name: "sidecar",
       address,
       token,
       origins,
       hosts: listOf(flags.sidecar_host),
-      types: TYPES,
+      types: ACCEPTED_CONTENT_TYPES,
       authenticates: auth !== undefined,
     };
-    await checkListening(line, listening);
-    const local = isLoopback(parseAddress(address).hostname);
-    const trusted = local && token === undefined && auth === undefined && tls?.clientCa === undefined;
-    const exposure = exposureOf(flags.expose ?? (trusted ? "*" : undefined), { areInMesh: trusted });
+    await checkListening(line, listenOptions);
+    const isLocal = isLoopback(parseAddress(address).hostname);
+    const isTrusted = isLocal && token === undefined && auth === undefined && tls?.clientCa === undefined;
+    const exposure = exposureOf(flags.expose ?? (isTrusted ? "*" : undefined), { areInMesh: isTrusted });
     const settings = await readProgramSettings(line);
 
-    // --server_address and --server_advertise are the program's.
-    const own = {
-      address: local && settings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
+    // Give the sidecar's own service a free port, because `--server_address` and `--server_advertise` describe the
+    // program that runs behind the sidecar.
+    const sidecarAddress = {
+      address: isLocal && settings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
       advertise: undefined,
     };
     const node = settings && new ProgramNode(line, settings);
     await using service = await checked(async () => {
       const registry = withoutOwnRecord(await line.registry());
-      const options = { ...own, callInterceptors: [routedIfStored] };
+      const options = { ...sidecarAddress, callInterceptors: [routedIfStored] };
       const service =
         await (node?.service(options) ?? line.service({ ...options, name: "muon.sidecar", registry }));
       await service.start();
@@ -130,14 +134,14 @@ export default defineCommand({
       guest: {
         line,
         exposure,
-        changes: trusted || flags.allow_changes,
-        service: { ...own, id: undefined },
+        changes: isTrusted || flags.allow_changes,
+        service: { ...sidecarAddress, id: undefined },
         report: (error) => reportBug(io, error),
       },
     });
     await using ops = await openOps(line, { mesh: service });
     await using server = await serveGuarded(line, {
-      ...listening,
+      ...listenOptions,
       fetch: (request, peer) => api.fetch(request, peer),
       sockets: api,
       ops,
@@ -147,7 +151,8 @@ export default defineCommand({
       io.json ? `${jsonLine({ event: "serving", url })}\n` : `muon sidecar on ${styleOf(io).bold(url)}\n`,
     );
     if (!io.json) io.out(SIDECAR_PATHS.map((path) => `  ${path}\n`).join(""));
-    // Events, the program, its calls and the service each get the timeout.
+    // Allow four times the stop timeout, because the shutdown waits for four things in turn: events, the program, the
+    // program's calls, and the service.
     io.endWithin?.(4 * stopTimeout + 1_000);
 
     const ended = new AbortController();
@@ -159,15 +164,16 @@ export default defineCommand({
     const program = command.length === 0
       ? undefined
       : await startProgram(command, { env, clock, stopTimeout, signal: io.signal, output: io.json ? 2 : 1 });
-    const following = node && followHealth(io, { line, node, settings, signal: ended.signal });
+    const healthLoop = node && followHealth(io, { line, node, settings, signal: ended.signal });
     try {
       const code = await Promise.race([interrupted(io), ...(program === undefined ? [] : [program.exited])]);
-      report(io, { event: "ended", code }, `${command[0]}, with exit code ${code}`);
+      reportProgramEvent(io, { event: "ended", code }, `${command[0]}, with exit code ${code}`);
       return code;
     } finally {
-      // Callers leave first. The program can use the sidecar until it has ended.
+      // Deregister the node first, so that calls stop arriving. Drain the sidecar last, so that the program can use it
+      // until the program has ended.
       ended.abort();
-      await following;
+      await healthLoop;
       await node?.[Symbol.asyncDispose]();
       await program?.[Symbol.asyncDispose]();
       await api.drain(AbortSignal.timeout(stopTimeout));
@@ -189,22 +195,26 @@ async function followHealth(io: Io, { line, node, settings, signal }: {
       for await (const detail of healthChanges(check, { clock, interval, signal })) {
         if (detail === undefined) {
           await node.register();
-          report(io, { event: "ready", service, address }, `${service} at ${address}`);
+          reportProgramEvent(io, { event: "ready", service, address }, `${service} at ${address}`);
         } else {
           await node.deregister();
-          report(io, { event: "unhealthy", service, detail }, `${service} gets no calls: ${detail}`);
+          reportProgramEvent(
+            io,
+            { event: "unhealthy", service, detail },
+            `${service} gets no calls: ${detail}`,
+          );
         }
       }
     } catch (error) {
-      // The registry may come back.
+      // Report the error and retry, because the registry may become reachable again.
       const { detail } = MuonError.from(error);
-      report(io, { event: "failed", service, detail }, `${detail}; will try again`);
+      reportProgramEvent(io, { event: "failed", service, detail }, `${detail}; will try again`);
       await sleep(clock, interval, { signal }).catch(() => {});
     }
   }
 }
 
-function report(
+function reportProgramEvent(
   io: Io,
   fields: { readonly event: string; readonly [name: string]: unknown },
   text: string,

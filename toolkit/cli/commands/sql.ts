@@ -5,12 +5,12 @@ import { FILE_TABLES as SQLITE_BROKER } from "../../../runtime/broker/sqlite/sch
 import { defineCommand, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 
-const PARTS: readonly string[] = ["outbox", "broker", "store"];
+const COMPONENTS: readonly string[] = ["outbox", "broker", "store"];
 const DIALECTS: readonly Dialect[] = ["postgres", "mysql", "sqlite"];
 const EXAMPLE = "sql outbox broker store --dialect postgres";
 
-/** Where the tables belong. */
-interface Target {
+/** The SQL dialect, schema and namespace for which the tables are created. */
+interface SqlTarget {
   readonly dialect: Dialect;
   readonly schema: string | undefined;
   readonly namespace: string | undefined;
@@ -31,7 +31,7 @@ export default defineCommand({
   needs: "nothing",
   async run(io, { words, flags, options: { namespace } }) {
     const parts = [...new Set(words)];
-    if (parts.length === 0 || !parts.every((part) => PARTS.includes(part))) {
+    if (parts.length === 0 || !parts.every((part) => COMPONENTS.includes(part))) {
       throw wrongUse("Write outbox, broker or store after sql", `muon ${EXAMPLE}`);
     }
     const dialect = DIALECTS.find((name) => name === flags.dialect);
@@ -55,7 +55,7 @@ export default defineCommand({
   },
 });
 
-function checkTarget(parts: readonly string[], { dialect, schema }: Target): void {
+function checkTarget(parts: readonly string[], { dialect, schema }: SqlTarget): void {
   if (schema !== undefined && (dialect !== "postgres" || !/^[\p{L}\p{N}_ .-]{1,63}$/u.test(schema))) {
     throw wrongUse(
       "--schema needs --dialect postgres, and a name of letters, digits, spaces, _, . and -",
@@ -73,9 +73,9 @@ function checkTarget(parts: readonly string[], { dialect, schema }: Target): voi
   }
 }
 
-async function sqlOf(part: string, { dialect, schema, namespace }: Target): Promise<string> {
+async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): Promise<string> {
   if (part === "outbox") {
-    // All namespaces share an outbox, which is among the program's own tables.
+    // Ignore the namespace for the outbox: all namespaces share one outbox, which sits among the program's own tables.
     const sql = outboxTables(dialect).map((statement) => `${statement};`).join("\n");
     return schema === undefined ? sql : inSchema(schema, () => sql);
   }
@@ -95,7 +95,10 @@ async function sqlOf(part: string, { dialect, schema, namespace }: Target): Prom
   }
 }
 
-/** `CREATE SCHEMA IF NOT EXISTS` would need a privilege on the database even if the schema exists. */
+/**
+ * Wraps SQL so that it runs in a PostgreSQL schema, which is created if it is missing. It avoids `CREATE SCHEMA IF NOT
+ * EXISTS`, which would need a privilege on the database even if the schema exists.
+ */
 function inSchema(name: string, sqlIn: (schema: string) => string): string {
   const schema = `"${name}"`;
   return `DO $$ BEGIN IF to_regnamespace('${schema}') IS NULL THEN CREATE SCHEMA ${schema}; END IF; END $$;

@@ -20,21 +20,23 @@ export default defineCommand({
   run: (io, line) =>
     again(io, line, async (io) => {
       const records = await servicesOf(line, io.signal);
-      const answers = await eachNode<Stats>(line, records, { endpoint: "Debug.Stats", signal: io.signal });
+      const responses = await eachNode<Stats>(line, records, { endpoint: "Debug.Stats", signal: io.signal });
       if (io.json) {
-        const all = answers.map(({ record, node, value, error }) => ({
+        const nodeStats = responses.map(({ record, node, value, error }) => ({
           service: record.name,
           version: record.version,
           node: node.id,
           ...(error === undefined ? value : { error: error.detail }),
         }));
-        io.out(`${jsonLine(all)}\n`);
+        io.out(`${jsonLine(nodeStats)}\n`);
       } else if (records.length === 0) io.out(nothingIn(await line.registry()));
       else {
         const ids = shortIds(records);
-        const hasMemory = answers.some((answer) => memoryOf(answer) !== "");
-        const rows = answers.flatMap((answer) =>
-          rowsOf(answer, ids.get(answer.node)!).map((row) => hasMemory ? [...row, memoryOf(answer)] : row)
+        const hasMemory = responses.some((response) => memoryOf(response) !== "");
+        const rows = responses.flatMap((response) =>
+          rowsOf(response, ids.get(response.node)!).map((row) =>
+            hasMemory ? [...row, memoryOf(response)] : row
+          )
         );
         const columns = [
           "SERVICE",
@@ -45,47 +47,54 @@ export default defineCommand({
         ];
         io.out(table(columns, rows, { io }));
       }
-      return answers.every(isAlive) ? 0 : 1;
+      return responses.every(isAlive) ? 0 : 1;
     }),
 });
 
-/** Returns "" if it is unknown. A sidecar knows only its own memory, not its program's. */
+/**
+ * Returns a node's memory use as text, or `""` if it is unknown. It is unknown for a program behind a sidecar, because
+ * the sidecar knows only its own memory.
+ */
 function memoryOf({ node, value }: NodeAnswer<Stats>): string {
   if (typeof value?.memory !== "number" || node.metadata.sidecar !== undefined) return "";
   return `${Math.round(value.memory / 2 ** 20)} MiB`;
 }
 
-function rowsOf(answer: NodeAnswer<Stats>, id: string): readonly (readonly Cell[])[] {
-  const { record, value, error } = answer;
-  const start = [record.name, id];
-  const blank = ["", "", "", "", "", ""];
+function rowsOf(response: NodeAnswer<Stats>, id: string): readonly (readonly Cell[])[] {
+  const { record, value, error } = response;
+  const leadingCells = [record.name, id];
+  const blankCells = ["", "", "", "", "", ""];
   if (error !== undefined) {
-    const text = isAlive(answer) ? "(no stats)" : reasonOf(error);
-    return [[...start, isAlive(answer) ? text : { text, colour: "red" }, ...blank]];
+    const text = isAlive(response) ? "(no stats)" : reasonOf(error);
+    return [[...leadingCells, isAlive(response) ? text : { text, colour: "red" }, ...blankCells]];
   }
-  if (answer.node.metadata.sidecar !== undefined) {
-    return [[...start, "(its sidecar does not see its calls)", ...blank]];
+  if (response.node.metadata.sidecar !== undefined) {
+    return [[...leadingCells, "(its sidecar does not see its calls)", ...blankCells]];
   }
   if (typeof value?.endpoints !== "object" || value.endpoints === null) {
-    return [[...start, "(no stats)", ...blank]];
+    return [[...leadingCells, "(no stats)", ...blankCells]];
   }
-  const members = new Map(methodsOf([record]).map(({ name, metadata }) => [name, metadata.member ?? name]));
+  const memberByEndpoint = new Map(
+    methodsOf([record]).map(({ name, metadata }) => [name, metadata.member ?? name]),
+  );
   const rows = Object.entries(value.endpoints).map(([endpoint, counts]): readonly Cell[] => {
     const { requests, errors, inflight, latency } = counts;
-    const time = (q: number) => {
+    const quantileText = (q: number) => {
       const ms = latency === undefined ? undefined : quantile(latency.counts, value.buckets ?? [], q);
       return ms === undefined ? "–" : millis(ms);
     };
     return [
-      ...start,
-      members.get(endpoint) ?? endpoint,
+      ...leadingCells,
+      memberByEndpoint.get(endpoint) ?? endpoint,
       String(requests),
       errors > 0 ? { text: String(errors), colour: "red" } : "0",
       String(inflight),
-      time(0.5),
-      time(0.99),
+      quantileText(0.5),
+      quantileText(0.99),
       ago(value.uptime),
     ];
   });
-  return rows.length > 0 ? rows : [[...start, "(no methods)", ...blank.slice(1), ago(value.uptime)]];
+  return rows.length > 0
+    ? rows
+    : [[...leadingCells, "(no methods)", ...blankCells.slice(1), ago(value.uptime)]];
 }

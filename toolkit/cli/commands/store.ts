@@ -31,11 +31,11 @@ import { writeNote } from "../errors.ts";
 import { printBuckets, printEntry, printRows } from "../store_entries.ts";
 import { jsonLine } from "../view/json.ts";
 
-const HELP = "muon help store";
-/** Time between two lines of progress, in ms. */
-const PROGRESS = 2_000;
-/** The numbers of words that each action takes. */
-const WORDS: Readonly<Record<string, readonly number[]>> = {
+const HELP_COMMAND = "muon help store";
+/** Time between two progress lines, in ms. */
+const PROGRESS_INTERVAL = 2_000;
+/** The allowed numbers of arguments for each action. */
+const ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
   buckets: [0, 1],
   get: [2],
   backup: [1, 2],
@@ -46,11 +46,11 @@ const WORDS: Readonly<Record<string, readonly number[]>> = {
 };
 
 /** The URLs of the stores that `--kv` and `--db` choose. */
-const chosen: Resource<readonly string[]> = {
+const chosenStoreUrls: Resource<readonly string[]> = {
   name: "chosen stores",
   open(context) {
-    const named = [...parseUrls(context, "kv").values(), ...parseUrls(context, "db").values()];
-    return [...new Set([context.use(stores).urlOf(""), ...named])];
+    const urlsFromFlags = [...parseUrls(context, "kv").values(), ...parseUrls(context, "db").values()];
+    return [...new Set([context.use(stores).urlOf(""), ...urlsFromFlags])];
   },
 };
 
@@ -92,36 +92,39 @@ export default defineCommand({
   async run(io, line) {
     const [action = "", ...words] = line.words;
     const isSearch = action === "find" && words.length > 0;
-    if (!isSearch && !(Object.hasOwn(WORDS, action) && WORDS[action]!.includes(words.length))) {
+    if (
+      !isSearch &&
+      !(Object.hasOwn(ARGUMENT_COUNTS, action) && ARGUMENT_COUNTS[action]!.includes(words.length))
+    ) {
       throw wrongUse(
         action === "drop_unique"
           ? "Write drop_unique TABLE FIELD [STORE]"
           : "Write buckets [STORE], get BUCKET KEY, find TABLE [QUERY], backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE]",
-        HELP,
+        HELP_COMMAND,
       );
     }
-    const namesObject = Reflect.get(line.flags, "worker") !== undefined &&
+    const namesDurableObject = Reflect.get(line.flags, "worker") !== undefined &&
       words[0]?.startsWith("cloudflare:");
-    if (action === "backup" && (namesObject || isStoreUrl(words[0]!))) {
+    if (action === "backup" && (namesDurableObject || isStoreUrl(words[0]!))) {
       throw wrongUse(
         "The word after backup names a store, but the file comes first. For a file of that name, begin with ./",
         "muon store backup FILE STORE",
       );
     }
     const { flags, system } = line;
-    if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP);
+    if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP_COMMAND);
     const selection = selectionOf(action, flags);
     const { namespace = "" } = line.options;
     const { from_namespace: source = namespace } = flags;
     if (flags.from_namespace !== undefined && action !== "copy") {
-      throw wrongUse("Only copy has --from_namespace", HELP);
+      throw wrongUse("Only copy has --from_namespace", HELP_COMMAND);
     }
-    await checked(() => parseValue("namespace", [source], "--from_namespace"), HELP);
+    await checked(() => parseValue("namespace", [source], "--from_namespace"), HELP_COMMAND);
     if (source !== namespace && /^muon(:|$)/.test(words[0]!)) {
       throw wrongUse("muon: has only the namespace of its service", "name the store that muon os uses");
     }
     const mesh = await line.mesh();
-    const urls = await checked(() => mesh.use(chosen), HELP);
+    const urls = await checked(() => mesh.use(chosenStoreUrls), HELP_COMMAND);
     await using opened = new OpenedStores(mesh);
     const urlOf = (url: string | undefined): string => {
       if (url !== undefined || urls.length === 1) return url ?? urls[0]!;
@@ -131,19 +134,22 @@ export default defineCommand({
       );
     };
     const context = { system, signal: io.signal, note: (text: string) => writeNote(io, text) };
-    const reading = { ...context, withoutExpiries: flags.without_expiries === true };
-    const progress = progressTo(io, system.clock);
+    const readOptions = { ...context, withoutExpiries: flags.without_expiries === true };
+    const progress = progressReporter(io, system.clock);
 
-    const choose = (all: Source, target?: OpenStore): Source =>
-      chosenSource(all, selection, {
+    const applySelection = (wholeSource: Source, target?: OpenStore): Source =>
+      chosenSource(wholeSource, selection, {
         ...context,
         allowsEmpty: flags.force === true,
         groupsOfTarget: target && (() => groupsIn(target, context)),
       });
-    /** Checks a store, and reads it if its services go on writing. */
-    const prepare = async (store: OpenStore): Promise<Snapshot | undefined> => {
+    /**
+     * Fails if a source store is empty, unless `--force` is set. Takes a snapshot of a live store, whose services
+     * continue to write while it is read.
+     */
+    const prepareSource = async (store: OpenStore): Promise<Snapshot | undefined> => {
       if (!flags.force && !await hasEntries(store, context)) {
-        throw refusal(`${store.url} ${EMPTY}, or add --force`);
+        throw refusal(`${store.url} ${NO_ENTRIES_TEXT}, or add --force`);
       }
       const live = liveStoreOf(store.kv);
       return live && await takeSnapshot(live, { ...context, progress });
@@ -153,7 +159,7 @@ export default defineCommand({
       if (store.isCreated || flags.force) return await opened.open(url, source);
       throw refusal(`${store.url} does not exist: check its address and namespace`);
     };
-    const noteChanges = ({ kv, url }: OpenStore, snapshot: Snapshot | undefined, result: string): void => {
+    const warnIfChanged = ({ kv, url }: OpenStore, snapshot: Snapshot | undefined, result: string): void => {
       if (!(snapshot?.lacksChanges ?? liveStoreOf(kv)?.changedDuringDump())) return;
       context.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
     };
@@ -164,7 +170,7 @@ export default defineCommand({
       for (const url of words.length > 0 ? words : urls) {
         const store = await opened.inspect(url, namespace);
         if (store.isCreated && store.canList) listed.push(await opened.open(url, namespace));
-        else context.note(`${store.url} ${store.canList ? EMPTY : "cannot list its keys"}`);
+        else context.note(`${store.url} ${store.canList ? NO_ENTRIES_TEXT : "cannot list its keys"}`);
       }
       return await printBuckets(io, listed, context);
     }
@@ -174,7 +180,7 @@ export default defineCommand({
         const hasFormat = store.isCreated && store.canList;
         const open = hasFormat ? await opened.open(url, namespace) : undefined;
         if (!store.isCreated || (open && !await hasEntries(open, context))) {
-          context.note(`${store.url} ${EMPTY}`);
+          context.note(`${store.url} ${NO_ENTRIES_TEXT}`);
         }
         await migrate(io, open ?? store, { ...context, dryRun: flags.dry_run === true });
       }
@@ -185,14 +191,14 @@ export default defineCommand({
     }
     if (action === "backup") {
       const store = await openSource(urlOf(words[1]));
-      await using snapshot = await prepare(store);
-      const about = { store: store.url, time: Math.round(system.clock.wall()), selection, progress };
-      await backUp(io, choose(storeSource(store, reading, snapshot)), {
-        ...about,
+      await using snapshot = await prepareSource(store);
+      const backupOptions = { store: store.url, time: Math.round(system.clock.wall()), selection, progress };
+      await backUp(io, applySelection(storeSource(store, readOptions, snapshot)), {
+        ...backupOptions,
         signal: io.signal,
         to: words[0]!,
       });
-      noteChanges(store, snapshot, "file");
+      warnIfChanged(store, snapshot, "file");
       return 0;
     }
     const from = action === "copy" ? await openSource(words[0]!) : undefined;
@@ -203,36 +209,44 @@ export default defineCommand({
     await using piped = from === undefined && await isPipe(words[0]!)
       ? await spool(words[0]!, io)
       : undefined;
-    await using snapshot = from && await prepare(from);
-    const all = from === undefined
+    await using snapshot = from && await prepareSource(from);
+    const wholeSource = from === undefined
       ? backupSource(piped?.path ?? words[0]!, words[0]!)
-      : storeSource(from, reading, snapshot);
+      : storeSource(from, readOptions, snapshot);
     const isWorker = liveStoreOf(to.kv) !== undefined;
-    const part = withWarnings(choose(all, to), { namespace, broker: mesh.use(brokerName), isWorker });
+    const selectedSource = withWarnings(applySelection(wholeSource, to), {
+      namespace,
+      broker: mesh.use(brokerName),
+      isWorker,
+    });
     const result = await restore(
-      part,
+      selectedSource,
       to,
       {
         ...context,
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
         allowLowerTokens: flags.allow_lower_tokens === true,
-        beforeWrites: () => Promise.resolve(part.warnings().forEach(context.note)),
+        beforeWrites: () => Promise.resolve(selectedSource.warnings().forEach(context.note)),
         progress,
       },
     );
-    if (from !== undefined) noteChanges(from, snapshot, "copy");
-    // The copy is complete, so a source that has gone away must not fail the command.
-    if (from !== undefined && await heldLocks(from, context).catch(() => 0) > 0) context.note(IN_USE);
-    return print(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
+    if (from !== undefined) warnIfChanged(from, snapshot, "copy");
+    // Ignore errors of this last check: the copy is complete, so a source that has become unreachable must not fail the
+    // command.
+    if (from !== undefined && await heldLocks(from, context).catch(() => 0) > 0) context.note(IN_USE_WARNING);
+    return printTransferResult(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
   },
 });
 
-/** Reads `--buckets` and `--except`. An empty value, as of a variable that is not set, must not choose everything. */
+/**
+ * Reads `--buckets` and `--except`. An empty value is an error: it may come from an unset shell variable, and must not
+ * select everything.
+ */
 function selectionOf(action: string, flags: Partial<Record<keyof Selection, string>>): Selection {
   const namesOf = (flag: keyof Selection): readonly string[] => {
     const names = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
     if (names.length > 0 && !["backup", "restore", "copy"].includes(action)) {
-      throw wrongUse(`${action} has no --${flag}`, HELP);
+      throw wrongUse(`${action} has no --${flag}`, HELP_COMMAND);
     }
     if (names.every((name) => isName(name.replace(/\*$/, "")))) return names;
     throw wrongUse(
@@ -246,10 +260,12 @@ function selectionOf(action: string, flags: Partial<Record<keyof Selection, stri
 async function backUp(
   io: Io,
   source: Source,
-  { to, ...about }: BackupOptions & { readonly to: string },
+  { to, ...backupOptions }: BackupOptions & { readonly to: string },
 ): Promise<0> {
-  const ends = { from: about.store, to };
-  if (!await isPipe(to)) return print(io, { ...ends, entries: await writeBackup(to, source, about) });
+  const fromAndTo = { from: backupOptions.store, to };
+  if (!await isPipe(to)) {
+    return printTransferResult(io, { ...fromAndTo, entries: await writeBackup(to, source, backupOptions) });
+  }
   if (to === "-" && io.terminal) {
     throw wrongUse(
       "A backup has secrets, so it is not written to a terminal",
@@ -257,12 +273,15 @@ async function backUp(
     );
   }
   await using pipe = await openPipe(to, io);
-  // The pipe may be the standard output.
-  return print({ ...io, out: io.err }, { ...ends, entries: await streamBackup(pipe.write, source, about) });
+  // Print the summary to stderr, because the backup itself may be going to stdout.
+  return printTransferResult({ ...io, out: io.err }, {
+    ...fromAndTo,
+    entries: await streamBackup(pipe.write, source, backupOptions),
+  });
 }
 
-const EMPTY = "has no entries: check its address and namespace";
-const IN_USE =
+const NO_ENTRIES_TEXT = "has no entries: check its address and namespace";
+const IN_USE_WARNING =
   "Locks are held in the source, so services may still use it. What they write from now on is not copied";
 
 async function migrate(
@@ -282,9 +301,13 @@ async function dropUnique(io: Io, { kv, url }: OpenStore, { table, field }: DbFi
     throw refusal(`${url} keeps no unique fields itself. Name the database of the table`);
   }
   if (!await db.dropUnique({ table, field })) {
-    const known = (await uniqueFieldsOf(kv)).map((one) => `${one.table} ${one.field}`).sort().join(", ") ||
+    const uniqueFieldsText = (await uniqueFieldsOf(kv)).map((unique) =>
+      `${unique.table} ${unique.field}`
+    ).sort().join(", ") ||
       "none";
-    throw refusal(`${table} has no unique field ${field} in ${url}. The unique fields are: ${known}`);
+    throw refusal(
+      `${table} has no unique field ${field} in ${url}. The unique fields are: ${uniqueFieldsText}`,
+    );
   }
   io.out(
     `${
@@ -294,27 +317,27 @@ async function dropUnique(io: Io, { kv, url }: OpenStore, { table, field }: DbFi
   return 0;
 }
 
-function progressTo(io: Io, clock: Clock): (done: number, total?: number) => void {
-  let next = clock.now() + PROGRESS;
+function progressReporter(io: Io, clock: Clock): (done: number, total?: number) => void {
+  let nextReportAt = clock.now() + PROGRESS_INTERVAL;
   return (done, total) => {
-    if (clock.now() < next) return;
-    next = clock.now() + PROGRESS;
+    if (clock.now() < nextReportAt) return;
+    nextReportAt = clock.now() + PROGRESS_INTERVAL;
     const line = total === undefined ? `${done} entries` : `${done} of ${total} entries`;
     writeNote(io, line);
   };
 }
 
-function print(
+function printTransferResult(
   io: Io,
   result: Readonly<Record<"from" | "to", string> & { entries: number; expired?: number; deleted?: number }>,
 ): 0 {
   const { from, to, entries, expired, deleted } = result;
-  const more = `${expired ? `, ${expired} had expired` : ""}${deleted ? `, ${deleted} deleted` : ""}`;
+  const extraCounts = `${expired ? `, ${expired} had expired` : ""}${deleted ? `, ${deleted} deleted` : ""}`;
   io.out(
     `${
       io.json
         ? jsonLine(result)
-        : `${entries} ${entries === 1 ? "entry" : "entries"} from ${from} to ${to}${more}`
+        : `${entries} ${entries === 1 ? "entry" : "entries"} from ${from} to ${to}${extraCounts}`
     }\n`,
   );
   return 0;

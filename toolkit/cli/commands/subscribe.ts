@@ -19,12 +19,12 @@ export default defineCommand({
   needs: "mesh",
   changes: ({ queue }) => queue !== undefined,
   async run(io, line) {
-    const [topic, extra] = line.words;
+    const [topic, unexpectedWord] = line.words;
     if (topic === undefined) {
       throw wrongUse("Which topic? Write it after subscribe", "muon get SERVICE shows topics");
     }
-    if (extra !== undefined) {
-      throw wrongUse(`subscribe takes one topic, but also got ${extra}`, "muon help subscribe");
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(`subscribe takes one topic, but also got ${unexpectedWord}`, "muon help subscribe");
     }
     const { queue, first = Infinity } = line.flags;
     if (!(first >= 1)) {
@@ -37,7 +37,7 @@ export default defineCommand({
       ops: false,
     });
     let count = 0;
-    const show = (event: unknown, { eventId: id, eventKey: key, endpoint }: Context) => {
+    const printEvent = (event: unknown, { eventId: id, eventKey: key, endpoint }: Context) => {
       if (count >= first) return;
       io.out(
         io.json
@@ -47,7 +47,7 @@ export default defineCommand({
       if (++count >= first) ended.resolve();
     };
     await checked(async () => {
-      service.subscribe(topic, show, { tombstones: true, ...queue !== undefined && { queue } });
+      service.subscribe(topic, printEvent, { tombstones: true, ...queue !== undefined && { queue } });
       io.signal.throwIfAborted();
       await service.start();
     }, "muon help subscribe");

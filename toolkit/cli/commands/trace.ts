@@ -12,8 +12,8 @@ import { clean, styleOf } from "../view/style.ts";
 import { type Cell, table } from "../view/table.ts";
 import { textOf } from "./logs.ts";
 
-/** How many traces are listed. */
-const LISTED = 10;
+/** The most traces that `muon trace` lists without an id. */
+const MAX_LISTED_TRACES = 10;
 
 export default defineCommand({
   summary: "Shows one request through all services, or lists the latest failed and slow ones",
@@ -25,9 +25,9 @@ export default defineCommand({
 begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so; of others those that failed or were slow.`,
   needs: "mesh",
   async run(io, line) {
-    const [word, extra] = line.words;
+    const [word, unexpectedWord] = line.words;
     const trace = /^(?:00-)?([\da-f]{32})(?:-[\da-f]{16}-[\da-f]{2})?$/.exec(word ?? "")?.[1];
-    if (word !== undefined && trace === undefined || extra !== undefined) {
+    if (word !== undefined && trace === undefined || unexpectedWord !== undefined) {
       throw wrongUse("trace takes the id of a trace: 32 digits and letters from a to f", "muon trace");
     }
     const services = await allServices(await line.registry(), io.signal);
@@ -45,12 +45,14 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       });
     }
     if (io.json) {
-      const by = ({ record, node }: Place) => ({ recordedBy: { service: record.name, node: node.id } });
+      const recorderOf = ({ record, node }: Place) => ({
+        recordedBy: { service: record.name, node: node.id },
+      });
       io.out(`${
         jsonLine({
           trace,
-          spans: spans.map((each) => ({ ...each.span, ...by(each) })),
-          lines: lines.map((each) => ({ ...each.line, ...by(each) })),
+          spans: spans.map((entry) => ({ ...entry.span, ...recorderOf(entry) })),
+          lines: lines.map((entry) => ({ ...entry.line, ...recorderOf(entry) })),
         })
       }\n`);
       return 0;
@@ -70,19 +72,22 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     if (spans.some(({ span }) => span.id === undefined)) {
       io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");
     }
-    const texts = lines.map(({ line: { trace: _, ...line }, ...each }) => {
+    const texts = lines.map(({ line: { trace: _, ...line }, ...entry }) => {
       const stacks = stacksOf(line.error ?? line);
       if (stacks.length > 0) Reflect.deleteProperty(line, line.error === undefined ? "stack" : "error");
       const rows = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
       const indented = rows.map((row) => `    ${clean(row)}\n`).join("");
-      return textOf({ ...each, line: line as RecordedLine }, { io, ids }) + indented;
+      return textOf({ ...entry, line: line as RecordedLine }, { io, ids }) + indented;
     });
     if (texts.length > 0) io.out(`\n${texts.join("")}`);
     return 0;
   },
 });
 
-/** Returns the stacks of a logged error and of its causes. The stack of some errors lacks their message. */
+/**
+ * Returns the stacks of a logged error and of its causes. If a stack lacks the error's message, the message is added
+ * before it.
+ */
 function stacksOf(error: unknown): readonly string[] {
   const { stack, name, message = "", cause, errors } = Object(error);
   if (typeof stack !== "string") return [];
@@ -92,58 +97,71 @@ function stacksOf(error: unknown): readonly string[] {
   return [name === undefined || stack.includes(message) ? stack : `${message}\n${stack}`, ...causes];
 }
 
-/** Lists the latest traces, each by the failed call that started last: usually, the failure began there. */
+/**
+ * Lists the latest traces. Each trace is represented by the failed call that started last, because the failure usually
+ * began there.
+ */
 function showLatest(io: Io, spans: readonly NodeSpan[]): void {
   const traces = Map.groupBy(spans.map(({ span }) => span), (span) => span.trace || span);
   const origins = [...traces.values()].map((calls) =>
     calls.findLast(({ status }) => status !== "ok") ?? calls.at(-1)!
   );
-  // A frequent failure must not hide a rare one.
+  // Show one entry per call name and status, so that a frequent failure does not hide a rare one.
   const kinds = Map.groupBy(origins, (span) => `${nameOf(span)} ${span.status}`);
-  const latest = [...kinds.values()].map((same) => ({ ...same.at(-1)!, count: same.length }))
-    .sort((a, b) => a.start - b.start).slice(-LISTED);
+  const latest = [...kinds.values()].map((group) => ({ ...group.at(-1)!, count: group.length }))
+    .sort((a, b) => a.start - b.start).slice(-MAX_LISTED_TRACES);
   if (io.json) return io.out(`${jsonLine(latest)}\n`);
   if (latest.length === 0) return io.out("No node has recorded a failed or slow call.\n");
   const { dim, red } = styleOf(io);
   for (const span of latest) {
     const { start, ms, status, detail = "", trace, count } = span;
-    const more = count > 1 ? dim(`  (and ${count - 1} before)`) : "";
-    const what = status === "ok" ? `took ${millis(ms)} ms` : red(clean(`${status}: ${detail}`));
-    io.out(`${dim(new Date(start).toISOString().slice(11, 19))} ${clean(nameOf(span))}  ${what}${more}\n`);
+    const repeatText = count > 1 ? dim(`  (and ${count - 1} before)`) : "";
+    const outcomeText = status === "ok" ? `took ${millis(ms)} ms` : red(clean(`${status}: ${detail}`));
+    io.out(
+      `${dim(new Date(start).toISOString().slice(11, 19))} ${
+        clean(nameOf(span))
+      }  ${outcomeText}${repeatText}\n`,
+    );
     if (trace !== "") io.out(`${dim(`    → muon trace ${clean(trace)}`)}\n`);
   }
 }
 
-/** The spans as a tree: what a handler calls stands below it. */
+/** Returns table rows that show the spans as a tree: the calls that a handler makes are indented below the handler. */
 function rowsOf(
   spans: readonly NodeSpan[],
   { ids, from }: { readonly ids: ReadonlyMap<Node, string>; readonly from: number },
 ): readonly (readonly Cell[])[] {
-  const known = new Set(spans.map(({ span }) => span.id));
-  const below = Map.groupBy(spans, ({ span: { parent } }) => known.has(parent) ? parent : undefined);
+  const spanIds = new Set(spans.map(({ span }) => span.id));
+  const childrenByParent = Map.groupBy(
+    spans,
+    ({ span: { parent } }) => spanIds.has(parent) ? parent : undefined,
+  );
   const rows: (readonly Cell[])[] = [];
-  const add = (each: NodeSpan, depth: number) => {
-    const { span, node } = each;
-    const children = span.id === undefined ? [] : below.get(span.id) ?? [];
-    const [handled] = children;
-    // A call and its handling are one line, unless it was made again and handled more than once.
-    const isPair = span.kind === "client" && children.length === 1 && handled!.span.kind === "server";
+  const addRows = (entry: NodeSpan, depth: number) => {
+    const { span, node } = entry;
+    const children = span.id === undefined ? [] : childrenByParent.get(span.id) ?? [];
+    const [firstChild] = children;
+    // Merge a client span with its server span into one row, unless the call was retried and handled more than once.
+    const isPair = span.kind === "client" && children.length === 1 && firstChild!.span.kind === "server";
     if (isPair) {
-      return add({ ...handled!, span: { ...handled!.span, start: span.start, ms: span.ms } }, depth);
+      return addRows(
+        { ...firstChild!, span: { ...firstChild!.span, start: span.start, ms: span.ms } },
+        depth,
+      );
     }
-    const bad = span.status !== "ok";
+    const hasFailed = span.status !== "ok";
     const detail = span.detail === undefined ? span.status : `${span.status}: ${span.detail}`;
     rows.push([
-      "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? each.record.name} calls ` : "") +
+      "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? entry.record.name} calls ` : "") +
       nameOf(span),
       ids.get(node) ?? node.id,
       millis(span.start - from),
       millis(span.ms),
-      bad ? { text: detail, colour: "red" } : detail,
+      hasFailed ? { text: detail, colour: "red" } : detail,
     ]);
-    for (const child of children) add(child, depth + 1);
+    for (const child of children) addRows(child, depth + 1);
   };
-  for (const root of below.get(undefined) ?? []) add(root, 0);
+  for (const root of childrenByParent.get(undefined) ?? []) addRows(root, 0);
   return rows;
 }
 

@@ -8,10 +8,10 @@ import { checked, defineCommand, interrupted, listOf, wrongUse } from "../comman
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
-/** As Go Micro's. */
-const ADDRESS = "127.0.0.1:8082";
-/** As Go Micro's. */
-const NAMESPACE = "go.micro.web";
+/** The default address of the dashboard, which is the same as Go Micro's. */
+const DEFAULT_ADDRESS = "127.0.0.1:8082";
+/** The default namespace of web apps, which is the same as Go Micro's. */
+const DEFAULT_WEB_NAMESPACE = "go.micro.web";
 
 export default defineCommand({
   summary: "Shows all services in the browser, and calls their methods",
@@ -27,7 +27,7 @@ export default defineCommand({
     "It asks each node once a second while a page is open, and none otherwise. Beyond this machine it needs a token or\n" +
     "client certificates, and TLS.",
   flags: {
-    web_address: { type: "string", help: "host:port to listen on", default: ADDRESS },
+    web_address: { type: "string", help: "host:port to listen on", default: DEFAULT_ADDRESS },
     web_host: { type: "string", help: "Host name that browsers use, behind a proxy" },
     web_token: { type: "string", help: "Secret that browsers must show once" },
     web_namespace: { type: "string", help: "Serve the web app NAMESPACE.shop at /shop" },
@@ -39,33 +39,35 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   async run(io, line) {
-    const [extra] = line.words;
-    if (extra !== undefined) throw wrongUse(`web takes no name, and ${extra} was given`, "muon help web");
+    const [unexpectedWord] = line.words;
+    if (unexpectedWord !== undefined) {
+      throw wrongUse(`web takes no name, and ${unexpectedWord} was given`, "muon help web");
+    }
     const { web_address: address, web_host: host, web_token: token } = line.flags;
     const { web_namespace: namespace, web_cors: cors, web_apps_address: appsAddress } = line.flags;
-    const rules = { name: "web", address, token, hosts: host === undefined ? [] : [host] };
+    const listenOptions = { name: "web", address, token, hosts: host === undefined ? [] : [host] };
     const origins = await checked(
-      () => listOf(cors).map((one) => parseOrigin(one, "--web_cors")),
+      () => listOf(cors).map((origin) => parseOrigin(origin, "--web_cors")),
       "muon help web",
     );
     if (namespace === "") throw wrongUse("--web_namespace is empty", "--web_namespace go.micro.web");
     if (namespace?.split(".").includes("")) {
       throw wrongUse(`--web_namespace has an empty part: ${namespace}`, "--web_namespace go.micro.web");
     }
-    await checkListening(line, rules);
+    await checkListening(line, listenOptions);
     await using monitor = new Monitor(line);
     await using ops = await openOps(line, { mesh: await line.mesh() });
     await using apps = (namespace ?? cors ?? appsAddress) === undefined
       ? undefined
       : await (await import("../../dashboard/apps.ts")).serveApps(line, {
-        ...rules,
+        ...listenOptions,
         address: appsAddress ?? `${address.replace(/:\d*$/, "")}:0`,
-        namespace: namespace ?? NAMESPACE,
+        namespace: namespace ?? DEFAULT_WEB_NAMESPACE,
         origins,
         ops,
       });
     await using server = await serveGuarded(line, {
-      ...rules,
+      ...listenOptions,
       isDashboard: true,
       fetch: webServer({ line, monitor }),
       section: apps?.section,
@@ -77,7 +79,9 @@ export default defineCommand({
       io.out(`muon web on ${styleOf(io).bold(url)}\n`);
       if (apps !== undefined) {
         io.out(
-          `  ${url}/NAME is the web app ${namespace ?? NAMESPACE}.NAME, with its pages on ${apps.url}\n`,
+          `  ${url}/NAME is the web app ${
+            namespace ?? DEFAULT_WEB_NAMESPACE
+          }.NAME, with its pages on ${apps.url}\n`,
         );
       }
     }

@@ -7,11 +7,11 @@ import { findMethod, findService, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
-/** Strategies that give each node the same share, or that of its weight. */
-const EVEN: ReadonlySet<string> = new Set(["random", "roundrobin"]);
+/** The strategies that spread calls evenly or by weight, so that each node's share of the calls can be predicted. */
+const PROPORTIONAL_STRATEGIES: ReadonlySet<string> = new Set(["random", "roundrobin"]);
 
-/** What left a node out, in words. */
-const REASONS: Readonly<Record<string, string>> = {
+/** The explanation for each filter that can exclude a node from selection. */
+const EXCLUSION_REASONS: Readonly<Record<string, string>> = {
   ejected: "calls to it failed",
   endpoint: "its version does not have the method, others do",
   schema: "its version breaks the caller, others do not",
@@ -33,8 +33,8 @@ export default defineCommand({
     "To see why calls fail, use muon trace.",
   needs: "mesh",
   async run(io, line) {
-    const [service, method, extra] = line.words;
-    if (service === undefined || method === undefined || extra !== undefined) {
+    const [service, method, unexpectedWord] = line.words;
+    if (service === undefined || method === undefined || unexpectedWord !== undefined) {
       throw wrongUse("why takes a service and a method", "muon help why");
     }
     const registry = await line.registry();
@@ -66,19 +66,21 @@ export default defineCommand({
       );
     }
     if (io.json) io.out(`${jsonLine(decisions)}\n`);
-    else for (const each of decisions) io.out(textOf(each, { io, ids, method }));
-    return decisions.every(({ decision }) => shares(decision).size > 0) ? 0 : 1;
+    else for (const entry of decisions) io.out(formatDecisionText(entry, { io, ids, method }));
+    return decisions.every(({ decision }) => callSharesOf(decision).size > 0) ? 0 : 1;
   },
 });
 
-/** The share of calls that each node gets, for those that may be picked. */
-function shares({ nodes }: Decision): ReadonlyMap<string, number> {
-  const open = nodes.filter(({ leftOutBy }) => leftOutBy === "");
-  const total = open.reduce((sum, { weight = 1 }) => sum + weight, 0);
-  return new Map(open.map(({ id, weight = 1 }) => [id, total === 0 ? 1 / open.length : weight / total]));
+/** Returns the fraction of calls that each eligible node gets, by node id. */
+function callSharesOf({ nodes }: Decision): ReadonlyMap<string, number> {
+  const eligible = nodes.filter(({ leftOutBy }) => leftOutBy === "");
+  const total = eligible.reduce((sum, { weight = 1 }) => sum + weight, 0);
+  return new Map(
+    eligible.map(({ id, weight = 1 }) => [id, total === 0 ? 1 / eligible.length : weight / total]),
+  );
 }
 
-function textOf(
+function formatDecisionText(
   { caller, decision }: { readonly caller: string; readonly decision: Decision },
   { io, ids, method }: {
     readonly io: Pick<Io, "colour">;
@@ -88,28 +90,34 @@ function textOf(
 ): string {
   const { service, strategy, known, nodes } = decision;
   const style = styleOf(io);
-  const parts = shares(decision);
+  const shareByNode = callSharesOf(decision);
   const title = known === 0
     ? `knows no node of ${service}`
-    : `would call ${service} ${method} on ${parts.size} of ${known} ${known === 1 ? "node" : "nodes"}`;
+    : `would call ${service} ${method} on ${shareByNode.size} of ${known} ${known === 1 ? "node" : "nodes"}`;
   const width = Math.max(...nodes.map(({ version }) => version.length));
   const idWidth = Math.max(...nodes.map(({ id }) => (ids.get(id) ?? id).length));
   const lines = nodes.map(({ id, version, leftOutBy, ejectedFor, zeroBy, unready }) => {
-    const by = leftOutBy === "weight" && zeroBy !== undefined ? ` (${zeroBy})` : "";
-    const share = parts.get(id);
-    const still = ejectedFor === undefined || leftOutBy !== "ejected"
+    const zeroWeightText = leftOutBy === "weight" && zeroBy !== undefined ? ` (${zeroBy})` : "";
+    const share = shareByNode.get(id);
+    const ejectionText = ejectedFor === undefined || leftOutBy !== "ejected"
       ? ""
       : `, for ${Math.ceil(ejectedFor / 1_000)} s more`;
-    const fate = share === undefined
-      ? style.yellow(clean(`left out: ${REASONS[leftOutBy] ?? `filter ${leftOutBy}`}${by}${still}`))
-      : EVEN.has(strategy)
+    const outcomeText = share === undefined
+      ? style.yellow(
+        clean(
+          `left out: ${
+            EXCLUSION_REASONS[leftOutBy] ?? `filter ${leftOutBy}`
+          }${zeroWeightText}${ejectionText}`,
+        ),
+      )
+      : PROPORTIONAL_STRATEGIES.has(strategy)
       ? `gets ${Math.round(100 * share)}% of the calls`
       : `may be picked by ${clean(strategy)}`;
     const remark = leftOutBy === "unready" ? "" : "; it is not ready";
-    const failing = unready === undefined ? "" : style.yellow(clean(`${remark} (${unready})`));
+    const unreadyText = unready === undefined ? "" : style.yellow(clean(`${remark} (${unready})`));
     return `  ${clean(ids.get(id) ?? id).padEnd(idWidth)}  ${
       clean(version.padEnd(width))
-    }  ${fate}${failing}`;
+    }  ${outcomeText}${unreadyText}`;
   });
   return `${[clean(`${caller} ${title}`), ...lines].join("\n")}\n`;
 }

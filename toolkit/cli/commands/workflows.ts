@@ -24,10 +24,10 @@ import {
   type Words,
 } from "../workflow_arguments.ts";
 
-/** The most requests with which the command tries to fill a page. */
-const MOST_REQUESTS = 50;
-/** A workflow, and the way to its nodes. */
-interface Target {
+/** The most requests that the command sends to fill one page of runs. */
+const MAX_REQUESTS_PER_PAGE = 50;
+/** A workflow, and the client with which its nodes are queried. */
+interface WorkflowTarget {
   readonly nodes: WorkflowNodes;
   readonly known: KnownWorkflow;
 }
@@ -112,11 +112,17 @@ export default defineCommand({
   },
 });
 
-/** A node searches only a part of the runs for each request. */
-async function fillPage({ nodes, known }: Target, filter: ReturnType<typeof filterOf>): Promise<RunPage> {
+/**
+ * Requests runs until a page is full. Several requests may be needed, because a node searches only a part of the runs
+ * for each request.
+ */
+async function fillPage(
+  { nodes, known }: WorkflowTarget,
+  filter: ReturnType<typeof filterOf>,
+): Promise<RunPage> {
   const runs: ListedRun[] = [];
   let { after } = filter;
-  for (let requests = 0; requests < MOST_REQUESTS && runs.length < filter.limit; requests++) {
+  for (let requests = 0; requests < MAX_REQUESTS_PER_PAGE && runs.length < filter.limit; requests++) {
     const limit = Math.min(filter.limit - runs.length, PAGE_SIZE.most);
     const page = await nodes.ask(known, { ...filter, action: "list", after, limit });
     runs.push(...page.runs);
@@ -128,7 +134,7 @@ async function fillPage({ nodes, known }: Target, filter: ReturnType<typeof filt
 
 async function actOnRun(
   io: Io,
-  { nodes, known }: Target,
+  { nodes, known }: WorkflowTarget,
   { action, id, account, values: showsValues, no_effect: noEffect, out }: Flags & Pick<Words, "action"> & {
     readonly id: string;
   },

@@ -1,5 +1,5 @@
 /**
- * Gives each entry file a debugger address of its own, which stays the same after a restart.
+ * Gives each entry file its own debugger address, which stays the same after a restart.
  *
  * @module
  */
@@ -7,40 +7,46 @@
 import { randomUUID } from "node:crypto";
 import { OWN_RUNTIME, type Runtime } from "./program.ts";
 
-/** `--inspect`, with a host, a port and Bun's path, each of which may be missing. */
-const INSPECT = /^(--inspect(?:-brk|-wait)?)(?:=(?:ws:\/\/)?(\[.*\]|[^:/]*[^\d:/][^:/]*)?:?(\d+)?(\/.*)?)?$/;
+/** Matches an `--inspect` flag, and captures its optional host, port and path. Only Bun uses the path. */
+const INSPECT_FLAG =
+  /^(--inspect(?:-brk|-wait)?)(?:=(?:ws:\/\/)?(\[.*\]|[^:/]*[^\d:/][^:/]*)?:?(\d+)?(\/.*)?)?$/;
 
-/** The arguments of the runtime for each entry file. The first file gets the debugger's port, the second the next port. */
+/**
+ * Adapts the runtime's debugger arguments for each entry file. The first file gets the debugger's port, the second file
+ * gets the next port, and so on.
+ */
 export class DebugPorts {
-  /** Whether a debugger has a fixed port, so that two processes of a file cannot overlap. */
+  /** Whether the debugger uses fixed ports. If so, the old and the new process of a file cannot run at the same time. */
   readonly areFixed: boolean;
   readonly #args: readonly string[];
   readonly #files: string[] = [];
-  /** Bun would choose another secret path at each start. */
+  /** A fixed secret path for Bun's debugger URL. Otherwise Bun would choose a new path at each start. */
   readonly #path = `/${randomUUID()}`;
 
   constructor(runtimeArgs: readonly string[]) {
     this.#args = runtimeArgs;
-    this.areFixed = runtimeArgs.some(isFixed);
+    this.areFixed = runtimeArgs.some(hasFixedPort);
   }
 
-  /** Returns the arguments of the runtime for a file. */
+  /** Returns the runtime's arguments for a file, with that file's debugger address. */
   argumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
-    // Node's own way to choose the port must not be overridden.
+    // Leave the arguments unchanged if the user chooses the port with Node's `--inspect-port`.
     if (this.#args.some((word) => word.startsWith("--inspect-port"))) return this.#args;
     if (!this.#files.includes(file)) this.#files.push(file);
-    const usual = runtime.name === "bun"
+    const defaults = runtime.name === "bun"
       ? { host: "localhost", port: 6499, path: this.#path }
       : { host: "127.0.0.1", port: 9229, path: "" };
     return this.#args.map((word) => {
-      if (!isFixed(word)) return word;
-      const [, flag, host = usual.host, port = usual.port, path = usual.path] = INSPECT.exec(word)!;
+      if (!hasFixedPort(word)) return word;
+      const [, flag, host = defaults.host, port = defaults.port, path = defaults.path] = INSPECT_FLAG.exec(
+        word,
+      )!;
       return `${flag}=${host}:${Number(port) + this.#files.indexOf(file)}${path}`;
     });
   }
 }
 
-function isFixed(word: string): boolean {
-  const match = INSPECT.exec(word);
+function hasFixedPort(word: string): boolean {
+  const match = INSPECT_FLAG.exec(word);
   return match !== null && match[3] !== "0" && !word.includes("unix:");
 }

@@ -1,5 +1,5 @@
 /**
- * Tells the user of `muon dev` that an edition would make a service safer.
+ * Prints a hint in `muon dev` if setting an edition would make a service safer.
  *
  * @module
  */
@@ -12,14 +12,14 @@ import { adviceFor } from "../edition_advice.ts";
 import { writeNote } from "../errors.ts";
 import { eachNode } from "../nodes.ts";
 
-/** How long a process that has just started has to describe its services, in ms. */
-const PATIENCE = 30_000;
+/** Timeout for a newly started process to describe its services, in ms. */
+const DESCRIBE_TIMEOUT = 30_000;
 
-/** Writes at most one line, for the first service without an edition that a row concerns. */
+/** Prints the hint at most once: for the first service that has no edition, and that the edition would change. */
 export class EditionHint {
   readonly #io: Io;
   readonly #line: CommandLine<typeof COMMON_FLAGS>;
-  readonly #files = new Set<string>();
+  readonly #checkedFiles = new Set<string>();
   #isWritten = false;
 
   constructor(io: Io, line: CommandLine<typeof COMMON_FLAGS>) {
@@ -27,28 +27,31 @@ export class EditionHint {
     this.#line = line;
   }
 
-  /** Looks at the services of a process in the background, if it is the first process of its file. */
+  /** Checks the services of a process in the background. Only the first process of each file is checked. */
   consider({ id, file }: { readonly id: string; readonly file: string }): void {
-    if (this.#isWritten || this.#files.has(file)) return;
-    this.#files.add(file);
-    // The command goes on without the hint.
+    if (this.#isWritten || this.#checkedFiles.has(file)) return;
+    this.#checkedFiles.add(file);
+    // Ignore errors, because the command works without the hint.
     this.#watch(id, file).catch(() => {});
   }
 
-  /** A process counts as ready with its first record, so its other services may register later. */
+  /**
+   * Watches the registry, and checks each service of a process. A single lookup is not enough: a process counts as
+   * ready with its first record, and its other services may register later.
+   */
   async #watch(id: string, file: string): Promise<void> {
     const { signal } = this.#io;
     for await (const event of (await this.#line.registry()).watch({ signal })) {
       if (event.type === "delete") continue;
       const records = (event.type === "sync" ? event.services : [event.service])
         .map((record) => ({ ...record, nodes: record.nodes.filter((node) => node.id.endsWith(id)) }));
-      const answers = await eachNode<Description>(this.#line, records, {
+      const responses = await eachNode<Description>(this.#line, records, {
         endpoint: "Debug.Describe",
         signal,
-        patience: PATIENCE,
+        patience: DESCRIBE_TIMEOUT,
       });
       if (this.#isWritten) return;
-      if (!answers.some(({ value }) => value !== undefined && adviceFor(value).length > 0)) continue;
+      if (!responses.some(({ value }) => value !== undefined && adviceFor(value).length > 0)) continue;
       this.#isWritten = true;
       return writeNote(
         this.#io,

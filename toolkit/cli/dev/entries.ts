@@ -12,39 +12,39 @@ import { CommandError, wrongUse } from "../command.ts";
 import { isInstalled } from "./paths.ts";
 import { readSources, readStamps, runsService } from "./sources.ts";
 
-/** How a project names its entry files, for advice. */
+/** The advice that tells the user how to name the project's entry files. */
 export const NAME_ENTRIES =
   'name the entry files: muon dev main.ts, or { "dev": { "files": ["main.ts"] } } in muon.json';
 
 /**
  * Returns the entry files that exist now.
  *
- * @param named Paths and glob patterns. Without any, the files are guessed from their text.
- * @param skipped Receives the error for each file that this user may not read.
+ * @param patterns Paths and glob patterns. If there are none, the entry files are detected from their source text.
+ * @param onUnreadable Receives the error for each file that this user may not read.
  */
 export async function findEntries(
-  named: readonly string[],
-  skipped: (error: Error) => void,
+  patterns: readonly string[],
+  onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
-  if (named.length === 0) return await runsService(await readSources(process.cwd(), []), skipped);
-  return [...new Set((await Promise.all(named.map(filesOf))).flat())];
+  if (patterns.length === 0) return await runsService(await readSources(process.cwd(), []), onUnreadable);
+  return [...new Set((await Promise.all(patterns.map(filesOf))).flat())];
 }
 
 /**
- * As {@link findEntries}, for the start.
+ * Like {@link findEntries}, but fails if entry files are missing. It is used when a command starts.
  *
- * @throws {CommandError} If a name matches no file, or the guess finds none.
+ * @throws {CommandError} If a path or pattern matches no file, or if no entry file is detected.
  */
 export async function requireEntries(
-  named: readonly string[],
-  skipped: (error: Error) => void,
+  patterns: readonly string[],
+  onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
-  for (const name of named) {
+  for (const name of patterns) {
     if ((await filesOf(name)).length === 0) {
       throw wrongUse(`There is no source file ${relative("", name)}`, "muon help dev");
     }
   }
-  const entries = await findEntries(named, skipped);
+  const entries = await findEntries(patterns, onUnreadable);
   if (entries.length > 0) return entries;
   throw new CommandError("No file below this folder imports run or createService from muon", {
     next: "muon new hello",

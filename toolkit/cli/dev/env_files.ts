@@ -1,5 +1,5 @@
 /**
- * Lets a restarted service read the project's `.env` anew.
+ * Gives a restarted service the current values from the project's `.env` files.
  *
  * @module
  */
@@ -18,41 +18,55 @@ export const ENV_FILES: readonly string[] = [
   ".env.development.local",
 ];
 
-/** What the runtime had loaded at the start: the files, and the variables that do not come from the shell. */
-let loaded: Readonly<Record<"files" | "names", readonly string[]>> | undefined;
+/**
+ * What the runtime loaded when this process started: the `.env` files, and the names of the variables that came from
+ * those files instead of the shell.
+ */
+let loadedAtStart: Readonly<Record<"files" | "names", readonly string[]>> | undefined;
 
-/** Returns the variables of this process, without the old values of those that it has loaded from files. */
+/**
+ * Returns the environment for a child process: the variables of this process, without the stale values that were loaded
+ * from `.env` files at the start.
+ */
 export function inheritedVariables(): NodeJS.ProcessEnv {
-  if (loaded === undefined) {
+  if (loadedAtStart === undefined) {
     const files = loadedFiles();
-    loaded = { files, names: namesLoadedFrom(files) };
+    loadedAtStart = { files, names: namesLoadedFrom(files) };
   }
-  const ofShell = variablesWithout(loaded.names);
-  // Each process of Bun loads the files itself.
-  return "Bun" in globalThis ? ofShell : { ...valuesIn(loaded.files, ofShell), ...ofShell };
+  const shellVariables = variablesWithout(loadedAtStart.names);
+  // Add the current values of the files, except on Bun, where each process loads the files itself.
+  return "Bun" in globalThis
+    ? shellVariables
+    : { ...valuesIn(loadedAtStart.files, shellVariables), ...shellVariables };
 }
 
 function loadedFiles(): readonly string[] {
   if ("Bun" in globalThis) return ENV_FILES;
   if ("Deno" in globalThis) {
-    // Deno does not show its flags to a program.
+    // Infer the loaded files from the variables, because Deno does not show its own flags to a program.
     return ENV_FILES.filter((file) =>
       namesIn(file).every((name) => name in process.env) && namesLoadedFrom([file]).length > 0
     );
   }
-  return process.execArgv.flatMap((word, at, words) => {
+  return process.execArgv.flatMap((word, index, words) => {
     const flag = /^--env-file(?:-if-exists)?(?:=(.*))?$/.exec(word);
-    return flag === null ? [] : flag[1] ?? words[at + 1]!;
+    return flag === null ? [] : flag[1] ?? words[index + 1]!;
   });
 }
 
-/** Returns the variables that have the values of some files. Any other value comes from the shell. */
+/**
+ * Returns the names of the variables whose value in this process equals their value in the given files. Any other value
+ * comes from the shell.
+ */
 function namesLoadedFrom(files: readonly string[]): readonly string[] {
   const values = valuesIn(files, variablesWithout(files.flatMap(namesIn)));
   return Object.keys(values).filter((name) => values[name] === process.env[name]);
 }
 
-/** Asks the runtime, which alone knows the order of the files and expands their values. */
+/**
+ * Returns the values of the variables in some `.env` files. It runs the runtime in a child process to get them, because
+ * only the runtime knows the order of the files and how it expands their values.
+ */
 function valuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const names = files.flatMap(namesIn);
   if (names.length === 0) return {};
@@ -60,7 +74,7 @@ function valuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.Proc
     ? []
     : files.filter((file) => existsSync(file)).map((file) => `--env-file=${file}`);
   const args = [...flags, "--print", "'muon.env' + JSON.stringify(process.env)"];
-  // Deno's `spawnSync` adds the variables of this process to `env`.
+  // Use `Deno.Command` on Deno, because Deno's `spawnSync` adds the variables of this process to `env`.
   const { stdout } = "Deno" in globalThis
     ? new Deno.Command(process.execPath, {
       args: ["eval", "--no-config", ...args],
@@ -68,18 +82,18 @@ function valuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.Proc
       clearEnv: true,
     }).outputSync()
     : spawnSync(process.execPath, args, { env: { ...env, ...RUNTIME_VARIABLES } });
-  // A script that the project preloads may print, too.
-  const all: NodeJS.ProcessEnv = JSON.parse(
+  // Search the output for the marker, because a script that the project preloads may print something too.
+  const childEnv: NodeJS.ProcessEnv = JSON.parse(
     /muon\.env(\{[^\n]*\})/.exec(new TextDecoder().decode(stdout ?? undefined))?.[1] ?? "{}",
   );
-  return Object.fromEntries(Object.entries(all).filter(([name]) => names.includes(name)));
+  return Object.fromEntries(Object.entries(childEnv).filter(([name]) => names.includes(name)));
 }
 
 function namesIn(file: string): readonly string[] {
   try {
     return Object.keys(parseEnv(readFileSync(file, "utf8")));
   } catch {
-    return []; // The runtime has not read such a file either.
+    return []; // Ignore an unreadable file, which the runtime has not read either.
   }
 }
 

@@ -1,5 +1,6 @@
 /**
- * Chooses the runtime for a user's file. `npx` and `bunx` start the command on Node, whichever runtime the project uses.
+ * Chooses the runtime for a user's file. This is needed because `npx` and `bunx` start the command on Node, regardless
+ * of which runtime the project uses.
  *
  * @module
  */
@@ -13,56 +14,69 @@ import { foldersAbove } from "./paths.ts";
 import { evalArguments, lacksTsx, OWN_RUNTIME, type Runtime, RUNTIME_VARIABLES } from "./program.ts";
 
 /** The files that show which runtime a project uses. */
-const PROJECT_FILES: Readonly<Record<string, "deno" | "bun">> = {
+const RUNTIME_BY_PROJECT_FILE: Readonly<Record<string, "deno" | "bun">> = {
   "deno.json": "deno",
   "deno.jsonc": "deno",
   "bun.lock": "bun",
   "bun.lockb": "bun",
 };
 
-/** A probe that takes longer than this, in ms, counts as passed. Deno may be downloading packages. */
+/**
+ * Timeout of a probe that tests whether a runtime can load a file, in ms. A probe that times out counts as passed,
+ * because Deno may be downloading packages.
+ */
 const PROBE_TIMEOUT = 15_000;
 
-/** Arguments that every runtime takes. Any other argument is meant for the runtime of this process. */
+/**
+ * Matches the arguments that every runtime accepts. Any other argument is assumed to be meant for the runtime of this
+ * process.
+ */
 const PORTABLE_ARGUMENT = /^--(?:env-file|inspect)|^[^-]/;
 
 /** What the choice of a runtime depends on, besides the file. */
 export interface ChoiceOptions {
   /** The arguments that the runtime will get before the file. @default {[]} */
   readonly runtimeArgs?: readonly string[];
-  /** Code that provides modules which the file imports. @default {none} */
+  /** Code that runs before the file, and provides stubs for modules that the file imports. @default {none} */
   readonly prelude?: string | undefined;
-  /** Ends the probes. */
+  /** Aborts the probe processes. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * Returns the runtime on which to start a file: that of this process, unless that is a Node without tsx and cannot load the
- * file. Only this common case is probed in advance, because Bun evaluates CommonJS files while it links them.
+ * Returns the runtime on which to start a file first. That is the runtime of this process, unless it is Node without
+ * tsx and cannot load the file. Only this common case is probed before the start, because on Bun a probe has side
+ * effects: Bun evaluates CommonJS files while it links them.
  *
  * @param file An absolute path.
  */
 export async function firstRuntime(file: string, options: ChoiceOptions = {}): Promise<Runtime> {
-  const [other] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
-  return other === undefined || await canLoad(file, { ...options, runtime: OWN_RUNTIME })
+  const [alternative] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
+  return alternative === undefined || await canLoad(file, { ...options, runtime: OWN_RUNTIME })
     ? OWN_RUNTIME
-    : other;
+    : alternative;
 }
 
-/** Returns a runtime that can load a file, if its start has failed because the runtime `failed` cannot. */
+/**
+ * Returns another runtime that can load a file whose start has failed. Returns `undefined` if there is none, or if the
+ * runtime `failed` can load the file, so that the failure had another cause.
+ */
 export async function nextRuntime(
   file: string,
   { failed, ...options }: ChoiceOptions & { readonly failed: Runtime },
 ): Promise<Runtime | undefined> {
-  const rest = [OWN_RUNTIME, ...await otherRuntimes(file, options)].filter(({ name }) =>
+  const candidates = [OWN_RUNTIME, ...await otherRuntimes(file, options)].filter(({ name }) =>
     name !== failed.name
   );
-  if (rest.length === 0 || await canLoad(file, { ...options, runtime: failed })) return undefined;
-  for (const runtime of rest) if (await canLoad(file, { ...options, runtime })) return runtime;
+  if (candidates.length === 0 || await canLoad(file, { ...options, runtime: failed })) return undefined;
+  for (const runtime of candidates) if (await canLoad(file, { ...options, runtime })) return runtime;
   return undefined;
 }
 
-/** Returns those of these runtimes that are installed: the project's, and then Bun and Deno if Node lacks tsx. */
+/**
+ * Returns the installed alternatives to the runtime of this process: first the project's runtime, and then Bun and Deno
+ * if Node lacks tsx.
+ */
 async function otherRuntimes(file: string, { runtimeArgs = [] }: ChoiceOptions): Promise<readonly Runtime[]> {
   if (!runtimeArgs.every((word) => PORTABLE_ARGUMENT.test(word))) return [];
   const others: Runtime[] = [];
@@ -74,47 +88,52 @@ async function otherRuntimes(file: string, { runtimeArgs = [] }: ChoiceOptions):
   return others;
 }
 
-/** Returns the runtime that the nearest manifest or lock file above a file belongs to. */
+/** Returns the runtime that the project uses, judged by the nearest manifest or lock file above a file. */
 function projectRuntime(file: string): "deno" | "bun" | undefined {
   for (const folder of foldersAbove(file)) {
-    const found = Object.keys(PROJECT_FILES).find((name) => existsSync(join(folder, name)));
-    if (found !== undefined) return PROJECT_FILES[found];
+    const found = Object.keys(RUNTIME_BY_PROJECT_FILE).find((name) => existsSync(join(folder, name)));
+    if (found !== undefined) return RUNTIME_BY_PROJECT_FILE[found];
   }
   return undefined;
 }
 
-/** Whether Node can load a file with only the arguments of this process, and so perhaps without tsx. */
+/** Returns whether Node can load a file with only the Node arguments of this process, which may not include tsx. */
 export function nodeCanLoad(file: string): Promise<boolean> {
-  return passes(OWN_RUNTIME, [...process.execArgv, "--input-type=module", "--eval", probeOf(file)]);
+  return runProbe(OWN_RUNTIME, [...process.execArgv, "--input-type=module", "--eval", probeScriptOf(file)]);
 }
 
-/** Whether a runtime can parse a file and its static imports, and finds all those modules. */
+/** Returns whether a runtime can parse a file and its static imports, and can find all those modules. */
 function canLoad(
   file: string,
   { runtime, runtimeArgs = [], prelude = "", signal }: ChoiceOptions & { readonly runtime: Runtime },
 ): Promise<boolean> {
-  // `deno run` takes the configuration beside its file, and `deno eval` that of the working directory.
+  // Probe in the file's folder on Deno: `deno run` uses the configuration next to its file, but `deno eval` uses that
+  // of the working directory.
   const cwd = runtime.name === "deno" ? dirname(file) : undefined;
-  // Node also takes NODE_OPTIONS from an `--env-file`.
-  const own = runtime.name === "node" ? runtimeArgs.filter((word) => !word.startsWith("--inspect")) : [];
-  const script = evalArguments(`${prelude}\n${probeOf(file)}`, { file, runtime });
-  return passes(runtime, [...own, ...script], { cwd, signal });
+  // Pass the runtime arguments to Node, because an `--env-file` among them may set `NODE_OPTIONS`.
+  const nodeArgs = runtime.name === "node" ? runtimeArgs.filter((word) => !word.startsWith("--inspect")) : [];
+  const script = evalArguments(`${prelude}\n${probeScriptOf(file)}`, { file, runtime });
+  return runProbe(runtime, [...nodeArgs, ...script], { cwd, signal });
 }
 
-/** A runtime links all modules of this script before it evaluates the first, and the first module ends the process. */
-function probeOf(file: string): string {
-  const imports = [moduleOf("process.exit(0)"), pathToFileURL(file).href];
+/**
+ * Returns a script that checks that a file can be loaded, without running the file. The runtime links all imported
+ * modules before it evaluates the first one, and that first module exits the process.
+ */
+function probeScriptOf(file: string): string {
+  const imports = [dataUrlOf("process.exit(0)"), pathToFileURL(file).href];
   return `await import(${
-    JSON.stringify(moduleOf(imports.map((url) => `import ${JSON.stringify(url)};`).join("")))
+    JSON.stringify(dataUrlOf(imports.map((url) => `import ${JSON.stringify(url)};`).join("")))
   });`;
 }
 
-function passes(
+function runProbe(
   runtime: Runtime,
   args: readonly string[],
   options: { readonly cwd?: string | undefined; readonly signal?: AbortSignal | undefined } = {},
 ): Promise<boolean> {
-  // A CommonJS file that Bun evaluates must not reach the user's services.
+  // Use an in-memory registry and broker, so that a CommonJS file that Bun evaluates during the probe cannot reach the
+  // user's services.
   const env = { ...process.env, ...RUNTIME_VARIABLES, MUON_REGISTRY: "memory", MUON_BROKER: "memory" };
   return new Promise((resolve) => {
     const limits = { timeout: PROBE_TIMEOUT, killSignal: "SIGKILL" } as const;
@@ -127,15 +146,18 @@ function passes(
   });
 }
 
-function moduleOf(source: string): string {
+function dataUrlOf(source: string): string {
   return `data:text/javascript,${encodeURIComponent(source)}`;
 }
 
-/** Returns the executable behind a command on the PATH. That command may be a launcher, which passes no signals on. */
+/**
+ * Returns the real executable of a runtime whose command is on the PATH. The command itself may be a launcher that does
+ * not forward signals.
+ */
 function findRuntime(name: "deno" | "bun"): Promise<string | undefined> {
   const args = [...name === "deno" ? ["eval", "--no-config"] : [], "--print", "process.execPath"];
   return new Promise((resolve) => {
-    // In the project's folder, Bun would run what `bunfig.toml` preloads.
+    // Run in the root folder, because in the project's folder Bun would run the preload scripts of `bunfig.toml`.
     const options = { cwd: foldersAbove(process.cwd()).at(-1), timeout: PROBE_TIMEOUT };
     execFile(name, args, options, (error, stdout) => resolve(error === null ? stdout.trim() : undefined));
   });
@@ -144,33 +166,39 @@ function findRuntime(name: "deno" | "bun"): Promise<string | undefined> {
 /** Remembers the runtime of each entry file of `muon dev`. A file that runs on the command's runtime is not probed again. */
 export class FileRuntimes {
   readonly #options: ChoiceOptions;
-  readonly #chosen = new Map<string, Promise<Runtime>>();
+  readonly #runtimeByFile = new Map<string, Promise<Runtime>>();
 
   constructor(options: ChoiceOptions) {
     this.#options = options;
   }
 
-  /** Returns the runtime of a file's latest start. */
+  /** Returns the runtime that was chosen for a file's latest start. */
   of(file: string): Promise<Runtime> {
-    return this.#chosen.get(file) ?? this.choose(file);
+    return this.#runtimeByFile.get(file) ?? this.choose(file);
   }
 
-  /** Returns the runtime for a new start. A file returns to the command's runtime, as only a typing error may have kept it away. */
+  /**
+   * Chooses the runtime for a new start. A file goes back to the command's runtime as soon as that runtime can load it,
+   * because the earlier failure may have been only a typo.
+   */
   choose(file: string): Promise<Runtime> {
-    const own = { ...this.#options, runtime: OWN_RUNTIME };
+    const ownRuntimeOptions = { ...this.#options, runtime: OWN_RUNTIME };
     const choice =
-      this.#chosen.get(file)?.then(async (last) =>
-        last === OWN_RUNTIME || await canLoad(file, own) ? OWN_RUNTIME : last
+      this.#runtimeByFile.get(file)?.then(async (last) =>
+        last === OWN_RUNTIME || await canLoad(file, ownRuntimeOptions) ? OWN_RUNTIME : last
       ) ??
         firstRuntime(file, this.#options);
-    this.#chosen.set(file, choice);
+    this.#runtimeByFile.set(file, choice);
     return choice;
   }
 
-  /** Notes that a start has failed. Returns whether the file has another runtime now. */
+  /**
+   * Switches a file to another runtime after a failed start, if another one can load the file. Returns whether the file
+   * was switched.
+   */
   async moveOn(file: string, failed: Runtime): Promise<boolean> {
     const next = await nextRuntime(file, { ...this.#options, failed });
-    if (next !== undefined) this.#chosen.set(file, Promise.resolve(next));
+    if (next !== undefined) this.#runtimeByFile.set(file, Promise.resolve(next));
     return next !== undefined;
   }
 }

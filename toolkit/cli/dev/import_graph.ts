@@ -1,6 +1,6 @@
 /**
- * The files that an entry file imports, found without running it: by `deno info`, by Bun's bundler, or on Node by esbuild,
- * which tsx installs.
+ * Finds the files that an entry file imports, without running the file. It uses `deno info`, Bun's bundler, or on Node
+ * esbuild, which is installed with tsx.
  *
  * @module
  */
@@ -17,35 +17,38 @@ import type { BuildFailure, Plugin } from "esbuild";
 import { isInside, isInstalled, realPath } from "./paths.ts";
 import { findPackage, OWN_RUNTIME, type Runtime, RUNTIME_VARIABLES, tsconfigOfTsx } from "./program.ts";
 
-/** What an entry file imports, also indirectly. */
+/** The files that an entry file imports, directly or indirectly. */
 export interface ImportGraph {
-  /** Real paths, with that of the entry. Installed packages, muon and imports of types are left out. */
+  /**
+   * The real paths of the files, including the entry file. Installed packages, muon itself and type-only imports are
+   * left out.
+   */
   readonly files: ReadonlySet<string>;
   /** False if files may be missing: an import cannot be resolved, a file cannot be parsed, or Node has no esbuild. */
   readonly isComplete: boolean;
-  /** A file with a syntax error. */
+  /** A file of the graph that has a syntax error, if there is one. */
   readonly broken?: string | undefined;
 }
 
-/** One search for imports. */
-interface Search {
+/** The input of one search for an entry file's imports. */
+interface ImportSearch {
   readonly entry: string;
   readonly runtime: Runtime;
   readonly runtimeArgs: readonly string[];
-  /** Notes an imported file, and returns whether its own imports matter. */
+  /** Records an imported file, and returns whether the search should follow that file's own imports. */
   visit(file: string): boolean;
 }
 
-type Outcome = Omit<ImportGraph, "files">;
+type SearchOutcome = Omit<ImportGraph, "files">;
 
-/** Matches the files that can import others. */
+/** Matches the names of JavaScript and TypeScript files, which can import other files. */
 export const SCRIPT: RegExp = /\.[cm]?[jt]sx?$/;
-const MUON = /^@muon\/muon(?:\/|$)/;
-/** Stands in for a module that is not read. A bundler lets any name be imported from it. */
-const ANY_EXPORTS = 'export * from "node:fs"; export default 0;';
+const MUON_SPECIFIER = /^@muon\/muon(?:\/|$)/;
+/** Source code that replaces a module that is not read. A bundler allows importing any name from this stub. */
+const STUB_MODULE = 'export * from "node:fs"; export default 0;';
 
 /**
- * Returns the import graph of an entry file. It never rejects: a graph that cannot be read is incomplete.
+ * Returns the import graph of an entry file. It never rejects: if the graph cannot be read, it is marked as incomplete.
  *
  * @param runtimeArgs The arguments with which the runtime runs the file, such as `--conditions` or Deno's `--config`.
  */
@@ -56,56 +59,63 @@ export async function importGraph(
 ): Promise<ImportGraph> {
   const entry = realPath(resolve(file));
   const files = new Set([entry]);
-  // A project may import a clone of muon by its path.
-  const clone = import.meta.url.endsWith(".ts")
+  // Find the root of muon's own sources, to leave them out of the graph: a project may import a clone of muon by its
+  // path.
+  const cloneRoot = import.meta.url.endsWith(".ts")
     ? resolve(fileURLToPath(import.meta.url), "..", "..", "..", "..")
     : undefined;
   const isOfClone = (path: string): boolean =>
-    clone !== undefined && isInside(path, clone) && !isInside(entry, clone);
+    cloneRoot !== undefined && isInside(path, cloneRoot) && !isInside(entry, cloneRoot);
   const visit = (imported: string): boolean => {
     const path = realPath(imported);
     if (isInstalled(path) || isOfClone(path)) return false;
     files.add(path);
     return true;
   };
-  const ask = {
-    deno: clone === undefined ? askDeno : askDenoOffline,
-    bun: runtime === OWN_RUNTIME ? askBun : askNewBun,
-    node: askEsbuild,
+  const findImports = {
+    deno: cloneRoot === undefined ? searchWithDeno : searchWithDenoOfflineFirst,
+    bun: runtime === OWN_RUNTIME ? searchWithBun : searchWithBunProcess,
+    node: searchWithEsbuild,
   }[runtime.name];
-  return { files, ...await ask({ entry, runtime, runtimeArgs, visit }).catch(() => ({ isComplete: false })) };
+  return {
+    files,
+    ...await findImports({ entry, runtime, runtimeArgs, visit }).catch(() => ({ isComplete: false })),
+  };
 }
 
 /** A module in the output of `deno info --json`. */
 interface DenoModule {
   readonly specifier: string;
   readonly error?: string;
-  /** An import of types has no `code`. */
+  /** The module's imports. A type-only import has no `code`. */
   readonly dependencies?: readonly {
     readonly specifier: string;
     readonly code?: { readonly specifier?: string };
   }[];
 }
 
-/** Asks without npm first, because `deno info` downloads all optional packages of a linked clone. */
-async function askDenoOffline(search: Search): Promise<Outcome> {
-  const outcome = await askDeno(search, ["--no-npm"]).catch(() => undefined);
-  return outcome?.isComplete || outcome?.broken ? outcome : await askDeno(search);
+/**
+ * Runs `deno info` with `--no-npm` first, and only if needed with npm, because `deno info` downloads all optional
+ * packages of a linked clone of muon.
+ */
+async function searchWithDenoOfflineFirst(search: ImportSearch): Promise<SearchOutcome> {
+  const outcome = await searchWithDeno(search, ["--no-npm"]).catch(() => undefined);
+  return outcome?.isComplete || outcome?.broken ? outcome : await searchWithDeno(search);
 }
 
-async function askDeno(
-  { entry, runtime, runtimeArgs, visit }: Search,
-  more: readonly string[] = [],
-): Promise<Outcome> {
+async function searchWithDeno(
+  { entry, runtime, runtimeArgs, visit }: ImportSearch,
+  extraFlags: readonly string[] = [],
+): Promise<SearchOutcome> {
   const flags = ["--config", "-c", "--import-map"].flatMap((flag) =>
-    valuesOf(runtimeArgs, flag).flatMap((value) => [flag, value])
+    flagValuesOf(runtimeArgs, flag).flatMap((value) => [flag, value])
   );
   const { stdout } = await promisify(execFile)(runtime.path, [
     "info",
     "--json",
     "--no-lock",
     ...flags,
-    ...more,
+    ...extraFlags,
     entry,
   ], {
     maxBuffer: 2 ** 28,
@@ -115,8 +125,9 @@ async function askDeno(
   );
   const modules = new Map(info.modules.map((module) => [module.specifier, module]));
   const reached = new Set(info.roots);
-  // `deno info` cannot resolve with other conditions.
-  let isComplete = valuesOf(runtimeArgs, "--conditions").length === 0;
+  // Treat the graph as incomplete if `--conditions` is set, because `deno info` cannot resolve imports with custom
+  // conditions.
+  let isComplete = flagValuesOf(runtimeArgs, "--conditions").length === 0;
   let broken: string | undefined;
   for (const url of reached) {
     if (!url.startsWith("file:") || !visit(fileURLToPath(url))) continue;
@@ -124,7 +135,7 @@ async function askDeno(
     if (error !== undefined) isComplete = false;
     if (/SyntaxError|could not be parsed/.test(error ?? "")) broken ??= fileURLToPath(url);
     for (const { specifier, code } of dependencies) {
-      if (code === undefined || MUON.test(specifier)) continue;
+      if (code === undefined || MUON_SPECIFIER.test(specifier)) continue;
       if (code.specifier === undefined) isComplete = false;
       else reached.add(info.redirects[code.specifier] ?? code.specifier);
     }
@@ -132,7 +143,7 @@ async function askDeno(
   return { isComplete, broken };
 }
 
-/** The part of the global `Bun` that bundles. */
+/** The bundler API of the global `Bun`. */
 interface BunBundler {
   build(options: object): Promise<{
     readonly success: boolean;
@@ -144,24 +155,29 @@ interface BunBundler {
   }>;
 }
 
-async function askBun(search: Search): Promise<Outcome> {
+async function searchWithBun(search: ImportSearch): Promise<SearchOutcome> {
   const { success, logs } = await (globalThis as unknown as { readonly Bun: BunBundler }).Bun.build({
     entrypoints: [search.entry],
     target: "bun",
-    conditions: valuesOf(search.runtimeArgs, "--conditions"),
-    plugins: [visitor(search)],
+    conditions: flagValuesOf(search.runtimeArgs, "--conditions"),
+    plugins: [visitorPlugin(search)],
     throw: false,
   });
   const error = logs.find(({ name, level }) => name === "BuildMessage" && level === "error");
-  if (!success && error === undefined) return await askNewBun(search);
+  if (!success && error === undefined) return await searchWithBunProcess(search);
   return { isComplete: success, broken: error?.position?.file };
 }
 
-/** A process of Bun remembers that a package was missing, even after the package has been built or installed. */
-async function askNewBun({ entry, runtime, runtimeArgs, visit }: Search): Promise<Outcome> {
+/**
+ * Finds the imports with a new Bun process. A running Bun process remembers that a package was missing, even after the
+ * package has been built or installed.
+ */
+async function searchWithBunProcess(
+  { entry, runtime, runtimeArgs, visit }: ImportSearch,
+): Promise<SearchOutcome> {
   const folder = await mkdtemp(join(tmpdir(), "muon-imports-"));
   const metafile = join(folder, "imports.json");
-  const conditions = valuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
+  const conditions = flagValuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
   const flags = ["--target=bun", "--external=@muon/muon", `--outdir=${folder}`, `--metafile=${metafile}`];
   try {
     await promisify(execFile)(runtime.path, ["build", entry, ...flags, ...conditions], {
@@ -174,7 +190,7 @@ async function askNewBun({ entry, runtime, runtimeArgs, visit }: Search): Promis
   }
 }
 
-async function askEsbuild(search: Search): Promise<Outcome> {
+async function searchWithEsbuild(search: ImportSearch): Promise<SearchOutcome> {
   const { entry, runtimeArgs } = search;
   const { build }: typeof import("esbuild") = createRequire(findPackage("tsx", entry) ?? entry)("esbuild");
   const tsconfig = tsconfigOfTsx();
@@ -185,39 +201,43 @@ async function askEsbuild(search: Search): Promise<Outcome> {
     write: false,
     platform: "node",
     format: "esm",
-    conditions: [...valuesOf(runtimeArgs, "--conditions"), ...valuesOf(runtimeArgs, "-C")],
+    conditions: [...flagValuesOf(runtimeArgs, "--conditions"), ...flagValuesOf(runtimeArgs, "-C")],
     ...tsconfig !== undefined && { tsconfig },
-    plugins: [visitor(search)],
+    plugins: [visitorPlugin(search)],
     logLevel: "silent",
   }).catch((failure: BuildFailure) => failure);
   const file = errors.find(({ text }) => !text.startsWith("Could not resolve"))?.location?.file;
   return { isComplete: errors.length === 0, broken: file && resolve(file) };
 }
 
-/** Returns a plugin for esbuild and Bun. Unlike their metafile, a plugin also sees the files of a build that fails. */
-function visitor({ visit }: Search): Plugin {
+/**
+ * Returns a plugin for esbuild and Bun that records each imported file. Unlike their metafile, a plugin also sees the
+ * files of a build that fails.
+ */
+function visitorPlugin({ visit }: ImportSearch): Plugin {
   return {
     name: "muon-imports",
     setup(build) {
-      build.onResolve({ filter: MUON }, ({ path }) => ({ path, external: true }));
+      build.onResolve({ filter: MUON_SPECIFIER }, ({ path }) => ({ path, external: true }));
       build.onResolve({ filter: /^file:/ }, ({ path }) => ({ path: fileURLToPath(path) }));
-      // The file may not exist yet, and only scripts are watched without being imported.
+      // Record a JSON import before it is resolved, so that the file is watched even if it does not exist yet. Only
+      // scripts are watched without being in a graph.
       build.onResolve(
         { filter: /^\..*\.json$/ },
         ({ path, importer }): undefined => void visit(resolve(dirname(importer), path)),
       );
       build.onLoad({ filter: /./, namespace: "file" }, ({ path }) => {
         const isRead = visit(path) && (SCRIPT.test(path) || path.endsWith(".json"));
-        return isRead ? undefined : { contents: ANY_EXPORTS, loader: "js" };
+        return isRead ? undefined : { contents: STUB_MODULE, loader: "js" };
       });
     },
   };
 }
 
 /** Returns the values of `--flag=value` and `--flag value`. */
-function valuesOf(args: readonly string[], flag: string): string[] {
-  return args.flatMap((word, at) => {
-    if (word === flag) return args.slice(at + 1, at + 2);
+function flagValuesOf(args: readonly string[], flag: string): string[] {
+  return args.flatMap((word, index) => {
+    if (word === flag) return args.slice(index + 1, index + 2);
     return word.startsWith(`${flag}=`) ? [word.slice(flag.length + 1)] : [];
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Starts the `muon` command again, in a process that loads a file of the user.
+ * Helps to start the `muon` command in a new process, which loads one of the user's files.
  *
  * @module
  */
@@ -11,7 +11,10 @@ import process from "node:process";
 import { foldersAbove, isInstalled, realPath } from "./paths.ts";
 import { findPackage, OWN_RUNTIME, type Runtime } from "./program.ts";
 
-/** Returns the file of the command. The user's file needs the copy of muon that it imports, even if a global `muon` runs. */
+/**
+ * Returns the path of the `muon` command's script. It prefers the copy of muon that the user's file imports, because
+ * the file needs that copy even if a global `muon` is running.
+ */
 export function commandFor(file: string, runtime: Runtime): string {
   const { Deno: deno } = globalThis as { readonly Deno?: { readonly mainModule: string } };
   if (deno !== undefined && runtime === OWN_RUNTIME) return deno.mainModule;
@@ -20,17 +23,20 @@ export function commandFor(file: string, runtime: Runtime): string {
   return join(manifest, "..", createRequire(file)(manifest).bin.muon);
 }
 
-/** A debugger's port belongs to a service. Deno would look for its configuration beside muon, and not in the project. */
+/**
+ * Returns the runtime's arguments for the new process. It removes `--inspect`, because the debugger's port belongs to a
+ * service. For Deno it adds the project's configuration, because Deno would otherwise look for one next to muon.
+ */
 export function commandArguments(
   file: string,
   { runtime, runtimeArgs = [] }: { readonly runtime: Runtime; readonly runtimeArgs?: readonly string[] },
 ): readonly string[] {
-  const needsConfig = runtime.name === "deno" && !runtimeArgs.some((one) => /^(?:-c|--config)\b/.test(one));
+  const needsConfig = runtime.name === "deno" && !runtimeArgs.some((arg) => /^(?:-c|--config)\b/.test(arg));
   const folders = ["", ...runtime === OWN_RUNTIME ? [] : foldersAbove(file)];
   const configs = folders.flatMap((folder) => [join(folder, "deno.json"), join(folder, "deno.jsonc")]);
   const config = needsConfig ? configs.find((path) => existsSync(path)) : undefined;
   return [
-    ...runtimeArgs.filter((one) => !one.startsWith("--inspect")),
+    ...runtimeArgs.filter((arg) => !arg.startsWith("--inspect")),
     ...config ? [`--config=${config}`] : [],
   ];
 }

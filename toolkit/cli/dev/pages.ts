@@ -1,5 +1,5 @@
 /**
- * Recognizes the sources of a web page, whose edit restarts no service.
+ * Recognizes the source files of a web front end, because editing them must not restart a service.
  *
  * @module
  */
@@ -9,14 +9,14 @@ import { basename, dirname, join } from "node:path";
 import { importGraph } from "./import_graph.ts";
 import { isInside } from "./paths.ts";
 
-/** Matches the names of the files that mark the folder of a page. */
+/** Matches the names of the files that mark a folder as a web front end. */
 export const PAGE_MARKER: RegExp =
   /^(?:index\.html|angular\.json|(?:vite|next|nuxt|astro|svelte)\.config\.[cm]?[jt]s)$/;
 const SCRIPT_SOURCE = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
 
 /**
- * Removes the files of pages from a list: those in a page's folder, unless that folder also has an entry file, and those
- * that the scripts of an `index.html` import.
+ * Removes front-end files from a list. These are the files that the scripts of an `index.html` import, and all files in
+ * a front end's folder, unless that folder also contains the entry file of a service.
  *
  * @param project `markers`: the files that match {@link PAGE_MARKER}. `entries`: the entry files of the services.
  */
@@ -27,16 +27,16 @@ export async function withoutPages(
   const folders = markers.map((marker) => dirname(marker)).filter((folder) =>
     !entries.some((entry) => isInside(entry, folder))
   );
-  let rest = files.filter((file) =>
+  let remaining = files.filter((file) =>
     !PAGE_MARKER.test(basename(file)) && !folders.some((folder) => isInside(file, folder))
   );
   for (const page of markers.filter((marker) => marker.endsWith(".html"))) {
-    if (rest.length === 0) break;
+    if (remaining.length === 0) break;
     const html = await readFile(page, "utf8").catch(() => "");
     for (const [, script] of html.matchAll(SCRIPT_SOURCE)) {
       const imported = (await importGraph(join(dirname(page), script!))).files;
-      rest = rest.filter((file) => !imported.has(file));
+      remaining = remaining.filter((file) => !imported.has(file));
     }
   }
-  return rest;
+  return remaining;
 }

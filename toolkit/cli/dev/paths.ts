@@ -1,5 +1,5 @@
 /**
- * Where a file lies in a workspace.
+ * Helpers that locate a file among the folders and packages of a workspace.
  *
  * @module
  */
@@ -9,10 +9,10 @@ import { dirname, isAbsolute, join, relative, sep } from "node:path";
 
 const MANIFESTS = ["package.json", "deno.json", "deno.jsonc"];
 
-/** Whether a path is a folder itself, or below that folder. */
+/** Returns whether a path is the given folder, or is below that folder. */
 export function isInside(path: string, folder: string): boolean {
-  const way = relative(folder, path);
-  return way.split(sep)[0] !== ".." && !isAbsolute(way);
+  const relativePath = relative(folder, path);
+  return relativePath.split(sep)[0] !== ".." && !isAbsolute(relativePath);
 }
 
 /** Returns the folders that contain a path, the nearest first. */
@@ -21,17 +21,20 @@ export function foldersAbove(path: string): readonly string[] {
   return folder === path ? [] : [folder, ...foldersAbove(folder)];
 }
 
-/** Returns the folder of a file's package. */
+/** Returns the root folder of the package that contains a file. */
 export function packageOf(file: string): string | undefined {
   return foldersAbove(file).find((folder) => MANIFESTS.some((name) => existsSync(join(folder, name))));
 }
 
-/** Whether a real path belongs to an installed package. The packages of a workspace are only linked there. */
+/**
+ * Returns whether a real path belongs to an installed package. Workspace packages do not count, because `node_modules`
+ * has only symbolic links to them.
+ */
 export function isInstalled(path: string): boolean {
   return path.split(sep).includes("node_modules");
 }
 
-/** Resolves the links in a path. The path of a missing file stays as it is. */
+/** Resolves the symbolic links in a path. The path of a missing file is returned unchanged. */
 export function realPath(path: string): string {
   try {
     return realpathSync(path);
@@ -40,18 +43,21 @@ export function realPath(path: string): string {
   }
 }
 
-/** Returns the folders of a file's package, and of the workspace packages that it depends on, also indirectly. */
+/**
+ * Returns the folder of a file's package, and the folders of the workspace packages on which that package depends,
+ * directly or indirectly.
+ */
 export function linkedPackages(file: string): readonly string[] {
-  const found = new Set([packageOf(file) ?? dirname(file)]);
-  for (const folder of found) {
+  const packageFolders = new Set([packageOf(file) ?? dirname(file)]);
+  for (const folder of packageFolders) {
     const manifest = join(folder, "package.json");
     for (const name of dependenciesIn(manifest)) {
-      const places = foldersAbove(manifest).map((above) => join(above, "node_modules", name));
-      const link = places.find((place) => existsSync(place));
-      if (link !== undefined && !isInstalled(realPath(link))) found.add(realPath(link));
+      const candidates = foldersAbove(manifest).map((above) => join(above, "node_modules", name));
+      const symlink = candidates.find((candidate) => existsSync(candidate));
+      if (symlink !== undefined && !isInstalled(realPath(symlink))) packageFolders.add(realPath(symlink));
     }
   }
-  return [...found];
+  return [...packageFolders];
 }
 
 function dependenciesIn(manifest: string): readonly string[] {
@@ -59,6 +65,6 @@ function dependenciesIn(manifest: string): readonly string[] {
     const { dependencies = {} } = JSON.parse(readFileSync(manifest, "utf8"));
     return Object.keys(dependencies).filter((name) => name !== "@muon/muon");
   } catch {
-    return []; // The runtime reports a broken manifest.
+    return []; // Ignore a broken manifest, because the runtime reports it.
   }
 }

@@ -1,5 +1,5 @@
 /**
- * How this process starts another one that runs a source file.
+ * The executable, arguments and variables with which this process starts a child process that runs a source file.
  *
  * @module
  */
@@ -12,16 +12,19 @@ import { pathToFileURL } from "node:url";
 import { installCommand } from "../../../runtime/system/installer.ts";
 import { foldersAbove } from "./paths.ts";
 
-/** Whether this is the one binary that `bun build --compile` makes. With `BUN_BE_BUN` it runs files as Bun does. */
+/**
+ * Whether this process is the single binary that `bun build --compile` makes. With the variable `BUN_BE_BUN`, that
+ * binary runs source files as Bun does.
+ */
 const isCompiled = "Bun" in globalThis && /\$bunfs|~BUN/.test(import.meta.url);
 
-/** Variables that the runtime of this process needs to run a source file. */
+/** The environment variables that this process's executable needs in order to run a source file. */
 export const RUNTIME_VARIABLES: Readonly<Record<string, string>> = isCompiled ? { BUN_BE_BUN: "1" } : {};
 
 /** An installed runtime. */
 export interface Runtime {
   readonly name: "deno" | "bun" | "node";
-  /** Its executable. */
+  /** The path of the runtime's executable. */
   readonly path: string;
 }
 
@@ -31,19 +34,20 @@ export const OWN_RUNTIME: Runtime = {
   path: process.execPath,
 };
 
-const JAVASCRIPT = /\.[cm]?js$/;
+const JAVASCRIPT_FILE = /\.[cm]?js$/;
 
-/** Arguments that a runtime needs before a source file. */
+/** Returns the arguments that a runtime needs before the path of a source file. */
 export function argumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
   if (runtime.name === "deno") return ["run", "-A"];
-  // Bun would download each missing package, which the user of another runtime does not expect.
+  // Turn off auto-install if muon has switched to Bun: Bun would download each missing package, which a user of another
+  // runtime does not expect.
   if (runtime.name === "bun") return runtime === OWN_RUNTIME ? [] : ["--no-install"];
-  // Node runs TypeScript, but no decorators.
-  const tsx = JAVASCRIPT.test(file) ? undefined : findPackage("tsx", file);
+  // Load TypeScript through tsx if it is installed, because Node runs TypeScript, but not decorators.
+  const tsx = JAVASCRIPT_FILE.test(file) ? undefined : findPackage("tsx", file);
   return tsx === undefined ? [] : ["--import", pathToFileURL(tsx).href];
 }
 
-/** Arguments with which a runtime evaluates a script that imports a source file. */
+/** Returns the arguments with which a runtime evaluates a script that imports a source file. */
 export function evalArguments(
   script: string,
   { file, runtime }: { readonly file: string; readonly runtime: Runtime },
@@ -59,36 +63,45 @@ export function evalArguments(
 
 /** Whether this process runs on Node, and would have to run a TypeScript file without tsx. */
 export function lacksTsx(file: string): boolean {
-  return OWN_RUNTIME.name === "node" && !JAVASCRIPT.test(file) && findPackage("tsx", file) === undefined;
+  return OWN_RUNTIME.name === "node" && !JAVASCRIPT_FILE.test(file) && findPackage("tsx", file) === undefined;
 }
 
-/** Returns the main file of a package that is installed for a source file, for the working directory or for muon. */
+/**
+ * Returns the main file of an installed package. It is resolved from the source file, then from the working directory,
+ * and then from muon.
+ */
 export function findPackage(name: string, file: string): string | undefined {
   for (const from of [file, join(process.cwd(), "x"), import.meta.url]) {
     try {
       return createRequire(from).resolve(name);
     } catch {
-      // Not installed there.
+      // The package is not installed here, so try the next location.
     }
   }
   return undefined;
 }
 
-/** Returns the file whose `paths` tsx takes for all files: that of the working directory. */
+/**
+ * Returns the `tsconfig.json` whose `paths` tsx applies to all files. By default, that is the one for the working
+ * directory.
+ */
 export function tsconfigOfTsx(): string | undefined {
   return process.env.TSX_TSCONFIG_PATH ?? tsconfigFor(resolve("tsconfig.json"));
 }
 
-/** Returns why Node may fail to start a correct file; `undefined` if no reason is known. */
+/** Returns a hint on why Node may fail to start a correct file, or `undefined` if no reason is known. */
 export function runtimeHint(file: string, runtime: Runtime = OWN_RUNTIME): string | undefined {
-  if (runtime.name !== "node" || JAVASCRIPT.test(file)) return undefined;
+  if (runtime.name !== "node" || JAVASCRIPT_FILE.test(file)) return undefined;
   if (lacksTsx(file)) return `Node runs decorators only through tsx: ${installCommand(["tsx"])}`;
-  const own = tsconfigFor(file);
-  if (own === undefined || own === tsconfigOfTsx() || !readFileSync(own, "utf8").includes('"paths"')) {
+  const fileTsconfig = tsconfigFor(file);
+  if (
+    fileTsconfig === undefined || fileTsconfig === tsconfigOfTsx() ||
+    !readFileSync(fileTsconfig, "utf8").includes('"paths"')
+  ) {
     return undefined;
   }
   return `tsx does not read the paths in ${
-    relative("", own)
+    relative("", fileTsconfig)
   }: move them to this folder's tsconfig.json, or use imports in package.json`;
 }
 

@@ -10,21 +10,24 @@ import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 /** Returns a node of the process with this id, if the process is registered. */
 export type NodeOf = (id: string) => Node | undefined;
 
-/** Waits until the registered nodes meet a condition, and returns them; `undefined` if `signal` ends the wait. */
+/**
+ * Waits until the registered nodes meet a condition, and returns a function that looks them up. Returns `undefined` if
+ * `signal` aborts the wait.
+ */
 export async function untilNodes(
   registry: Registry,
   condition: (nodeOf: NodeOf) => boolean,
   signal: AbortSignal,
 ): Promise<NodeOf | undefined> {
-  const known = new Map<string, Node>();
-  const nodeOf: NodeOf = (id) => known.values().find((node) => node.id.endsWith(id));
+  const nodesById = new Map<string, Node>();
+  const nodeOf: NodeOf = (id) => nodesById.values().find((node) => node.id.endsWith(id));
   for await (const event of registry.watch({ signal })) {
-    if (event.type === "sync") known.clear();
+    if (event.type === "sync") nodesById.clear();
     const services = event.type === "sync" ? event.services : [event.service];
-    // The broker's record is there before the service's.
+    // Ignore the broker's record, because a process registers it before the record of its service.
     for (const node of services.flatMap(({ name, nodes }) => name === BROKER_SERVICE ? [] : nodes)) {
-      if (event.type === "delete") known.delete(node.id);
-      else known.set(node.id, node);
+      if (event.type === "delete") nodesById.delete(node.id);
+      else nodesById.set(node.id, node);
     }
     if (condition(nodeOf)) return nodeOf;
   }

@@ -1,5 +1,6 @@
 /**
- * What `muon dev` serves beside the services: the page of `muon web`, and the gateway of `muon api`.
+ * The servers that `muon dev` runs in addition to the services: the dashboard of `muon web`, and the gateway of `muon
+ * api`.
  *
  * @module
  */
@@ -20,25 +21,25 @@ import { SiteProcess, type SiteProcessOptions } from "./site_process.ts";
 
 /** The servers of `muon dev`. Disposing them closes their ports. */
 export interface DevServers extends AsyncDisposable {
-  /** Address of the page. */
+  /** The URL of the dashboard. */
   readonly web: string;
-  /** Address of the gateway. */
+  /** The URL of the gateway. */
   readonly api: string;
-  /** The gateway, if `--api_web` is set. The caller starts it. */
+  /** The gateway's separate process, if `--api_web` is set. The caller must start it. */
   readonly site: SiteProcess | undefined;
-  /** What the gateway serves; `undefined`: every method. */
+  /** The routes that the gateway serves, or `undefined` if it serves every method. */
   readonly paths: readonly string[] | undefined;
 }
 
 /** Options of {@link startDevServers}. */
 export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "report" | "runtimes"> {
-  /** Address of the page. */
+  /** The address on which the dashboard listens. */
   readonly web: string;
-  /** Tells the user about a setting that is ignored. */
+  /** Warns the user about a setting that is ignored. */
   readonly note: (text: string) => void;
 }
 
-/** Whether no flag says what the gateway serves, so that it serves every method. */
+/** Returns whether the gateway serves every method, which it does if neither `--api_web` nor `--expose` is set. */
 function servesEveryMethod({ api_web: site, expose }: ApiLine["flags"]): boolean {
   return site === undefined && expose === undefined;
 }
@@ -49,60 +50,61 @@ export async function startDevServers(
   options: DevServersOptions,
 ): Promise<DevServers> {
   const opened: AsyncDisposable[] = [];
-  const open = <T extends AsyncDisposable>(part: T): T => {
-    opened.unshift(part);
-    return part;
+  const track = <T extends AsyncDisposable>(resource: T): T => {
+    opened.unshift(resource);
+    return resource;
   };
   const close = async () => {
-    for (const part of opened.splice(0)) await part[Symbol.asyncDispose]();
+    for (const resource of opened.splice(0)) await resource[Symbol.asyncDispose]();
   };
   const requests = new KeptRequests();
   const record = (request: RecordedRequest): void => requests.add(request);
-  // The page starts after the gateway, whose flags say how the shared mesh is opened.
-  const servePage = async (): Promise<string> => {
-    const page = webServer({ line, monitor: open(new Monitor(line, requests)) });
-    const { url } = open(
-      await serveAt(
+  // Call this only after the gateway has started, because the gateway's flags decide how the shared mesh is opened.
+  const serveDashboard = async (): Promise<string> => {
+    const dashboard = webServer({ line, monitor: track(new Monitor(line, requests)) });
+    const { url } = track(
+      await serveWithPortFallback(
         options.web,
-        (address) => serveGuarded(line, { name: "web", address, authFlag: null, fetch: page }),
+        (address) => serveGuarded(line, { name: "web", address, authFlag: null, fetch: dashboard }),
       ),
     );
     return url;
   };
   try {
-    const isForAll = servesEveryMethod(line.flags);
-    const flags = isForAll ? forEveryMethod(line.flags, options.note) : line.flags;
+    const isServingAll = servesEveryMethod(line.flags);
+    const flags = isServingAll ? flagsForServingAll(line.flags, options.note) : line.flags;
     if (flags.api_web === undefined) {
-      const { url: api, gateway } = open(
-        await serveAt(
+      const { url: api, gateway } = track(
+        await serveWithPortFallback(
           flags.api_address,
           (address) =>
-            serveApi(line, { flags: { ...flags, api_address: address }, isPrivate: isForAll, record }),
+            serveApi(line, { flags: { ...flags, api_address: address }, isPrivate: isServingAll, record }),
         ),
       );
       return {
-        web: await servePage(),
+        web: await serveDashboard(),
         api,
         site: undefined,
-        paths: isForAll ? undefined : gateway.paths,
+        paths: isServingAll ? undefined : gateway.paths,
         [Symbol.asyncDispose]: close,
       };
     }
-    // The port opens when the site has started, but its number is shown before.
-    const address = await serveAt(flags.api_address, async (wanted) => {
+    // Find a usable address now, by listening briefly. The port is opened only when the site has started, but its
+    // number is printed before that.
+    const address = await serveWithPortFallback(flags.api_address, async (wanted) => {
       await using host = await line.system.platform.serve(parseAddress(wanted));
       return host.addresses[0]!;
     });
-    const how = {
+    const siteOptions = {
       ...options,
       record,
       flags: { ...flags, api_address: address },
       env: line.variables,
       runtimeArgs: line.afterDashes,
     };
-    const site = open(new SiteProcess(resolve(flags.api_web), how));
+    const site = track(new SiteProcess(resolve(flags.api_web), siteOptions));
     return {
-      web: await servePage(),
+      web: await serveDashboard(),
       api: `http://${address}`,
       site,
       get paths(): readonly string[] {
@@ -116,16 +118,19 @@ export async function startDevServers(
   }
 }
 
-/** Flags may have the hosts and pages of production, which must not reach private methods. */
-function forEveryMethod(flags: ApiLine["flags"], note: (text: string) => void): ApiLine["flags"] {
-  const onLoopback = (flag: "api_host" | "api_cors"): string =>
+/**
+ * Returns the flags for a gateway that serves every method. It drops hosts and CORS origins that are not local: they
+ * may be production settings, which must not give access to private methods.
+ */
+function flagsForServingAll(flags: ApiLine["flags"], warn: (text: string) => void): ApiLine["flags"] {
+  const localEntriesOf = (flag: "api_host" | "api_cors"): string =>
     listOf(flags[flag]).filter((entry) => {
       const hostname = flag === "api_host"
         ? entry
         : URL.parse(entry)?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
       const isLocal = isLoopback(hostname) || hostname.endsWith(".localhost");
       if (!isLocal) {
-        note(`dev serves every method, so it ignores --${flag} ${entry}; add --api_web or --expose`);
+        warn(`dev serves every method, so it ignores --${flag} ${entry}; add --api_web or --expose`);
       }
       return isLocal;
     }).join();
@@ -133,13 +138,13 @@ function forEveryMethod(flags: ApiLine["flags"], note: (text: string) => void): 
     ...flags,
     expose: "*",
     api_details: true,
-    api_host: onLoopback("api_host"),
-    api_cors: onLoopback("api_cors"),
+    api_host: localEntriesOf("api_host"),
+    api_cors: localEntriesOf("api_cors"),
   };
 }
 
-/** Listens on a port, or on a free one if another program has it: a second `muon dev`, perhaps. */
-async function serveAt<T>(address: string, serve: (address: string) => Promise<T>): Promise<T> {
+/** Listens on an address, or on a free port if another program, such as a second `muon dev`, already uses that address. */
+async function serveWithPortFallback<T>(address: string, serve: (address: string) => Promise<T>): Promise<T> {
   try {
     return await serve(address);
   } catch (error) {

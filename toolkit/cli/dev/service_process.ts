@@ -1,5 +1,5 @@
 /**
- * One process of `muon dev`.
+ * A child process of `muon dev`, which runs one entry file.
  *
  * @module
  */
@@ -16,42 +16,51 @@ import { inheritedVariables } from "./env_files.ts";
 import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
 import { endWithThisProcess } from "./watchdog.ts";
 
-/** How muon, the runtimes and their debuggers say that a port is taken. */
+/** Matches the messages with which muon, the runtimes and their debuggers report that a port is in use. */
 const PORT_TAKEN = /EADDRINUSE|AddrInUse|(?:address is|address already|port \d+) in use/i;
-/** What Node and Deno say when a program is over, and only an attached debugger keeps its process alive. */
+/**
+ * Matches the message that Node and Deno print when a program has finished, and only an attached debugger keeps its
+ * process alive.
+ */
 const HELD_BY_DEBUGGER = /Waiting for (?:the debugger|inspector) to disconnect/;
-/** So many characters of stderr are kept, as those words may arrive in two parts. */
-const OVERLAP = 64;
-/** How long stderr may stay open after the process has ended, in ms. A child of the process may have inherited it. */
-const LAST_OUTPUT = 200;
+/** How many trailing characters of stderr are kept for matching, because a message may be split across two chunks. */
+const STDERR_TAIL_LENGTH = 64;
+/**
+ * How long to wait for stderr to close after the process has exited, in ms. A child of the process may have inherited
+ * stderr, and may keep it open.
+ */
+const STDERR_CLOSE_TIMEOUT = 200;
 
-/** What a process is started with. */
+/** The options with which a process is started. */
 export interface ProcessOptions {
-  /** Variables beside those of this process. */
+  /** Environment variables, in addition to those of this process. */
   readonly env: Readonly<Record<string, string>>;
   /** The runtime that runs the file. */
   readonly runtime: Runtime;
   /** Arguments of the runtime. */
   readonly runtimeArgs: readonly string[];
-  /** Where its stdout goes: 1, 2 for stderr, or to {@link ServiceProcess.stdout}. */
+  /** Where the process's stdout goes: 1 for stdout, 2 for stderr, or `pipe` for {@link ServiceProcess.stdout}. */
   readonly output: 1 | 2 | "pipe";
   /** Arguments of the program. @default {[]} */
   readonly args?: readonly string[];
 }
 
-/** Runs an entry file. */
+/** A child process that runs an entry file. */
 export class ServiceProcess {
   /** The entry file. */
   readonly file: string;
-  /** The runtime that runs it. */
+  /** The runtime that runs the entry file. */
   readonly runtime: Runtime;
-  /** The ids of its nodes end with this id. */
+  /** The id of the process. The ids of the nodes that the process registers end with this id. */
   readonly id: string = randomUUID();
-  /** When it was started, as `performance.now()`. */
+  /** When the process was started, as a value of `performance.now()`. */
   readonly startedAt: number = performance.now();
-  /** Resolves with how the process has ended. */
+  /** Resolves when the process has ended, with a text that says how it ended. */
   readonly ended: Promise<string>;
-  /** Resolves if the process says that a port is taken. Any library may open a port, so only stderr can tell. */
+  /**
+   * Resolves if the process reports on stderr that a port is in use. Any library may open a port, so stderr is the only
+   * way to detect this.
+   */
   readonly portTaken: Promise<void>;
   readonly #child: ChildProcess;
   #isStopping = false;
@@ -59,7 +68,7 @@ export class ServiceProcess {
   constructor(file: string, { env, runtime, runtimeArgs, output, args = [] }: ProcessOptions) {
     this.file = file;
     this.runtime = runtime;
-    const own = {
+    const devVariables = {
       MUON_SERVER_ID: this.id,
       [UNDER_DEV]: "true",
       ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) },
@@ -72,36 +81,36 @@ export class ServiceProcess {
           ...env,
           ...RUNTIME_VARIABLES,
           ...variables,
-          ...own,
+          ...devVariables,
         },
         stdio: ["ignore", output, "pipe"],
       })
     );
     endWithThisProcess(child);
     this.portTaken = new Promise((resolve) => {
-      let text = "";
+      let stderrTail = "";
       child.stderr?.on("data", (chunk: Uint8Array) => {
         child.stderr!.pause();
         process.stderr.write(chunk, () => child.stderr!.resume());
-        text = text.slice(-OVERLAP) + chunk;
-        if (PORT_TAKEN.test(text)) resolve();
-        if (this.#isStopping && HELD_BY_DEBUGGER.test(text)) this.kill();
+        stderrTail = stderrTail.slice(-STDERR_TAIL_LENGTH) + chunk;
+        if (PORT_TAKEN.test(stderrTail)) resolve();
+        if (this.#isStopping && HELD_BY_DEBUGGER.test(stderrTail)) this.kill();
       });
     });
     this.ended = new Promise((resolve) => {
       const end = (): void => resolve(`it ended with ${child.signalCode ?? `exit code ${child.exitCode}`}`);
       child.once("error", (error) => resolve(error.message));
-      child.once("exit", () => setTimeout(end, LAST_OUTPUT));
+      child.once("exit", () => setTimeout(end, STDERR_CLOSE_TIMEOUT));
       child.once("close", end);
     });
   }
 
-  /** Its stdout, if the option `output` is `pipe`. */
+  /** The process's stdout, if the option `output` is `pipe`. */
   get stdout(): ChildProcess["stdout"] {
     return this.#child.stdout;
   }
 
-  /** Its process id. */
+  /** The process id of the operating system. */
   get pid(): number {
     return this.#child.pid!;
   }
@@ -116,7 +125,10 @@ export class ServiceProcess {
     return this.#child.exitCode === 0;
   }
 
-  /** Asks the process to stop. Only the first call counts: at a second request, a service would drop its calls. */
+  /**
+   * Asks the process to stop gracefully. Later calls do nothing, because a second stop request would make a service
+   * drop its running calls.
+   */
   stop(): void {
     if (!this.#isStopping) askToStop(this.#child);
     this.#isStopping = true;

@@ -1,6 +1,7 @@
 /**
- * The port of a site under `muon dev`. It passes each connection on to the gateway's current process, so the port stays open while
- * that process is replaced. Only Linux lets two processes share a port.
+ * A TCP proxy for the port of a site under `muon dev`. It forwards each connection to the gateway's current process, so
+ * the port stays open while that process is replaced. A proxy is needed because only Linux lets two processes share a
+ * port.
  *
  * @module
  */
@@ -9,29 +10,32 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { parseAddress } from "../../../runtime/system/host_port.ts";
 
-const SOCKET = { allowHalfOpen: true, noDelay: true } as const;
+const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true } as const;
 
-/** Listens, and passes connections on. Disposing it closes them all. */
+/** Listens on the site's port, and forwards each connection. Disposing it closes the port and all connections. */
 export class SitePort implements Disposable {
-  /** The port of the process that gets new connections; `undefined`: they are closed. */
+  /** The port of the process to which new connections are forwarded. If it is `undefined`, new connections are closed. */
   target: number | undefined;
-  /** The host on which this port and the processes listen. */
+  /** The host on which the proxy and the gateway processes listen. */
   readonly hostname: string;
   readonly #port: number;
   readonly #sockets = new Set<Socket>();
-  readonly #server: Server = createServer(SOCKET, (socket) => this.#pass(socket));
+  readonly #server: Server = createServer(SOCKET_OPTIONS, (socket) => this.#forward(socket));
 
   /** @param address `host:port` to listen on. */
   constructor(address: string) {
     ({ hostname: this.hostname, port: this.#port } = parseAddress(address));
   }
 
-  /** Opens the port, unless it is open. Rejects with the system's error. */
+  /** Opens the port, unless it is already open. Rejects with the operating system's error. */
   async open(): Promise<void> {
     if (!this.#server.listening) await once(this.#server.listen(this.#port, this.hostname), "listening");
   }
 
-  /** Returns a port for the next process. The command of an earlier release does not tell which port it has got. */
+  /**
+   * Finds a free port for the next gateway process. The port is chosen here because the `muon api` of an earlier
+   * release does not report which port it got.
+   */
   async freePort(): Promise<number> {
     const server = createServer();
     await once(server.listen(0, this.hostname), "listening");
@@ -40,9 +44,9 @@ export class SitePort implements Disposable {
     return port;
   }
 
-  #pass(client: Socket): void {
+  #forward(client: Socket): void {
     if (this.target === undefined) return void client.destroy();
-    const gateway = connect({ ...SOCKET, host: this.hostname, port: this.target });
+    const gateway = connect({ ...SOCKET_OPTIONS, host: this.hostname, port: this.target });
     for (const [from, to] of [[client, gateway], [gateway, client]] as const) {
       this.#sockets.add(from);
       from.on("error", () => to.destroy()).on("close", () => this.#sockets.delete(from)).pipe(to);

@@ -1,6 +1,6 @@
 /**
- * Runs `muon api --api_web FILE` for `muon dev`. The site is code of the project, and only a new process loads changed
- * modules.
+ * Runs `muon api --api_web FILE` in a child process for `muon dev`. The site is part of the project's code, and only a
+ * new process loads changed modules.
  *
  * @module
  */
@@ -26,33 +26,39 @@ export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtim
   readonly runtimes: FileRuntimes;
   /** The flags of the gateway, with a fixed port. */
   readonly flags: ApiLine["flags"];
-  /** Gets what the site itself prints. */
+  /** Receives the output of the site's own code. */
   readonly write: (text: string) => void;
-  /** Gets each request that the gateway has responded to. */
+  /** Receives each request that the gateway has responded to. */
   readonly record: (request: RecordedRequest) => void;
-  /** Called when a start has succeeded or failed, and when the process ends by itself. */
+  /** Called when a start has succeeded or failed, and when the process ends unexpectedly. */
   readonly report: (event: DevEvent) => void;
 }
 
-/** How long the calls of a gateway may go on, in ms: when it is replaced, and after Ctrl-C. */
-const LAST_CALLS = { replaced: 12_000, interrupted: 300 };
-/** How long the connections that were passed to a gateway may need to arrive there, in ms. */
-const ARRIVAL = 150;
-/** Unsets the variables of `muon api`, which may have the settings of production. */
-const UNSET: Readonly<Record<string, string>> = Object.fromEntries(
+/** How long a gateway may take to finish its running calls, in ms: when it is replaced, and after Ctrl-C. */
+const DRAIN_TIMEOUTS = { replaced: 12_000, interrupted: 300 };
+/**
+ * How long to wait before the old gateway is stopped, in ms, so that the connections that were already forwarded can
+ * reach it.
+ */
+const SWITCH_DELAY = 150;
+/**
+ * Empty values that override the environment variables of `muon api`, because those variables may hold production
+ * settings.
+ */
+const CLEARED_API_VARIABLES: Readonly<Record<string, string>> = Object.fromEntries(
   Object.keys(API_FLAGS).flatMap((name) =>
     ["MUON_", "MICRO_"].map((prefix) => [prefix + name.toUpperCase(), ""])
   ),
 );
 
-/** The gateway of a site, in a process of its own. Disposing it ends the process. */
+/** The gateway of a site, which runs in a separate process. Disposing it ends the process. */
 export class SiteProcess implements AsyncDisposable {
   /** The file that exports the site. */
   readonly file: string;
-  /** What the gateway has served at its last start. */
+  /** The routes that the gateway reported at its last successful start. */
   paths: readonly string[] = [];
   readonly #options: SiteProcessOptions;
-  /** The processes that run: the gateway that serves, and those that start. */
+  /** All running gateway processes: the one that serves, and those that are starting or stopping. */
   readonly #processes = new Set<ServiceProcess>();
   readonly #port: SitePort;
   #serving: ServiceProcess | undefined;
@@ -64,14 +70,19 @@ export class SiteProcess implements AsyncDisposable {
     this.#port = new SitePort(options.flags.api_address);
   }
 
-  /** Starts a gateway, which replaces the running gateway once it listens. Resolves then, or when it has failed. */
+  /**
+   * Starts a new gateway, which replaces the running gateway once it listens. Resolves when the new gateway listens, or
+   * has failed.
+   */
   async start(): Promise<void> {
-    const start = this.#latestStart = Symbol();
-    for (const one of this.#processes) if (one !== this.#serving) void one.endWithin(LAST_CALLS.replaced);
+    const startToken = this.#latestStart = Symbol();
+    for (const gateway of this.#processes) {
+      if (gateway !== this.#serving) void gateway.endWithin(DRAIN_TIMEOUTS.replaced);
+    }
     try {
       const runtime = await this.#options.runtimes.choose(this.file);
       const port = await this.#port.freePort();
-      if (this.#latestStart === start) await this.#run(port, runtime);
+      if (this.#latestStart === startToken) await this.#run(port, runtime);
     } catch (error) {
       const running = this.#serving !== undefined;
       this.#options.report({ event: "failed", file: this.file, detail: messageOf(error), running });
@@ -82,45 +93,49 @@ export class SiteProcess implements AsyncDisposable {
     const { file } = this;
     const { env, runtimeArgs, write, report, record } = this.#options;
     const flags = { ...this.#options.flags, api_address: hostAndPort({ host: this.#port.hostname, port }) };
-    const given = Object.entries(flags).filter(([name, value]) => name in API_FLAGS && value !== undefined);
-    const started = new ServiceProcess(commandFor(file, runtime), {
-      env: { ...UNSET, ...env, [HANDOVER]: WITH_REQUESTS },
-      args: ["api", ...given.map(([name, value]) => `--${name}=${value}`)],
+    const apiFlags = Object.entries(flags).filter(([name, value]) =>
+      name in API_FLAGS && value !== undefined
+    );
+    const child = new ServiceProcess(commandFor(file, runtime), {
+      env: { ...CLEARED_API_VARIABLES, ...env, [HANDOVER]: WITH_REQUESTS },
+      args: ["api", ...apiFlags.map(([name, value]) => `--${name}=${value}`)],
       runtime,
       runtimeArgs: commandArguments(file, { runtime, runtimeArgs }),
       output: "pipe",
     });
-    this.#processes.add(started);
+    this.#processes.add(child);
     await new Promise<void>((resolve, reject) => {
-      createInterface({ input: started.stdout! }).on("line", (line) => {
-        const mark = line.indexOf(NEWS_MARK);
-        if (mark < 0) return write(`${line}\n`);
-        // The site has written a text without a line break.
-        if (mark > 0) write(line.slice(0, mark));
-        const news: GatewayNews = JSON.parse(line.slice(mark + NEWS_MARK.length));
-        if (news.state === "request") return record(news.request);
-        if (news.state !== "ready" || started.isStopping) return;
-        this.paths = news.paths;
-        const ms = Math.round(performance.now() - started.startedAt);
-        this.#serve(started, port).then(() => {
+      createInterface({ input: child.stdout! }).on("line", (line) => {
+        const markIndex = line.indexOf(NEWS_MARK);
+        if (markIndex < 0) return write(`${line}\n`);
+        // Forward the text before the marker: the site has printed it without a line break.
+        if (markIndex > 0) write(line.slice(0, markIndex));
+        const message: GatewayNews = JSON.parse(line.slice(markIndex + NEWS_MARK.length));
+        if (message.state === "request") return record(message.request);
+        if (message.state !== "ready" || child.isStopping) return;
+        this.paths = message.paths;
+        const ms = Math.round(performance.now() - child.startedAt);
+        this.#switchTo(child, port).then(() => {
           report({
             event: "ready",
             file,
-            id: started.id,
-            pid: started.pid,
+            id: child.id,
+            pid: child.pid,
             ms,
             ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
           });
           resolve();
         }, reject);
       });
-      void started.ended.then(async (detail) => {
-        this.#processes.delete(started);
-        if (this.#serving === started) this.#serving = this.#port.target = undefined;
+      void child.ended.then(async (detail) => {
+        this.#processes.delete(child);
+        if (this.#serving === child) this.#serving = this.#port.target = undefined;
         const latest = this.#latestStart;
-        if (!started.isStopping) {
-          const hasMoved = await this.#options.runtimes.moveOn(file, runtime);
-          if (hasMoved && latest !== undefined && this.#latestStart === latest) return resolve(this.start());
+        if (!child.isStopping) {
+          const hasSwitchedRuntime = await this.#options.runtimes.moveOn(file, runtime);
+          if (hasSwitchedRuntime && latest !== undefined && this.#latestStart === latest) {
+            return resolve(this.start());
+          }
           const hint = runtimeHint(file, runtime);
           report({ event: "failed", file, detail, running: this.#serving !== undefined, hint });
         }
@@ -129,19 +144,19 @@ export class SiteProcess implements AsyncDisposable {
     });
   }
 
-  async #serve(next: ServiceProcess, port: number): Promise<void> {
+  async #switchTo(next: ServiceProcess, port: number): Promise<void> {
     const old = this.#serving;
     this.#serving = next;
     this.#port.target = port;
     await this.#port.open();
     if (old === undefined) return;
-    await delay(ARRIVAL);
-    void old.endWithin(LAST_CALLS.replaced);
+    await delay(SWITCH_DELAY);
+    void old.endWithin(DRAIN_TIMEOUTS.replaced);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#latestStart = undefined;
-    await Promise.all([...this.#processes].map((one) => one.endWithin(LAST_CALLS.interrupted)));
+    await Promise.all([...this.#processes].map((gateway) => gateway.endWithin(DRAIN_TIMEOUTS.interrupted)));
     this.#port[Symbol.dispose]();
   }
 }

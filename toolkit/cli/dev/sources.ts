@@ -1,5 +1,5 @@
 /**
- * Finds the source files that `muon dev` watches, and tells which have changed.
+ * Finds the source files that `muon dev` watches, and detects which of them have changed.
  *
  * @module
  */
@@ -12,92 +12,101 @@ import { isDenied, isMissing } from "../../../runtime/system/system_error.ts";
 import { unreadableFile } from "../local_file.ts";
 import { PAGE_MARKER } from "./pages.ts";
 
-const STAMP = ["mtimeMs", "size", "ino"] as const;
+const CHANGE_FIELDS = ["mtimeMs", "size", "ino"] as const;
 
-/** Source files, each with what differs after a change. */
-export type Sources = ReadonlyMap<string, Pick<Stats, typeof STAMP[number]>>;
+/** Source files by path, each with the file stats that reveal a change: modification time, size and inode. */
+export type Sources = ReadonlyMap<string, Pick<Stats, typeof CHANGE_FIELDS[number]>>;
 
-const SOURCE = /(?<!\.d)\.[cm]?[jt]sx?$/;
-const TEST = /[._](?:test|spec)\.\w+$/;
-const SKIPPED = /^(?:\..*|node_modules|dist|coverage)$/;
-/** `import { run } from "@muon/muon"`; in muon's own repository, from its `mod.ts`. */
-const IMPORT =
+const SOURCE_FILE = /(?<!\.d)\.[cm]?[jt]sx?$/;
+const TEST_FILE = /[._](?:test|spec)\.\w+$/;
+const SKIPPED_NAME = /^(?:\..*|node_modules|dist|coverage)$/;
+/** Matches an import of `run` or `createService` from `@muon/muon`, or from `mod.ts` in muon's own repository. */
+const SERVICE_IMPORT =
   /import\s*\{[^}]*\b(?:run|createService)\b[^}]*\}\s*from\s*["'][^"']*(?:muon|\/mod\.ts)[^"']*["']/;
 
 /**
- * Finds source files, and the files that mark a page.
+ * Finds the source files, and the files that mark the folder of a web front end.
  *
- * @param folder Where to look, with the folders below it.
- * @param others Files that are watched wherever they are.
- * @throws {CommandError} If the system fails. The files would otherwise count as deleted.
+ * @param folder The folder to search, including its subfolders.
+ * @param extraFiles Additional files to include, which may be outside that folder.
+ * @throws {CommandError} If the file system fails. Ignoring the failure would make the files look deleted.
  */
-export async function readSources(folder: string, others: readonly string[]): Promise<Sources> {
-  const found = new Map(await readStamps(others));
+export async function readSources(folder: string, extraFiles: readonly string[]): Promise<Sources> {
+  const statsByPath = new Map(await readStamps(extraFiles));
   const add = async (path: string) => {
-    const stats = await stat(path).catch(unlessForeign);
-    if (stats?.isFile()) found.set(path, stats);
+    const stats = await stat(path).catch(ignoreDeniedOrMissing);
+    if (stats?.isFile()) statsByPath.set(path, stats);
   };
   const visit = async (path: string): Promise<void> => {
-    const entries =
-      await readdir(path, { withFileTypes: true }).catch(path === folder ? unlessGone : unlessForeign) ?? [];
+    const entries = await readdir(path, { withFileTypes: true }).catch(
+      path === folder ? ignoreMissing : ignoreDeniedOrMissing,
+    ) ?? [];
     await Promise.all(entries.map(async (entry) => {
-      const inner = join(path, entry.name);
-      if (SKIPPED.test(entry.name) || inner === join(folder, VENDOR)) return;
-      if (entry.isDirectory()) await visit(inner);
-      else if (PAGE_MARKER.test(entry.name) || SOURCE.test(entry.name) && !TEST.test(entry.name)) {
-        await add(inner);
+      const childPath = join(path, entry.name);
+      if (SKIPPED_NAME.test(entry.name) || childPath === join(folder, VENDOR)) return;
+      if (entry.isDirectory()) await visit(childPath);
+      else if (PAGE_MARKER.test(entry.name) || SOURCE_FILE.test(entry.name) && !TEST_FILE.test(entry.name)) {
+        await add(childPath);
       }
     }));
   };
   await visit(folder);
-  return found;
+  return statsByPath;
 }
 
 /**
- * As {@link readSources}, for these files alone. Missing files are left out.
+ * Like {@link readSources}, but reads the stats of only the given files. Missing files are left out.
  *
- * @throws {CommandError} If the system fails.
+ * @throws {CommandError} If the file system fails.
  */
 export async function readStamps(files: readonly string[]): Promise<Sources> {
-  const all = await Promise.all(files.map((file) => stat(file).catch(unlessGone)));
-  return new Map(all.flatMap((stats, at) => stats?.isFile() ? [[files[at]!, stats] as const] : []));
+  const allStats = await Promise.all(files.map((file) => stat(file).catch(ignoreMissing)));
+  return new Map(
+    allStats.flatMap((stats, index) => stats?.isFile() ? [[files[index]!, stats] as const] : []),
+  );
 }
 
-/** The files that differ, were added or deleted. */
+/** Returns the files that were changed, added or deleted between two scans. */
 export function changedFiles(before: Sources, after: Sources): readonly string[] {
   return [...new Set([...before.keys(), ...after.keys()])].filter((file) =>
-    STAMP.some((field) => before.get(file)?.[field] !== after.get(file)?.[field])
+    CHANGE_FIELDS.some((field) => before.get(file)?.[field] !== after.get(file)?.[field])
   );
 }
 
 /**
- * The files that import `run` or `createService`.
+ * Returns the files that import `run` or `createService`, and so probably start a service.
  *
- * @param skipped Receives the error for each file that this user may not read.
+ * @param onUnreadable Receives the error for each file that this user may not read.
  */
 export async function runsService(
   sources: Sources,
-  skipped: (error: Error) => void,
+  onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
   const files: string[] = [];
-  // One at a time: a project may have more files than a process may open.
+  // Read one file at a time, because a project may have more files than a process may keep open.
   for (const file of sources.keys()) {
     const text = await readFile(file, "utf8").catch((error): undefined => {
-      if (isDenied(error)) skipped(unreadableFile(file, error));
-      return unlessForeign(error);
+      if (isDenied(error)) onUnreadable(unreadableFile(file, error));
+      return ignoreDeniedOrMissing(error);
     });
-    if (text !== undefined && SOURCE.test(file) && IMPORT.test(text)) files.push(file);
+    if (text !== undefined && SOURCE_FILE.test(file) && SERVICE_IMPORT.test(text)) files.push(file);
   }
   return files.sort();
 }
 
-/** A project may contain what belongs to another user, such as the volume of a container. No service can run from there. */
-function unlessForeign(error: NodeJS.ErrnoException): undefined {
-  return isDenied(error) ? undefined : unlessGone(error);
+/**
+ * Ignores the error for a missing or forbidden file, and throws for any other. A project may contain files of another
+ * user, such as a container's volume, and no service can run from there.
+ */
+function ignoreDeniedOrMissing(error: NodeJS.ErrnoException): undefined {
+  return isDenied(error) ? undefined : ignoreMissing(error);
 }
 
-/** A file may be deleted at any time, and a link may lead nowhere. */
-function unlessGone(cause: NodeJS.ErrnoException): undefined {
+/**
+ * Ignores the error for a missing file, and throws for any other. A file may be deleted at any time, and a symbolic
+ * link may be broken.
+ */
+function ignoreMissing(cause: NodeJS.ErrnoException): undefined {
   if (isMissing(cause) || cause.code === "ELOOP") return undefined;
   throw unreadableFile(cause.path ?? "the sources", cause);
 }

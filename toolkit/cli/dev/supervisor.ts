@@ -1,6 +1,6 @@
 /**
- * The processes of `muon dev`, one a file. A new one replaces the old one when it is ready, and callers know it. If
- * both need the same port, the old process stops first.
+ * Supervises the processes of `muon dev`, one for each entry file. A new process replaces the old one once the new one
+ * is ready and callers have had time to discover it. If both need the same port, the old process stops first.
  *
  * @module
  */
@@ -16,16 +16,28 @@ import { OWN_RUNTIME, runtimeHint } from "./program.ts";
 import { type NodeOf, untilNodes } from "./registered.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 
-/** A process that has not registered after this time is reported, in ms. It may still do so: the machine may be busy. */
-const SLOW_START = 30_000;
-/** How long callers need to hear of the new process from the registry, in ms. */
-const HANDOVER = 150;
-/** How long processes have to stop after Ctrl-C, in ms. The terminal ends this process after 2 seconds. */
+/**
+ * A process that has not registered after this time is reported as slow, in ms. The wait continues, because the machine
+ * may only be busy.
+ */
+const SLOW_START_THRESHOLD = 30_000;
+/**
+ * How long the old process keeps running after the new one is ready, in ms, so that callers can learn of the new
+ * process from the registry.
+ */
+const HANDOVER_DELAY = 150;
+/**
+ * How long the processes get to stop after Ctrl-C, in ms. It must be short, because `muon dev` itself is ended after 2
+ * seconds.
+ */
 const STOP_TIMEOUT = 1_500;
-/** How long a process that holds a port has to stop, in ms. That is longer than a service's default `stopTimeout`. */
-const RELEASE_TIMEOUT = 15_000;
+/**
+ * How long an old process gets to stop and release its fixed port, in ms. This is longer than a service's default
+ * `stopTimeout`.
+ */
+const PORT_RELEASE_TIMEOUT = 15_000;
 
-/** What happened to a file's process. */
+/** An event in the life of an entry file's process. */
 export type DevEvent =
   | {
     readonly event: "ready";
@@ -33,9 +45,12 @@ export type DevEvent =
     readonly id: string;
     readonly pid: number;
     readonly ms: number;
-    /** Its runtime, if that is not the runtime of the command. */
+    /** The process's runtime, if it differs from the runtime of the command. */
     readonly runtime?: string;
-    /** Its failing checks, if it serves only because there is no ready process. */
+    /**
+     * The process's failing readiness checks. Set if the process serves although it is not ready, because no ready
+     * process exists.
+     */
     readonly unready?: string;
   }
   | { readonly event: "waiting"; readonly file: string; readonly pid: number; readonly unready: string }
@@ -53,45 +68,48 @@ export type DevEvent =
   | { readonly event: "stopped"; readonly file: string }
   | { readonly event: "ended"; readonly file: string; readonly detail: string };
 
-/** What processes are started with. */
+/** The options with which the supervisor starts processes. */
 export interface SupervisorOptions extends Omit<ProcessOptions, "runtime"> {
   /** Chooses the runtime of each file. */
   readonly runtimes: FileRuntimes;
-  /** Where they register. */
+  /** The registry in which the processes register. */
   readonly registry: Registry;
-  /** Measures how long they take. */
+  /** The clock that measures how long a start takes. */
   readonly clock: Clock;
-  /** Ends the wait for them. */
+  /** Aborts the wait for starting processes. */
   readonly signal: AbortSignal;
-  /** Returns the file with a syntax error that an entry file imports. */
+  /** Returns a file with a syntax error among the imports of an entry file, if there is one. */
   brokenFile(file: string): Promise<string | undefined>;
-  /** Receives what happens. */
+  /** Receives each event of the processes. */
   report(event: DevEvent): void;
 }
 
-/** The `detail` of a file that has ended without an error. */
+/**
+ * The `detail` of the failure that is reported if a file's process ends without an error, but has not started a
+ * service.
+ */
 export const NO_SERVICE = "it ended without starting a service; call await run(…)";
 
 /** Starts, replaces and stops processes. Disposing it ends them all. */
 export class Supervisor implements AsyncDisposable {
   readonly #options: SupervisorOptions;
   readonly #debugPorts: DebugPorts;
-  /** The process that serves, by file. */
-  readonly #current = new Map<string, ServiceProcess>();
-  /** Cancels the latest start of each file. */
+  /** The process that currently serves, by entry file. */
+  readonly #servingByFile = new Map<string, ServiceProcess>();
+  /** The controller that cancels the latest start, by entry file. */
   readonly #starts = new Map<string, AbortController>();
-  /** The files whose processes cannot overlap. */
-  readonly #withFixedPort = new Set<string>();
-  /** All that have not ended. */
-  readonly #alive = new Set<ServiceProcess>();
+  /** The entry files that use a fixed port, so that their old and new processes cannot run at the same time. */
+  readonly #filesWithFixedPort = new Set<string>();
+  /** All processes that have not ended yet. */
+  readonly #liveProcesses = new Set<ServiceProcess>();
   readonly #killAll = () => {
-    for (const each of this.#alive) each.kill();
+    for (const child of this.#liveProcesses) child.kill();
   };
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
     this.#debugPorts = new DebugPorts(options.runtimeArgs);
-    // A second Ctrl-C ends this process at once.
+    // Kill the children at exit, because a second Ctrl-C ends this process at once, without a graceful stop.
     process.on("exit", this.#killAll);
   }
 
@@ -101,8 +119,9 @@ export class Supervisor implements AsyncDisposable {
   }
 
   /**
-   * Starts a file anew, in place of a start that is under way. An old process that is ready goes on until the new process
-   * is ready. Resolves at the first report about the new process, and never rejects.
+   * Starts a new process for a file, and cancels any start of that file that is still in progress. An old process that
+   * is ready keeps serving until the new process is ready. Resolves at the first report about the new process, and
+   * never rejects.
    */
   replace(file: string): Promise<void> {
     const start = new AbortController();
@@ -116,7 +135,7 @@ export class Supervisor implements AsyncDisposable {
       };
       this.#run(file, { signal, report })
         .catch((error) =>
-          report({ event: "failed", file, detail: String(error), running: this.#current.has(file) })
+          report({ event: "failed", file, detail: String(error), running: this.#servingByFile.has(file) })
         )
         .finally(resolve);
     });
@@ -127,27 +146,27 @@ export class Supervisor implements AsyncDisposable {
     const processes = this.#processesOf(file);
     this.#starts.get(file)?.abort();
     this.#starts.delete(file);
-    this.#current.delete(file);
-    for (const each of processes) each.stop();
+    this.#servingByFile.delete(file);
+    for (const child of processes) child.stop();
     if (processes.length > 0) this.#options.report({ event: "stopped", file });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const start of this.#starts.values()) start.abort();
-    this.#current.clear();
-    await Promise.all([...this.#alive].map((each) => each.endWithin(STOP_TIMEOUT)));
+    this.#servingByFile.clear();
+    await Promise.all([...this.#liveProcesses].map((child) => child.endWithin(STOP_TIMEOUT)));
     process.off("exit", this.#killAll);
   }
 
   /** Runs one process of a file, from its start to its end. */
-  async #run(file: string, start: Start): Promise<void> {
+  async #run(file: string, start: StartAttempt): Promise<void> {
     const { signal, report } = start;
     const { runtimes } = this.#options;
     const runtime = await (start.isSecondTry ? runtimes.of(file) : runtimes.choose(file));
     signal.throwIfAborted();
-    if (this.#debugPorts.areFixed || this.#withFixedPort.has(file)) {
-      this.#current.delete(file);
-      await Promise.all(this.#processesOf(file).map((old) => old.endWithin(RELEASE_TIMEOUT)));
+    if (this.#debugPorts.areFixed || this.#filesWithFixedPort.has(file)) {
+      this.#servingByFile.delete(file);
+      await Promise.all(this.#processesOf(file).map((old) => old.endWithin(PORT_RELEASE_TIMEOUT)));
     }
     signal.throwIfAborted();
     const overlaps = this.#processesOf(file).length > 0;
@@ -156,8 +175,8 @@ export class Supervisor implements AsyncDisposable {
       runtime,
       runtimeArgs: this.#debugPorts.argumentsFor(file, runtime),
     });
-    this.#alive.add(next);
-    void next.ended.then(() => this.#alive.delete(next));
+    this.#liveProcesses.add(next);
+    void next.ended.then(() => this.#liveProcesses.delete(next));
     if (overlaps) {
       void next.portTaken.then(() => signal.aborted ? undefined : this.#replaceWithoutOverlap(file));
     }
@@ -168,17 +187,17 @@ export class Supervisor implements AsyncDisposable {
     if (nodeOf !== undefined) return await this.#serve(next, nodeOf, start);
     const detail = next.hasSucceeded ? NO_SERVICE : await next.ended;
     const broken = await this.#options.brokenFile(file);
-    // The change may need another runtime, as the first decorator of a file does.
-    const mayMove = !next.hasSucceeded && !start.isSecondTry;
-    if (mayMove && await runtimes.moveOn(file, runtime)) {
+    // After a crash, try another runtime once: the edit may need it, such as when a file gets its first decorator.
+    const maySwitchRuntime = !next.hasSucceeded && !start.isSecondTry;
+    if (maySwitchRuntime && await runtimes.moveOn(file, runtime)) {
       return await this.#run(file, { ...start, isSecondTry: true });
     }
     const cause = broken ? { broken } : { hint: runtimeHint(file, runtime) };
-    report({ event: "failed", file, detail, running: this.#current.has(file), ...cause });
+    report({ event: "failed", file, detail, running: this.#servingByFile.has(file), ...cause });
   }
 
   #replaceWithoutOverlap(file: string): Promise<void> {
-    this.#withFixedPort.add(file);
+    this.#filesWithFixedPort.add(file);
     this.#options.report({
       event: "starting",
       file,
@@ -188,17 +207,17 @@ export class Supervisor implements AsyncDisposable {
   }
 
   /**
-   * Waits until a new process is registered, and is ready or has no ready process to wait for. Returns `undefined` if the
-   * process ends before that.
+   * Waits until a new process may serve: it is registered, and either it is ready or there is no ready old process.
+   * Returns `undefined` if the process ends before that.
    */
   async #untilMayServe(
     { file, id, pid, ended }: ServiceProcess,
-    { signal, report }: Start,
+    { signal, report }: StartAttempt,
   ): Promise<NodeOf | undefined> {
     const { registry, clock } = this.#options;
-    const slow = clock.after(SLOW_START, () => {
+    const slowStartTimer = clock.after(SLOW_START_THRESHOLD, () => {
       const detail = `has not registered in the ${placeOf(registry)} after ${
-        SLOW_START / 1_000
+        SLOW_START_THRESHOLD / 1_000
       } s; still waiting`;
       report({ event: "starting", file, detail });
     });
@@ -206,35 +225,35 @@ export class Supervisor implements AsyncDisposable {
     const mayServe = (nodeOf: NodeOf): boolean => {
       const node = nodeOf(id);
       if (node === undefined) return false;
-      slow.cancel();
-      const old = this.#current.get(file);
+      slowStartTimer.cancel();
+      const old = this.#servingByFile.get(file);
       const oldNode = old && nodeOf(old.id);
       if (isReady(node) || oldNode === undefined || !isReady(oldNode)) return true;
       if (!isWaiting) report({ event: "waiting", file, pid, unready: node.metadata[UNREADY]! });
       isWaiting = true;
       return false;
     };
-    const over = new AbortController();
+    const waitController = new AbortController();
     const outcome = await Promise.race([
-      untilNodes(registry, mayServe, AbortSignal.any([signal, over.signal])),
+      untilNodes(registry, mayServe, AbortSignal.any([signal, waitController.signal])),
       ended,
     ])
       .finally(() => {
-        slow.cancel();
-        over.abort();
+        slowStartTimer.cancel();
+        waitController.abort();
       });
     signal.throwIfAborted();
     if (outcome === undefined) throw new Error(`the ${placeOf(registry)} cannot be watched`);
     return typeof outcome === "function" ? outcome : undefined;
   }
 
-  async #serve(next: ServiceProcess, nodeOf: NodeOf, { report }: Start): Promise<void> {
+  async #serve(next: ServiceProcess, nodeOf: NodeOf, { report }: StartAttempt): Promise<void> {
     const { file, id, pid, ended, startedAt, runtime } = next;
     const ms = Math.round(performance.now() - startedAt);
-    const old = this.#current.get(file);
-    this.#current.set(file, next);
+    const old = this.#servingByFile.get(file);
+    this.#servingByFile.set(file, next);
     if (old !== undefined) {
-      await delay(HANDOVER);
+      await delay(HANDOVER_DELAY);
       old.stop();
     }
     const unready = nodeOf(id)!.metadata[UNREADY];
@@ -248,16 +267,17 @@ export class Supervisor implements AsyncDisposable {
       ...unready !== undefined && { unready },
     });
     const detail = await ended;
-    if (this.#current.get(file) !== next) return;
-    this.#current.delete(file);
-    // A later start that has failed leaves this process in charge, so its end is still news.
+    if (this.#servingByFile.get(file) !== next) return;
+    this.#servingByFile.delete(file);
+    // Report through the supervisor, and not through this start, which a later start may have silenced. If that later
+    // start failed, this process was still serving, so its end must be reported.
     if (!this.#options.signal.aborted) this.#options.report({ event: "ended", file, detail });
   }
 
   #processesOf(file: string): readonly ServiceProcess[] {
-    return [...this.#alive].filter((each) => each.file === file);
+    return [...this.#liveProcesses].filter((child) => child.file === file);
   }
 }
 
-/** One start of a file. The next start aborts its signal, and silences its reports. */
-type Start = Pick<SupervisorOptions, "signal" | "report"> & { readonly isSecondTry?: boolean };
+/** One attempt to start a file. The next start of the file aborts this attempt's signal, and silences its reports. */
+type StartAttempt = Pick<SupervisorOptions, "signal" | "report"> & { readonly isSecondTry?: boolean };

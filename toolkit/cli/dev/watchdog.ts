@@ -1,8 +1,9 @@
 /**
- * Ends the children of `muon dev` if it dies without ending them, as by SIGKILL.
+ * Ends the child processes of `muon dev` if `muon dev` dies without ending them, such as by SIGKILL.
  *
- * A small process reads their ids from a pipe, which the system closes however `muon dev` ends. The children take no part, so
- * this also ends one that hangs, that is halted in a debugger, or that has not loaded muon yet.
+ * A small watchdog process reads the children's process ids from a pipe. The operating system closes that pipe however
+ * `muon dev` ends. The children need not cooperate, so this also ends a child that hangs, is halted in a debugger, or
+ * has not loaded muon yet.
  *
  * @module
  */
@@ -13,12 +14,15 @@ import process from "node:process";
 import { RUNTIME_VARIABLES } from "./program.ts";
 
 /** How long a child has to stop gracefully, in ms. */
-const GRACE = 1_500;
-/** Time between two looks at the children, in ms. The system may give the id of one that has ended to another process. */
-const INTERVAL = 50;
+const GRACE_PERIOD = 1_500;
+/**
+ * Time between two checks of whether the children still run, in ms. Ended children are dropped quickly, because the
+ * system may reuse their ids for other processes.
+ */
+const POLL_INTERVAL = 50;
 
-/** The watchdog's program. Each line of its input has the ids of all children. */
-const PROGRAM = `import("node:process").then(({ default: process }) => {
+/** The source code of the watchdog. Each line of its input lists the process ids of all current children. */
+const WATCHDOG_SCRIPT = `import("node:process").then(({ default: process }) => {
   let text = "";
   let ids = [];
   const send = (signal) => ids = ids.filter((id) => { try { return process.kill(id, signal); } catch { return false; } });
@@ -28,15 +32,18 @@ const PROGRAM = `import("node:process").then(({ default: process }) => {
     if (lines.length > 0) ids = JSON.parse(lines.at(-1));
   }).on("end", async () => {
     send("SIGTERM");
-    for (let waited = 0; waited < ${GRACE} && send(0).length > 0; waited += ${INTERVAL}) {
-      await new Promise((resolve) => setTimeout(resolve, ${INTERVAL}));
+    for (let waited = 0; waited < ${GRACE_PERIOD} && send(0).length > 0; waited += ${POLL_INTERVAL}) {
+      await new Promise((resolve) => setTimeout(resolve, ${POLL_INTERVAL}));
     }
     send("SIGKILL");
   });
 })`;
 
-/** Variables with which the watchdog would load the project's code, or open a debugger's port. */
-const RUNTIME_OPTIONS = /^(?:NODE_OPTIONS|BUN_OPTIONS|BUN_INSPECT\w*)$/;
+/**
+ * Matches the variables that the watchdog must not inherit, because they would make it load the project's code, or open
+ * a debugger's port.
+ */
+const EXCLUDED_VARIABLES = /^(?:NODE_OPTIONS|BUN_OPTIONS|BUN_INSPECT\w*)$/;
 
 const children = new Set<number>();
 let watchdog: ChildProcess | undefined;
@@ -46,37 +53,38 @@ export function endWithThisProcess(child: ChildProcess): void {
   const { pid } = child;
   if (pid === undefined) return;
   children.add(pid);
-  tell();
+  notifyWatchdog();
   child.once("exit", () => {
     children.delete(pid);
-    tell();
+    notifyWatchdog();
   });
 }
 
-function tell(): void {
-  const { stdin } = watchdog ??= start();
+function notifyWatchdog(): void {
+  const { stdin } = watchdog ??= startWatchdog();
   stdin?.write(`${JSON.stringify([...children])}\n`);
   if (children.size > 0) return;
   stdin?.end();
   watchdog = undefined;
 }
 
-function start(): ChildProcess {
-  const args = "Deno" in globalThis ? ["eval", "--no-config", PROGRAM] : ["-e", PROGRAM];
-  const inherited = Object.entries(process.env).filter(([name]) => !RUNTIME_OPTIONS.test(name));
-  const started = spawn(process.execPath, args, {
-    // In the project's folder, Bun would run what `bunfig.toml` preloads.
+function startWatchdog(): ChildProcess {
+  const args = "Deno" in globalThis ? ["eval", "--no-config", WATCHDOG_SCRIPT] : ["-e", WATCHDOG_SCRIPT];
+  const inherited = Object.entries(process.env).filter(([name]) => !EXCLUDED_VARIABLES.test(name));
+  const spawned = spawn(process.execPath, args, {
+    // Run outside the project's folder, where Bun would run the preload scripts of `bunfig.toml`.
     cwd: dirname(process.execPath),
     env: { ...Object.fromEntries(inherited), ...RUNTIME_VARIABLES },
     stdio: ["pipe", "ignore", "ignore"],
-    // The signals of the terminal must not reach it.
+    // Detach the watchdog, so that the terminal's signals do not reach it.
     detached: true,
     windowsHide: true,
   });
-  // Without a watchdog, `muon dev` still works. The next change of its children starts another.
+  // If the watchdog fails, forget it: `muon dev` works without it, and starts a new one the next time a child starts or
+  // ends.
   const forget = (): void => {
-    if (watchdog === started) watchdog = undefined;
+    if (watchdog === spawned) watchdog = undefined;
   };
-  started.on("error", forget).on("exit", forget).stdin?.on("error", forget);
-  return started;
+  spawned.on("error", forget).on("exit", forget).stdin?.on("error", forget);
+  return spawned;
 }

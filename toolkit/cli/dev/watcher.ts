@@ -1,6 +1,6 @@
 /**
- * Waits for files to change. It compares their times again and again: that works in containers and on network drives,
- * too. The system's notifications only shorten the wait.
+ * Waits for files to change. It polls their modification times, which also works in containers and on network drives.
+ * The operating system's notifications only shorten the wait.
  *
  * @module
  */
@@ -10,37 +10,38 @@ import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { changedFiles, readSources, readStamps, type Sources } from "./sources.ts";
 
-/** Time between two looks at the files, in ms. */
-const INTERVAL = 100;
-/** How long a changed file must stay the same, in ms: an editor may still be writing. */
-const SETTLE = 10;
+/** Time between two polls of the files, in ms. */
+const POLL_INTERVAL = 100;
+/** How long a changed file must stay unchanged before it is reported, in ms, because an editor may still be writing it. */
+const SETTLE_TIME = 10;
 
-/** What is watched. */
+/** The files and folders to watch. */
 export interface Scope {
   /** Files of any kind, which need not exist. */
   readonly files: readonly string[];
-  /** Folders whose sources are watched. */
+  /** Folders whose source files are watched. */
   readonly folders: readonly string[];
 }
 
-/** Watches files and folders. Its methods must be called one after the other. */
+/** Watches files and folders. Its methods must not be called concurrently. */
 export class Watcher implements Disposable {
   readonly #files = new Set<string>();
   readonly #folders = new Set<string>();
   readonly #notifiers = new Map<string, FSWatcher>();
-  #known: Sources = new Map();
+  #lastStats: Sources = new Map();
   #notified = Promise.withResolvers<void>();
 
   /** The watched files that exist. */
   get files(): readonly string[] {
-    return [...this.#known.keys()];
+    return [...this.#lastStats.keys()];
   }
 
   /**
-   * Watches further files and folders.
+   * Adds files and folders to watch.
    *
-   * @param readAt When a process may first have read them, in ms since the epoch. A later write counts as a change.
-   * @throws {CommandError} If the system fails.
+   * @param readAt The earliest time at which a process may have read the files, in ms since the epoch. A later write
+   *   counts as a change.
+   * @throws {CommandError} If the file system fails.
    */
   async add(scope: Scope, readAt: number = Infinity): Promise<void> {
     const files = scope.files.filter((file) => !this.#files.has(file));
@@ -48,28 +49,28 @@ export class Watcher implements Disposable {
     for (const folder of folders) this.#folders.add(folder);
     for (const file of files) {
       this.#files.add(file);
-      this.#listenIn(dirname(file));
+      this.#watchFolder(dirname(file));
     }
-    const found = [...await read({ files, folders })].filter(([, { mtimeMs }]) => mtimeMs < readAt);
-    this.#known = new Map([...found, ...this.#known]);
+    const found = [...await readScope({ files, folders })].filter(([, { mtimeMs }]) => mtimeMs < readAt);
+    this.#lastStats = new Map([...found, ...this.#lastStats]);
   }
 
   /**
    * Waits until files are changed, added or deleted, and returns them.
    *
-   * @throws {CommandError} If the system fails. The next call still finds the changes.
+   * @throws {CommandError} If the file system fails. The next call still finds the changes.
    */
   async next(signal: AbortSignal): Promise<readonly string[]> {
     for (;;) {
-      await Promise.race([delay(INTERVAL, undefined, { signal }), this.#notified.promise]);
+      await Promise.race([delay(POLL_INTERVAL, undefined, { signal }), this.#notified.promise]);
       this.#notified = Promise.withResolvers();
-      const now = await read({ files: [...this.#files], folders: [...this.#folders] });
-      const changed = changedFiles(this.#known, now);
+      const currentStats = await readScope({ files: [...this.#files], folders: [...this.#folders] });
+      const changed = changedFiles(this.#lastStats, currentStats);
       if (changed.length === 0) continue;
-      await delay(SETTLE, undefined, { signal });
-      const later = await readStamps(changed);
-      if (changedFiles(now, later).some((file) => changed.includes(file))) continue;
-      this.#known = now;
+      await delay(SETTLE_TIME, undefined, { signal });
+      const settledStats = await readStamps(changed);
+      if (changedFiles(currentStats, settledStats).some((file) => changed.includes(file))) continue;
+      this.#lastStats = currentStats;
       return changed;
     }
   }
@@ -78,7 +79,7 @@ export class Watcher implements Disposable {
     for (const notifier of this.#notifiers.values()) notifier.close();
   }
 
-  #listenIn(folder: string): void {
+  #watchFolder(folder: string): void {
     if (this.#notifiers.has(folder)) return;
     try {
       const notifier = watch(folder, (_, name) => {
@@ -86,13 +87,13 @@ export class Watcher implements Disposable {
       });
       this.#notifiers.set(folder, notifier.on("error", () => notifier.close()));
     } catch {
-      // The next look finds the change.
+      // Ignore a folder that cannot be watched, because the next poll finds the change anyway.
     }
   }
 }
 
-async function read({ files, folders }: Scope): Promise<Sources> {
+async function readScope({ files, folders }: Scope): Promise<Sources> {
   const sources = await Promise.all(folders.map((folder) => readSources(folder, [])));
-  const others = await readStamps(files.filter((file) => !sources.some((found) => found.has(file))));
-  return new Map([...sources, others].flatMap((found) => [...found]));
+  const otherStats = await readStamps(files.filter((file) => !sources.some((found) => found.has(file))));
+  return new Map([...sources, otherStats].flatMap((found) => [...found]));
 }

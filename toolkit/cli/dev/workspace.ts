@@ -13,20 +13,23 @@ import { isInside, linkedPackages, packageOf, realPath } from "./paths.ts";
 import type { Watcher } from "./watcher.ts";
 import { ENV_FILES } from "./env_files.ts";
 
-/** Hints that a file loads code which no import graph shows. A wrong match only costs a restart. */
-const LOADS_CODE = /\b(?:import|require)\((?!\s*["'][^"']*["']\s*[,)])|\b(?:Worker|fork|createRequire)\(/;
+/**
+ * Matches code that loads modules dynamically, which an import graph does not show. A false match only causes an
+ * unnecessary restart.
+ */
+const DYNAMIC_LOAD = /\b(?:import|require)\((?!\s*["'][^"']*["']\s*[,)])|\b(?:Worker|fork|createRequire)\(/;
 
 /** What an entry file depends on. */
 interface Dependencies extends ImportGraph {
-  /** Whether the entry may load any file beside those of its graph. */
+  /** Whether the entry may dynamically load files that are not in its import graph. */
   readonly mayLoadMore: boolean;
-  /** The folders of its packages. */
+  /** The folders of the packages that the entry uses. */
   readonly packages: ReadonlySet<string>;
 }
 
 /** Options of {@link Workspace}. */
 export interface WorkspaceOptions {
-  /** The working directory, which the watcher has already. */
+  /** The working directory, which the watcher already watches. */
   readonly folder: string;
   /** Arguments of the runtime. */
   readonly runtimeArgs: readonly string[];
@@ -34,7 +37,7 @@ export interface WorkspaceOptions {
   readonly runtimes?: FileRuntimes;
 }
 
-/** Knows what entry files import, and has those files watched. */
+/** Tracks what the entry files import, and adds those files to the watcher. */
 export class Workspace {
   readonly #watcher: Watcher;
   readonly #options: WorkspaceOptions;
@@ -46,60 +49,70 @@ export class Workspace {
   }
 
   /**
-   * Reads the imports of entry files anew. Call this when they start; they need not wait for it.
+   * Reads the imports of entry files again. Call this when their processes start; the start does not have to wait for
+   * the result.
    *
-   * @throws {CommandError} If the system fails.
+   * @throws {CommandError} If the file system fails.
    */
   async track(entries: readonly string[]): Promise<void> {
     const { folder } = this.#options;
     const readAt = Date.now();
     for (const entry of entries) this.#dependencies.set(entry, dependenciesOf(entry, this.#options));
-    const all = await Promise.all(entries.map((entry) => this.#dependencies.get(entry)!));
+    const allDependencies = await Promise.all(entries.map((entry) => this.#dependencies.get(entry)!));
     const isSibling = (other: string): boolean => !isInside(other, folder) && !isInside(folder, other);
     await this.#watcher.add({
-      files: [...new Set([...entries, ...all.flatMap(({ files }) => [...files])])],
-      folders: [...new Set(all.flatMap(({ packages }) => [...packages]))].filter(isSibling),
+      files: [...new Set([...entries, ...allDependencies.flatMap(({ files }) => [...files])])],
+      folders: [...new Set(allDependencies.flatMap(({ packages }) => [...packages]))].filter(isSibling),
     }, readAt);
   }
 
-  /** Returns the file with a syntax error that an entry imports. */
+  /** Returns a file with a syntax error among the imports of an entry, if there is one. */
   async brokenFile(entry: string): Promise<string | undefined> {
     return (await this.#dependencies.get(entry))?.broken;
   }
 
   /**
-   * Returns those of `entries` that must start after a change, including new entries. Forgets all other entries.
+   * Returns the entries that must be started or restarted after a change, including new entries. It also stops tracking
+   * the entries that are no longer in `entries`.
    *
-   * @param site The entry that is the file of a site. It starts only for files that it may import itself.
+   * @param site The entry that is the site's file. It restarts only for files that it may import itself.
    */
   async affected(
     changed: readonly string[],
     entries: readonly string[],
     site?: string,
   ): Promise<readonly string[]> {
-    const known = new Map<string, Dependencies>();
+    const dependenciesByEntry = new Map<string, Dependencies>();
     for (const [entry, dependencies] of this.#dependencies) {
-      known.set(entry, await dependencies);
+      dependenciesByEntry.set(entry, await dependencies);
       if (!entries.includes(entry)) this.#dependencies.delete(entry);
     }
-    const all = [...known.values()];
-    const modules = changed.filter((file) => !known.has(file) && !entries.includes(file)).map(realPath);
-    const imported = modules.filter((file) => all.some(({ files }) => files.has(file)));
+    const allDependencies = [...dependenciesByEntry.values()];
+    const modules = changed.filter((file) => !dependenciesByEntry.has(file) && !entries.includes(file)).map(
+      realPath,
+    );
+    const imported = modules.filter((file) => allDependencies.some(({ files }) => files.has(file)));
     const markers = this.#watcher.files.filter((file) => PAGE_MARKER.test(basename(file)));
-    const unexplained = await withoutPages(modules.filter((file) => !imported.includes(file)), {
+    const unimported = await withoutPages(modules.filter((file) => !imported.includes(file)), {
       markers,
       entries,
     });
-    // A library or a flag may load such a file: for the users of its package, or for anybody if the package has none.
+    // A changed file that no entry imports may still be loaded by a library or a flag. So it affects the entries that
+    // use its package, or all entries if none uses that package.
     const mayUse = ({ packages }: Dependencies, file: string): boolean => {
-      const home = packageOf(file) ?? "";
-      return packages.has(home) || !all.some((other) => other.packages.has(home));
+      const filePackage = packageOf(file) ?? "";
+      return packages.has(filePackage) || !allDependencies.some((other) => other.packages.has(filePackage));
     };
     return entries.filter((entry) => {
-      const own = known.get(entry);
-      if (own === undefined || changed.some((file) => file === entry || own.files.has(file))) return true;
-      if (!own.isComplete || own.mayLoadMore) return imported.length + unexplained.length > 0;
-      return entry !== site && unexplained.some((file) => mayUse(own, file));
+      const entryDependencies = dependenciesByEntry.get(entry);
+      if (
+        entryDependencies === undefined ||
+        changed.some((file) => file === entry || entryDependencies.files.has(file))
+      ) return true;
+      if (!entryDependencies.isComplete || entryDependencies.mayLoadMore) {
+        return imported.length + unimported.length > 0;
+      }
+      return entry !== site && unimported.some((file) => mayUse(entryDependencies, file));
     });
   }
 }
@@ -111,7 +124,7 @@ async function dependenciesOf(
   const graph = await importGraph(entry, runtimeArgs, await runtimes?.of(entry));
   let mayLoadMore = false;
   for (const file of graph.files) {
-    mayLoadMore ||= SCRIPT.test(file) && LOADS_CODE.test(await readFile(file, "utf8").catch(() => ""));
+    mayLoadMore ||= SCRIPT.test(file) && DYNAMIC_LOAD.test(await readFile(file, "utf8").catch(() => ""));
   }
   const imported = [...graph.files].flatMap((file) => packageOf(file) ?? []);
   const declared = graph.isComplete && !mayLoadMore ? [] : linkedPackages(entry);

@@ -1,5 +1,5 @@
 /**
- * The events that wait, for `muon events`.
+ * Formats the backlog of waiting events for `muon events`.
  *
  * @module
  */
@@ -14,44 +14,45 @@ import { table } from "./table.ts";
 /** Returns the backlog as `--json` prints it. */
 export function backlogJson({ queues, scheduled, outboxes, left, stranded }: Backlog): object {
   const iso = (time: number | undefined) => time === undefined ? undefined : new Date(time).toISOString();
-  const ofQueue = (queue: ListedQueue) => ({ ...queue, oldest: iso(queue.oldest) });
-  const ofTimers = (topic: Backlog["scheduled"][number]) => ({ ...topic, next: iso(topic.next) });
+  const queueJson = (queue: ListedQueue) => ({ ...queue, oldest: iso(queue.oldest) });
+  const scheduledJson = (topic: Backlog["scheduled"][number]) => ({ ...topic, next: iso(topic.next) });
   return {
-    queues: queues.filter((queue) => !stranded?.queues.includes(queue)).map(ofQueue),
-    scheduled: scheduled.map(ofTimers),
+    queues: queues.filter((queue) => !stranded?.queues.includes(queue)).map(queueJson),
+    scheduled: scheduled.map(scheduledJson),
     outboxes: outboxes.map((outbox) => ({
       ...outbox,
       lanes: outbox.lanes.map((lane) => ({ ...lane, oldest: iso(lane.oldest), next: iso(lane.next) })),
     })),
-    left: left && { ...left, queues: left.queues.map(ofQueue) },
+    left: left && { ...left, queues: left.queues.map(queueJson) },
     stranded: stranded &&
-      { queues: stranded.queues.map(ofQueue), scheduled: stranded.scheduled.map(ofTimers) },
+      { queues: stranded.queues.map(queueJson), scheduled: stranded.scheduled.map(scheduledJson) },
   };
 }
 
-/** Returns the backlog as tables, each after an empty line. */
+/** Returns the backlog as text tables, each preceded by an empty line. */
 export function backlogText(
   { queues, scheduled, outboxes, left, stranded }: Backlog,
   { io, now }: { io: Io; now: number },
 ): string {
-  const since = (time: number | undefined) => time === undefined ? "–" : ago(Math.max(0, now - time) / 1_000);
+  const ageText = (time: number | undefined) =>
+    time === undefined ? "–" : ago(Math.max(0, now - time) / 1_000);
   const columns = (names: string, numbers: string) => [
     ...names.split(","),
     ...numbers.split(",").map((title) => ({ title, right: true })),
   ];
-  const section = (heads: ReturnType<typeof columns>, rows: readonly string[][]) =>
-    rows.length === 0 ? "" : `\n${table(heads, rows, { io })}`;
-  const ofQueues = (all: readonly ListedQueue[]) =>
+  const section = (sectionColumns: ReturnType<typeof columns>, rows: readonly string[][]) =>
+    rows.length === 0 ? "" : `\n${table(sectionColumns, rows, { io })}`;
+  const queueSection = (listedQueues: readonly ListedQueue[]) =>
     section(
       columns("TOPIC,QUEUE", "MEMBERS,WAITING,OLDEST"),
-      all.map((
+      listedQueues.map((
         { topic, queue, members, waiting, oldest },
-      ) => [topic, queue || "–", `${members}`, `${waiting}`, since(oldest)]),
+      ) => [topic, queue || "–", `${members}`, `${waiting}`, ageText(oldest)]),
     );
   return [
-    ofQueues(queues.filter((queue) => !stranded?.queues.includes(queue))),
+    queueSection(queues.filter((queue) => !stranded?.queues.includes(queue))),
     stranded?.queues.length
-      ? `\nLeft on muon's own broker by topics that are external now:${ofQueues(stranded.queues)}`
+      ? `\nLeft on muon's own broker by topics that are external now:${queueSection(stranded.queues)}`
       : "",
     section(
       columns("TOPIC", "FOR LATER,NEXT IN"),
@@ -64,7 +65,7 @@ export function backlogText(
       outboxes.flatMap(({ name, lanes }) =>
         lanes.map((
           { broker, waiting, oldest, scheduled },
-        ) => [name, broker, `${waiting}`, since(oldest), `${scheduled}`])
+        ) => [name, broker, `${waiting}`, ageText(oldest), `${scheduled}`])
       ),
     ),
     ...outboxes.map(({ name, refused, problem }) =>
@@ -76,11 +77,11 @@ export function backlogText(
     ),
     left === undefined
       ? ""
-      : `\nLeft in ${clean(left.path)}, the file of the broker sqlite:${ofQueues(left.queues)}`,
+      : `\nLeft in ${clean(left.path)}, the file of the broker sqlite:${queueSection(left.queues)}`,
   ].join("");
 }
 
-/** `1 event`, `2 events`. */
+/** Formats a number of events: `1 event`, `2 events`. */
 export function eventCount(count: number): string {
   return `${count} ${count === 1 ? "event" : "events"}`;
 }

@@ -1,11 +1,11 @@
 /**
- * Times for people.
+ * Formats durations for people to read.
  *
  * @module
  */
 
 /**
- * A duration in its largest unit.
+ * Formats a duration in its largest whole unit.
  *
  * @example
  * ```ts
@@ -19,17 +19,17 @@ export function ago(seconds: number): string {
   return `${Math.floor(seconds / 86_400)}d`;
 }
 
-/** Milliseconds with as many digits as say something: `0.4`, `25`. */
+/** Formats milliseconds with one decimal below 10, and with none otherwise: `0.4`, `25`. */
 export function millis(ms: number): string {
   return ms < 10 ? ms.toFixed(1) : String(Math.round(ms));
 }
 
 /**
- * A quantile of latencies that were counted in buckets, in ms, by interpolation within the bucket as Prometheus does it.
+ * Estimates a quantile of a latency histogram, in ms. It interpolates within the bucket, as Prometheus does.
  *
- * @param counts Calls in each bucket; the last number counts those beyond all.
- * @param buckets Upper bounds, in s.
- * @returns `undefined`, if there were no calls.
+ * @param counts The number of calls in each bucket. The last number counts the calls above the highest bound.
+ * @param buckets The upper bound of each bucket, in seconds.
+ * @returns `undefined` if there were no calls.
  */
 export function quantile(
   counts: readonly number[],
@@ -38,14 +38,14 @@ export function quantile(
 ): number | undefined {
   const total = counts.reduce((sum, count) => sum + count, 0);
   if (total === 0) return undefined;
-  let below = 0;
-  for (const [at, count] of counts.entries()) {
-    const from = buckets[at - 1] ?? 0;
-    const to = buckets[at];
-    if (below + count >= q * total && count > 0) {
-      return 1_000 * (to === undefined ? from : from + (to - from) * (q * total - below) / count);
+  let countBelow = 0;
+  for (const [index, count] of counts.entries()) {
+    const from = buckets[index - 1] ?? 0;
+    const to = buckets[index];
+    if (countBelow + count >= q * total && count > 0) {
+      return 1_000 * (to === undefined ? from : from + (to - from) * (q * total - countBelow) / count);
     }
-    below += count;
+    countBelow += count;
   }
   return 1_000 * (buckets.at(-1) ?? 0);
 }

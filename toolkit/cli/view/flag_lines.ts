@@ -8,7 +8,7 @@ import type { OwnFlags } from "../../../plugin.ts";
 import { FLAGS, seconds } from "../../../runtime/config/flag_table.ts";
 import { type Command, COMMON_FLAGS } from "../command.ts";
 
-const VALUES = {
+const VALUE_PLACEHOLDERS = {
   boolean: "",
   string: " TEXT",
   number: " N",
@@ -17,23 +17,27 @@ const VALUES = {
   pairs: " K=V",
 } as const;
 
-/** Returns a line for each flag that a command has beside those of `muon help flags`. */
+/** Returns a help line for each flag that a command has in addition to those of `muon help flags`. */
 export function commandFlagLines({ flags, serviceFlags = [] }: Command): readonly string[] {
   return flagLines({ ...flags, ...asOwnFlags(serviceFlags), ...COMMON_FLAGS });
 }
 
-/** Returns a line for each flag. */
+/** Returns a help line for each flag. */
 export function flagLines(flags: OwnFlags): readonly string[] {
-  const heads = Object.entries(flags).map(([name, { type }]) => `--${name}${VALUES[type]}`);
-  const width = Math.max(...heads.map((head) => head.length));
-  return Object.values(flags).map(({ help, type, default: initial }, at) => {
-    const shown = type === "duration" && typeof initial === "number" ? seconds(initial) : initial;
-    const note = initial === undefined || help.includes("(default") ? "" : ` (default: ${shown})`;
-    return `${heads[at]!.padEnd(width)}  ${help}${note}`;
+  const usages = Object.entries(flags).map(([name, { type }]) => `--${name}${VALUE_PLACEHOLDERS[type]}`);
+  const width = Math.max(...usages.map((usage) => usage.length));
+  return Object.values(flags).map(({ help, type, default: defaultValue }, index) => {
+    const shownDefault = type === "duration" && typeof defaultValue === "number"
+      ? seconds(defaultValue)
+      : defaultValue;
+    const defaultText = defaultValue === undefined || help.includes("(default")
+      ? ""
+      : ` (default: ${shownDefault})`;
+    return `${usages[index]!.padEnd(width)}  ${help}${defaultText}`;
   });
 }
 
-/** Describes flags of services like a command's own. */
+/** Converts service flags to the format of a command's own flags. */
 function asOwnFlags(names: readonly string[]): OwnFlags {
   return Object.fromEntries(names.map((name) => {
     const { kind, help } = FLAGS[name]!;

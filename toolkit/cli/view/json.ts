@@ -1,17 +1,17 @@
 /**
- * Values as JSON text, for people and for programs.
+ * Formats values as JSON text, for people and for programs.
  *
  * @module
  */
 
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 
-/** Lists and objects within one another that are shown; a value that holds itself has no end. */
+/** The deepest nesting of lists and objects that is shown. The limit ends the output of a value that contains itself. */
 const MAX_DEPTH = 64;
 
 /**
- * A value as JSON on one line. What JSON does not have is written in its nearest form: a date as ISO text, bytes as base64,
- * a `bigint` with all its digits, a `Map` as an object or a list of pairs.
+ * Formats a value as JSON on one line. Types that JSON lacks are written in the closest format: a date as ISO text,
+ * bytes as base64, a `bigint` with all its digits, a `Map` as an object or a list of pairs.
  *
  * @example
  * ```ts
@@ -19,13 +19,13 @@ const MAX_DEPTH = 64;
  * ```
  */
 export function jsonLine(value: unknown): string {
-  return write(value, { width: 0, indent: 0, depth: 0, spaced: false });
+  return formatValue(value, { width: 0, indent: 0, depth: 0, spaced: false });
 }
 
 /**
- * A value as JSON for people: a value that fits the width takes one line.
+ * Formats a value as indented JSON for people. A value that fits the width takes one line.
  *
- * @param width Columns. @default {80}
+ * @param width The available width, in columns. @default {80}
  *
  * @example
  * ```ts
@@ -33,42 +33,44 @@ export function jsonLine(value: unknown): string {
  * ```
  */
 export function jsonText(value: unknown, width = 80): string {
-  return write(value, { width, indent: 0, depth: 0, spaced: true });
+  return formatValue(value, { width, indent: 0, depth: 0, spaced: true });
 }
 
-interface How {
+interface Layout {
   readonly width: number;
   readonly indent: number;
   readonly depth: number;
   readonly spaced: boolean;
 }
 
-function write(given: unknown, how: How): string {
-  const value = plain(given);
+function formatValue(original: unknown, layout: Layout): string {
+  const value = toJsonValue(original);
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) {
     return escaped(JSON.stringify(value) ?? "null");
   }
-  if (how.depth >= MAX_DEPTH) return `"…"`;
+  if (layout.depth >= MAX_DEPTH) return `"…"`;
   const isList = Array.isArray(value);
   const [open, close] = isList ? "[]" : "{}";
-  const parts = (inner: How): readonly string[] =>
-    isList ? value.map((item) => write(item, inner)) : Object.entries(value)
+  const formatMembers = (inner: Layout): readonly string[] =>
+    isList ? value.map((item) => formatValue(item, inner)) : Object.entries(value)
       .filter(([, item]) => item !== undefined && typeof item !== "function")
-      .map(([key, item]) => `${escaped(JSON.stringify(key))}:${how.spaced ? " " : ""}${write(item, inner)}`);
-  const inside = { ...how, depth: how.depth + 1 };
-  if (!how.spaced) return `${open}${parts(inside).join(",")}${close}`;
-  const flat = parts({ ...inside, width: Infinity });
+      .map(([key, item]) =>
+        `${escaped(JSON.stringify(key))}:${layout.spaced ? " " : ""}${formatValue(item, inner)}`
+      );
+  const nestedLayout = { ...layout, depth: layout.depth + 1 };
+  if (!layout.spaced) return `${open}${formatMembers(nestedLayout).join(",")}${close}`;
+  const flat = formatMembers({ ...nestedLayout, width: Infinity });
   if (flat.length === 0) return `${open}${close}`;
   const space = isList ? "" : " ";
   const line = `${open}${space}${flat.join(", ")}${space}${close}`;
-  if (line.length <= how.width - how.indent) return line;
-  const margin = " ".repeat(how.indent + 2);
-  const lines = parts({ ...inside, indent: how.indent + 2 }).map((part) => margin + part);
-  return `${open}\n${lines.join(",\n")}\n${" ".repeat(how.indent)}${close}`;
+  if (line.length <= layout.width - layout.indent) return line;
+  const margin = " ".repeat(layout.indent + 2);
+  const lines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((part) => margin + part);
+  return `${open}\n${lines.join(",\n")}\n${" ".repeat(layout.indent)}${close}`;
 }
 
-function plain(value: unknown): unknown {
+function toJsonValue(value: unknown): unknown {
   if (typeof value === "number" && !Number.isFinite(value)) return String(value);
   if (typeof value !== "object" || value === null) return value;
   if (ArrayBuffer.isView(value)) {
@@ -84,10 +86,10 @@ function plain(value: unknown): unknown {
   return typeof toJSON === "function" ? toJSON.call(value) : value;
 }
 
-/** Escapes the control characters beyond ASCII in JSON text. JSON leaves them as they are, and a terminal obeys them. */
+/** Escapes the non-ASCII control characters in JSON text. JSON leaves them unescaped, and a terminal would act on them. */
 export function escaped(text: string): string {
   return text.replaceAll(
     /[\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g,
-    (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }

@@ -1,6 +1,7 @@
 /**
- * What the methods of `muon.db`, `muon.kv` and `muon.sync` take and give. They check their inputs without schemas. Schemas
- * would enter their records, where they decide which nodes the clients of earlier releases call.
+ * The input and output types of the methods of `muon.db`, `muon.kv` and `muon.sync`, for display. These services check
+ * their inputs without schemas, because schemas would appear in their registry records, and would there affect which
+ * nodes the clients of earlier releases call.
  *
  * @module
  */

@@ -1,25 +1,26 @@
 /**
- * Text for people: colours, and texts of others without what would move the cursor.
+ * Prepares text for a terminal: adds colours, and removes control characters from text that other programs have
+ * written.
  *
  * @module
  */
 
-/** Colours text, or leaves it as it is. */
+/** Functions that colour a text, or leave it unchanged if colours are off. */
 export interface Style {
-  /** Less important. */
+  /** Styles less important text. */
   dim(text: string): string;
-  /** Names. */
+  /** Styles names. */
   bold(text: string): string;
-  /** What is broken. */
+  /** Styles errors and failures. */
   red(text: string): string;
-  /** What is well. */
+  /** Styles successes. */
   green(text: string): string;
-  /** What to look at. */
+  /** Styles warnings. */
   yellow(text: string): string;
 }
 
 const paint = (code: number) => (text: string) => text === "" ? "" : `\x1b[${code}m${text}\x1b[0m`;
-const same = (text: string) => text;
+const unchanged = (text: string) => text;
 const COLOURED: Style = {
   dim: paint(2),
   bold: paint(1),
@@ -27,45 +28,45 @@ const COLOURED: Style = {
   green: paint(32),
   yellow: paint(33),
 };
-const PLAIN: Style = { dim: same, bold: same, red: same, green: same, yellow: same };
+const PLAIN: Style = { dim: unchanged, bold: unchanged, red: unchanged, green: unchanged, yellow: unchanged };
 
-/** The colours of an output. */
+/** Returns the style for an output: coloured or plain. */
 export function styleOf({ colour }: { readonly colour: boolean }): Style {
   return colour ? COLOURED : PLAIN;
 }
 
-/** A text that any program may have written, on one line and without control characters. */
+/** Makes untrusted text safe for a terminal: puts it on one line, and replaces its control characters. */
 export function clean(text: string): string {
   return text.replaceAll(/(?:\r?\n|\t)[ \t]*/g, " ").replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, "\ufffd");
 }
 
-/** Columns that a text takes, without its colours. */
+/** Returns the number of terminal columns that a text takes, ignoring colour codes. */
 export function widthOf(text: string): number {
   // deno-lint-ignore no-control-regex
-  const bare = text.includes("\x1b") ? text.replaceAll(/\x1b\[\d+m/g, "") : text;
-  if (/^[\x20-\x7e]*$/.test(bare)) return bare.length;
+  const uncoloured = text.includes("\x1b") ? text.replaceAll(/\x1b\[\d+m/g, "") : text;
+  if (/^[\x20-\x7e]*$/.test(uncoloured)) return uncoloured.length;
   let width = 0;
-  for (const letter of bare) {
-    if (/\p{M}/u.test(letter)) continue;
+  for (const character of uncoloured) {
+    if (/\p{M}/u.test(character)) continue;
     // East Asian letters and emoji take two columns.
     width +=
       /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6]|\p{Emoji_Presentation}/u
-          .test(letter)
+          .test(character)
         ? 2
         : 1;
   }
   return width;
 }
 
-/** The beginning of a text without colours that fits into so many columns. */
+/** Truncates a text without colour codes to a number of columns, and marks the cut with `…`. */
 export function cut(text: string, width: number): string {
   if (widthOf(text) <= width) return text;
-  let kept = "";
-  let used = 0;
-  for (const letter of text) {
-    used += widthOf(letter);
-    if (used > width - 1) break;
-    kept += letter;
+  let prefix = "";
+  let usedWidth = 0;
+  for (const character of text) {
+    usedWidth += widthOf(character);
+    if (usedWidth > width - 1) break;
+    prefix += character;
   }
-  return `${kept}…`;
+  return `${prefix}…`;
 }

@@ -1,5 +1,5 @@
 /**
- * JSON Schemas as one would write them in TypeScript.
+ * Formats JSON Schemas in the style of TypeScript types.
  *
  * @module
  */
@@ -7,14 +7,14 @@
 import type { ValueRecord } from "../../../plugin.ts";
 import { isObject, type Schema, targetOf } from "../../../web/openapi/json_schema.ts";
 
-/** Objects within one another that are shown. */
+/** The deepest nesting of objects that is shown. */
 const MAX_DEPTH = 8;
 
 /**
- * A schema as a type.
+ * Formats a schema as a TypeScript-like type.
  *
  * @param schema JSON Schema.
- * @returns `any`, where it says nothing.
+ * @returns The type's text, with `any` wherever the schema does not specify a type.
  *
  * @example
  * ```ts
@@ -25,35 +25,41 @@ export function typeText(schema: unknown): string {
   return typeOf(schema, { root: schema, depth: 0 });
 }
 
-interface Within {
+interface SchemaPosition {
   readonly root: unknown;
   readonly depth: number;
 }
 
-function typeOf(given: unknown, { root, depth }: Within): string {
-  if (!isObject(given) || depth > MAX_DEPTH) return "any";
-  const inner = (schema: unknown) => typeOf(schema, { root, depth: depth + 1 });
-  const { $ref, type = given["x-type"], format } = given;
-  if (typeof $ref === "string") return depth > 2 ? nameOf($ref) : inner(targetOf($ref, Object(root)));
-  if ("const" in given) return JSON.stringify(given.const);
-  if (Array.isArray(given.enum)) return given.enum.map((value) => JSON.stringify(value)).join(" | ");
-  const choices = given.anyOf ?? given.oneOf;
-  if (Array.isArray(choices)) return [...new Set(choices.map(inner))].join(" | ");
-  if (Array.isArray(given.allOf)) {
-    return given.allOf.map(inner).map((part) => hasOperator(part) ? `(${part})` : part).join(" & ");
+function typeOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
+  if (!isObject(schemaNode) || depth > MAX_DEPTH) return "any";
+  const nestedTypeOf = (schema: unknown) => typeOf(schema, { root, depth: depth + 1 });
+  const { $ref, type = schemaNode["x-type"], format } = schemaNode;
+  if (typeof $ref === "string") return depth > 2 ? nameOf($ref) : nestedTypeOf(targetOf($ref, Object(root)));
+  if ("const" in schemaNode) return JSON.stringify(schemaNode.const);
+  if (Array.isArray(schemaNode.enum)) {
+    return schemaNode.enum.map((value) => JSON.stringify(value)).join(" | ");
+  }
+  const choices = schemaNode.anyOf ?? schemaNode.oneOf;
+  if (Array.isArray(choices)) return [...new Set(choices.map(nestedTypeOf))].join(" | ");
+  if (Array.isArray(schemaNode.allOf)) {
+    return schemaNode.allOf.map(nestedTypeOf).map((part) => hasOperator(part) ? `(${part})` : part).join(
+      " & ",
+    );
   }
   if (Array.isArray(type)) return type.join(" | ");
   if (type === "array") {
-    if (Array.isArray(given.prefixItems)) return `[${given.prefixItems.map(inner).join(", ")}]`;
-    const item = inner(given.items);
+    if (Array.isArray(schemaNode.prefixItems)) {
+      return `[${schemaNode.prefixItems.map(nestedTypeOf).join(", ")}]`;
+    }
+    const item = nestedTypeOf(schemaNode.items);
     return hasOperator(item) ? `(${item})[]` : `${item}[]`;
   }
-  if (type === "object" || isObject(given.properties)) return objectType(given, inner);
+  if (type === "object" || isObject(schemaNode.properties)) return objectType(schemaNode, nestedTypeOf);
   if (typeof type !== "string") return "any";
   return typeof format === "string" && type === "string" ? format : type;
 }
 
-/** Whether a type is a union or an intersection, outside of its brackets and texts. */
+/** Returns whether a type's text has a `|` or `&` outside of brackets and string literals. */
 function hasOperator(type: string): boolean {
   let depth = 0;
   for (const [token] of type.matchAll(/"(?:\\.|[^"\\])*"|[{}()[\]|&]/g)) {
@@ -64,20 +70,25 @@ function hasOperator(type: string): boolean {
   return false;
 }
 
-function objectType(schema: Schema, inner: (schema: unknown) => string): string {
+function objectType(schema: Schema, nestedTypeOf: (schema: unknown) => string): string {
   const fields = isObject(schema.properties) ? Object.entries(schema.properties) : [];
   if (fields.length === 0) {
-    return isObject(schema.additionalProperties) ? `{ [key]: ${inner(schema.additionalProperties)} }` : "{}";
+    return isObject(schema.additionalProperties)
+      ? `{ [key]: ${nestedTypeOf(schema.additionalProperties)} }`
+      : "{}";
   }
   const required = Array.isArray(schema.required) ? schema.required : [];
   const list = fields.map(([name, field]) => {
     const optional = !required.includes(name) || isObject(field) && field.default !== undefined;
-    return `${name}${optional ? "?" : ""}: ${inner(field)}`;
+    return `${name}${optional ? "?" : ""}: ${nestedTypeOf(field)}`;
   });
   return `{ ${list.join(", ")} }`;
 }
 
-/** What a service that has no `Debug.Describe` says of a value in its record, as Go Micro's do. */
+/**
+ * Formats the type of a value from a registry record. It is used for services that have no `Debug.Describe`, such as
+ * those of Go Micro.
+ */
 export function valueText(value: ValueRecord | null): string {
   if (value === null) return "any";
   if (value.values === null || value.values.length === 0) return value.type || "any";

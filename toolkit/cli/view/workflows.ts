@@ -21,10 +21,10 @@ import { jsonText } from "./json.ts";
 import { clean, styleOf } from "./style.ts";
 import { type Cell, table } from "./table.ts";
 
-/** Columns of the time line. */
-const BAR = 20;
+/** The width of the time line, in columns. */
+const TIME_LINE_WIDTH = 20;
 
-/** Writes a count of runs, which may have ended at its limit. */
+/** Formats a count of runs, with a `+` if counting stopped at its limit. */
 export function countText(count: number): string {
   return count < MOST_COUNTED ? String(count) : `${MOST_COUNTED}+`;
 }
@@ -41,7 +41,7 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
       workflow,
       String(version),
       blocked === 0 ? "0" : { text: countText(blocked), colour: "red" },
-      overdue ? lengthText(overdue) : "–",
+      overdue ? durationText(overdue) : "–",
       `${failed ?? "?"}${hasMoreFailed ? "+" : ""}`,
       newer ? { text: `${countText(newer)} of a higher version`, colour: "yellow" } : uncounted,
     ];
@@ -50,12 +50,12 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
     workflows.map((overview) => failuresText(overview, io)).join("");
 }
 
-/** Says what is wrong with a workflow that no node has, and what to do. */
+/** Returns the problem and the advice for a workflow that has stored runs, but whose code no node has. */
 export function orphanAdvice(
   { service, workflow, due, overdue, haveEnded }: OrphanedWorkflow,
 ): Readonly<Record<"what" | "next", string>> {
   const runs = `${countText(due)} ${haveEnded ? "ended" : "due"} ${due === 1 ? "run" : "runs"}`;
-  const wait = `${haveEnded ? "deletion has" : "oldest has"} waited for ${lengthText(overdue)}`;
+  const wait = `${haveEnded ? "deletion has" : "oldest has"} waited for ${durationText(overdue)}`;
   return {
     what: `no node has the code for ${runs} of ${service} ${workflow}; the ${wait}`,
     next:
@@ -63,7 +63,7 @@ export function orphanAdvice(
   };
 }
 
-/** Returns the lines for the workflows that no node has. */
+/** Returns the warning lines for the workflows whose code no node has. */
 export function orphansText(orphans: readonly OrphanedWorkflow[], io: Io): string {
   const { dim, yellow } = styleOf(io);
   return orphans.map(orphanAdvice).map(({ what, next }) =>
@@ -79,26 +79,26 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
   const margin = " ".repeat(width + 4);
   const lines = failures.map((group) => {
     const { count, step, error, latest } = group;
-    const where = step === undefined ? "in the method" : `in the step "${step}"`;
-    return `  ${String(count).padStart(width)}  ${clean(where)}, last at ${dateText(latest)}\n` +
+    const locationText = step === undefined ? "in the method" : `in the step "${step}"`;
+    return `  ${String(count).padStart(width)}  ${clean(locationText)}, last at ${dateText(latest)}\n` +
       `${margin}${clean(error)}\n${margin}${dim(`→ ${clean(retryCommand(overview, group))}`)}\n`;
   });
-  const rest = failures.reduce((sum, { count }) => sum - count, failed);
+  const ungroupedCount = failures.reduce((sum, { count }) => sum - count, failed);
   return `\n${bold(clean(`Failed runs of ${service} ${workflow}`))}\n${lines.join("")}${
-    rest === 0 ? "" : `  and ${rest} in further groups\n`
+    ungroupedCount === 0 ? "" : `  and ${ungroupedCount} in further groups\n`
   }`;
 }
 
 /**
- * Returns the command that retries a group of failed runs, or that lists them if they cannot be retried. For various errors, it
- * also takes the step's other groups.
+ * Returns the command that retries a group of failed runs, or that lists them if they cannot be retried. For a group of
+ * mixed errors, the command selects by step, and so also covers the step's other groups.
  */
 export function retryCommand(
   { service, workflow }: WorkflowOverview,
   { group, step, parent, hasUndone }: FailureGroup,
 ): string {
-  const ofStep = step === undefined ? "--state failed" : `--step=${shellWord(step)}`;
-  const runs = `${service} ${workflow} ${group === undefined ? ofStep : `--group ${group}`}`;
+  const stepFilter = step === undefined ? "--state failed" : `--step=${shellWord(step)}`;
+  const runs = `${service} ${workflow} ${group === undefined ? stepFilter : `--group ${group}`}`;
   if (hasUndone) return `muon workflows ${runs}   # they have undone steps, so only new runs help`;
   if (parent === undefined) return `muon workflows retry ${runs}`;
   return `muon workflows ${service} ${parent} --state failed   # retry their parents`;
@@ -111,7 +111,7 @@ export function showCommand(service: string, { workflow, id, account }: ChildRun
   return `muon workflows show ${service} ${workflow} ${owner}${words}`;
 }
 
-/** Returns the values of a run. */
+/** Formats the recorded values of a run, such as its input and outputs. */
 export function valuesText(values: readonly RunValue[], io: Io): string {
   const { bold } = styleOf(io);
   return values.map(({ kind, type, name, signal, value }) => {
@@ -121,10 +121,10 @@ export function valuesText(values: readonly RunValue[], io: Io): string {
   }).join("");
 }
 
-/** Returns the table of some runs. */
+/** Formats a page of runs as a table. */
 export function runsText({ runs, next }: RunPage, io: Io): string {
-  const more = next === undefined ? "" : `To go on, add:  --after=${shellWord(clean(next))}\n`;
-  if (runs.length === 0) return `No run is found${next === undefined ? "" : " so far"}.\n${more}`;
+  const nextPageHint = next === undefined ? "" : `To go on, add:  --after=${shellWord(clean(next))}\n`;
+  if (runs.length === 0) return `No run is found${next === undefined ? "" : " so far"}.\n${nextPageHint}`;
   const hasAccounts = runs.some(({ account }) => account !== undefined);
   const columns = [
     "ID",
@@ -143,30 +143,30 @@ export function runsText({ runs, next }: RunPage, io: Io): string {
     ...hasAccounts ? [account] : [],
     reason ?? open.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()).join("; "),
   ]);
-  return table(columns, rows, { io }) + more;
+  return table(columns, rows, { io }) + nextPageHint;
 }
 
-/** Returns one run with its time line. */
+/** Formats the details of one run, with its time line. */
 export function runText(run: RunDetails, service: string, io: Io): string {
   const { bold, dim } = styleOf(io);
   const { id, state, version, started, ended, reason, unread, trace, tasks, omitted, canceled, due } = run;
-  const facts = Object.entries({
+  const detailLines = Object.entries({
     reason,
     account: run.account,
     parent: run.parent && showCommand(service, run.parent),
     started: `${dateText(started)}, with version ${version}`,
     restarts: run.restarts && `${run.restarts}; the time line begins at the last one`,
-    ended: ended && `${dateText(ended)}, after ${lengthText(ended - started)}`,
+    ended: ended && `${dateText(ended)}, after ${durationText(ended - started)}`,
     kept: ended && due && `until ${dateText(due)}`,
     "next try": state === "blocked" && (due === undefined ? "when it is resumed" : dateText(due)),
     begins: state === "waiting" && tasks.length === 0 && due && dateText(due),
     unread: unread.join(", "),
     trace: trace && `muon trace ${trace}`,
   }).flatMap(([name, text]) => text ? `${dim(name.padEnd(10))}${clean(text)}\n` : []);
-  const head = `${bold(clean(id))}  ${clean(state)}${canceled && ended === undefined ? ", canceled" : ""}\n${
-    facts.join("")
-  }`;
-  if (tasks.length === 0) return head;
+  const heading = `${bold(clean(id))}  ${clean(state)}${
+    canceled && ended === undefined ? ", canceled" : ""
+  }\n${detailLines.join("")}`;
+  if (tasks.length === 0) return heading;
   const columns = [
     "TASK",
     { title: "AT", right: true },
@@ -176,12 +176,12 @@ export function runText(run: RunDetails, service: string, io: Io): string {
   ];
   const rows = tasks.map((task): Cell[] => [
     `${task.type} ${task.name}`,
-    `+${lengthText(task.began - started)}`,
-    lengthText((task.ended ?? run.now) - task.began),
+    `+${durationText(task.began - started)}`,
+    durationText((task.ended ?? run.now) - task.began),
     barOf(task, run),
     task.outcome === "failed" ? { text: resultText(task), colour: "red" } : resultText(task),
   ]);
-  const note = omitted === 0
+  const omittedText = omitted === 0
     ? ""
     : `The latest ${tasks.length} of ${tasks.length + omitted}; muon workflows export has all.\n`;
   const children = tasks.flatMap(({ type, name, child }) =>
@@ -189,25 +189,25 @@ export function runText(run: RunDetails, service: string, io: Io): string {
       ? `${dim(clean(`child of ${name}`))}  ${clean(showCommand(service, child))}\n`
       : []
   );
-  return `${head}\n${table(columns, rows, { io })}${note}${
+  return `${heading}\n${table(columns, rows, { io })}${omittedText}${
     children.length === 0 ? "" : `\n${children.join("")}`
   }`;
 }
 
-/** The time that has passed is solid, and the time that a task may still wait is shaded. */
+/** Draws a task's bar in the time line. Elapsed time is solid, and the time that the task may still wait is shaded. */
 function barOf({ began, ended, until }: TimedTask, { tasks, now }: RunDetails): string {
   const first = tasks[0]!.began;
   const last = Math.max(first + 1, ...tasks.map((task) => task.ended ?? Math.max(now, task.until ?? 0)));
-  const columnOf = (time: number): number => Math.round((time - first) / (last - first) * BAR);
-  return `${" ".repeat(Math.min(BAR - 1, columnOf(began)))}█`.padEnd(columnOf(ended ?? now), "█")
+  const columnOf = (time: number): number => Math.round((time - first) / (last - first) * TIME_LINE_WIDTH);
+  return `${" ".repeat(Math.min(TIME_LINE_WIDTH - 1, columnOf(began)))}█`.padEnd(columnOf(ended ?? now), "█")
     .padEnd(columnOf(until ?? first), "░");
 }
 
 function resultText(task: TimedTask): string {
   const { outcome, signal, failures, reason } = task;
   const awaited = awaitedText(task);
-  const present = awaited === "" ? "open" : `waits ${awaited}`;
-  const result = outcome === "open" ? present : signal === undefined ? outcome : `got ${signal}`;
+  const openText = awaited === "" ? "open" : `waits ${awaited}`;
+  const result = outcome === "open" ? openText : signal === undefined ? outcome : `got ${signal}`;
   return failures === 0 ? result : `${result}; error in attempt ${failures}: ${reason}`;
 }
 
@@ -222,16 +222,19 @@ function stateCell(state: RunState): Cell {
   return state === "blocked" || state === "failed" ? { text: state, colour: "red" } : state;
 }
 
-/** A sleep may end beyond the range of dates. */
+/** Formats a time as an ISO date. It also handles a time beyond the range of `Date`, at which a long sleep may end. */
 function dateText(time: number): string {
   return new Date(time).toJSON()?.replace(/\.\d+Z$/, "Z") ?? "a time that never comes";
 }
 
-function lengthText(ms: number): string {
+function durationText(ms: number): string {
   return ms < 1_000 ? `${Math.max(0, ms)}ms` : ago(ms / 1_000);
 }
 
-/** Users choose the ids, and an operator pastes this into a shell. */
+/**
+ * Quotes a text for a shell if needed. Run ids are chosen by users, and an operator pastes the printed command into a
+ * shell.
+ */
 function shellWord(text: string): string {
   return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
