@@ -1,9 +1,9 @@
 /**
- * Finds the other addresses under which an outbox has events for the broker of this process.
+ * Finds the aliases of this process's broker: other addresses of the same broker for which the outbox holds events.
  *
- * An event names its broker by an address, which is all that earlier releases know. Beside the events, the outbox notes
- * the id of the broker that was last seen at each address. So the id also covers the events of earlier releases, and
- * those that were written while the broker was away.
+ * An event names its broker by address, because earlier releases know only addresses. Separately from the events, the
+ * outbox records the id of the broker that was last seen at each address. So the id also applies to events of earlier
+ * releases, and to events that were written while the broker was unreachable.
  *
  * @module
  */
@@ -17,39 +17,46 @@ import type { Logger } from "../../runtime/system/log.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../runtime/util/fnv.ts";
 
-/** The pause between two updates, in ms. */
-const INTERVAL = 60_000;
-/** How long an update waits for the broker, in ms. `needed`: if only its id can tell whose events are waiting. */
-const PATIENCE = { usual: 1_000, needed: 5_000 };
-/** The pause after the broker has failed to tell its id, in ms. */
-const RETRY = 5_000;
+/** The time between two updates of the aliases, in ms. */
+const UPDATE_INTERVAL = 60_000;
+/**
+ * How long an update waits for the broker's id, in ms. `needed` applies if events for other addresses are waiting, and
+ * only that id can show whether they are meant for this broker.
+ */
+const BROKER_ID_TIMEOUT = { usual: 1_000, needed: 5_000 };
+/** The delay before the next update if the broker was unreachable, in ms. */
+const RETRY_DELAY = 5_000;
 
 /**
- * For how long an event of another address must have been due, in ms. A copy of a broker has the same id, and must not take
- * the events that the processes of the original are about to publish.
+ * How long an event for an alias must have been due before this process publishes it, in ms. A cloned broker has the
+ * same id as the original, and its processes must not take the events that the original's processes are about to
+ * publish.
  */
 export const OVERDUE = 5_000;
 
-/** Where an outbox notes the ids of brokers. Brokers are named as in events. */
+/**
+ * The place where an outbox records the id of each broker. A broker is identified by the name that events carry, which
+ * includes its address.
+ */
 export interface BrokerNotes {
-  /** Returns the noted ids of the broker `own`, and of the others that have events. */
-  notedIds(own: string): Promise<ReadonlyMap<string, string>>;
-  /** Notes the id of a broker, in place of any other. */
+  /** Returns the recorded ids by broker name: that of `ownBroker`, and those of the other brokers that have events. */
+  notedIds(ownBroker: string): Promise<ReadonlyMap<string, string>>;
+  /** Records the id of a broker, and replaces any id that was recorded for that broker before. */
   noteId(broker: string, id: string): Promise<void>;
 }
 
-/** The broker of a process, if it can have an id. */
+/** The broker of this process, if that kind of broker can have an id. */
 export interface OwnBroker {
-  /** Returns its name with its address. */
+  /** Returns the broker's name, which includes its address. */
   name(): string;
-  /** Asks for its id: 16 hexadecimal digits that also depend on the namespace. */
+  /** Asks the broker for its id. The result is a hash of 16 hexadecimal digits, which also depends on the namespace. */
   id(): Promise<string | undefined>;
 }
 
-/** Returns the broker of a process; `undefined` if only its address identifies it. */
+/** Returns the broker of this process, or `undefined` if the broker has no id and only its address identifies it. */
 export function ownBrokerOf(context: ResourceContext): OwnBroker | undefined {
   const { broker } = partsOf(context);
-  // On the edge, each request would ask again.
+  // Do not use ids on the edge, because each request would have to query the broker again.
   if (context.isolate !== undefined || broker?.storedId === undefined) return undefined;
   return {
     name: () => context.brokerName(),
@@ -62,70 +69,74 @@ export function ownBrokerOf(context: ResourceContext): OwnBroker | undefined {
 
 /** Options of {@link BrokerAliases}. */
 export interface BrokerAliasesOptions {
-  /** The broker of the process. @default {it has no id, and so no aliases} */
+  /** The broker of this process. @default {the broker has no id, and so no aliases} */
   readonly broker?: OwnBroker | undefined;
-  /** Paces the updates. */
+  /** The clock that times the updates. */
   readonly clock: Clock;
-  /** Gets each alias that is found. */
+  /** Logs each alias that is found. */
   readonly log: Logger;
 }
 
-/** The other names of a process's broker. */
+/** Tracks the other names (addresses) under which the outbox holds events for this process's broker. */
 export class BrokerAliases {
-  /** The names that had events at the last update. */
+  /** The aliases that had events at the last update. */
   names: readonly string[] = [];
-  readonly #notes: BrokerNotes;
+  readonly #idStore: BrokerNotes;
   readonly #options: BrokerAliasesOptions;
-  /** The other brokers and addresses that had events then. */
-  #others: readonly string[] = [];
-  /** Whether the process publishes events. Otherwise it asks its broker only if other brokers have events. */
-  #publishes = false;
+  /** The names of all other brokers, aliases or not, that had events at the last update. */
+  #otherBrokers: readonly string[] = [];
+  /**
+   * Whether this process publishes events. If it does not, it asks its broker for the id only when other brokers have
+   * events.
+   */
+  #isPublisher = false;
   /** When the next update is due, on the steady clock. */
-  #next = -Infinity;
+  #nextUpdateAt = -Infinity;
   #updating: Promise<void> | undefined;
-  #asking: Promise<string | undefined> | undefined;
+  #idRequest: Promise<string | undefined> | undefined;
 
-  constructor(notes: BrokerNotes, options: BrokerAliasesOptions) {
-    this.#notes = notes;
+  constructor(idStore: BrokerNotes, options: BrokerAliasesOptions) {
+    this.#idStore = idStore;
     this.#options = options;
   }
 
   /**
-   * Updates the names if it is time. With `publishes`, it also notes the id of the process's broker.
+   * Refreshes `names` if an update is due. With `publishes`, it also records the id of this process's broker.
    *
-   * @throws If the outbox cannot be read, or if the broker is away and may be the one for which older events wait.
+   * @throws If the outbox cannot be read, or if the broker is unreachable and older events under another address may be
+   *   meant for it.
    */
   async update({ publishes }: { readonly publishes: boolean }): Promise<void> {
     const { broker, clock } = this.#options;
     if (broker === undefined) return;
-    if (publishes && !this.#publishes) {
+    if (publishes && !this.#isPublisher) {
       await this.#updating;
-      this.#publishes = true;
-      this.#next = -Infinity;
+      this.#isPublisher = true;
+      this.#nextUpdateAt = -Infinity;
     }
-    if (clock.now() < this.#next) return;
+    if (clock.now() < this.#nextUpdateAt) return;
     await (this.#updating ??= this.#update(broker).finally(() => this.#updating = undefined));
   }
 
   /**
-   * Returns the names that have events now, also those that have got their first event since the last update.
+   * Returns the aliases that have events right now, including aliases that got their first event after the last update.
    *
-   * @throws As {@link BrokerAliases.update}.
+   * @throws The same errors as {@link BrokerAliases.update}.
    */
   async current(): Promise<readonly string[]> {
-    const own = this.#options.broker?.name();
-    if (own === undefined) return [];
-    const noted = await this.#noted(own);
-    if ([...noted.keys()].some((name) => name !== own && !this.#others.includes(name))) {
+    const ownBroker = this.#options.broker?.name();
+    if (ownBroker === undefined) return [];
+    const storedIds = await this.#readStoredIds(ownBroker);
+    if ([...storedIds.keys()].some((name) => name !== ownBroker && !this.#otherBrokers.includes(name))) {
       await this.#updating;
-      this.#next = -Infinity;
+      this.#nextUpdateAt = -Infinity;
     }
     await this.update({ publishes: false });
-    return this.names.filter((name) => noted.has(name));
+    return this.names.filter((name) => storedIds.has(name));
   }
 
-  #noted(own: string): Promise<ReadonlyMap<string, string>> {
-    return this.#notes.notedIds(own).catch((error): ReadonlyMap<string, string> => {
+  #readStoredIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
+    return this.#idStore.notedIds(ownBroker).catch((error): ReadonlyMap<string, string> => {
       if (failureOf(error) === "denied" || MuonError.from(error).status === "permission_denied") {
         return new Map();
       }
@@ -135,41 +146,43 @@ export class BrokerAliases {
 
   async #update(broker: OwnBroker): Promise<void> {
     const { clock, log } = this.#options;
-    const own = broker.name();
-    const noted = await this.#noted(own);
-    const others = [...noted.keys()].filter((name) => name !== own);
-    const isNeeded = others.length > 0 && !noted.has(own);
-    let [id, pause] = [noted.get(own), INTERVAL];
+    const ownBroker = broker.name();
+    const storedIds = await this.#readStoredIds(ownBroker);
+    const otherBrokers = [...storedIds.keys()].filter((name) => name !== ownBroker);
+    const isIdNeeded = otherBrokers.length > 0 && !storedIds.has(ownBroker);
+    let [id, pause] = [storedIds.get(ownBroker), UPDATE_INTERVAL];
     try {
-      if (this.#publishes || others.length > 0) {
-        id = await this.#ask(broker, isNeeded ? PATIENCE.needed : PATIENCE.usual) ?? id;
+      if (this.#isPublisher || otherBrokers.length > 0) {
+        id = await this.#requestId(broker, isIdNeeded ? BROKER_ID_TIMEOUT.needed : BROKER_ID_TIMEOUT.usual) ??
+          id;
       }
-      if (this.#publishes && id !== noted.get(own)) await this.#notes.noteId(own, id!);
+      if (this.#isPublisher && id !== storedIds.get(ownBroker)) await this.#idStore.noteId(ownBroker, id!);
     } catch (error) {
-      // When the broker is back, new events must not pass those of its old address.
-      if (isNeeded && id === undefined && isAway(error)) throw error;
-      if (isAway(error)) pause = RETRY;
+      // Fail the update. Otherwise, when the broker is reachable again, new events could overtake the events under its
+      // old address.
+      if (isIdNeeded && id === undefined && isUnreachable(error)) throw error;
+      if (isUnreachable(error)) pause = RETRY_DELAY;
       log.debug("the outbox cannot note the id of its broker", { error });
     }
-    const names = others.filter((name) => noted.get(name) === id);
+    const names = otherBrokers.filter((name) => storedIds.get(name) === id);
     for (const address of names.filter((name) => !this.names.includes(name))) {
       log.info("the outbox has events for another address of this broker, and publishes them, too", {
         address,
       });
     }
     this.names = names;
-    this.#others = others;
-    this.#next = clock.now() + pause;
+    this.#otherBrokers = otherBrokers;
+    this.#nextUpdateAt = clock.now() + pause;
   }
 
-  #ask(broker: OwnBroker, ms: number): Promise<string | undefined> {
-    const late = (): MuonError =>
+  #requestId(broker: OwnBroker, ms: number): Promise<string | undefined> {
+    const timeoutError = (): MuonError =>
       new MuonError("deadline_exceeded", "The broker does not respond", { id: "muon.outbox" });
-    this.#asking ??= broker.id().finally(() => this.#asking = undefined);
-    return rejectAfter(this.#options.clock, ms, this.#asking, late);
+    this.#idRequest ??= broker.id().finally(() => this.#idRequest = undefined);
+    return rejectAfter(this.#options.clock, ms, this.#idRequest, timeoutError);
   }
 }
 
-function isAway(error: unknown): boolean {
+function isUnreachable(error: unknown): boolean {
   return ["unavailable", "deadline_exceeded"].includes(MuonError.from(error).status);
 }

@@ -41,70 +41,82 @@ import {
   stepOf,
 } from "./outbox_entries.ts";
 
-/** Pause after a watch has failed, in ms. */
-const RETRY = 1_000;
-/** How often the index is read for events that another process has scheduled, in ms. */
-const SCHEDULED = 5_000;
-/** While a topic is skipped, its events are listed again and again. That takes at most this share of the time. */
-const LISTING = 0.1;
+/** The delay before a failed watch is started again, in ms. */
+const WATCH_RETRY_DELAY = 1_000;
+/** How often the index of timers is read, to find delayed events that another process has scheduled, in ms. */
+const TIMER_INDEX_POLL_INTERVAL = 5_000;
+/**
+ * The largest fraction of the time that may be spent on listing a lane. While a topic is skipped, its events stay in
+ * the lane and are listed again and again.
+ */
+const MAX_LISTING_TIME_FRACTION = 0.1;
 
-/** An entry of a lane, without its value. Its event's topic and key are known once it was read. */
-interface Listed extends Pick<KvEntry, "key" | "revision"> {
+/** An entry of a lane, without its value. `topic` and `eventKey` are filled in once the value has been read. */
+interface ListedEntry extends Pick<KvEntry, "key" | "revision"> {
   readonly bytes: number;
   topic?: string | undefined;
   eventKey?: string | undefined;
 }
 
-/** The events that a read leaves out. */
-interface Unwanted {
+/** The topics and event keys whose events a read leaves out. */
+interface ExclusionFilter {
   readonly hasTopic: (topic: string) => boolean;
   readonly keys: ReadonlySet<string | undefined>;
 }
 
-/** An entry as `oldest` returns it. */
-type Read = OutboxEntry & { readonly value: Uint8Array };
+/** An entry as {@link KvOutbox.oldest} returns it: with its stored value. */
+type EntryWithValue = OutboxEntry & { readonly value: Uint8Array };
 
-/** The keys of a lane in the order of their commits. A store can only list by key, so they are sorted once, and kept. */
-interface Lane {
-  readonly entries: Map<string, Listed>;
-  /** When they may be listed again while some are skipped. */
+/**
+ * The cached listing of a lane, in commit order. A store can list only in key order, so the entries are sorted once and
+ * then cached.
+ */
+interface LaneListing {
+  readonly entries: Map<string, ListedEntry>;
+  /** The earliest time at which the lane may be listed again while some of its entries are skipped, on the steady clock. */
   readonly stale: number;
 }
 
-/** What an outbox knows of its process. */
+/** What a {@link KvOutbox} needs to know about its process. */
 export interface KvOutboxOptions {
-  /** The names of its services. @default {none} */
+  /** The names of the services that the process runs. @default {none} */
   readonly services?: readonly string[];
-  /** Its broker, if that can have an id. @default {only its name identifies it} */
+  /** The process's broker, if that kind of broker can have an id. @default {only its name identifies the broker} */
   readonly broker?: OwnBroker | undefined;
-  /** Gets the other addresses of that broker. @default {SILENT} */
+  /** Logs the other addresses of that broker when they are found. @default {SILENT} */
   readonly log?: Logger;
 }
 
-/** Keeps the events of an outbox in a store. */
+/** Stores the events of an outbox in a key-value store. */
 export class KvOutbox implements OutboxStore, BrokerNotes {
   readonly #open: () => Promise<Kv>;
   readonly #clock: Clock;
   readonly #services: readonly string[];
   readonly #aliases: BrokerAliases;
   readonly #timers: KvTimers;
-  readonly #ending = new Closing();
-  /** Revisions of the leases that this process holds. */
+  readonly #closing = new Closing();
+  /** The revisions of the leases that this process holds, by lane. */
   readonly #leases = new Map<string, number>();
-  readonly #lanes = new Map<string, Lane>();
+  readonly #lanes = new Map<string, LaneListing>();
   /**
-   * The entries with a key that this process leaves to their services, by position. They stay in their lanes, because an
-   * entry that came back would follow the later events of its key.
+   * The entries, by position, that have an event key and that this process leaves for the service that wrote them. They
+   * stay in their lanes, because an entry that was moved out and back would come after the later events of its key.
    */
-  readonly #left = new Map<string, Pick<Listed, "revision" | "eventKey">>();
-  /** When the next event is due, and when to read the index in any case. */
-  #due = { next: Infinity, stale: -Infinity };
-  /** When this process has first looked at the lane of another address, in ms since the epoch. */
-  #firstLook: number | undefined;
-  /** The broker of the last look. */
+  readonly #leftForWriter = new Map<string, Pick<ListedEntry, "revision" | "eventKey">>();
+  /**
+   * `next` is the time at which the next delayed event is due. `stale` is the time at which the index of timers must be
+   * read again in any case.
+   */
+  #timerSchedule = { next: Infinity, stale: -Infinity };
+  /** When this process first checked the lane of one of its broker's aliases, in ms since the epoch. */
+  #firstAliasCheckAt: number | undefined;
+  /** The lane of this process's broker, as named in the last call of {@link KvOutbox.look}. */
   #ownLane = ANY_BROKER;
-  /** Whether another process may have read events of this process since the last {@link KvOutbox.takeBack}. */
-  #mayHaveLeft = false;
+  /**
+   * Whether another process may have read events of this process, and left them for their service, since the last
+   * {@link KvOutbox.takeBack}.
+   */
+  #mayHaveEventsToTakeBack = false;
 
   constructor(
     open: () => Promise<Kv>,
@@ -115,19 +127,20 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     this.#clock = clock;
     this.#services = services;
     this.#aliases = new BrokerAliases(this, { broker, clock, log });
-    this.#timers = new KvTimers({ open, clock, aliases: this.#aliases, signal: this.#ending.signal });
+    this.#timers = new KvTimers({ open, clock, aliases: this.#aliases, signal: this.#closing.signal });
   }
 
-  async notedIds(own: string): Promise<ReadonlyMap<string, string>> {
+  async notedIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
     const kv = await this.#open();
-    const options = { signal: this.#ending.signal, routine: false, poll: true };
+    const options = { signal: this.#closing.signal, routine: false, poll: true };
     const ids = new Map<string, string>();
     for await (const { key, value } of kv.list(OUTBOX.brokers, options)) ids.set(brokerIn(key), text(value));
-    for (const broker of [...ids.keys()].filter((name) => name !== own)) {
-      const left = this.#services.map((service) => leftPrefixOf({ service, broker }));
-      // In this order, as a relay moves a timer from its lane to the index.
+    for (const broker of [...ids.keys()].filter((name) => name !== ownBroker)) {
+      const leftPrefixes = this.#services.map((service) => leftPrefixOf({ service, broker }));
+      // Check the lane before the index, because a relay moves a timer from the lane to the index. In the other order,
+      // both checks could miss the timer.
       if (await hasEntries(kv, prefixOf("lanes", broker), options)) continue;
-      const prefixes = [prefixOf("due", broker), ...left];
+      const prefixes = [prefixOf("due", broker), ...leftPrefixes];
       const found = await Promise.all(prefixes.map((prefix) => hasEntries(kv, prefix, options)));
       if (!found.includes(true)) ids.delete(broker);
     }
@@ -141,16 +154,19 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     }]);
   }
 
-  /** Notes that this process has committed an event. */
+  /** Records that this process has committed an event. */
   written(): void {
-    this.#mayHaveLeft = true;
+    this.#mayHaveEventsToTakeBack = true;
   }
 
-  /** Returns the events that other services have left to the services of this process to the lane of a broker. */
+  /**
+   * Moves events back into the lane of `broker` if another service could not publish them and left them for a service
+   * of this process.
+   */
   async takeBack(broker: string): Promise<void> {
     const kv = await this.#open();
     for (const service of this.#services) {
-      for (const { key, revision } of await inOrder(kv, leftPrefixOf({ service, broker }))) {
+      for (const { key, revision } of await listInCommitOrder(kv, leftPrefixOf({ service, broker }))) {
         const entry = await kv.get(key);
         const event = entry && eventOf(entry.value);
         if (event !== undefined) {
@@ -160,10 +176,10 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     }
   }
 
-  /** Whether the store has events for a broker that no process is publishing, now or for later. */
+  /** Whether the store has due or delayed events for `broker` that no process is publishing. */
   async needsRelay(broker: string): Promise<boolean> {
     const kv = await this.#open();
-    const { signal } = this.#ending;
+    const { signal } = this.#closing;
     const poll = (prefix: string) => hasEntries(kv, prefix, { signal, poll: true });
     const isOrphaned = async (lane: string): Promise<boolean> =>
       await poll(prefixOf("lanes", lane)) && await kv.get(leaseKey(lane), { signal }) === undefined;
@@ -185,45 +201,50 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     const kv = await this.#open();
     await this.#aliases.update({ publishes: true });
     const aliases = this.#aliases.names;
-    if (await this.#isQuiet(kv, broker)) return { lanes: [], next: this.#due.next, isQuiet: true };
-    if (this.#due.next <= this.#clock.wall() || this.#due.stale <= this.#clock.now()) {
+    if (await this.#isQuiet(kv, broker)) return { lanes: [], next: this.#timerSchedule.next, isQuiet: true };
+    if (this.#timerSchedule.next <= this.#clock.wall() || this.#timerSchedule.stale <= this.#clock.now()) {
       let next = await this.#timers.admit(broker, broker);
       for (const alias of aliases) {
         next = Math.min(next, await this.#timers.admit(alias, broker));
         await this.takeBack(alias);
       }
-      this.#due = { next, stale: this.#clock.now() + SCHEDULED };
-      if (this.#mayHaveLeft) await this.takeBack(broker);
-      this.#mayHaveLeft = false;
+      this.#timerSchedule = { next, stale: this.#clock.now() + TIMER_INDEX_POLL_INTERVAL };
+      if (this.#mayHaveEventsToTakeBack) await this.takeBack(broker);
+      this.#mayHaveEventsToTakeBack = false;
     }
     const lanes = [ANY_BROKER, broker];
-    const has = await Promise.all(
+    const hasEvents = await Promise.all(
       lanes.map(async (lane) =>
         this.#lanes.get(lane)?.entries.size || await hasEntries(kv, prefixOf("lanes", lane))
       ),
     );
-    this.#mayHaveLeft ||= has.some(Boolean);
-    for (const position of this.#left.keys()) {
-      if (![...lanes, ...aliases].includes(brokerIn(position))) this.#left.delete(position);
+    this.#mayHaveEventsToTakeBack ||= hasEvents.some(Boolean);
+    for (const position of this.#leftForWriter.keys()) {
+      if (![...lanes, ...aliases].includes(brokerIn(position))) this.#leftForWriter.delete(position);
     }
     const overdue: string[] = [];
     let hasEarlierEvents = false;
     for (const alias of aliases) {
-      const state = await this.#stateOf(kv, alias);
+      const state = await this.#aliasStateOf(kv, alias);
       if (state === "overdue") overdue.push(alias);
       hasEarlierEvents ||= state === "comes first";
     }
-    if (hasEarlierEvents) return { lanes: has[0] ? [ANY_BROKER] : [], next: this.#due.next };
-    // The lanes of a broker keep one order, so the process that has the broker's own lane publishes them all.
+    if (hasEarlierEvents) return { lanes: hasEvents[0] ? [ANY_BROKER] : [], next: this.#timerSchedule.next };
+    // Events keep their order across all lanes of a broker. So the process that holds the lease of the broker's own
+    // lane also publishes the lanes of its aliases.
     this.#ownLane = broker;
-    has[1] ||= overdue.length > 0;
-    return { lanes: [...lanes.filter((_, at) => has[at]), ...overdue], next: this.#due.next };
+    hasEvents[1] ||= overdue.length > 0;
+    return { lanes: [...lanes.filter((_, at) => hasEvents[at]), ...overdue], next: this.#timerSchedule.next };
   }
 
-  /** Where statements are billed, asks with polls whether a look would find nothing before the next beat. */
+  /**
+   * Whether a full check of the outbox would find nothing before the next slow poll tick. This shortcut uses only the
+   * store's cheap polls, and applies only to a process that saves statements because they are billed.
+   */
   async #isQuiet(kv: Kv, broker: string): Promise<boolean> {
     const soon = this.#clock.wall() + SLOW_BEAT;
-    const isBusy = this.#mayHaveLeft || this.#aliases.names.length > 0 || this.#due.next <= soon;
+    const isBusy = this.#mayHaveEventsToTakeBack || this.#aliases.names.length > 0 ||
+      this.#timerSchedule.next <= soon;
     if (isBusy || !savesStatements(this.#clock)) return false;
     const found = await Promise.all([
       ...[ANY_BROKER, broker].map((lane) => hasEntries(kv, prefixOf("lanes", lane), { poll: true })),
@@ -233,16 +254,17 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   }
 
   /**
-   * A lane is `overdue` if the processes with its address have not published one of its events in time. Until then, it `comes
-   * first` if it has an event with a key from before the first look: the events of this process must not pass that event.
+   * Returns the state of an alias's lane. It is `overdue` if the processes that use this address have not published one
+   * of its events in time. Otherwise it `comes first` if it has an event with a key that was written before this
+   * process first checked an alias. This process's own events must not overtake that event.
    */
-  async #stateOf(kv: Kv, lane: string): Promise<"overdue" | "comes first" | undefined> {
-    const firstLook = this.#firstLook ??= this.#clock.wall();
+  async #aliasStateOf(kv: Kv, lane: string): Promise<"overdue" | "comes first" | undefined> {
+    const firstCheckAt = this.#firstAliasCheckAt ??= this.#clock.wall();
     let comesFirst = false;
     for await (const { value } of kv.list(prefixOf("lanes", lane), { routine: true })) {
       const { time = -Infinity, key } = eventOf(value) ?? {};
       if (time <= this.#clock.wall() - OVERDUE) return "overdue";
-      comesFirst ||= key !== undefined && time <= firstLook;
+      comesFirst ||= key !== undefined && time <= firstCheckAt;
     }
     return comesFirst ? "comes first" : undefined;
   }
@@ -251,8 +273,8 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     if (this.#aliases.names.includes(lane) && !this.#leases.has(this.#ownLane)) return false;
     const kv = await this.#open();
     const step = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(LEASE, kv.can.minTtl) };
-    const held = this.#leases.get(lane);
-    const revision = (held && await kv.commit([{ ...step, revision: held }])) ??
+    const heldRevision = this.#leases.get(lane);
+    const revision = (heldRevision && await kv.commit([{ ...step, revision: heldRevision }])) ??
       await kv.commit([{ ...step, revision: 0 }]);
     if (revision === undefined) this.#leases.delete(lane);
     else this.#leases.set(lane, revision);
@@ -271,56 +293,65 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     const kv = await this.#open();
     const isSkipped = (topic: string): boolean =>
       skip.has(topic) || page?.skippedBrokers?.has(topic) === true;
-    const known = this.#lanes.get(lane);
-    const left = known === undefined ? [] : await read(kv, known, this.#unwanted(isSkipped));
-    if ((left.length > 0 && !page?.holdsBack) || (known?.entries.size && this.#clock.now() < known.stale)) {
-      return left;
+    const cached = this.#lanes.get(lane);
+    const remaining = cached === undefined
+      ? []
+      : await readOldest(kv, cached, this.#exclusionFilter(isSkipped));
+    if (
+      (remaining.length > 0 && !page?.holdsBack) || (cached?.entries.size && this.#clock.now() < cached.stale)
+    ) {
+      return remaining;
     }
-    return await read(kv, await this.#list(kv, lane, known), this.#unwanted(isSkipped));
+    return await readOldest(kv, await this.#list(kv, lane, cached), this.#exclusionFilter(isSkipped));
   }
 
-  #unwanted(hasTopic: Unwanted["hasTopic"]): Unwanted {
-    return { hasTopic, keys: new Set(Array.from(this.#left.values(), ({ eventKey }) => eventKey)) };
+  #exclusionFilter(hasTopic: ExclusionFilter["hasTopic"]): ExclusionFilter {
+    return { hasTopic, keys: new Set(Array.from(this.#leftForWriter.values(), ({ eventKey }) => eventKey)) };
   }
 
   async settle({ published, refused, postponed }: Relayed): Promise<void> {
     const kv = await this.#open();
     await commit(kv, published.map(({ position: key }) => ({ key, value: null })));
-    for (const [entry, why] of refused) {
+    for (const [entry, refusalInfo] of refused) {
       const { position, order: revision, event } = entry;
-      if (why.movedTo !== undefined) {
+      if (refusalInfo.movedTo !== undefined) {
         await commit(kv, [
           { key: position, value: null, revision },
-          stepOf({ ...event!, broker: why.movedTo }),
+          stepOf({ ...event!, broker: refusalInfo.movedTo }),
         ]);
-      } else if (why.leftTo !== undefined && event?.key !== undefined) {
-        this.#left.set(position, { revision, eventKey: event.key });
-      } else await commit(kv, refusal(entry as Read, { ...why, kv }));
+      } else if (refusalInfo.leftTo !== undefined && event?.key !== undefined) {
+        this.#leftForWriter.set(position, { revision, eventKey: event.key });
+      } else await commit(kv, refusalStepsOf(entry as EntryWithValue, { ...refusalInfo, kv }));
     }
     await this.#timers.postpone(postponed, this.#ownLane);
-    for (const { event } of postponed) this.#due.next = Math.min(this.#due.next, event!.at!);
+    for (const { event } of postponed) {
+      this.#timerSchedule.next = Math.min(this.#timerSchedule.next, event!.at!);
+    }
     for (const { position } of [...published, ...refused.keys(), ...postponed]) {
-      if (!this.#left.has(position)) this.#lanes.get(brokerIn(position))?.entries.delete(position);
+      if (!this.#leftForWriter.has(position)) this.#lanes.get(brokerIn(position))?.entries.delete(position);
     }
   }
 
-  /** Tools leave their events to services. Every other process publishes its own. */
-  watch(changed: () => void): void {
-    const { signal } = this.#ending;
+  /**
+   * Watches only the lane for any broker, to which tools write the events that they leave for services to publish.
+   * Every other process publishes its own events, and needs no watch for them.
+   */
+  watch(onChange: () => void): void {
+    const { signal } = this.#closing;
     void (async () => {
       while (!signal.aborted) {
         try {
           const kv = await this.#open();
-          for await (const { type } of kv.watch(OUTBOX.shared, { signal })) if (type !== "delete") changed();
+          for await (const { type } of kv.watch(OUTBOX.shared, { signal })) if (type !== "delete") onChange();
         } catch {
-          // The outbox is read each second, too.
-          await sleep(this.#clock, RETRY, { signal, background: true }).catch(() => {});
+          // A failed watch can be ignored, because the relay also polls the outbox every second.
+          await sleep(this.#clock, WATCH_RETRY_DELAY, { signal, background: true }).catch(() => {});
         }
       }
     })();
   }
 
-  /** Deletes an event for a broker that is not due yet. Returns whether there was one. */
+  /** Deletes a delayed event for a broker if it is not due yet. Returns whether there was such an event. */
   cancel(broker: string, name: EventName): Promise<boolean> {
     return this.#timers.cancel(broker, name);
   }
@@ -335,30 +366,33 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
 
   async backlog(): Promise<Backlog> {
     const kv = await this.#open();
-    const { signal } = this.#ending;
-    const tally = new Tally();
+    const { signal } = this.#closing;
+    const counter = new Tally();
     const prefixes = [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later];
     if (savesStatements(this.#clock)) {
-      const polls = [...prefixes, OUTBOX.refused].map((one) => hasEntries(kv, one, { signal, poll: true }));
-      if (!(await Promise.all(polls)).includes(true)) return tally.backlog;
+      const polls = [...prefixes, OUTBOX.refused].map((prefix) =>
+        hasEntries(kv, prefix, { signal, poll: true })
+      );
+      if (!(await Promise.all(polls)).includes(true)) return counter.backlog;
     }
     for (const prefix of prefixes) {
       for await (const { key, value } of kv.list(prefix, { signal })) {
         const { time, at } = eventOf(value) ?? {};
-        if (at === undefined) tally.waiting(brokerIn(key), time);
-        else tally.scheduled(brokerIn(key), at);
+        if (at === undefined) counter.waiting(brokerIn(key), time);
+        else counter.scheduled(brokerIn(key), at);
       }
     }
-    for await (const _ of kv.list(OUTBOX.refused, { signal })) tally.refused++;
-    return tally.backlog;
+    for await (const _ of kv.list(OUTBOX.refused, { signal })) counter.refused++;
+    return counter.backlog;
   }
 
   async reassign(from: string, to: string): Promise<number> {
     const kv = await this.#open();
     let moved = 0;
-    // Those in the lane are newer, and replace events for later with the same id.
+    // Move the indexed timers first. The entries in the lane are newer, and must replace delayed events with the same
+    // id.
     for (const kind of ["later", "lanes"] as const) {
-      for (const { key } of await inOrder(kv, prefixOf(kind, from))) {
+      for (const { key } of await listInCommitOrder(kv, prefixOf(kind, from))) {
         const entry = await kv.get(key);
         const event = entry && eventOf(entry.value);
         if (event === undefined || (event.at !== undefined && to === ANY_BROKER)) continue;
@@ -375,44 +409,52 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#ending.abort();
+    this.#closing.abort();
     return Promise.resolve();
   }
 
-  async #list(kv: Kv, name: string, before: Lane | undefined): Promise<Lane> {
+  async #list(kv: Kv, name: string, previous: LaneListing | undefined): Promise<LaneListing> {
     const began = this.#clock.now();
-    const entries = new Map<string, Listed>();
-    // A list is no snapshot: it may have an event and lack an earlier one. It has all up to a revision that was seen before.
-    for (let complete = this.#leases.get(name) ?? 0, tries = 0; tries < 2; tries++) {
-      const all = await inOrder(kv, prefixOf("lanes", name));
+    const entries = new Map<string, ListedEntry>();
+    // Accept only entries up to a revision that was seen before the listing began. A listing is not a snapshot: beyond
+    // that revision, it may contain an event but miss an earlier event.
+    for (let completeRevision = this.#leases.get(name) ?? 0, tries = 0; tries < 2; tries++) {
+      const all = await listInCommitOrder(kv, prefixOf("lanes", name));
       entries.clear();
       for (const entry of all) {
-        const known = before?.entries.get(entry.key);
-        if (entry.revision <= complete) {
-          entries.set(entry.key, known?.revision === entry.revision ? known : entry);
+        const cached = previous?.entries.get(entry.key);
+        if (entry.revision <= completeRevision) {
+          entries.set(entry.key, cached?.revision === entry.revision ? cached : entry);
         }
       }
       if (entries.size === all.length) break;
-      complete = all.at(-1)!.revision;
+      completeRevision = all.at(-1)!.revision;
     }
-    for (const [position, { revision }] of this.#left) {
+    for (const [position, { revision }] of this.#leftForWriter) {
       if (brokerIn(position) === name && entries.get(position)?.revision !== revision) {
-        this.#left.delete(position);
+        this.#leftForWriter.delete(position);
       }
     }
-    const lane = { entries, stale: began + (this.#clock.now() - began) / LISTING };
+    const lane = { entries, stale: began + (this.#clock.now() - began) / MAX_LISTING_TIME_FRACTION };
     this.#lanes.set(name, lane);
     return lane;
   }
 }
 
-/** Reads the oldest entries of a lane, without those of some topics and keys. Forgets those that are gone. */
-async function read(kv: Kv, { entries }: Lane, { hasTopic, keys }: Unwanted): Promise<readonly Read[]> {
-  const isWanted = ({ topic, eventKey }: Listed) =>
+/**
+ * Reads the oldest entries of a lane, except those with an excluded topic or event key. Entries that no longer exist
+ * are removed from the cached listing.
+ */
+async function readOldest(
+  kv: Kv,
+  { entries }: LaneListing,
+  { hasTopic, keys }: ExclusionFilter,
+): Promise<readonly EntryWithValue[]> {
+  const isWanted = ({ topic, eventKey }: ListedEntry) =>
     topic === undefined || !(hasTopic(topic) || keys.has(eventKey));
-  const result: Read[] = [];
+  const result: EntryWithValue[] = [];
   for (const rest = entries.values(); result.length === 0;) {
-    const batch: Listed[] = [];
+    const batch: ListedEntry[] = [];
     let bytes = 0;
     for (let next; batch.length < BATCH && bytes < PAGE_BYTES && !(next = rest.next()).done;) {
       if (!isWanted(next.value)) continue;
@@ -439,25 +481,30 @@ async function read(kv: Kv, { entries }: Lane, { hasTopic, keys }: Unwanted): Pr
   return result;
 }
 
-async function inOrder(kv: Kv, prefix: string): Promise<readonly Listed[]> {
-  const all: Listed[] = [];
+async function listInCommitOrder(kv: Kv, prefix: string): Promise<readonly ListedEntry[]> {
+  const all: ListedEntry[] = [];
   for await (const { key, revision, value } of kv.list(prefix)) {
     all.push({ key, revision, bytes: value.length });
   }
   return all.sort((a, b) => a.revision - b.revision);
 }
 
-/** Returns the steps that set an entry aside. It gets the reason if it is an event, and there is room. */
-function refusal(
-  { position, event, value }: Read,
+/**
+ * Returns the steps that move a refused entry out of its lane. The reason is added to the value if the entry is a valid
+ * event and the store's size limit allows it.
+ */
+function refusalStepsOf(
+  { position, event, value }: EntryWithValue,
   { reason, leftTo, kv }: Refusal & { readonly kv: Kv },
 ): readonly KvStep[] {
-  const marked = event && utf8(JSON.stringify({ ...JSON.parse(text(value)), refused: reason }));
+  const valueWithReason = event && utf8(JSON.stringify({ ...JSON.parse(text(value)), refused: reason }));
   return [
     {
       key: (leftTo === undefined ? OUTBOX.refused : leftPrefixOf(leftTo)) +
         position.slice(position.indexOf("/") + 1),
-      value: marked !== undefined && marked.length <= kv.can.maxValue ? marked : value,
+      value: valueWithReason !== undefined && valueWithReason.length <= kv.can.maxValue
+        ? valueWithReason
+        : value,
     },
     { key: position, value: null },
   ];

@@ -1,8 +1,9 @@
 /**
- * The events for later of an outbox in a key-value store. Such a timer is written to its lane. The relay then moves it to an
- * index by time, and back to the lane when it is due.
+ * The timers (delayed events) of an outbox in a key-value store. A timer is first written to its lane. The relay moves
+ * it to an index that is sorted by due time, and back to the lane when it is due.
  *
- * The keys of a timer have the address of its broker. A topic and an id still name one timer among all addresses of that broker.
+ * The store keys of a timer contain its broker's address. Even so, a topic and an id identify a single timer across all
+ * addresses of that broker.
  *
  * @module
  */
@@ -35,24 +36,24 @@ import { BATCH, type OutboxEntry } from "./outbox_store.ts";
 export interface KvTimersOptions {
   /** Opens the store. */
   readonly open: () => Promise<Kv>;
-  /** Says what is due. */
+  /** The clock that decides which timers are due. */
   readonly clock: Clock;
   /** The other addresses of the process's broker. */
   readonly aliases: BrokerAliases;
-  /** Ends long reads. */
+  /** Aborts long reads. */
   readonly signal: AbortSignal;
 }
 
-/** What one address has of a timer. */
-interface Setting {
-  /** Its entry in the lane. It replaces the indexed entry. */
+/** The entries that one timer has under one broker address. */
+interface TimerEntries {
+  /** The timer's entry in the lane, which no relay has indexed yet. It takes precedence over the indexed entry. */
   readonly unseen: KvEntry | undefined;
   readonly indexed: KvEntry | undefined;
-  /** The steps that delete both, unless they have changed. None if there is no timer. */
+  /** The steps that delete both entries, on condition that they have not changed. Empty if the timer does not exist. */
   readonly deletion: readonly KvStep[];
 }
 
-/** Keeps the timers of an outbox. */
+/** Stores, finds and cancels the timers of an outbox. */
 export class KvTimers {
   readonly #open: () => Promise<Kv>;
   readonly #clock: Clock;
@@ -70,11 +71,14 @@ export class KvTimers {
   async postpone(entries: readonly OutboxEntry[], ownBroker: string): Promise<void> {
     if (entries.length === 0) return;
     const addresses = await this.#addresses(ownBroker);
-    for (const entry of entries) await this.#index(entry, addresses);
+    for (const entry of entries) await this.#moveToIndex(entry, addresses);
   }
 
-  /** Of the settings of a timer at several addresses, one commit keeps the last, and deletes the others. */
-  async #index(
+  /**
+   * Moves one timer to the index. If the timer was set under several addresses of its broker, the same commit keeps the
+   * latest version and deletes the others.
+   */
+  async #moveToIndex(
     { position, order: revision, event }: OutboxEntry,
     addresses: readonly string[],
   ): Promise<void> {
@@ -83,17 +87,20 @@ export class KvTimers {
     const keys = keysOf(address, event!);
     const { time = 0 } = event!;
     for (;;) {
-      const rivals: Setting[] = [];
-      for (const other of addresses) if (other !== address) rivals.push(await settingOf(kv, other, event!));
-      // The revision of an indexed timer is that of its move, which may have come after the write of this timer.
-      const isReplaced = rivals.some(({ unseen, indexed }) =>
+      const otherVersions: TimerEntries[] = [];
+      for (const otherAddress of addresses) {
+        if (otherAddress !== address) otherVersions.push(await readTimerEntries(kv, otherAddress, event!));
+      }
+      // For an indexed timer, compare the event's time as well as the revision. Its revision dates from its move to the
+      // index, which may have happened after this timer was written.
+      const isReplaced = otherVersions.some(({ unseen, indexed }) =>
         unseen === undefined
           ? indexed !== undefined && indexed.revision > revision &&
             (eventOf(indexed.value)?.time ?? 0) > time
           : unseen.revision > revision
       );
       const steps = isReplaced ? [{ key: keys.later, value: null }] : [
-        ...rivals.flatMap(({ deletion }) => deletion),
+        ...otherVersions.flatMap(({ deletion }) => deletion),
         { key: keys.later, value: valueOf(event!) },
         { key: keys.due(event!.at!), value: EMPTY },
       ];
@@ -102,7 +109,10 @@ export class KvTimers {
     }
   }
 
-  /** Moves a batch of due timers of an address to its lane. Returns when the next is due. */
+  /**
+   * Moves a batch of due timers from the index of a broker address to the lane of that address. Returns when the next
+   * timer is due.
+   */
   async admit(address: string, ownBroker: string): Promise<number> {
     const kv = await this.#open();
     let addresses: readonly string[] | undefined;
@@ -113,27 +123,30 @@ export class KvTimers {
       const entry = await kv.get(later);
       const event = entry && eventOf(entry.value);
       const steps: KvStep[] = [{ key: index.key, value: null, revision: index.revision }];
-      // Otherwise it has got another time.
+      // Move the timer only if it still has this due time. Otherwise it was rescheduled or canceled, and only the index
+      // entry is deleted.
       if (event?.at !== undefined && Math.ceil(event.at) === at) {
         addresses ??= [...new Set([address, ...await this.#addresses(ownBroker)])];
         steps.push(
-          // A new setting that no relay has seen yet replaces this timer.
-          ...addresses.map((one) => ({ key: keysOf(one, event).unseen, revision: 0 })),
+          // Fail the commit if the lane has a newer version that no relay has indexed yet, because that version
+          // replaces this timer.
+          ...addresses.map((brokerAddress) => ({ key: keysOf(brokerAddress, event).unseen, revision: 0 })),
           { key: later, value: null, revision: entry!.revision },
           stepOf({ ...event, broker: address, at: undefined }),
         );
       }
-      // Replaced timers stay until a relay has read their new settings, and must not hold up the others.
+      // Count only successful moves. A replaced timer stays in the index until a relay has read its new version, and
+      // must not fill the batch and block other timers.
       if (await commit(kv, steps)) count++;
     }
     return Infinity;
   }
 
-  /** Deletes a timer that is not due yet, at all addresses of a broker. Returns whether there was one. */
+  /** Deletes a timer that is not due yet, under all addresses of a broker. Returns whether the timer existed. */
   async cancel(ownBroker: string, name: EventName): Promise<boolean> {
     let found = false;
     for (const address of await this.#addresses(ownBroker)) {
-      if (await this.#endTimer(address, name, { publishes: false })) found = true;
+      if (await this.#removeTimer(address, name, { publishes: false })) found = true;
     }
     return found;
   }
@@ -142,25 +155,25 @@ export class KvTimers {
     return [...await this.#aliases.current(), ownBroker];
   }
 
-  /** Returns the next timers that fit a query. */
+  /** Returns the timers that match a query, soonest first. */
   find(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
-    return soonestOf(this.#all(), query);
+    return soonestOf(this.#listAll(), query);
   }
 
-  /** Adds a timer to its lane before its time. Returns whether there was one. */
+  /** Moves a timer to its lane before its due time, so that it is published now. Returns whether the timer existed. */
   async deliverNow(topic: string, id: string): Promise<boolean> {
     let found = false;
-    for await (const timer of this.#all()) {
+    for await (const timer of this.#listAll()) {
       if (!matches(timer, { topic, id })) continue;
-      if (await this.#endTimer(timer.broker, { topic, id }, { publishes: true })) found = true;
+      if (await this.#removeTimer(timer.broker, { topic, id }, { publishes: true })) found = true;
     }
     return found;
   }
 
-  /** Returns the events for later of all brokers. */
-  async *#all(): AsyncGenerator<ScheduledMessage & { readonly broker: string }, void> {
+  /** Yields the delayed events of all brokers. */
+  async *#listAll(): AsyncGenerator<ScheduledMessage & { readonly broker: string }, void> {
     const kv = await this.#open();
-    // An event that the relay has not seen yet replaces the event under its second key.
+    // The keys of indexed timers to skip, because the lane has a newer version that the relay has not indexed yet.
     const replaced = new Set<string>();
     for (const prefix of [OUTBOX.lanes, OUTBOX.later]) {
       for await (const { key, value } of kv.list(prefix, { signal: this.#signal })) {
@@ -173,15 +186,18 @@ export class KvTimers {
     }
   }
 
-  /** Deletes an event for later. `publishes`: the same commit adds the event to its lane. */
-  async #endTimer(
+  /**
+   * Deletes a delayed event, and returns whether it existed. With `publishes`, the same commit adds the event to its
+   * lane as a due event.
+   */
+  async #removeTimer(
     broker: string,
     name: EventName,
     { publishes }: { readonly publishes: boolean },
   ): Promise<boolean> {
     const kv = await this.#open();
     for (;;) {
-      const { unseen, indexed, deletion } = await settingOf(kv, broker, name);
+      const { unseen, indexed, deletion } = await readTimerEntries(kv, broker, name);
       if (deletion.length === 0) return false;
       const event = publishes ? eventOf((unseen ?? indexed)!.value) : undefined;
       const publication = event && stepOf({ ...event, broker, at: undefined, time: this.#clock.wall() });
@@ -190,9 +206,10 @@ export class KvTimers {
   }
 }
 
-async function settingOf(kv: Kv, address: string, name: EventName): Promise<Setting> {
+async function readTimerEntries(kv: Kv, address: string, name: EventName): Promise<TimerEntries> {
   const keys = keysOf(address, name);
-  // In this order, as the relay moves the event from the first key to the second.
+  // Read the lane's key first, because the relay moves the event from there to the index. In the other order, both
+  // reads could miss it.
   const [unseen, indexed] = [await kv.get(keys.unseen), await kv.get(keys.later)];
   if (unseen === undefined && indexed === undefined) return { unseen, indexed, deletion: [] };
   const at = indexed && eventOf(indexed.value)?.at;

@@ -16,30 +16,35 @@ import type { SqlOutbox, SqlOutboxOptions } from "./sql/sql_outbox.ts";
 import type { Writer } from "./sql/writer.ts";
 import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
 
-/** An outbox that takes the program's transactions. */
+/** An outbox that writes events within the program's database transactions. */
 export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready">;
 
 /** Options of {@link openOutbox}. */
 export interface OpenOptions extends SqlOutboxOptions {
-  /** The program's own layer. @default {the layer is recognized} */
+  /** A custom database layer that the program supplies. @default {the layer is detected from the database object} */
   readonly layer: PostgresLayer<never> | undefined;
 }
 
 /**
  * Opens an outbox in a database.
  *
- * @param useDatabase Returns the database, or a promise of it. It is called again after that promise has failed.
- * @throws {TypeError} If the database is of no known kind.
+ * @param useDatabase Returns the database, or a promise of it. If that promise rejects, the function is called again at
+ *   the next use.
+ * @throws {TypeError} If the outbox does not support this kind of database.
  */
 export function openOutbox(useDatabase: () => unknown, options: OpenOptions): TransactionalOutbox {
   const database = useDatabase();
-  if (isPromise(database)) return new DeferredOutbox(async () => onServer(await useDatabase(), options));
+  if (isPromise(database)) {
+    return new DeferredOutbox(async () => openServerOutbox(await useDatabase(), options));
+  }
   const client = clientOf(database);
-  return isSqlite(client) ? new SqliteOutbox(client, { ...options, database }) : onServer(database, options);
+  return isSqlite(client)
+    ? new SqliteOutbox(client, { ...options, database })
+    : openServerOutbox(database, options);
 }
 
-function onServer(database: unknown, given: OpenOptions): SqlOutbox {
-  const options = { ...given, database };
+function openServerOutbox(database: unknown, baseOptions: OpenOptions): SqlOutbox {
+  const options = { ...baseOptions, database };
   if (options.layer !== undefined) {
     return new PostgresOutbox(database, { ...options, layer: options.layer, isCustom: true });
   }
@@ -49,7 +54,7 @@ function onServer(database: unknown, given: OpenOptions): SqlOutbox {
   }
   const layer = layerOfPool(client);
   if (layer !== undefined) return new PostgresOutbox(client, { ...options, layer, isCustom: false });
-  // A pool of mysql2 with callbacks has one with promises.
+  // A `mysql2` pool with the callback API provides the promise API through its method `promise`.
   const pool = Object(client).promise?.() ?? client;
   if (hasMethods(client, "escapeId") && hasMethods(pool, "getConnection")) {
     return new MysqlOutbox(pool as MysqlPool, options);
@@ -57,12 +62,15 @@ function onServer(database: unknown, given: OpenOptions): SqlOutbox {
   throw unsuitableClient(database, "it is of no kind that the outbox knows");
 }
 
-/** Stands in for an outbox whose database is not open yet. */
+/**
+ * A proxy for an outbox whose database is not open yet. Each method waits for the database, and then delegates to the
+ * real outbox.
+ */
 class DeferredOutbox implements TransactionalOutbox {
   readonly #open: () => Promise<SqlOutbox>;
   #opening: Promise<SqlOutbox> | undefined;
   #opened: SqlOutbox | undefined;
-  #changed: () => void = () => {};
+  #onChange: () => void = () => {};
 
   constructor(open: () => Promise<SqlOutbox>) {
     this.#open = open;
@@ -77,7 +85,7 @@ class DeferredOutbox implements TransactionalOutbox {
   }
 
   writerIn(transaction: unknown): Writer {
-    const writer = async (): Promise<Writer> => (await this.#outbox()).writerIn(transaction);
+    const writer = async (): Promise<Writer> => (await this.#getOutbox()).writerIn(transaction);
     return this.#opened?.writerIn(transaction) ?? {
       add: async (events) => await (await writer()).add(events),
       cancel: async (timer) => await (await writer()).cancel(timer),
@@ -86,64 +94,64 @@ class DeferredOutbox implements TransactionalOutbox {
   }
 
   async ready(): Promise<void> {
-    await (await this.#outbox()).ready();
+    await (await this.#getOutbox()).ready();
   }
 
   async prepare(): Promise<void> {
-    await (await this.#outbox()).prepare();
+    await (await this.#getOutbox()).prepare();
   }
 
   async look(broker: string): Promise<Found> {
-    return await (await this.#outbox()).look(broker);
+    return await (await this.#getOutbox()).look(broker);
   }
 
   async lease(lane: string, ms: number): Promise<boolean> {
-    return await (await this.#outbox()).lease(lane, ms);
+    return await (await this.#getOutbox()).lease(lane, ms);
   }
 
   async release(lane: string): Promise<void> {
-    await (await this.#outbox()).release(lane);
+    await (await this.#getOutbox()).release(lane);
   }
 
   async oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]> {
-    return await (await this.#outbox()).oldest(lane, skip, page);
+    return await (await this.#getOutbox()).oldest(lane, skip, page);
   }
 
   async settle(relayed: Relayed): Promise<void> {
-    await (await this.#outbox()).settle(relayed);
+    await (await this.#getOutbox()).settle(relayed);
   }
 
-  watch(changed: () => void): void {
-    this.#changed = changed;
+  watch(onChange: () => void): void {
+    this.#onChange = onChange;
   }
 
   async forget(before: number, signal: AbortSignal): Promise<void> {
-    await (await this.#outbox()).forget(before, signal);
+    await (await this.#getOutbox()).forget(before, signal);
   }
 
   async backlog(): Promise<Backlog> {
-    return await (await this.#outbox()).backlog();
+    return await (await this.#getOutbox()).backlog();
   }
 
   async findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
-    return await (await this.#outbox()).findScheduled(query);
+    return await (await this.#getOutbox()).findScheduled(query);
   }
 
   async deliverNow(topic: string, id: string): Promise<boolean> {
-    return await (await this.#outbox()).deliverNow(topic, id);
+    return await (await this.#getOutbox()).deliverNow(topic, id);
   }
 
   async reassign(from: string, to: string): Promise<number> {
-    return await (await this.#outbox()).reassign(from, to);
+    return await (await this.#getOutbox()).reassign(from, to);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#opened?.[Symbol.asyncDispose]();
   }
 
-  #outbox(): Promise<SqlOutbox> {
+  #getOutbox(): Promise<SqlOutbox> {
     return this.#opening ??= this.#open().then((outbox) => {
-      outbox.watch(() => this.#changed());
+      outbox.watch(() => this.#onChange());
       return this.#opened = outbox;
     }, (error) => {
       this.#opening = undefined;

@@ -64,13 +64,13 @@ import { type NewEvent, withoutReplaced, type Writer } from "./sql/writer.ts";
 export type { OutboxPublishOptions } from "./waiting_event.ts";
 
 /**
- * Events in the transactions of a database. In PostgreSQL and MySQL, the methods return promises. In SQLite they do not,
- * because nothing may interrupt a transaction there.
+ * Writes events within the transactions of a database. In PostgreSQL and MySQL, the methods return promises. In SQLite
+ * they are synchronous, because nothing may interrupt a transaction there.
  */
 export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boolean>> {
   /**
-   * Adds an event to a transaction. It is published after the commit, and not at all after a rollback. With
-   * `delay` or `at`, the outbox keeps it until then, whatever the broker.
+   * Adds an event to a transaction. The event is published after the commit, and not at all after a rollback. With
+   * `delay` or `at`, the outbox itself stores the event until it is due, so this works with every broker.
    *
    * @returns The id of the event.
    * @throws {TypeError} If the database has no open transaction, or the topic is invalid.
@@ -83,11 +83,12 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
     options?: OutboxPublishOptions,
   ): Id;
   /**
-   * Adds several events to a transaction, in their order. It locks their keys and timers in an order that all
-   * transactions share, whereas two transactions that call `publish` for two keys in opposite orders deadlock.
+   * Adds several events to a transaction, in the given order. Their keys and timers are locked in an order that is the
+   * same for all transactions, which prevents deadlocks. In contrast, two transactions deadlock if they call `publish`
+   * for two keys in opposite orders.
    *
    * @returns The ids of the events.
-   * @throws As `publish` does. If one event is invalid, none is added.
+   * @throws The same errors as `publish`. If one event is invalid, no event is added.
    *
    * @example
    * ```ts
@@ -99,30 +100,33 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
     events: readonly EventToPublish[],
   ): Id extends string ? string[] : Promise<string[]>;
   /**
-   * Deletes an event with `delay` or `at`, as part of a transaction. Returns `false` if it is published already, or unknown.
+   * Deletes an event that was added with `delay` or `at`, as part of a transaction. Returns `false` if the event is
+   * unknown or already published.
    *
-   * @param id What `publish` returned.
+   * @param id The id that `publish` returned.
    */
   cancelEvent(transaction: Transaction, topic: Pick<Topic, "name"> | string, id: string): First;
   /**
-   * Returns `false` if an id was handled before. Prefer the forms of {@link DatabaseOutbox.first}, which say what the id means.
+   * Records an id as handled, and returns `false` if it was handled before. Prefer the overloads of
+   * {@link DatabaseOutbox.first}, which make explicit whether the id is an event or a key.
    *
-   * @param eventId A text that equals `ctx.eventId` stands for that one event, even if others have the same id. Any other
-   * text counts once for the handler, whatever the topic.
+   * @param eventId A string that equals `ctx.eventId` stands for the current event only, even if other events have the
+   *   same id. Any other string counts once for the handler, whatever the topic.
    */
   first(transaction: Transaction, eventId: string | undefined): First;
 }
 
-/** What {@link outbox} opens: an {@link Outbox} with all forms of `first`. */
+/** The object that the resource from {@link outbox} opens: an {@link Outbox} with all overloads of `first`. */
 export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promise<boolean>>
   extends Outbox<Transaction, Id, First> {
   /**
-   * Returns `false` if this method has handled the current event before, or with `options`, that key. The record is part
-   * of the transaction, so a rollback removes it. It is kept for 30 days.
+   * Records the current event as handled, or with `options`, the given key. Returns `false` if this method has handled
+   * that event or key before. The record is part of the transaction, so a rollback removes it. It is retained for 30
+   * days.
    *
-   * @param options A text has the meaning that it has in {@link Outbox.first}.
-   * @throws {TypeError} If the database has no open transaction, or there is neither a key nor an event. With the edition,
-   * also for a form whose records depend on the name or the position of a method.
+   * @param options The key and its scope. A string has the same meaning as in {@link Outbox.first}.
+   * @throws {TypeError} If the database has no open transaction, or there is neither a key nor an event. If the service
+   *   declares an `edition`, also for a call whose records would depend on the name or the position of a method.
    *
    * @example
    * ```ts
@@ -131,28 +135,35 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
    * ```
    */
   first(transaction: Transaction, options?: FirstOptions | string): First;
-  /** Cannot be called. The compiler infers a fake's `id` from all overloads, and this one lets the fake use it as a text. */
+  /**
+   * This overload cannot be called, and exists for test fakes. The compiler infers the type of a fake's parameter `id`
+   * from all overloads, and this overload lets the fake use `id` as a string.
+   */
   // deno-lint-ignore no-explicit-any
   first(transaction: never, id: any): First;
-  /** As {@link Outbox.first}. It comes last, because `Parameters` and mocking libraries see only the last overload. */
+  /**
+   * The same as {@link Outbox.first}. This overload comes last, because `Parameters` and mocking libraries see only the
+   * last overload.
+   */
   first(transaction: Transaction, eventId: string | undefined): First;
 }
 
 /** Options of {@link outbox}. */
 export interface OutboxOptions {
   /**
-   * Where the events of this process's services wait. In the `"common"` lane, all events of the database keep the order in which
-   * they were written. With `"service"`, each service has a lane that no other service's backlog delays, and only events with the
-   * same key keep their order across services. A mesh from `connect` and the outbox of a store always use the common lane.
+   * The lane (ordered queue within the outbox) in which the events of this process's services wait. In the `"common"`
+   * lane, all events of the database keep the order in which they were written. With `"service"`, each service has its
+   * own lane, which no other service's backlog delays, and only events with the same key keep their order across
+   * services. A mesh from `connect` and the outbox of a key-value store always use the common lane.
    *
-   * @default {"service" for a service with the edition, else "common"}
+   * @default {"service" for a service that declares an `edition`, else "common"}
    */
   readonly lane?: "common" | "service" | undefined;
   /**
-   * The resource of your Kysely instance, if the outbox gets its client, as it must on MySQL and SQLite. The outbox then
-   * knows from the first transaction on when one has ended.
+   * The resource of your Kysely instance. Set it if you pass Kysely's underlying client to {@link outbox}, as you must
+   * on MySQL and SQLite. The outbox can then detect the end of every transaction, including the very first.
    *
-   * @default {the outbox learns that with the first transaction that it gets}
+   * @default {the outbox starts to track Kysely's transactions when it receives the first transaction}
    */
   readonly orm?: Resource<unknown> | undefined;
 }
@@ -161,9 +172,9 @@ export interface OutboxOptions {
  * Creates an outbox in a database of the program. Its tables are called `muon_outbox` and `muon_handled`, and are created
  * if they are missing.
  *
- * @param database The resource that opens the database: that of `node:sqlite`, `bun:sqlite` or
- * `better-sqlite3`, a pool of `postgres`, `pg` or `mysql2`, or the database of Drizzle, Kysely, Prisma or TypeORM.
- * In a test, Drizzle may run on PGlite.
+ * @param database The resource that opens the database. That can be a database of `node:sqlite`, `bun:sqlite` or
+ *   `better-sqlite3`, a pool of `postgres`, `pg` or `mysql2`, or a database of Drizzle, Kysely, Prisma or TypeORM. In a
+ *   test, Drizzle may run on PGlite.
  *
  * @example
  * ```ts
@@ -179,13 +190,14 @@ export function outbox(
   database: Resource<EmbeddedDatabase>,
   options?: OutboxOptions,
 ): Resource<DatabaseOutbox<EmbeddedDatabase | OrmTransaction, string, boolean>>;
-/** As above, for PostgreSQL, MySQL and MariaDB. */
+/** Creates an outbox in PostgreSQL, MySQL or MariaDB. See the first overload for details. */
 export function outbox(
   database: Resource<ServerDatabase | Promise<ServerDatabase>>,
   options?: OutboxOptions & { readonly run?: undefined },
 ): Resource<DatabaseOutbox<ServerTransaction>>;
 /**
- * As above, for any other layer on PostgreSQL.
+ * Creates an outbox in PostgreSQL through any other client library or ORM. The second argument runs the outbox's
+ * statements.
  *
  * @example
  * ```ts
@@ -204,35 +216,40 @@ export function outbox(
 ): Resource<unknown> {
   warnOfNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
   const settings = settingsOf(options);
-  const resource: Resource<Events> & LeavesRows & BuiltIn = {
+  const resource: Resource<DatabaseOutboxImpl> & LeavesRows & BuiltIn = {
     name: "outbox",
     isBuiltIn: true,
     editionRows: settings.lane === undefined ? ["ownLane", "scopedFirst"] : ["scopedFirst"],
     open: (context) =>
-      openEvents(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
+      openDatabaseOutbox(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
     bind: (events, context) => counted(events.within(context as ServerCall), context),
-    ...{ [RELAY_DUE]: (opened: unknown) => opened instanceof Events ? opened.caughtUp() : undefined },
+    ...{
+      [RELAY_DUE]: (opened: unknown) => opened instanceof DatabaseOutboxImpl ? opened.caughtUp() : undefined,
+    },
   };
   return resource;
 }
 
-/** The checked second argument of {@link outbox}. */
-interface Settings {
+/** The second argument of {@link outbox}, after validation. */
+interface OutboxSettings {
   readonly layer: PostgresLayer<never> | undefined;
   readonly lane: OutboxOptions["lane"];
   readonly orm: OutboxOptions["orm"];
 }
 
-/** Whether a service opens a resource only at its first use. Each request on the edge opens its own. */
+/**
+ * Whether a service opens the resource only at its first use, and not at the start. This is never reported on the edge,
+ * where each request opens its own resources.
+ */
 function isOpenedLate(resource: AnyResource, context: ResourceContext): boolean {
   const { isStarting, isListed } = partsOf(context);
   return servicesOf(context).length > 0 && context.isolate === undefined && !isStarting?.() &&
     !isListed?.(resource);
 }
 
-function settingsOf(options: (Partial<PostgresLayer<never>> & OutboxOptions) | undefined): Settings {
+function settingsOf(options: (Partial<PostgresLayer<never>> & OutboxOptions) | undefined): OutboxSettings {
   if (options === undefined) return { layer: undefined, lane: undefined, orm: undefined };
   const isLayer = typeof options?.run === "function";
   if (!isLayer && (options?.run !== undefined || !["lane", "orm"].some((name) => name in Object(options)))) {
@@ -246,28 +263,28 @@ function settingsOf(options: (Partial<PostgresLayer<never>> & OutboxOptions) | u
       `Option "lane" of outbox must be "common" or "service": current value is ${valueText(lane)}`,
     );
   }
-  // A layer may have a member `orm` of its own.
+  // Ignore `orm` on a custom layer, because the layer's object may have an unrelated member of that name.
   return isLayer
     ? { layer: options as PostgresLayer<never>, lane, orm: undefined }
     : { layer: undefined, lane, orm };
 }
 
-function openEvents(
+function openDatabaseOutbox(
   resource: Resource<unknown>,
-  { layer, lane, orm, isOpenedLate }: Settings & { readonly isOpenedLate: boolean },
+  { layer, lane, orm, isOpenedLate }: OutboxSettings & { readonly isOpenedLate: boolean },
   context: ResourceContext,
-): Events {
+): DatabaseOutboxImpl {
   const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
   const codecs = createCodecs([], LIMITS);
   const relays = new Relays({ codecs, context });
-  const withLanes = servicesOf(context).filter((name) =>
+  const servicesWithOwnLane = servicesOf(context).filter((name) =>
     lane === undefined ? applies("ownLane", serviceIn(context, name)) : lane === "service"
   );
   if (orm !== undefined) trackOrm(context.use(orm));
   const isOnD1 = isD1(resource, context);
-  // D1 gets a warning instead of a trial, because a refusal would also stop the Worker's other methods.
+  // On D1, log a warning instead of testing the client. A failed test would also stop the Worker's other methods.
   if (isOnD1) warnOfD1(resource, context);
-  const trial = layer !== undefined || isOnD1 ? undefined : trialOf(resource, context);
+  const trial = layer !== undefined || isOnD1 ? undefined : clientTrialOf(resource, context);
   const store = openOutbox(() => context.use(resource), {
     clock,
     log,
@@ -279,11 +296,11 @@ function openEvents(
     brokerName,
     broker: ownBrokerOf(context),
     services: servicesOf(context),
-    withLanes,
+    withLanes: servicesWithOwnLane,
     startRelay: (lane) => relays.start(lane),
   });
   relays.start(store);
-  const listed = context.use(outboxes).add({
+  const registration = context.use(outboxes).add({
     name: resource.name,
     stalled: () => relays.stalled,
     backlog: () => store.backlog(),
@@ -291,27 +308,39 @@ function openEvents(
     deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relays.wake()),
     reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
-  const setUp = new SetUpWarnings({ log, isOpenedLate, hasOwnLayer: layer !== undefined });
-  return new Events({ store, relays, withLanes, listed, codecs, context, setUp, trial });
+  const setUpWarnings = new SetUpWarnings({ log, isOpenedLate, hasOwnLayer: layer !== undefined });
+  return new DatabaseOutboxImpl({
+    store,
+    relays,
+    withLanes: servicesWithOwnLane,
+    listed: registration,
+    codecs,
+    context,
+    setUp: setUpWarnings,
+    trial,
+  });
 }
 
-/** On the edge, each request opens the outbox anew. All requests share one trial, so that only the first pays for it. */
-function trialOf(database: Resource<unknown>, { isolate }: ResourceContext): ClientTrial {
+/**
+ * Returns the test that checks whether the database client suits the outbox. On the edge, each request opens the outbox
+ * again, so all requests of an isolate share one test, and only the first request pays for it.
+ */
+function clientTrialOf(database: Resource<unknown>, { isolate }: ResourceContext): ClientTrial {
   if (isolate === undefined) return new ClientTrial();
   const trials = sharedBy(isolate.memory, "outbox trials", () => new WeakMap<object, ClientTrial>());
   return trials.get(database) ?? trials.set(database, new ClientTrial()).get(database)!;
 }
 
 function trackOrm(orm: unknown): void {
-  // If it cannot be opened, the program gets that error where it uses it.
+  // Ignore a failure to open the ORM. The program gets that error where it uses the ORM.
   if (isPromise(orm)) orm.then(clientOf).catch(() => {});
   else clientOf(orm);
 }
 
-interface Parts {
+interface OutboxDependencies {
   readonly store: TransactionalOutbox;
   readonly relays: Relays;
-  /** The services that write to lanes of their own. */
+  /** The names of the services that write to their own lanes. */
   readonly withLanes: readonly string[];
   readonly codecs: Codecs;
   readonly listed: Disposable;
@@ -320,21 +349,21 @@ interface Parts {
   readonly context: ResourceContext;
 }
 
-/** Implements all kinds of outbox. */
-class Events {
+/** Implements the public {@link DatabaseOutbox} for all kinds of database. */
+class DatabaseOutboxImpl {
   readonly store: TransactionalOutbox;
-  readonly #parts: Parts;
+  readonly #dependencies: OutboxDependencies;
   readonly #call: ServerCall | undefined;
 
-  constructor(parts: Parts, call?: ServerCall) {
-    this.#parts = parts;
-    this.store = parts.store;
+  constructor(dependencies: OutboxDependencies, call?: ServerCall) {
+    this.#dependencies = dependencies;
+    this.store = dependencies.store;
     this.#call = call;
   }
 
-  /** Returns the outbox for a handler: its events belong to the trace of its call. */
-  within(call: ServerCall): Events {
-    return new Events(this.#parts, call);
+  /** Returns the outbox for one handler call. The events that it writes belong to the trace of that call. */
+  within(call: ServerCall): DatabaseOutboxImpl {
+    return new DatabaseOutboxImpl(this.#dependencies, call);
   }
 
   publish(
@@ -348,21 +377,22 @@ class Events {
   }
 
   publishAll(transaction: unknown, events: readonly EventToPublish[]): string[] | Promise<string[]> {
-    // This checks the transaction. It is checked again below, as it may end while a schema is awaited.
+    // This call only validates the transaction. The transaction is validated again below, because it may end while an
+    // asynchronous schema is awaited.
     this.#writerIn(transaction);
-    this.#parts.setUp.publishes();
-    if (!Array.isArray(events) || events.some((given) => !("options" in Object(given)))) {
+    this.#dependencies.setUp.publishes();
+    if (!Array.isArray(events) || events.some((item) => !("options" in Object(item)))) {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
-    const report = onDroppedKey(this.#call, this.#parts.context.log);
-    const { codecs, context } = this.#parts;
-    const taken = events.map((event) => takeEvent(event, { codecs, report, context }));
-    const validations = taken.map((event) => {
+    const report = onDroppedKey(this.#call, this.#dependencies.context.log);
+    const { codecs, context } = this.#dependencies;
+    const capturedEvents = events.map((event) => takeEvent(event, { codecs, report, context }));
+    const validations = capturedEvents.map((event) => {
       const validation = checkEvent(event);
       event.passed.keep();
       if (validation === undefined) return undefined;
-      // Nobody awaits the validation if this method throws first.
+      // Prevent an unhandled rejection: nothing awaits the validation if this method throws first.
       validation.catch(() => {});
       if (!isSynchronous) return validation;
       throw new TypeError(
@@ -370,7 +400,7 @@ class Events {
       );
     });
     return this.#write(validations, () => {
-      const encoded = taken.map((event) => this.#encode(event));
+      const encoded = capturedEvents.map((event) => this.#encode(event));
       const ids = encoded.map(({ id }) => id);
       const added = this.store.writerIn(transaction).add(withoutReplaced(encoded));
       return isPromise(added) ? added.then(() => ids) : ids;
@@ -379,41 +409,42 @@ class Events {
 
   cancelEvent(
     transaction: unknown,
-    given: Pick<Topic, "name"> | string,
+    topicOrName: Pick<Topic, "name"> | string,
     id: string,
   ): boolean | Promise<boolean> {
     this.#writerIn(transaction);
-    const topic = topicOf(given);
+    const topic = topicOf(topicOrName);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
     return this.#write([undefined], () => this.store.writerIn(transaction).cancel({ topic: topic.name, id }));
   }
 
-  first(transaction: unknown, ...given: readonly unknown[]): boolean | Promise<boolean> {
+  first(transaction: unknown, ...args: readonly unknown[]): boolean | Promise<boolean> {
     const writer = this.#writerIn(transaction);
-    return writer.first(claimOf(given, { call: this.#call, context: this.#parts.context }));
+    return writer.first(claimOf(args, { call: this.#call, context: this.#dependencies.context }));
   }
 
   caughtUp(): Promise<void> {
-    return this.#parts.relays.caughtUp();
+    return this.#dependencies.relays.caughtUp();
   }
 
   async close(): Promise<void> {
-    this.#parts.listed[Symbol.dispose]();
-    await this.#parts.relays[Symbol.asyncDispose]();
+    this.#dependencies.listed[Symbol.dispose]();
+    await this.#dependencies.relays[Symbol.asyncDispose]();
     await this.store[Symbol.asyncDispose]();
   }
 
   #writerIn(transaction: unknown): Writer {
-    this.#parts.trial?.throwIfRefused();
-    this.#parts.setUp.gets(transaction);
+    this.#dependencies.trial?.throwIfRefused();
+    this.#dependencies.setUp.gets(transaction);
     return this.store.writerIn(transaction);
   }
 
   /**
-   * Runs a change after its validations. Changes that have none to wait for start in the order of their calls.
+   * Runs a write after its events have been validated. Writes that have no validation to wait for start in the order of
+   * their calls.
    *
-   * @param validations For each event of the change, the validation that is still running, or `undefined`.
+   * @param validations For each event of the write, the validation that is still running, or `undefined`.
    */
   #write<T>(
     validations: readonly (Promise<unknown> | undefined)[],
@@ -423,10 +454,10 @@ class Events {
   }
 
   #encode(event: TakenEvent): NewEvent {
-    const how = { ...this.#parts, parent: this.#call };
-    const waiting = withWriter(encodeWaiting(event, how), how);
-    partsOf(how.context).countWritten?.(waiting.topic, how.parent?.invocation?.service);
-    const service = how.withLanes.find((name) => name === waiting.header[WRITER_HEADER]);
+    const encodeOptions = { ...this.#dependencies, parent: this.#call };
+    const waiting = withWriter(encodeWaiting(event, encodeOptions), encodeOptions);
+    partsOf(encodeOptions.context).countWritten?.(waiting.topic, encodeOptions.parent?.invocation?.service);
+    const service = encodeOptions.withLanes.find((name) => name === waiting.header[WRITER_HEADER]);
     return {
       ...waiting,
       lane: service === undefined ? undefined : laneOf(service),

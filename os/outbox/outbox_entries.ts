@@ -1,19 +1,20 @@
 /**
  * The entries of an outbox in a key-value store.
  *
- * | key                                       | holds                                                  |
- * | ----------------------------------------- | ------------------------------------------------------ |
- * | `muon.outbox/ID`                          | an event for any broker, as earlier releases write all |
- * | `muon.outbox.for/BROKER/now/TOPIC/ID`     | an event that is due                                   |
- * | `muon.outbox.for/BROKER/later/TOPIC/ID`   | an event for later, until the relay has seen it        |
- * | `muon.outbox.later/BROKER/TOPIC/ID`       | that event from then on                                |
- * | `muon.outbox.due/BROKER/TIME/TOPIC/ID`    | nothing: the index of those events by time             |
- * | `muon.outbox.refused/…`                   | what cannot be published                               |
- * | `muon.outbox.refused/left/SERVICE/…`      | what another service could not publish                 |
- * | `muon.outbox.brokers/BROKER`              | the id of the broker that was last seen at this address |
- * | `muon.outbox.relay`, `….relays/BROKER`    | the leases                                             |
+ * | key                                     | value                                                          |
+ * | --------------------------------------- | -------------------------------------------------------------- |
+ * | `muon.outbox/ID`                        | an event for any broker; earlier releases write only this kind |
+ * | `muon.outbox.for/BROKER/now/TOPIC/ID`   | an event that is due                                           |
+ * | `muon.outbox.for/BROKER/later/TOPIC/ID` | a delayed event that the relay has not indexed yet             |
+ * | `muon.outbox.later/BROKER/TOPIC/ID`     | a delayed event that the relay has indexed                     |
+ * | `muon.outbox.due/BROKER/TIME/TOPIC/ID`  | empty: these keys are the index of delayed events by due time  |
+ * | `muon.outbox.refused/…`                 | an entry that cannot be published                              |
+ * | `muon.outbox.refused/left/SERVICE/…`    | an event of SERVICE that another service could not publish     |
+ * | `muon.outbox.brokers/BROKER`            | the id of the broker that was last seen at this address        |
+ * | `muon.outbox.relay`, `….relays/BROKER`  | empty: these keys are the leases of the lanes                  |
  *
- * Earlier releases publish only the first kind, so they send no event to the wrong broker, and none early.
+ * Earlier releases publish only the entries under `muon.outbox/`. So they never send an event to the wrong broker, and
+ * never before it is due.
  *
  * @module
  */
@@ -25,7 +26,7 @@ import type { Heir } from "./outbox_store.ts";
 import { eventFrom, type WaitingEvent } from "./waiting_event.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 
-/** The prefixes of the keys. */
+/** The key prefixes of the outbox's entries. */
 export const OUTBOX = {
   shared: "muon.outbox/",
   lanes: "muon.outbox.for/",
@@ -35,20 +36,23 @@ export const OUTBOX = {
   brokers: "muon.outbox.brokers/",
 } as const;
 
-/** Digits of a time in the index. */
-const DIGITS = 15;
+/** The number of digits to which a due time is padded in a key of the timer index. */
+const DUE_TIME_DIGITS = 15;
 
-/** What names an event. */
+/** The topic and id that together identify an event. */
 export type EventName = Pick<WaitingEvent, "topic" | "id">;
 
-/** Returns the prefix of a broker's entries of one kind. */
+/** Returns the key prefix of a broker's entries of one kind. */
 export function prefixOf(kind: "lanes" | "later" | "due", broker: string): string {
   return kind === "lanes" && broker === ANY_BROKER
     ? OUTBOX.shared
     : `${OUTBOX[kind]}${encodeURIComponent(broker)}/`;
 }
 
-/** Returns the prefix of the refused events that are left to the service which has written them. */
+/**
+ * Returns the key prefix of the events that another service could not publish, and has left for the service that wrote
+ * them.
+ */
 export function leftPrefixOf({ service, broker }: Heir): string {
   return `${OUTBOX.refused}left/${encodeURIComponent(service)}/${encodeURIComponent(broker)}/`;
 }
@@ -58,7 +62,10 @@ export function leaseKey(lane: string): string {
   return lane === ANY_BROKER ? "muon.outbox.relay" : `muon.outbox.relays/${encodeURIComponent(lane)}`;
 }
 
-/** Returns the keys that an event has for a broker. */
+/**
+ * Returns the store keys under which an event for a broker can be: `now` when it is due, `unseen` while it is delayed
+ * and not indexed yet, and `later` with the index key `due` once a relay has indexed it.
+ */
 export function keysOf(
   broker: string,
   { topic, id }: EventName,
@@ -72,21 +79,21 @@ export function keysOf(
   };
 }
 
-/** Returns how the keys of the index begin for the events that are due at a time. */
+/** Returns the key prefix in the timer index for the events that are due at the time `at`. */
 export function duePrefixOf(broker: string, at: number): string {
-  return `${prefixOf("due", broker)}${String(Math.ceil(at)).padStart(DIGITS, "0")}/`;
+  return `${prefixOf("due", broker)}${String(Math.ceil(at)).padStart(DUE_TIME_DIGITS, "0")}/`;
 }
 
-/** Reads a key of the index: the time, and the key of the event. */
+/** Parses a key of the timer index into the due time (`at`) and the key of the delayed event (`later`). */
 export function dueIn(broker: string, key: string): { readonly at: number; readonly later: string } {
   const rest = key.slice(prefixOf("due", broker).length);
   return {
-    at: Number(rest.slice(0, DIGITS)) || 0,
-    later: prefixOf("later", broker) + rest.slice(DIGITS + 1),
+    at: Number(rest.slice(0, DUE_TIME_DIGITS)) || 0,
+    later: prefixOf("later", broker) + rest.slice(DUE_TIME_DIGITS + 1),
   };
 }
 
-/** Returns the broker of an entry in a lane, or of one for later. */
+/** Returns the broker name in the key of a lane entry or of a delayed event. */
 export function brokerIn(key: string): string {
   if (key.startsWith(OUTBOX.shared)) return ANY_BROKER;
   const name = key.split("/", 2)[1]!;
@@ -97,10 +104,11 @@ export function brokerIn(key: string): string {
   }
 }
 
-/** Returns the step that adds an event to the lane of its broker. */
+/** Returns the commit step that adds an event to the lane of its broker. */
 export function stepOf(event: WaitingEvent): KvStep {
   const { topic, header, at } = event;
-  // A timer that is due must not replace an earlier setting that still waits for the broker.
+  // Give a due timer a key that is unique to this occurrence. It must not overwrite an earlier occurrence with the same
+  // id that is still waiting for the broker.
   const isDueTimer = at === undefined && header[OCCURRENCE_HEADER] !== undefined;
   const id = isDueTimer ? uniqueIdOf(topic, event)! : event.id;
   const { now, unseen } = keysOf(event.broker ?? ANY_BROKER, { topic, id });
@@ -108,26 +116,27 @@ export function stepOf(event: WaitingEvent): KvStep {
 }
 
 /**
- * Prepares the steps of several events for one commit. A later step replaces an earlier step with the same key. Relays take the
- * events of one revision in the order of their keys, so each due event gets its number in front of its topic.
+ * Prepares the steps of several events for one commit. A later step replaces an earlier step with the same key. Each
+ * due event gets its sequence number in its key, before the topic, because relays publish the events of one commit in
+ * key order.
  */
 export function inOneCommit(steps: readonly KvStep[]): readonly KvStep[] {
   if (steps.length < 2) return steps;
-  return Array.from(new Map(steps.map((step) => [step.key, step])), ([key, step], at) => ({
+  return Array.from(new Map(steps.map((step) => [step.key, step])), ([key, step], index) => ({
     ...step,
     key: key.replace(
       /^muon\.outbox(\.for\/[^/]+\/now)?\//,
-      (lane) => `${lane}${String(at).padStart(5, "0")}~`,
+      (lane) => `${lane}${String(index).padStart(5, "0")}~`,
     ),
   }));
 }
 
-/** Encodes an event. */
+/** Encodes an event as the value of a store entry. */
 export function valueOf({ id, topic, key, header, body, time, at }: WaitingEvent): Uint8Array {
   return utf8(JSON.stringify({ id, topic, key, header, body: toBase64(body), time, at }));
 }
 
-/** Decodes an event. Returns `undefined` if the value is none. */
+/** Decodes the value of a store entry. Returns `undefined` if the value is not a valid event. */
 export function eventOf(value: Uint8Array): WaitingEvent | undefined {
   try {
     const { body, ...fields } = JSON.parse(text(value));
@@ -137,13 +146,16 @@ export function eventOf(value: Uint8Array): WaitingEvent | undefined {
   }
 }
 
-/** Returns the event that a step writes to an outbox, if it does. */
+/** Returns the event that a commit step writes to an outbox, or `undefined` if the step writes no event. */
 export function eventIn({ key, value }: KvStep): WaitingEvent | undefined {
   const mayBePublished = [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later].some((prefix) => key.startsWith(prefix));
   return mayBePublished && value ? eventOf(value) : undefined;
 }
 
-/** Commits as many steps at a time as the store can. Returns `false` if a condition does not hold. */
+/**
+ * Commits the steps in chunks of the largest size that the store allows. Stops and returns `false` if the condition of
+ * a step does not hold.
+ */
 export async function commit(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
   for (let at = 0; at < steps.length; at += kv.can.steps) {
     if (await kv.commit(steps.slice(at, at + kv.can.steps)) === undefined) return false;

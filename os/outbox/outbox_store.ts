@@ -1,9 +1,9 @@
 /**
- * What a relay needs of the place where an outbox keeps its events.
+ * The interface between a relay and the storage in which an outbox keeps its events.
  *
- * Each event waits in the lane of one broker: that of the process that wrote it. One process at a time holds the lease of
- * a lane, and publishes its events in order. A lease only prevents repeats. The order does not depend on it, because each
- * relay begins with the oldest event that is left.
+ * Each event waits in the lane of one broker: the broker of the process that wrote the event. One process at a time
+ * holds the lease of a lane, and publishes its events in order. A lease only prevents duplicates. The order does not
+ * depend on the lease, because each relay begins with the oldest remaining event.
  *
  * @module
  */
@@ -12,57 +12,76 @@ import type { ScheduledMessages } from "../../runtime/broker/scheduled.ts";
 import type { LaneState, OutboxState } from "../../runtime/model/event.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 
-/** Number of events that are read at a time, unless the store and the broker can handle more. */
+/** The number of events that are read at a time, unless the store and the broker can handle more. */
 export const BATCH = 100;
-/** How long a process that died or froze can keep others from publishing, in ms. */
+/**
+ * The shortest duration of a lease, in ms. A process that died or froze keeps other processes from publishing for this
+ * long.
+ */
 export const LEASE = 2_000;
-/** The longest lease, for a pool in which statements wait very long, in ms. */
+/** The longest duration of a lease, in ms. It is reached in a pool where statements wait very long for a connection. */
 export const LONGEST_LEASE = 60_000;
 
-/** Returns how long a lease must last, in ms. Taking it and renewing it each take up to `wait`. */
+/**
+ * Returns how long a lease must last, in ms. `wait` is the time that one statement can take, and so the time that
+ * taking or renewing the lease can take.
+ */
 export function leaseFor(wait: number = 0): number {
   return Math.min(LONGEST_LEASE, LEASE + Math.ceil(3 * wait));
 }
 
 /** An entry of a lane. */
 export interface OutboxEntry {
-  /** Its place in the store. */
+  /** The entry's location in the store: its key, or its row's position. */
   readonly position: string;
-  /** Grows in the order in which entries were written, over all lanes. */
+  /** A number that increases in the order in which entries were written, across all lanes. */
   readonly order: number;
-  /** Its event; `undefined`: the entry is damaged. */
+  /** The entry's event, or `undefined` if the entry is damaged. */
   readonly event: WaitingEvent | undefined;
-  /** Whether later entries of its lane were left out, because the entries up to here are large. @default {false} */
+  /**
+   * Whether the page was cut off after this entry, because the entries up to here are large. The lane has more entries.
+   * @default {false}
+   */
   readonly endsPage?: boolean;
-  /** Whether it waits for an earlier event of its key in the lane of a service. All later entries wait, too. @default {false} */
+  /**
+   * Whether the entry must wait for an earlier event with the same key in the lane of a service. All later entries of
+   * the page must wait, too. @default {false}
+   */
   readonly waits?: boolean;
 }
 
-/** What became of a batch of entries. */
+/** The outcome of publishing a batch of entries. */
 export interface Relayed {
-  /** These are deleted. */
+  /** The entries that were published. The store deletes them. */
   readonly published: OutboxEntry[];
-  /** This process can never publish these. They are kept outside of its lanes. */
+  /**
+   * The entries that this process can never publish, each with the reason. The store moves them out of this process's
+   * lanes.
+   */
   readonly refused: Map<OutboxEntry, Refusal>;
-  /** These have a time. They leave the lane until then. */
+  /** The entries that are delayed events. The store moves them out of the lane until they are due. */
   readonly postponed: OutboxEntry[];
 }
 
-/** Why an entry is set aside. */
+/** Why an entry cannot be published, and where it goes instead. */
 export interface Refusal {
-  /** The reason, for people. */
+  /** The reason, as text for operators. */
   readonly reason: string;
   /**
-   * The service whose own limits may allow the event. The later events of its key wait until that service has published it.
+   * The service that wrote the event, whose own limits may allow it to be published. Later events with the same key
+   * wait until that service has published the event.
    *
-   * @default {no process can publish it}
+   * @default {no process can publish the event}
    */
   readonly leftTo?: Heir | undefined;
-  /** The broker to whose lane the event moves, because its subscribers are there. @default {it leaves the lanes} */
+  /**
+   * The broker to whose lane the event moves, because the event's subscribers use that broker.
+   * @default {the event moves to no other lane}
+   */
   readonly movedTo?: string | undefined;
 }
 
-/** The processes to which an event is left. */
+/** The service for which an event is left when another service cannot publish it. */
 export interface Heir {
   /** The service that has written the event. */
   readonly service: string;
@@ -70,117 +89,142 @@ export interface Heir {
   readonly broker: string;
 }
 
-/** What {@link RelaySource.look} finds. */
+/** The result of {@link RelaySource.look}. */
 export interface Found {
   /** The lanes that have events for the broker. */
   readonly lanes: readonly string[];
-  /** When the next event is due, in ms since the epoch. */
+  /** When the next delayed event is due, in ms since the epoch. */
   readonly next: number;
-  /** Whether the look has added due events to other relays' lanes, and the next look would add more. @default {false} */
+  /**
+   * Whether this poll has moved due timers into the lanes of other relays, and the next poll would move more.
+   * @default {false}
+   */
   readonly hasMoreDue?: boolean;
-  /** Whether nothing has happened for a while, so that the relay may look less often. @default {false} */
+  /** Whether nothing has happened for a while, so that the relay may poll less often. @default {false} */
   readonly isQuiet?: boolean;
 }
 
-/** The topics of some brokers. They are too many to name if a topic has an id in it. */
+/**
+ * Describes the topics of the brokers whose events a read leaves out. The topics cannot be listed one by one, because
+ * there are too many if a topic name contains an id.
+ */
 export interface SkippedBrokers {
-  /** Whether a topic is one of them. */
+  /** Whether a topic belongs to one of the skipped brokers. */
   has(topic: string): boolean;
-  /** For a database: the external topics and patterns of these brokers. No pattern covers `muon.>`. */
+  /**
+   * The external topics and topic patterns of the skipped brokers, for use in a database query. No pattern applies to
+   * topics under `muon.>`.
+   */
   readonly patterns: readonly string[];
-  /** Whether `patterns` has those of all other brokers instead, because the process's own broker is skipped. */
+  /**
+   * Whether `patterns` describes the brokers that are not skipped instead. That is the case if the process's own broker
+   * is skipped.
+   */
   readonly isInverted: boolean;
 }
 
-/** Entries of one broker that no longer wait for the events of other brokers. */
+/** Entries of one broker that have waited so long for events of other brokers that they may overtake those events. */
 export interface Overdue {
-  /** The entries. */
+  /** The entries that have waited long enough. */
   readonly entries: readonly OutboxEntry[];
-  /** The other brokers. */
+  /** The other brokers, whose events the entries may overtake. */
   readonly skippedBrokers: SkippedBrokers;
 }
 
 /** Options of {@link RelaySource.oldest}. */
 export interface PageOptions {
-  /** Most entries. */
+  /** The maximum number of entries to return. */
   readonly limit: number;
   /**
-   * Entries that are being published. Only a store with a pool gets them. A position after which to read would not do,
-   * because a transaction with an earlier position may commit at any time.
+   * Entries to leave out, because they are being published. They are passed only to a store with a connection pool.
+   * Reading after a given position would not work instead, because a transaction with an earlier position may commit at
+   * any time.
    *
    * @default {none}
    */
   readonly except?: readonly OutboxEntry[] | undefined;
   /** The brokers whose events are left out. @default {none} */
   readonly skippedBrokers?: SkippedBrokers | undefined;
-  /** Whether the relay may leave some entries in their lane. They must not hide newer entries then. @default {false} */
+  /**
+   * Whether the relay may leave some of the returned entries unpublished in their lane. The store must then make sure
+   * that those entries do not hide newer entries. @default {false}
+   */
   readonly holdsBack?: boolean | undefined;
   /**
-   * Gets the entries that wait for earlier events of their keys in other lanes. Returns those that have waited long enough,
-   * with the brokers whose events they may pass.
+   * Called with the entries that wait for earlier events with the same key in other lanes. Returns the entries that
+   * have waited long enough, with the brokers whose events they may overtake.
    *
-   * @default {they wait for the events of all brokers}
+   * @default {the entries wait for the earlier events of all brokers}
    */
   readonly findOverdue?: ((waiting: readonly OutboxEntry[]) => readonly Overdue[]) | undefined;
 }
 
-/** What a relay reads its events from. */
+/** The storage from which a relay reads its events. */
 export interface RelaySource {
-  /** How long a statement takes at present, in ms, if it must wait for a connection of a pool. @default {there is no pool} */
+  /**
+   * How long a statement currently takes, including its wait for a pooled connection, in ms.
+   * @default {there is no pool}
+   */
   readonly wait?: number | undefined;
-  /** Most entries that `oldest` can return. @default {BATCH} */
+  /** The maximum number of entries that `oldest` can return. @default {BATCH} */
   readonly largestPage?: number | undefined;
   /** Creates the tables. Does nothing if they exist. */
   prepare(): Promise<void>;
-  /** Adds some of the events that are due to the lane of a broker, and finds the lanes that have events. */
+  /** Polls the outbox: moves a batch of the broker's due timers into its lane, and returns the lanes that have events. */
   look(broker: string): Promise<Found>;
-  /** Takes or renews the lease of a lane, for at least `ms`. Returns `false` if another process has it. */
+  /** Takes or renews the lease of a lane, for at least `ms`. Returns `false` if another process holds the lease. */
   lease(lane: string, ms: number): Promise<boolean>;
-  /** Ends the lease of a lane. */
+  /** Releases the lease of a lane. */
   release(lane: string): Promise<void>;
-  /** Returns the oldest entries of a lane, without those of the topics in `skip`. */
+  /** Returns the oldest entries of a lane, except entries whose topic is in `skip`. */
   oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]>;
-  /** Takes entries that `oldest` returned out of their lanes. */
+  /** Applies the outcome of a batch: removes the published, refused and postponed entries from their lanes. */
   settle(relayed: Relayed): Promise<void>;
-  /** Calls back when an event may have been committed. */
-  watch(changed: () => void): void;
-  /** Deletes the ids of events that were handled before a time, in ms since the epoch. `signal` ends that early. */
+  /** Registers a callback that is called whenever an event may have been committed. */
+  watch(onChange: () => void): void;
+  /**
+   * Deletes the records of events that were handled before the time `before`, in ms since the epoch. `signal` stops the
+   * deletion early.
+   */
   forget?(before: number, signal: AbortSignal): Promise<void>;
 }
 
-/** The part of an outbox that keeps the events. */
+/** The part of an outbox that stores the events. */
 export interface OutboxStore extends RelaySource, AsyncDisposable, ScheduledMessages {
   /** Counts the events of all lanes. */
   backlog(): Promise<Backlog>;
-  /** Moves the events of one broker to another, and returns their number. `ANY_BROKER` gets only those that are due. */
+  /**
+   * Moves the events of one broker to another broker, and returns their number. If `to` is `ANY_BROKER`, delayed events
+   * are not moved.
+   */
   reassign(from: string, to: string): Promise<number>;
 }
 
-/** The events in an outbox. */
+/** The counts of the events that an outbox holds. */
 export type Backlog = Pick<OutboxState, "lanes" | "refused" | "stranded">;
 
-type Counts = { -readonly [K in keyof LaneState]: LaneState[K] };
+type LaneCounts = { -readonly [K in keyof LaneState]: LaneState[K] };
 
-/** Adds up a {@link Backlog}. */
+/** Counts events, to build a {@link Backlog}. */
 export class Tally {
-  readonly #lanes = new Map<string, Counts>();
+  readonly #lanes = new Map<string, LaneCounts>();
   refused = 0;
 
-  /** Whether an event was counted that is due for a broker. */
+  /** Whether any due event has been counted for a broker. */
   hasWaiting(broker: string): boolean {
-    return this.#of(broker).waiting > 0;
+    return this.#countsOf(broker).waiting > 0;
   }
 
-  /** Counts events of which the oldest is due since a time, if that is known. */
+  /** Counts `count` due events of a broker. `since` is the time since which the oldest of them is due, if that is known. */
   waiting(broker: string, since: number | undefined, count: number = 1): void {
-    const lane = this.#of(broker);
+    const lane = this.#countsOf(broker);
     lane.waiting += count;
     if (since !== undefined) lane.oldest = Math.min(since, lane.oldest ?? since);
   }
 
-  /** Counts events for later, of which the next is due at a time. */
+  /** Counts `count` delayed events of a broker. `at` is the time at which the first of them is due. */
   scheduled(broker: string, at: number, count: number = 1): void {
-    const lane = this.#of(broker);
+    const lane = this.#countsOf(broker);
     lane.scheduled += count;
     lane.next = Math.min(at, lane.next ?? at);
   }
@@ -189,7 +233,7 @@ export class Tally {
     return { lanes: [...this.#lanes.values()], refused: this.refused };
   }
 
-  #of(broker: string): Counts {
+  #countsOf(broker: string): LaneCounts {
     let lane = this.#lanes.get(broker);
     if (lane === undefined) this.#lanes.set(broker, lane = { broker, waiting: 0, scheduled: 0 });
     return lane;

@@ -1,6 +1,7 @@
 /**
- * How an outbox stores an event for an external topic, or with the options `headers`, `raw` or `tombstone`. Releases that know
- * neither would publish another record, or to another broker. So such an event has format 2, and those releases leave it waiting.
+ * How an outbox stores an event that is for an external topic, or that has the option `headers`, `raw` or `tombstone`.
+ * Releases without these features would publish a different record, or publish to the wrong broker. So such an event is
+ * stored in format 2, which those releases leave unpublished.
  *
  * @module
  */
@@ -8,11 +9,11 @@
 import { FORMAT_HEADER } from "../../runtime/events/event_codec.ts";
 import type { RecordForm } from "../../runtime/events/record_options.ts";
 
-/** The header with a {@link StoredForm}, as JSON. */
-const FORM_HEADER = "Micro-Outbox-Record";
-const FORMAT = "2";
+/** The name of the header that holds a {@link StoredForm} as JSON. */
+const RECORD_FORMAT_HEADER = "Micro-Outbox-Record";
+const FORMAT_VERSION = "2";
 
-/** What format 2 adds to an event. */
+/** The extra settings that an event in format 2 stores: how its record is written, and whether its topic is external. */
 export interface StoredForm extends RecordForm {
   /** Whether only a process for which the topic is external may publish the event. @default {false} */
   readonly external?: true;
@@ -20,25 +21,29 @@ export interface StoredForm extends RecordForm {
 
 type Header = Readonly<Record<string, string>>;
 
-/** Returns the headers that store a form. An event without any keeps format 1. */
-export function headersOfForm(form: StoredForm): Header {
-  if (Object.keys(form).length === 0) return {};
-  // It is ASCII, which the database can store in any encoding.
-  const json = JSON.stringify(form).replaceAll(
+/**
+ * Returns the headers that store these settings. Without any settings, there are no headers, and the event stays in
+ * format 1.
+ */
+export function headersOfForm(recordFormat: StoredForm): Header {
+  if (Object.keys(recordFormat).length === 0) return {};
+  // Escape all characters outside ASCII, so that a database with any encoding can store the JSON.
+  const json = JSON.stringify(recordFormat).replaceAll(
     /[^ -~]/g,
     (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
-  return { [FORMAT_HEADER]: FORMAT, [FORM_HEADER]: json };
+  return { [FORMAT_HEADER]: FORMAT_VERSION, [RECORD_FORMAT_HEADER]: json };
 }
 
 /**
- * Returns the form of a stored event, and its headers as format 1 has them.
+ * Splits the headers of a stored event into the settings of format 2 (`form`) and the remaining headers, which are
+ * those of format 1.
  *
- * @throws {SyntaxError} If the form is damaged.
+ * @throws {SyntaxError} If the JSON of the settings is damaged.
  */
 export function splitForm(stored: Header): { readonly form: StoredForm; readonly header: Header } {
-  const { [FORMAT_HEADER]: format, [FORM_HEADER]: json, ...header } = stored;
-  return format === FORMAT && json !== undefined
+  const { [FORMAT_HEADER]: format, [RECORD_FORMAT_HEADER]: json, ...header } = stored;
+  return format === FORMAT_VERSION && json !== undefined
     ? { form: Object(JSON.parse(json)), header }
     : { form: {}, header: stored };
 }

@@ -1,5 +1,5 @@
 /**
- * Warns of the ways to set up an outbox that work in every test, and fail only after a restart.
+ * Warns about ways to set up an outbox that pass every test, and fail only after a restart.
  *
  * @module
  */
@@ -8,25 +8,28 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import type { Logger } from "../../runtime/system/log.ts";
 import { clientOf, hasMethods, untrackedOrmOf } from "./orm/layers.ts";
 
-const NOT_LISTED =
+const NOT_IN_USES_WARNING =
   "the outbox is not in uses, so after a restart its timers and waiting events are not published until it is used " +
   "again. List it in the uses of the service";
 
-const UNTRACKED =
+const UNTRACKED_ORM_WARNING =
   "the outbox has not seen this ORM before its first transaction, so it may publish an event of an early transaction " +
   "that was rolled back. Pass the resource of the ORM, as in outbox(client, { orm: db }), and list the outbox in uses";
 
-/** How an outbox is set up. */
+/** The facts about an outbox's set-up that decide which warnings apply. */
 export interface SetUp {
-  /** Gets the warnings. */
+  /** The logger for the warnings. */
   readonly log: Logger;
   /** Whether a service has opened the outbox at its first use, and not at the start. */
   readonly isOpenedLate: boolean;
-  /** Whether the program runs the statements. The outbox then tracks no transactions. */
+  /**
+   * Whether the program supplies a custom database layer that runs the statements. The outbox then tracks no
+   * transactions.
+   */
   readonly hasOwnLayer: boolean;
 }
 
-/** Logs each warning once, when it begins to matter. */
+/** Logs each set-up warning once, at the moment when the mistake first has an effect. */
 export class SetUpWarnings {
   readonly #setUp: SetUp;
   #hasPublished = false;
@@ -36,17 +39,23 @@ export class SetUpWarnings {
     this.#setUp = setUp;
   }
 
-  /** Call it before the outbox looks at a transaction. */
+  /**
+   * Warns if the transaction comes from an ORM that the outbox does not track yet. Call this before the outbox inspects
+   * the transaction, which starts the tracking.
+   */
   gets(transaction: unknown): void {
     const orm = this.#hasWarnedOfOrm || this.#setUp.hasOwnLayer ? undefined : untrackedOrmOf(transaction);
     if (orm === undefined) return;
     this.#hasWarnedOfOrm = true;
-    this.#setUp.log.warn(UNTRACKED, { orm });
+    this.#setUp.log.warn(UNTRACKED_ORM_WARNING, { orm });
   }
 
-  /** Call it when an event is written. An outbox that serves only `first` has nothing to publish. */
+  /**
+   * Warns if the outbox is not listed in `uses`. Call this when an event is written: an outbox that is used only for
+   * `first` has nothing to publish, and needs no warning.
+   */
   publishes(): void {
-    if (this.#setUp.isOpenedLate && !this.#hasPublished) this.#setUp.log.warn(NOT_LISTED);
+    if (this.#setUp.isOpenedLate && !this.#hasPublished) this.#setUp.log.warn(NOT_IN_USES_WARNING);
     this.#hasPublished = true;
   }
 }
@@ -56,7 +65,7 @@ export function isD1(database: Resource<unknown>, { isolate, use }: ResourceCont
   return isolate !== undefined && hasMethods(clientOf(use(database)), "prepare", "exec", "batch");
 }
 
-/** Warns once in an isolate that an outbox cannot work on D1. */
+/** Warns, once for each isolate, that an outbox cannot work on D1. */
 export function warnOfD1(database: Resource<unknown>, { isolate, log }: ResourceContext): void {
   if (isolate === undefined || isolate.memory.has(warnOfD1)) return;
   isolate.memory.set(warnOfD1, true);

@@ -40,12 +40,12 @@ import { outboxTables, tableNames } from "./sql/tables.ts";
 import { notWritable } from "./sql/write_check.ts";
 import type { NewEvent, Writer } from "./sql/writer.ts";
 
-/** What the three clients share. */
+/** The methods that `node:sqlite`, `bun:sqlite` and `better-sqlite3` have in common. */
 type Client = Omit<SqliteDatabase, "isTransaction">;
 
-/** Whether a value is a database of one of the three clients. */
-export function isSqlite(given: unknown): given is Client {
-  return hasMethods(given, "prepare", "exec");
+/** Whether a value is a database of `node:sqlite`, `bun:sqlite` or `better-sqlite3`. */
+export function isSqlite(candidate: unknown): candidate is Client {
+  return hasMethods(candidate, "prepare", "exec");
 }
 
 function hasTransaction(database: unknown): boolean {
@@ -53,9 +53,9 @@ function hasTransaction(database: unknown): boolean {
   return isTransaction === true || inTransaction === true;
 }
 
-/** How long to wait for another transaction, in ms, and how often. */
-const PAUSE = 10;
-const ATTEMPTS = 500;
+/** While another transaction is open, the outbox retries after this delay, in ms, up to `MAX_BUSY_ATTEMPTS` times. */
+const BUSY_RETRY_DELAY = 10;
+const MAX_BUSY_ATTEMPTS = 500;
 
 const EXPRESSIONS: Expressions = {
   mark: "refused",
@@ -71,48 +71,58 @@ const EXPRESSIONS: Expressions = {
     `${column} IN (SELECT value FROM json_each(${parameter(JSON.stringify(texts))}))`,
 };
 
-const HANDLED_TIME = "SELECT time FROM muon_handled WHERE event = $1 AND handler = $2";
+const SELECT_HANDLED_TIME = "SELECT time FROM muon_handled WHERE event = $1 AND handler = $2";
 
-/** Takes a lease if it is free or has expired. One that ends too far in the future is of a clock that was set back. */
-const TAKE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
+/**
+ * Takes or renews a lease, unless another owner holds it. It also takes over a lease that ends too far in the future,
+ * because that lease was written before the clock was set back.
+ */
+const TAKE_LEASE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
   ON CONFLICT (lane) DO UPDATE SET owner = $2, until = $3 + ${LEASE}
   WHERE owner = $2 OR until < $3 OR until > $3 + ${2 * LEASE} RETURNING lane`;
 
-/** Ends the shared lease $1, unless one of its lanes has a lease at the time $2. */
-const FREE_SHARED = `DELETE FROM muon_lease WHERE lane = $1 AND owner = '${ALL_LANES}'
+/** Releases the shared lease $1, unless one of the broker's lanes still has a valid lease at the time $2. */
+const RELEASE_SHARED_LEASE = `DELETE FROM muon_lease WHERE lane = $1 AND owner = '${ALL_LANES}'
   AND NOT EXISTS (SELECT 1 FROM muon_lease WHERE lane > $1 || ' ' AND lane < $1 || '!' AND until >= $2)`;
 
-/** Needs the space of a few events, and leaves no row. */
+/** The statements of the readiness check. They need as much disk space as a few events, and leave no row behind. */
 const TRIAL_WRITE = [
   "INSERT OR REPLACE INTO muon_lease VALUES ('', zeroblob(32768), 0)",
   "DELETE FROM muon_lease WHERE lane = ''",
 ];
 
-/** `muon_relay` has the lease of earlier releases. */
-const adoption = (where: string): string =>
+/**
+ * Returns the statement that sets the mark (the column `refused`) of a page of unmarked rows. It changes nothing while
+ * an earlier release holds its lease in `muon_relay`.
+ */
+const markUnmarkedSql = (where: string): string =>
   `UPDATE muon_outbox
   SET refused = coalesce(CASE WHEN json_valid(header) THEN json_extract(header, '$."${MARK_HEADER}"') END, $1)
   WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${PAGE})
     AND NOT EXISTS (SELECT 1 FROM muon_relay WHERE until BETWEEN $2 AND $2 + ${2 * LEASE})
   RETURNING position`;
 
-const DUE = `FROM muon_outbox WHERE refused > $1 AND refused <= $2 ORDER BY refused, position LIMIT ${BATCH}`;
+const FROM_DUE_TIMERS =
+  `FROM muon_outbox WHERE refused > $1 AND refused <= $2 ORDER BY refused, position LIMIT ${BATCH}`;
 
 /** Runs a prepared statement with the values of `$1`, `$2`… */
-type Prepared = (values: readonly unknown[]) => readonly Row[];
+type PreparedStatement = (values: readonly unknown[]) => readonly Row[];
 
-/** Keeps the events of an outbox in SQLite. */
+/** Stores the events of an outbox in SQLite. */
 export class SqliteOutbox extends SqlOutbox implements Writer {
-  /** The outbox shares the program's connection, and waits for no pool. */
+  /** Always `undefined`: the outbox shares the program's connection, so it never waits for a pool. */
   readonly wait: undefined;
   readonly #database: Client;
   readonly #clock: Clock;
   readonly #owner: string;
   readonly #platform: Pick<Platform, "endOfTurn">;
-  readonly #statements = new Map<string, Prepared>();
-  /** For each lane: up to which position it has only events of which skipped topics. */
-  readonly #skipped = new Map<string, { readonly topics: string; position: number }>();
-  #hasChecked = false;
+  readonly #statements = new Map<string, PreparedStatement>();
+  /**
+   * For each lane: the position up to which it has only events of skipped topics, and the set of skipped topics for
+   * which that position is valid.
+   */
+  readonly #skippedUpTo = new Map<string, { readonly topics: string; position: number }>();
+  #hasCheckedTables = false;
   /** Whether the outbox has written since the last readiness check that was committed. */
   #hasWritten = false;
 
@@ -124,9 +134,12 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     this.#platform = options.platform;
   }
 
-  /** The outbox writes through its own database, so the transaction must be open there. */
-  writerIn(given: unknown): Writer {
-    const isTransaction = hasTransaction(clientOf(given)) || layerOfTransaction(given) !== undefined;
+  /**
+   * Returns the writer for a transaction. The outbox writes through its own database object, so the transaction must be
+   * open on that object.
+   */
+  writerIn(candidate: unknown): Writer {
+    const isTransaction = hasTransaction(clientOf(candidate)) || layerOfTransaction(candidate) !== undefined;
     if (isTransaction && hasTransaction(this.#database)) return this;
     throw new TypeError(
       'The database has no open transaction: write database.exec("BEGIN IMMEDIATE") before. ' +
@@ -144,7 +157,8 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
       ]);
     }
     this.expect(events);
-    // The clients are synchronous, so the transaction is usually committed by then.
+    // Wake the relays at the end of this tick. The SQLite clients are synchronous, so the transaction is usually
+    // committed by then.
     this.#platform.endOfTurn(() => this.changed());
   }
 
@@ -153,7 +167,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
       isTimerOf(this.namespace)
     } RETURNING position`;
     if (this.#runInTransaction([remove, id, topic]).length === 0) return false;
-    this.#runInTransaction(this.#noteOf({ topic, id }));
+    this.#runInTransaction(this.#timerChangeStatementOf({ topic, id }));
     return true;
   }
 
@@ -162,24 +176,26 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return recordSync(claim, {
       insert: ({ id, handler }, time) => this.#runInTransaction([sql, id, handler, time / 1_000]).length > 0,
       timeOf: ({ id, handler }) => {
-        const [found] = this.#run([HANDLED_TIME, id, handler]);
-        return found && Math.round(Number(found.time) * 1_000);
+        const [storedRow] = this.#run([SELECT_HANDLED_TIME, id, handler]);
+        return storedRow && Math.round(Number(storedRow.time) * 1_000);
       },
     });
   }
 
   /**
-   * A transaction of the program or of another process shows that the file can be written.
+   * Checks that the database file can be written. The check also passes if the program or another process has a
+   * transaction open, which shows that the file is writable.
    *
-   * With WAL, only a commit notices a full disk, and the outbox does not see the commits of the program. So the check
-   * commits, too, but not while the outbox is idle: an idle process must not change the file.
+   * With WAL, a full disk is noticed only at a commit, and the outbox does not see the program's commits. So the check
+   * commits its own test write. It rolls back instead while the outbox is idle, because an idle process must not change
+   * the file.
    */
   async ready(): Promise<void> {
     await this.prepare();
     if (hasTransaction(this.#database)) return;
     try {
       this.#database.exec("BEGIN");
-      this.#finish(
+      this.#runAndEndTransaction(
         () => TRIAL_WRITE.map((sql) => this.#run([sql])),
         this.#hasWritten ? "COMMIT" : "ROLLBACK",
       );
@@ -199,7 +215,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   }
 
   async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
-    const [row] = await this.read([HANDLED_TIME, id, timersOf(topic, this.namespace)]);
+    const [row] = await this.read([SELECT_HANDLED_TIME, id, timersOf(topic, this.namespace)]);
     return row && String(row.time);
   }
 
@@ -208,49 +224,57 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   }
 
   async noteChangeOf(timer: EventName): Promise<void> {
-    await this.write(this.#noteOf(timer));
+    await this.write(this.#timerChangeStatementOf(timer));
   }
 
-  #noteOf({ topic, id }: EventName): Statement {
+  #timerChangeStatementOf({ topic, id }: EventName): Statement {
     return [
       "INSERT INTO muon_handled VALUES ($1, $2, $3) ON CONFLICT (event, handler) DO UPDATE SET time = max(time + 1, $3)",
       ...[id, timersOf(topic, this.namespace), this.#clock.wall()],
     ];
   }
 
-  protected take({ own, shared }: LaneLease): Promise<boolean> {
+  protected take({ own: exclusive, shared }: LaneLease): Promise<boolean> {
     const take = (name: string, owner: string): boolean =>
-      this.#run([TAKE, name, owner, this.#clock.wall()]).length > 0;
-    return this.#write(() => (shared === undefined || take(shared, ALL_LANES)) && take(own, this.#owner));
-  }
-
-  protected async free({ own, shared }: LaneLease): Promise<void> {
-    await this.write(
-      ["DELETE FROM muon_lease WHERE lane = $1 AND owner = $2", own, this.#owner],
-      ...shared === undefined ? [] : [[FREE_SHARED, shared, this.#clock.wall()] as const],
+      this.#run([TAKE_LEASE, name, owner, this.#clock.wall()]).length > 0;
+    return this.#write(() =>
+      (shared === undefined || take(shared, ALL_LANES)) && take(exclusive, this.#owner)
     );
   }
 
-  /** Passes the events of skipped topics only once, and a page at a time. */
+  protected async free({ own: exclusive, shared }: LaneLease): Promise<void> {
+    await this.write(
+      ["DELETE FROM muon_lease WHERE lane = $1 AND owner = $2", exclusive, this.#owner],
+      ...shared === undefined ? [] : [[RELEASE_SHARED_LEASE, shared, this.#clock.wall()] as const],
+    );
+  }
+
+  /**
+   * Returns the oldest events of a lane. Events of skipped topics are scanned only once, one page at a time, and later
+   * reads start after them.
+   */
   protected override async page(query: PageQuery): Promise<readonly OutboxEntry[]> {
     const { broker, lane, skip, skippedBrokers } = query;
-    const skips = skip.size > 0 || skippedBrokers !== undefined;
-    // An event that is left to its service comes back at its old position, which must not have been passed.
-    const anyLeft = `SELECT 1 FROM muon_outbox WHERE ${isLeft("refused")} LIMIT 1`;
-    if (skips && (await this.read([anyLeft])).length > 0) return await super.page(query);
+    const hasSkips = skip.size > 0 || skippedBrokers !== undefined;
+    // Do not use the remembered position while any event is left for its service. Such an event returns at its old
+    // position, which a read after the remembered position would miss.
+    const selectAnyLeftEvent = `SELECT 1 FROM muon_outbox WHERE ${isLeft("refused")} LIMIT 1`;
+    if (hasSkips && (await this.read([selectAnyLeftEvent])).length > 0) return await super.page(query);
     const topics = JSON.stringify([[...skip], skippedBrokers]);
-    if (this.#skipped.get(lane)?.topics !== topics) this.#skipped.set(lane, { topics, position: 0 });
-    const skipped = this.#skipped.get(lane)!;
-    for (let passing = skips; passing; await this.pause()) {
+    if (this.#skippedUpTo.get(lane)?.topics !== topics) this.#skippedUpTo.set(lane, { topics, position: 0 });
+    const skipped = this.#skippedUpTo.get(lane)!;
+    for (let hasMoreToSkip = hasSkips; hasMoreToSkip; await this.pause()) {
       const rows = await this.read([
         `SELECT position, topic FROM muon_outbox WHERE refused = $1 AND position > $2 ORDER BY position LIMIT ${PAGE}`,
         ...[markOf(lane === ANY_BROKER ? lane : broker), skipped.position],
       ]);
-      const wanted = rows.findIndex(({ topic }) =>
+      const firstWantedIndex = rows.findIndex(({ topic }) =>
         !skip.has(String(topic)) && !skippedBrokers?.has(String(topic))
       );
-      skipped.position = Number(rows[(wanted < 0 ? rows.length : wanted) - 1]?.position ?? skipped.position);
-      passing = wanted < 0 && rows.length === PAGE;
+      skipped.position = Number(
+        rows[(firstWantedIndex < 0 ? rows.length : firstWantedIndex) - 1]?.position ?? skipped.position,
+      );
+      hasMoreToSkip = firstWantedIndex < 0 && rows.length === PAGE;
     }
     return await super.page({ ...query, after: skipped.position });
   }
@@ -272,7 +296,10 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     }
   }
 
-  /** The outbox cannot await a client within the program's transaction, so a promise does not count as rows. */
+  /**
+   * Selects the text and bytes back, to test the client. A client that returns a promise fails the test, because the
+   * outbox cannot await results within the program's transaction.
+   */
   protected echo(text: string, bytes: Uint8Array, pauses = 0): unknown {
     if (hasTransaction(this.#database)) {
       return this.#waitForProgram(pauses).then(() => this.echo(text, bytes, pauses + 1));
@@ -284,8 +311,10 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   }
 
   protected async repair(): Promise<void> {
-    if (!this.#hasChecked || this.#missingTables().length > 0) await this.#write(() => this.#createTables());
-    this.#hasChecked = true;
+    if (!this.#hasCheckedTables || this.#missingTables().length > 0) {
+      await this.#write(() => this.#createTables());
+    }
+    this.#hasCheckedTables = true;
   }
 
   async read(statement: Statement): Promise<readonly Row[]> {
@@ -306,22 +335,34 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   }
 
   protected async adopt(where: string): Promise<number> {
-    return (await this.write([adoption(where), markOf(ANY_BROKER), this.#clock.wall()])).length;
+    return (await this.write([markUnmarkedSql(where), markOf(ANY_BROKER), this.#clock.wall()])).length;
   }
 
   protected async admit({ lane, after, due }: AdmittedMarks): Promise<number> {
     const columns = "id, topic, key, header, body";
     const moved = await this.write(
-      [`INSERT INTO muon_outbox (${columns}, refused) SELECT ${columns}, $3 ${DUE}`, after, due, lane],
-      [`DELETE FROM muon_outbox WHERE position IN (SELECT position ${DUE}) RETURNING position`, after, due],
+      [
+        `INSERT INTO muon_outbox (${columns}, refused) SELECT ${columns}, $3 ${FROM_DUE_TIMERS}`,
+        after,
+        due,
+        lane,
+      ],
+      [
+        `DELETE FROM muon_outbox WHERE position IN (SELECT position ${FROM_DUE_TIMERS}) RETURNING position`,
+        after,
+        due,
+      ],
     );
     return moved.length;
   }
 
-  /** Tables may be missing if the outbox was opened by this call, or if they were dropped. Then this transaction creates them. */
+  /**
+   * Runs a statement in the program's transaction, and creates missing tables in that transaction. Tables may be
+   * missing because this call has just opened the outbox, or because they were dropped.
+   */
   #runInTransaction(statement: Statement): readonly Row[] {
     this.#hasWritten = true;
-    if (!this.#hasChecked) this.#createTables();
+    if (!this.#hasCheckedTables) this.#createTables();
     try {
       return this.#run(statement);
     } catch (error) {
@@ -340,43 +381,50 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   }
 
   #createTables(): void {
-    // Not `user_version`: the database is the program's.
+    // Read the format version from a table of the outbox. SQLite's `user_version` is not used, because it belongs to
+    // the program.
     if (this.#hasTable("muon_outbox_format")) {
       const rows = this.#run(["SELECT version FROM muon_outbox_format"]);
       for (const { version } of rows) checkFormat("the table muon_outbox", String(version));
     }
     const missing = this.#missingTables();
     if (missing.length > 0) this.losses.found(missing);
-    // The positions of a new table begin at 1 again.
-    this.#skipped.clear();
+    // Forget the remembered positions, because the positions of a new table begin at 1 again.
+    this.#skippedUpTo.clear();
     this.#database.exec(outboxTables("sqlite").join(";"));
   }
 
-  /** The program and the outbox share a connection, and a program may wait within its transaction, or forget to end it. */
+  /**
+   * Pauses while the program's transaction is open, and fails after too many pauses. The program and the outbox share
+   * one connection, and a program may await something within its transaction, or forget to end it.
+   */
   #waitForProgram(pauses: number): Promise<void> {
-    if (pauses < ATTEMPTS || this.#clock.virtual) return sleep(this.#clock, PAUSE);
+    if (pauses < MAX_BUSY_ATTEMPTS || this.#clock.virtual) return sleep(this.#clock, BUSY_RETRY_DELAY);
     const detail = "The outbox cannot use the database, because a transaction of the program stays open";
     return Promise.reject(new MuonError("deadline_exceeded", detail, { id: "muon.outbox" }));
   }
 
-  /** Runs a transaction of its own. Waits while the program's transaction is open, or another process writes. */
+  /**
+   * Runs `work` in a transaction of the outbox. It first waits while the program has a transaction open, or another
+   * process is writing.
+   */
   async #write<T>(work: () => T): Promise<T> {
     for (let attempt = 1;; attempt++) {
       for (let pauses = 0; hasTransaction(this.#database); pauses++) await this.#waitForProgram(pauses);
       try {
         this.#database.exec("BEGIN IMMEDIATE");
       } catch (error) {
-        if (sqlFailure(error) !== "locked" || attempt >= ATTEMPTS) throw error;
-        await sleep(this.#clock, PAUSE);
+        if (sqlFailure(error) !== "locked" || attempt >= MAX_BUSY_ATTEMPTS) throw error;
+        await sleep(this.#clock, BUSY_RETRY_DELAY);
         continue;
       }
       this.#hasWritten = true;
-      return this.#finish(work, "COMMIT");
+      return this.#runAndEndTransaction(work, "COMMIT");
     }
   }
 
-  /** Runs the statements of a transaction that has begun, and ends it. */
-  #finish<T>(work: () => T, end: "COMMIT" | "ROLLBACK"): T {
+  /** Runs `work` in a transaction that has already begun, and then ends the transaction with `end`. */
+  #runAndEndTransaction<T>(work: () => T, end: "COMMIT" | "ROLLBACK"): T {
     try {
       const result = work();
       this.#database.exec(end);
@@ -395,17 +443,20 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   }
 }
 
-/** `better-sqlite3` binds a list only to parameters without numbers, and has `all` only for a statement that is a `reader`. */
-function prepare(database: Client, sql: string): Prepared {
-  const order = Array.from(sql.matchAll(/\$(\d+)/g), ([, number]) => Number(number) - 1);
+/**
+ * Prepares a statement in a way that works with all three clients. `better-sqlite3` binds a list of values only to
+ * unnumbered parameters, and allows `all` only on a statement whose `reader` is true.
+ */
+function prepare(database: Client, sql: string): PreparedStatement {
+  const valueIndexes = Array.from(sql.matchAll(/\$(\d+)/g), ([, number]) => Number(number) - 1);
   const statement: ReturnType<Client["prepare"]> & {
     reader?: boolean;
     setReturnArrays?(enabled: boolean): void;
   } = database.prepare(sql.replaceAll(/\$\d+/g, "?"));
-  // The program may have opened the database with `returnArrays`.
+  // Request rows as objects, because the program may have opened the database with `returnArrays`.
   statement.setReturnArrays?.(false);
   return (values) => {
-    const bound = order.map((at) => bindable(values[at]) as never);
+    const bound = valueIndexes.map((at) => bindable(values[at]) as never);
     if (statement.reader !== false) return statement.all(...bound) as readonly Row[];
     statement.run(...bound);
     return [];

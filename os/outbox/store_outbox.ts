@@ -1,5 +1,6 @@
 /**
- * The outbox of a store. Its relay starts when this process writes an event, or finds events that nobody publishes.
+ * The outbox of a key-value store. Its relay starts when this process writes an event, or finds events that no process
+ * is publishing.
  *
  * @module
  */
@@ -33,59 +34,72 @@ import { KvOutbox } from "./kv_outbox.ts";
 import { type EventName, stepOf } from "./outbox_entries.ts";
 import { WrittenEvent } from "./written_event.ts";
 
-/** How often a process that does not publish looks for the events of one that died, in ms. */
-const ORPHANS = 2_000;
+/** How often a process without a relay checks for events that a dead process has left behind, in ms. */
+const ORPHAN_POLL_INTERVAL = 2_000;
 
 /** Writes and publishes the events of a store. */
 export class StoreOutbox implements AsyncDisposable {
-  /** Whether other processes publish the events, to whichever broker they have. */
+  /**
+   * Whether this process only writes events, and leaves it to other processes to publish them to whichever broker they
+   * use.
+   */
   leavesEvents = false;
   readonly #context: ResourceContext;
   readonly #url: string;
-  readonly #events: KvOutbox;
+  readonly #kvOutbox: KvOutbox;
   readonly #outboxes: Outboxes;
   readonly #closing = new Closing();
-  /** Starts what outlives the call that first needs it. */
-  readonly #run: RunInContext;
+  /**
+   * Runs a function in the async context in which the outbox was created. It starts background work that outlives the
+   * call that first needs it.
+   */
+  readonly #runInOutboxContext: RunInContext;
   #codecs: Codecs | undefined;
   #relay: Relay | undefined;
-  #listed: Disposable | undefined;
+  #registration: Disposable | undefined;
   #hasTransactions = true;
-  /** Whether the process that serves the store publishes its events. */
-  #isServed = false;
-  /** The store, if each request publishes only its own events: see {@link WrittenEvent}. */
-  #direct: Kv | undefined;
-  /** The publications of those events that have not ended. */
-  readonly #publishing = new Set<Promise<void>>();
-  /** By the value of each step. An event counts only with its commit, because a write may take several attempts. */
-  readonly #uncounted = new WeakMap<Uint8Array, [topic: string, writer: string | undefined]>();
+  /** Whether another process serves this store, and also publishes the store's events. */
+  #isPublishedByServer = false;
+  /**
+   * The store, if each request publishes only the events that it wrote itself (see {@link WrittenEvent}). Otherwise
+   * `undefined`.
+   */
+  #directPublishStore: Kv | undefined;
+  /** The running publications of events that requests publish themselves. */
+  readonly #directPublications = new Set<Promise<void>>();
+  /**
+   * The topic and writer of each event that is not counted in the metrics yet, by the value of its step. An event is
+   * counted only when it is committed, because a write may take several attempts.
+   */
+  readonly #uncountedEvents = new WeakMap<Uint8Array, [topic: string, writer: string | undefined]>();
 
-  /** @param store `url`: without its password. */
+  /** @param store The store. Its `url` must not contain a password. */
   constructor(context: ResourceContext, store: { readonly url: string; open(): Promise<Kv> }) {
     this.#context = context;
     this.#url = store.url;
-    this.#events = new KvOutbox(() => store.open(), context.system.clock, {
+    this.#kvOutbox = new KvOutbox(() => store.open(), context.system.clock, {
       services: servicesOf(context),
       broker: ownBrokerOf(context),
       log: context.log,
     });
     this.#outboxes = context.use(outboxes);
-    this.#run = captureContext(context.system.platform);
+    this.#runInOutboxContext = captureContext(context.system.platform);
   }
 
-  /** Call it when the store is open. */
+  /** Sets up the outbox for the abilities of the store. Call this when the store has been opened. */
   opened(kv: Kv): void {
     this.#hasTransactions = kv.can.steps > 1;
     if (!kv.can.durable || !this.#hasTransactions || weaknessOf(kv.can) !== undefined) return;
-    this.#list();
-    // The edge would also take the events of others, for which its account may lack the rules.
-    this.#isServed = kv.name === "muon" && partsOf(this.#context).os?.sharesBroker === true;
+    this.#register();
+    // On the edge, leave publishing to the process that serves the store. A relay here would also take events of other
+    // writers, which its account may not be allowed to publish.
+    this.#isPublishedByServer = kv.name === "muon" && partsOf(this.#context).os?.sharesBroker === true;
     const isUnordered = partsOf(this.#context).broker?.can?.ordered === false;
-    if (kv.can.relays && isUnordered && this.#context.isolate !== undefined) this.#direct = kv;
-    if (!this.leavesEvents && !kv.can.relays && !this.#isServed) void this.#adopt(kv);
+    if (kv.can.relays && isUnordered && this.#context.isolate !== undefined) this.#directPublishStore = kv;
+    if (!this.leavesEvents && !kv.can.relays && !this.#isPublishedByServer) void this.#watchForOrphans(kv);
   }
 
-  /** Takes an event over from the caller of a write. */
+  /** Captures an event that the caller has passed to a write, so that the caller's later changes do not affect it. */
   take(event: EventToPublish, parent?: Parent): TakenEvent {
     return takeEvent(event, {
       codecs: this.#codecs ??= createCodecs([], LIMITS),
@@ -94,88 +108,100 @@ export class StoreOutbox implements AsyncDisposable {
     });
   }
 
-  /** Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after it. */
+  /**
+   * Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after that commit has
+   * succeeded.
+   */
   step(event: EventToPublish | TakenEvent, parent: Parent | undefined): KvStep {
-    const waiting = encodeWaiting("passed" in event ? event : this.take(event, parent), {
+    const waitingEvent = encodeWaiting("passed" in event ? event : this.take(event, parent), {
       context: this.#context,
       parent,
     });
-    const step = this.#stepFor(waiting, parent);
-    this.#uncounted.set(step.value!, [waiting.topic, parent?.invocation?.service]);
+    const step = this.#stepFor(waitingEvent, parent);
+    this.#uncountedEvents.set(step.value!, [waitingEvent.topic, parent?.invocation?.service]);
     return step;
   }
 
-  #stepFor(waiting: WaitingEvent, parent: Parent | undefined): KvStep {
-    if (this.#isServed || this.#direct !== undefined) return stepOf(waiting);
-    // In a store without transactions, services have no events, and do not look for any.
-    if (!this.leavesEvents || !this.#hasTransactions) this.#publish();
-    else if (waiting.at === undefined) return stepOf({ ...waiting, broker: undefined });
-    return stepOf(withWriter(waiting, { context: this.#context, parent }));
+  #stepFor(waitingEvent: WaitingEvent, parent: Parent | undefined): KvStep {
+    if (this.#isPublishedByServer || this.#directPublishStore !== undefined) return stepOf(waitingEvent);
+    // Even a process that normally leaves its events to services must publish them itself if the store has no
+    // transactions. Services write no events to such a store, and so never check it for events.
+    if (!this.leavesEvents || !this.#hasTransactions) this.#startRelay();
+    else if (waitingEvent.at === undefined) return stepOf({ ...waitingEvent, broker: undefined });
+    return stepOf(withWriter(waitingEvent, { context: this.#context, parent }));
   }
 
-  /** Publishes the event of a step now. `revision`: that of its commit. */
+  /** Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. */
   committed({ key, value }: KvStep, revision: number): void {
-    partsOf(this.#context).countWritten?.(...this.#uncounted.get(value!)!);
-    this.#events.written();
-    if (this.#direct === undefined) return this.#relay?.wake();
+    partsOf(this.#context).countWritten?.(...this.#uncountedEvents.get(value!)!);
+    this.#kvOutbox.written();
+    if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;
-    const written = new WrittenEvent(this.#direct, { key, value: value!, revision }, context.system.clock);
-    // A relay that closes tries each event once.
-    const publishing: Promise<void> = this.#run(() => new Relay(written, { codecs: this.#codecs!, context }))
-      [Symbol.asyncDispose]().finally(() => this.#publishing.delete(publishing));
-    this.#publishing.add(publishing);
+    const written = new WrittenEvent(
+      this.#directPublishStore,
+      { key, value: value!, revision },
+      context.system.clock,
+    );
+    // Close the relay immediately: a closing relay tries each remaining event once.
+    const publishing: Promise<void> = this.#runInOutboxContext(() =>
+      new Relay(written, { codecs: this.#codecs!, context })
+    )
+      [Symbol.asyncDispose]().finally(() => this.#directPublications.delete(publishing));
+    this.#directPublications.add(publishing);
   }
 
-  /** Deletes an event that is not due yet. Returns whether there was one. */
+  /** Deletes a delayed event that is not due yet. Returns whether there was such an event. */
   cancel(name: EventName): Promise<boolean> {
-    return this.#events.cancel(this.#context.brokerName(), name);
+    return this.#kvOutbox.cancel(this.#context.brokerName(), name);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closing.abort();
-    this.#listed?.[Symbol.dispose]();
-    await Promise.all(this.#publishing);
+    this.#registration?.[Symbol.dispose]();
+    await Promise.all(this.#directPublications);
     await this.#relay?.[Symbol.asyncDispose]();
-    await this.#events[Symbol.asyncDispose]();
+    await this.#kvOutbox[Symbol.asyncDispose]();
   }
 
-  /** A process may die before it has published its events. */
-  async #adopt(kv: Kv): Promise<void> {
+  /** Polls for events that a process left unpublished when it died, and starts the relay if there are any. */
+  async #watchForOrphans(kv: Kv): Promise<void> {
     const { log, brokerName, system: { clock } } = this.#context;
     const { signal } = this.#closing;
-    await this.#events.takeBack(brokerName()).catch((error) =>
+    await this.#kvOutbox.takeBack(brokerName()).catch((error) =>
       log.debug("the outbox cannot be read", { store: this.#url, error })
     );
     while (!signal.aborted && this.#relay === undefined) {
       try {
-        if (await this.#events.needsRelay(brokerName()) && !signal.aborted) this.#publish();
+        if (await this.#kvOutbox.needsRelay(brokerName()) && !signal.aborted) this.#startRelay();
       } catch (error) {
         log.debug("the outbox cannot be read", { store: this.#url, error });
       }
-      // The process that serves the store keeps looking.
+      // One check is enough if another process serves this store, because that process keeps checking.
       if (kv.name === "muon") return;
-      const pause = untilBeat(clock, idlePeriod(clock, ORPHANS));
+      const pause = untilBeat(clock, idlePeriod(clock, ORPHAN_POLL_INTERVAL));
       await sleep(clock, pause, { signal, background: true, routine: true }).catch(() => {});
     }
   }
 
-  #publish(): void {
+  #startRelay(): void {
     const codecs = this.#codecs ??= createCodecs([], LIMITS);
-    this.#relay ??= this.#run(() => new Relay(this.#events, { codecs, context: this.#context }));
-    this.#list();
+    this.#relay ??= this.#runInOutboxContext(() =>
+      new Relay(this.#kvOutbox, { codecs, context: this.#context })
+    );
+    this.#register();
   }
 
-  #list(): void {
+  #register(): void {
     if (this.#closing.aborted) return;
-    this.#listed ??= this.#run(() =>
+    this.#registration ??= this.#runInOutboxContext(() =>
       this.#outboxes.add({
         name: "kv",
         store: this.#url,
         stalled: () => this.#relay?.stalled,
-        backlog: () => this.#events.backlog(),
-        findScheduled: (query) => this.#events.findScheduled(query),
-        deliverNow: (topic, id) => this.#events.deliverNow(topic, id).finally(() => this.#relay?.wake()),
-        reassign: (from, to) => this.#events.reassign(from, to).finally(() => this.#relay?.wake()),
+        backlog: () => this.#kvOutbox.backlog(),
+        findScheduled: (query) => this.#kvOutbox.findScheduled(query),
+        deliverNow: (topic, id) => this.#kvOutbox.deliverNow(topic, id).finally(() => this.#relay?.wake()),
+        reassign: (from, to) => this.#kvOutbox.reassign(from, to).finally(() => this.#relay?.wake()),
       })
     );
   }

@@ -35,32 +35,41 @@ import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { headersOfForm, type StoredForm } from "./record_form.ts";
 
-/** Header with the name of the service that has written an event. Like all headers of this form, it stays in the outbox. */
+/**
+ * The header that holds the name of the service that wrote an event. Like all headers that begin with `Micro-Outbox`,
+ * it is not published with the event.
+ */
 export const WRITER_HEADER = "Micro-Outbox-Service";
 
 /** An event that was committed and is not published yet. */
 export interface WaitingEvent {
-  /** Id under which it is published, also if that happens twice. */
+  /** The id under which the event is published. It stays the same if the event is published twice. */
   readonly id: string;
   /** Name of the topic. */
   readonly topic: string;
-  /** Key that keeps events in order; `undefined`: it has none. */
+  /** The key that keeps related events in order, or `undefined` if the event has no key. */
   readonly key: string | undefined;
-  /** Metadata, and how the body is encoded. */
+  /** The event's metadata, and the headers that say how the body is encoded. */
   readonly header: Readonly<Record<string, string>>;
   /** The encoded event. */
   readonly body: Uint8Array;
-  /** The broker that it is meant for. A store keeps this apart from the event. @default {any} */
+  /**
+   * The broker to which the event must be published. A store saves this separately from the event.
+   * @default {any broker}
+   */
   readonly broker?: string | undefined;
-  /** From when on it waits to be published, in ms since the epoch. @default {it is unknown} */
+  /** The time from which the event is waiting to be published, in ms since the epoch. @default {unknown} */
   readonly time?: number | undefined;
-  /** When it is due, in ms since the epoch. @default {now} */
+  /** When a delayed event is due, in ms since the epoch. @default {the event is due now} */
   readonly at?: number | undefined;
-  /** The id of its service's lane in an SQL outbox. @default {the lane that all services share} */
+  /**
+   * In an SQL outbox, the id of the lane of the service that wrote the event.
+   * @default {the lane that all services share}
+   */
   readonly lane?: string | undefined;
 }
 
-/** Options for an event in an outbox, as those of `publish`. */
+/** Options for an event in an outbox. They mean the same as the options of `publish`. */
 export type OutboxPublishOptions = Pick<
   PublishOptions,
   "id" | "key" | "metadata" | "delay" | "at" | "headers" | "raw" | "tombstone"
@@ -68,11 +77,11 @@ export type OutboxPublishOptions = Pick<
 
 /** An event to publish with a write. Created by {@link event}. */
 export interface EventToPublish {
-  /** Its topic. */
+  /** The topic to publish the event to. */
   readonly topic: Topic;
-  /** The event. */
+  /** The event's value. */
   readonly event: unknown;
-  /** Its options. */
+  /** The options for publishing the event. */
   readonly options: OutboxPublishOptions;
 }
 
@@ -92,16 +101,16 @@ export function event<S extends StandardSchemaV1>(
   return { topic: topicOf(topic), event, options };
 }
 
-/** An event that a write has taken over from its caller. */
+/** An event that has been captured from the caller of a write, with a copy of its options. */
 export interface TakenEvent extends Omit<EventToPublish, "event"> {
-  /** The event. Call its `keep` before waiting. */
+  /** The event's value. Call its method `keep` before any `await`, so that the caller's later changes do not affect it. */
   readonly passed: PassedEvent;
-  /** What the outbox stores besides. */
+  /** The record settings that the outbox stores with the event. */
   readonly form: StoredForm;
 }
 
 /**
- * Takes an event and its options over. Most mistakes in them are found later, by {@link encodeWaiting}.
+ * Captures an event and copies its options. Most mistakes in them are detected only later, by {@link encodeWaiting}.
  *
  * @throws {TypeError} If `headers`, `raw` or `tombstone` is invalid.
  */
@@ -116,17 +125,22 @@ export function takeEvent(
   const form = recordFormOf(event, options ?? {});
   const isExternal = externalBrokerOf(partsOf(context).broker, topic?.name) !== undefined;
   const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal, log: context.log });
-  const copy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(options);
-  if (copy !== options && copy.metadata !== undefined) copy.metadata = takeOptions(copy.metadata);
-  if (copy !== options && copy.at instanceof Date) copy.at = new Date(copy.at);
-  return { topic, passed, options: copy, form: { ...form, ...isExternal && { external: true } } };
+  const optionsCopy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(
+    options,
+  );
+  if (optionsCopy !== options && optionsCopy.metadata !== undefined) {
+    optionsCopy.metadata = takeOptions(optionsCopy.metadata);
+  }
+  if (optionsCopy !== options && optionsCopy.at instanceof Date) optionsCopy.at = new Date(optionsCopy.at);
+  return { topic, passed, options: optionsCopy, form: { ...form, ...isExternal && { external: true } } };
 }
 
 /**
  * Checks an event against the schema of its topic. Returns a promise only if the schema is asynchronous.
  *
  * @throws {TypeError} If the topic's name is invalid.
- * @throws {MuonError} `invalid_argument`, if the event does not fit. A call that fails with it logs the stack.
+ * @throws {MuonError} `invalid_argument`, if the event does not match the schema. If a call fails with this error, the
+ *   stack is logged.
  */
 export function checkEvent({ topic, passed }: TakenEvent): Promise<unknown> | undefined {
   checkTopicName(topic?.name);
@@ -141,26 +155,27 @@ export function checkEvent({ topic, passed }: TakenEvent): Promise<unknown> | un
   }
 }
 
-/** The schema of a topic that is known only by its name. */
-const ANY: StandardSchemaV1 = {
+/** A schema that accepts any value, for a topic that is known only by its name. */
+const ANY_VALUE_SCHEMA: StandardSchemaV1 = {
   "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value }) },
 };
 
-/** Returns a topic as it is, or for a name, a topic that takes any event. */
+/** Returns a topic unchanged. For a topic name, returns a topic that accepts any event. */
 export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | Topic {
-  return typeof topic === "string" ? { name: topic, schema: ANY } : topic;
+  return typeof topic === "string" ? { name: topic, schema: ANY_VALUE_SCHEMA } : topic;
 }
 
 /**
- * Encodes an event that fits its schema.
+ * Encodes an event for storage in an outbox. The event must already have been checked against its schema.
  *
- * @param how `parent`: the call whose handler writes it. Its trace and the metadata that it forwards belong to the event.
+ * @param writer `parent` is the call whose handler writes the event. The event inherits that call's trace and forwarded
+ *   metadata.
  * @throws {TypeError | RangeError} If an option is invalid, or the topic is a pattern.
  * @throws {RefusedMessage} If the broker is known to refuse an event of this size.
  */
 export function encodeWaiting(
   { topic, passed, options, form }: TakenEvent,
-  how: {
+  writer: {
     readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
     readonly parent: Parent | undefined;
   },
@@ -170,21 +185,23 @@ export function encodeWaiting(
     names: ["id", "metadata", "key", "delay", "at", "headers", "raw", "tombstone"],
     of: "an event in an outbox",
   });
-  const { use, brokerName, system: { clock, entropy } } = how.context;
+  const { use, brokerName, system: { clock, entropy } } = writer.context;
   const now = Math.floor(clock.wall());
   const at = dueTime(options, now);
   const id = options.id ?? uuid(entropy);
   checkEventId(id, 'Option "id" of an event');
-  const own = Metadata.from(options.metadata);
-  const given = how.parent === undefined ? own : how.parent.forwarded.without(FENCE).with(own);
+  const ownMetadata = Metadata.from(options.metadata);
+  const mergedMetadata = writer.parent === undefined
+    ? ownMetadata
+    : writer.parent.forwarded.without(FENCE).with(ownMetadata);
   const isExternal = form.external === true;
   const strip = (headers: WaitingEvent["header"]): WaitingEvent["header"] =>
     stripCredentials(headers, { use, isExternal });
   const { metadata, account }: Sealed = isExternal
-    ? { metadata: Metadata.from(strip(given.toJSON())), account: undefined }
-    : hasCredentials(given)
-    ? use(eventCredentials).sealNow(given, how.parent?.invocation)
-    : { metadata: given, account: inheritedAccount(how.parent?.invocation) };
+    ? { metadata: Metadata.from(strip(mergedMetadata.toJSON())), account: undefined }
+    : hasCredentials(mergedMetadata)
+    ? use(eventCredentials).sealNow(mergedMetadata, writer.parent?.invocation)
+    : { metadata: mergedMetadata, account: inheritedAccount(writer.parent?.invocation) };
   const { header, body } = passed.encoded();
   const waiting: WaitingEvent = {
     id,
@@ -201,7 +218,7 @@ export function encodeWaiting(
     time: at ?? now,
     at,
   };
-  const { broker } = partsOf(how.context);
+  const { broker } = partsOf(writer.context);
   checkSize(waiting, broker && brokerOf(broker, topic.name).can?.maxEvent);
   return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
 }
@@ -212,8 +229,8 @@ export function servicesOf(context: Partial<ResourceContext>): readonly string[]
 }
 
 /**
- * Notes in an event which service has written it: that of the call, or else the first service of the process. The event of
- * a mesh from `connect` stays as it is.
+ * Adds a header with the service that wrote an event: the service of the current call, or else the first service of the
+ * process. In a process without services, such as a mesh from `connect`, the event is returned unchanged.
  */
 export function withWriter(
   event: WaitingEvent,
@@ -224,14 +241,18 @@ export function withWriter(
   return writer === undefined ? event : { ...event, header: { ...event.header, [WRITER_HEADER]: writer } };
 }
 
-/** Room for what the publication adds to an event, such as its trace and namespace, in bytes. */
-const ADDED_HEADERS = 400;
+/** The allowance for headers that publishing adds to an event, such as its trace and namespace, in bytes. */
+const ADDED_HEADER_BYTES = 400;
 
-/** Without this check the write would succeed, and its event would never be published. */
+/**
+ * Throws if an event is larger than the broker's limit. Without this check, the write would succeed, but its event
+ * could never be published.
+ */
 function checkSize({ id, topic, key, header, body }: WaitingEvent, limit: number | undefined): void {
   if (limit === undefined) return;
-  // A message has its id and its topic as headers, too.
-  const size = body.length + utf8(JSON.stringify([id, id, topic, topic, key, header])).length + ADDED_HEADERS;
+  // Count the id and the topic twice, because a message also carries them as headers.
+  const size = body.length + utf8(JSON.stringify([id, id, topic, topic, key, header])).length +
+    ADDED_HEADER_BYTES;
   if (size <= limit) return;
   throw new RefusedMessage(
     `the event for "${topic}" has about ${size} bytes with its headers, and the broker takes at most ${limit}, so ` +
@@ -239,7 +260,10 @@ function checkSize({ id, topic, key, header, body }: WaitingEvent, limit: number
   );
 }
 
-/** Checks what was read from an outbox. Returns `undefined` if it is no event. */
+/**
+ * Builds an event from the fields that were read from an outbox. Returns `undefined` if the fields are not a valid
+ * event.
+ */
 export function eventFrom(fields: Readonly<Record<string, unknown>>): WaitingEvent | undefined {
   const { id, topic, key, header, body, time, at } = fields;
   const isText = (value: unknown) => typeof value === "string";
@@ -259,8 +283,9 @@ export function eventFrom(fields: Readonly<Record<string, unknown>>): WaitingEve
 }
 
 /**
- * Earlier releases stored timers without an occurrence, so their due time tells them apart. A key-value store has that
- * time as `at`, and a SQL database at the end of the mark that the row was written with.
+ * Gives a timer of an earlier release an occurrence id, which distinguishes timers that have the same event id. Those
+ * releases stored no occurrence id, so it is derived from the due time. A key-value store has that time in `at`, and an
+ * SQL database has it at the end of the header's copy of the mark.
  */
 function withOccurrenceOfOldTimer(event: WaitingEvent): WaitingEvent {
   if (event.header[OCCURRENCE_HEADER] !== undefined) return event;

@@ -1,6 +1,7 @@
 /**
- * Lets a request publish the event that it has just committed, without reading the outbox or taking a lease. That is
- * right only if the broker keeps no order, and if the store itself publishes what a request leaves behind.
+ * Lets a request publish the event that it has just committed, without reading the outbox or taking a lease. This is
+ * correct only if the broker does not guarantee order, and if the store itself publishes any event that a request
+ * leaves behind.
  *
  * @module
  */
@@ -11,17 +12,17 @@ import { KvOutbox } from "./kv_outbox.ts";
 import { brokerIn, eventOf } from "./outbox_entries.ts";
 import type { OutboxEntry } from "./outbox_store.ts";
 
-/** An outbox that shows a relay one entry, once. */
+/** A relay source that returns a single entry, once: the event that a request has just committed. */
 export class WrittenEvent extends KvOutbox {
-  readonly #unread: KvEntry[];
+  readonly #unreadEntries: KvEntry[];
 
   constructor(kv: Kv, entry: KvEntry, clock: Clock) {
     super(() => Promise.resolve(kv), clock);
-    this.#unread = [entry];
+    this.#unreadEntries = [entry];
   }
 
   override look(): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
-    return Promise.resolve({ lanes: this.#unread.map(({ key }) => brokerIn(key)), next: Infinity });
+    return Promise.resolve({ lanes: this.#unreadEntries.map(({ key }) => brokerIn(key)), next: Infinity });
   }
 
   override lease(): Promise<boolean> {
@@ -30,7 +31,7 @@ export class WrittenEvent extends KvOutbox {
 
   override oldest(): Promise<readonly OutboxEntry[]> {
     return Promise.resolve(
-      this.#unread.splice(0).map(({ key, value, revision }) => (
+      this.#unreadEntries.splice(0).map(({ key, value, revision }) => (
         { position: key, order: revision, event: eventOf(value), value }
       )),
     );

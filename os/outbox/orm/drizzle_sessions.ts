@@ -1,44 +1,49 @@
 /**
- * Keeps events out of transactions of Drizzle that have ended.
+ * Prevents events from being written through a Drizzle transaction that has already ended.
  *
- * A transaction's object keeps its connection of `pg`, `mysql2` or SQLite after the next caller has got that
- * connection. This matters if one branch of a `Promise.all` fails while another has yet to publish. Nothing on the object
- * shows that it has ended, so the outbox wraps the method `transaction` of Drizzle's sessions.
+ * With `pg`, `mysql2` or SQLite, a transaction object still uses its connection after that connection has been given to
+ * the next caller. This matters if one branch of a `Promise.all` fails while another branch has yet to publish. Nothing
+ * on the object shows that the transaction has ended, so the outbox wraps the method `transaction` of Drizzle's
+ * sessions.
  *
  * @module
  */
 
 import { transactionHasEnded } from "../sql/writer.ts";
 
-/** On a pool, each transaction has a session of its own, which its savepoints share. */
+/** A Drizzle session. On a pool, each transaction has its own session, which its savepoints share. */
 interface Session {
   readonly client: { readonly connection?: object };
-  transaction(work: (transaction: Drizzle) => unknown, config?: unknown): unknown;
+  transaction(work: (transaction: DrizzleHandle) => unknown, config?: unknown): unknown;
 }
 
-/** A database or a transaction. */
-interface Drizzle {
+/** A Drizzle database or transaction. */
+interface DrizzleHandle {
   readonly session: Session;
 }
 
 const trackedClasses = new WeakSet<Session>();
-const ended = new WeakSet<Drizzle | Session>();
-/** For each connection of a pool, the session of the last tracked transaction that has had it. */
-const holders = new WeakMap<object, Session>();
+const endedTransactions = new WeakSet<DrizzleHandle | Session>();
+/** For each pooled connection, the session of the last tracked transaction that used it. */
+const lastSessionByConnection = new WeakMap<object, Session>();
 
 /**
- * Checks a database or a transaction, and tracks the later transactions of its driver.
+ * Throws if a Drizzle object is a transaction that has ended. Also starts to track all later transactions of the
+ * object's driver.
  *
- * @param options `isSynchronous`: whether the driver ends a transaction without awaiting its work, as in SQLite.
- * @throws {MuonError} `aborted`, if it is a transaction that has ended.
+ * @param options `isSynchronous` says whether the driver ends a transaction without awaiting its callback, as with
+ *   SQLite.
+ * @throws {MuonError} `aborted`, if the object is a transaction that has ended.
  * @throws {TypeError} If this version of Drizzle cannot be tracked.
  */
-export function checkDrizzle(given: object, { isSynchronous }: { readonly isSynchronous: boolean }): void {
-  const { session } = given as Drizzle;
-  // A transaction that began before the tracking has ended if a tracked one has its connection.
-  const holder = holders.get(connectionOf(session)) ?? session;
-  if (holder !== session && !ended.has(holder)) ended.add(session);
-  if (ended.has(given as Drizzle) || ended.has(session)) throw transactionHasEnded();
+export function checkDrizzle(drizzle: object, { isSynchronous }: { readonly isSynchronous: boolean }): void {
+  const { session } = drizzle as DrizzleHandle;
+  // A transaction that began before tracking started must have ended if a tracked transaction is using its connection.
+  const lastSession = lastSessionByConnection.get(connectionOf(session)) ?? session;
+  if (lastSession !== session && !endedTransactions.has(lastSession)) endedTransactions.add(session);
+  if (endedTransactions.has(drizzle as DrizzleHandle) || endedTransactions.has(session)) {
+    throw transactionHasEnded();
+  }
   const prototype: Session = Object.getPrototypeOf(session);
   if (trackedClasses.has(prototype)) return;
   const { transaction } = prototype;
@@ -47,43 +52,51 @@ export function checkDrizzle(given: object, { isSynchronous }: { readonly isSync
   }
   trackedClasses.add(prototype);
   prototype.transaction = function (this: Session, work, config): unknown {
-    const end = (open: Drizzle): void => void ended.add(open.session === this ? open : open.session);
-    const runAtOnce = (open: Drizzle): unknown => {
-      trackSavepoints(open, isSynchronous);
+    const markEnded = (openTransaction: DrizzleHandle): void =>
+      void endedTransactions.add(
+        openTransaction.session === this ? openTransaction : openTransaction.session,
+      );
+    const runSync = (openTransaction: DrizzleHandle): unknown => {
+      trackSavepoints(openTransaction, isSynchronous);
       try {
-        return work(open);
+        return work(openTransaction);
       } finally {
-        end(open);
+        markEnded(openTransaction);
       }
     };
-    const runAwaited = async (open: Drizzle): Promise<unknown> => {
-      trackSavepoints(open, isSynchronous);
-      if (open.session !== this) holders.set(connectionOf(open.session), open.session);
+    const runAsync = async (openTransaction: DrizzleHandle): Promise<unknown> => {
+      trackSavepoints(openTransaction, isSynchronous);
+      if (openTransaction.session !== this) {
+        lastSessionByConnection.set(connectionOf(openTransaction.session), openTransaction.session);
+      }
       try {
-        return await work(open);
+        return await work(openTransaction);
       } finally {
-        end(open);
+        markEnded(openTransaction);
       }
     };
-    return transaction.call(this, isSynchronous ? runAtOnce : runAwaited, config);
+    return transaction.call(this, isSynchronous ? runSync : runAsync, config);
   };
 }
 
-/** Whether the transactions of the driver of a database or a transaction are tracked. */
-export function isDrizzleTracked(given: object): boolean {
-  return trackedClasses.has(Object.getPrototypeOf((given as Drizzle).session));
+/** Whether the outbox already tracks the transactions of the driver that this Drizzle database or transaction uses. */
+export function isDrizzleTracked(drizzle: object): boolean {
+  return trackedClasses.has(Object.getPrototypeOf((drizzle as DrizzleHandle).session));
 }
 
-/** Notes the nested transactions that are rolled back. Their events would be committed with the outer transaction. */
-function trackSavepoints(open: Drizzle, isSynchronous: boolean): void {
-  const prototype: Session = Object.getPrototypeOf(open);
+/**
+ * Marks nested transactions as ended when they are rolled back. Otherwise, events that are written through them later
+ * would be committed with the outer transaction.
+ */
+function trackSavepoints(openTransaction: DrizzleHandle, isSynchronous: boolean): void {
+  const prototype: Session = Object.getPrototypeOf(openTransaction);
   if (trackedClasses.has(prototype)) return;
   trackedClasses.add(prototype);
   const { transaction } = prototype;
   prototype.transaction = function (this: Session, work, config): unknown {
     return transaction.call(this, (savepoint) => {
       const fail = (error: unknown): never => {
-        ended.add(savepoint);
+        endedTransactions.add(savepoint);
         throw error;
       };
       try {
@@ -95,7 +108,10 @@ function trackSavepoints(open: Drizzle, isSynchronous: boolean): void {
   };
 }
 
-/** `mysql2/promise` wraps a connection anew for each caller. */
+/**
+ * Returns the underlying connection of a session. The client itself cannot identify the connection, because
+ * `mysql2/promise` creates a new wrapper for each caller.
+ */
 function connectionOf({ client }: Session): object {
   return client.connection ?? client;
 }

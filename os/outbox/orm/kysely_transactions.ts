@@ -1,16 +1,17 @@
 /**
- * Keeps events out of transactions of Kysely that have ended.
+ * Prevents events from being written through a Kysely transaction that has already ended.
  *
- * In Kysely 0.27 and early releases of 0.28, a transaction's object keeps its connection after the pool has given that
- * connection to the next caller. In SQLite, the outbox writes past Kysely, so no version can refuse the event. Neither
- * the server nor the object shows whose transaction is open, so the outbox wraps `execute` of `db.transaction()`.
+ * In Kysely 0.27 and early releases of 0.28, a transaction object still uses its connection after the pool has given
+ * that connection to the next caller. With SQLite, the outbox bypasses Kysely when it writes, so no version of Kysely
+ * can refuse the event. Neither the server nor the object shows whose transaction is open, so the outbox wraps the
+ * method `execute` of `db.transaction()`.
  *
  * @module
  */
 
 import { transactionHasEnded } from "../sql/writer.ts";
 
-/** A transaction, or a database. Only what `db.startTransaction()` returns has `isCommitted` and `isRolledBack`. */
+/** A Kysely transaction or database. Only the result of `db.startTransaction()` has `isCommitted` and `isRolledBack`. */
 interface Transaction {
   readonly isTransaction: boolean;
   readonly isCommitted?: boolean;
@@ -20,77 +21,85 @@ interface Transaction {
 }
 
 /** What `db.transaction()` returns. */
-interface Builder {
+interface TransactionBuilder {
   execute(work: (transaction: Transaction) => unknown, ...rest: unknown[]): unknown;
 }
 
-/** What a transaction shares with the copies that methods such as `withSchema` make. */
-interface State {
+/** The state that a transaction shares with its copies, which methods such as `withSchema` create. */
+interface TransactionState {
   hasEnded: boolean;
 }
 
 const trackedClasses = new WeakSet<object>();
-const states = new WeakMap<object, State>();
-/** For each connection, the last tracked transaction that has had it. */
-const holders = new WeakMap<object, State>();
+const states = new WeakMap<object, TransactionState>();
+/** For each connection, the state of the last tracked transaction that used it. */
+const lastStateByConnection = new WeakMap<object, TransactionState>();
 
 /**
- * Checks a database or a transaction, and tracks the later transactions of its copy of Kysely.
+ * Throws if a Kysely object is a transaction that has ended. Also starts to track all later transactions of the same
+ * installed copy of Kysely.
  *
- * @throws {MuonError} `aborted`, if it is a transaction that has ended.
+ * @throws {MuonError} `aborted`, if the object is a transaction that has ended.
  * @throws {TypeError} If this version of Kysely cannot be tracked.
  */
-export function checkKysely(given: object): void {
-  const transaction = given as Transaction;
-  // The program may pass a proxy. A copy is an object of Kysely's own class, and has the state of the original.
+export function checkKysely(kysely: object): void {
+  const transaction = kysely as Transaction;
+  // Inspect a copy, because the program may pass a proxy. The copy is an instance of Kysely's own class, and shares the
+  // state of the original.
   const copy = transaction.withoutPlugins?.();
   trackClassOf(copy ?? {});
   if (!transaction.isTransaction) return;
-  if (!states.has(copy!)) checkHolder(transaction);
+  if (!states.has(copy!)) markEndedIfConnectionReused(transaction);
   const state = states.get(transaction) ?? states.get(copy!);
   if (state?.hasEnded || transaction.isCommitted || transaction.isRolledBack) throw transactionHasEnded();
 }
 
 /**
- * A transaction that is not tracked has ended if a tracked one has its connection. Kysely provides the connection at
- * once, or else before the transaction's next statement.
+ * Marks an untracked transaction as ended if a tracked transaction is using its connection. Kysely provides the
+ * connection either immediately, or at the latest before the transaction's next statement.
  */
-function checkHolder(transaction: Transaction): void {
-  const noteEnd = (): void => void states.set(transaction, { hasEnded: true });
+function markEndedIfConnectionReused(transaction: Transaction): void {
+  const markEnded = (): void => void states.set(transaction, { hasEnded: true });
   try {
     transaction.getExecutor().provideConnection((connection) => {
-      if (holders.get(connection)?.hasEnded === false) noteEnd();
+      if (lastStateByConnection.get(connection)?.hasEnded === false) markEnded();
       return Promise.resolve();
-    }).catch(noteEnd);
+    }).catch(markEnded);
   } catch {
-    // Recent versions refuse a transaction that has ended.
-    noteEnd();
+    // Recent versions of Kysely throw here if the transaction has ended.
+    markEnded();
   }
 }
 
-/** Whether the transactions of the copy of Kysely to which a database or a transaction belongs are tracked. */
-export function isKyselyTracked(given: object): boolean {
-  return trackedClasses.has(baseOf((given as Transaction).withoutPlugins?.() ?? {}));
+/**
+ * Whether the outbox already tracks the transactions of the installed copy of Kysely that this database or transaction
+ * comes from.
+ */
+export function isKyselyTracked(kysely: object): boolean {
+  return trackedClasses.has(basePrototypeOf((kysely as Transaction).withoutPlugins?.() ?? {}));
 }
 
-/** A transaction overrides `transaction` to refuse nesting, so the method comes from the first class that has it. */
-function baseOf(given: object): object {
-  let base = given;
+/**
+ * Returns the most basic prototype that has the method `transaction`. The subclass for transactions cannot be used,
+ * because it overrides that method to refuse nesting.
+ */
+function basePrototypeOf(kysely: object): object {
+  let base = kysely;
   while ("transaction" in Object(Object.getPrototypeOf(base))) base = Object.getPrototypeOf(base);
   return base;
 }
 
-function trackClassOf(given: object): void {
-  const base = baseOf(given);
+function trackClassOf(kysely: object): void {
+  const base = basePrototypeOf(kysely);
   if (trackedClasses.has(base)) return;
-  const builder = (base as { transaction?(): Builder }).transaction?.call(given);
-  const prototype: Partial<Builder> = Object.getPrototypeOf(builder ?? {});
+  const builder = (base as { transaction?(): TransactionBuilder }).transaction?.call(kysely);
+  const prototype: Partial<TransactionBuilder> = Object.getPrototypeOf(builder ?? {});
   const { execute } = prototype;
   if (execute === undefined) {
     throw new TypeError("The outbox cannot tell when a transaction ends in this version of Kysely");
   }
   trackedClasses.add(base);
-  prototype.execute = function (this: Builder, work, ...rest): unknown {
+  prototype.execute = function (this: TransactionBuilder, work, ...rest): unknown {
     return execute.call(this, (transaction) => runTracked(transaction, work), ...rest);
   };
 }
@@ -99,11 +108,11 @@ async function runTracked(
   transaction: Transaction,
   work: (transaction: Transaction) => unknown,
 ): Promise<unknown> {
-  const state: State = { hasEnded: false };
+  const state: TransactionState = { hasEnded: false };
   states.set(transaction, state);
   trackCopies(Object.getPrototypeOf(transaction));
   await transaction.getExecutor().provideConnection((connection) =>
-    Promise.resolve(holders.set(connection, state))
+    Promise.resolve(lastStateByConnection.set(connection, state))
   );
   try {
     return await work(transaction);
@@ -112,7 +121,10 @@ async function runTracked(
   }
 }
 
-/** Gives the copies of a transaction its state. Versions differ in the methods that make copies. */
+/**
+ * Wraps all methods of a transaction's class, so that each copy of a transaction shares the state of the original. All
+ * methods are wrapped because the methods that create copies differ between versions of Kysely.
+ */
 function trackCopies(prototype: Record<string, unknown>): void {
   if (trackedClasses.has(prototype)) return;
   trackedClasses.add(prototype);

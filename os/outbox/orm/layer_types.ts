@@ -1,11 +1,11 @@
 /**
- * The types of the databases and transactions that an outbox takes. muon imports no database layer, so each type names
- * just enough members to tell the layer's objects from others.
+ * The types of the databases and transactions that an outbox accepts. muon imports no database layer (client library or
+ * ORM), so each type lists just enough members to distinguish that layer's objects from others.
  *
  * @module
  */
 
-/** What a query of the package `postgres` runs on. */
+/** An object of the package `postgres` that can run queries: a pool or a transaction. */
 export interface PostgresQueries {
   /** Runs a statement. */
   unsafe(query: string, parameters?: never[], options?: { readonly prepare?: boolean }): PromiseLike<unknown>;
@@ -19,13 +19,13 @@ export interface PostgresPool extends PostgresQueries {
   listen(channel: string, notified: () => void): Promise<{ unlisten(): Promise<void> }>;
 }
 
-/** A transaction of the package `postgres`: what `sql.begin` passes on. */
+/** A transaction of the package `postgres`: the object that `sql.begin` passes to its callback. */
 export interface PostgresTransaction extends PostgresQueries {
-  /** Only a transaction has savepoints. */
+  /** Distinguishes a transaction from a pool, which has no savepoints. */
   savepoint: unknown;
 }
 
-/** What a query of `mysql2/promise` runs on. */
+/** An object of `mysql2/promise` that can run queries: a pool or a connection. */
 export interface MysqlQueries {
   /** Runs a statement. */
   query(options: { sql: string; rowsAsArray: boolean }): Promise<unknown>;
@@ -39,7 +39,7 @@ export interface MysqlTransaction extends MysqlQueries {
 
 /** A connection pool of the package `mysql2`: what `createPool` of `mysql2/promise` returns. */
 export interface MysqlPool extends MysqlQueries {
-  /** Takes a connection. */
+  /** Takes a connection from the pool. */
   getConnection(): Promise<MysqlQueries & { release(): void; destroy(): void }>;
 }
 
@@ -57,33 +57,36 @@ export interface SqliteDatabase {
 }
 
 /** An object that has these members, whatever their types. */
-type Having<Member extends string> = { readonly [M in Member]: unknown };
+type WithMembers<Member extends string> = { readonly [M in Member]: unknown };
 
-type PostgresReserved = Having<"unsafe" | "release">;
-type PgPool = Having<"query" | "totalCount">;
-type PgClient = Having<"query" | "escapeLiteral">;
-type MysqlCallbackPool = Having<"getConnection" | "promise">;
-/** Of `bun:sqlite` or `better-sqlite3`. */
-type OtherSqliteDatabase = Having<"prepare" | "exec" | "inTransaction">;
-type DrizzleServer = Having<"selectDistinct" | "execute">;
-type DrizzleSqlite = Having<"selectDistinct" | "run">;
-type Kysely = Having<"executeQuery" | "isTransaction">;
-type Prisma7 = Having<"$queryRawUnsafe">;
-type Prisma8 = Having<"orm" | "raw" | "query">;
-type TypeOrmDataSource = Having<"query" | "createQueryRunner">;
-type TypeOrmManager = Having<"query" | "getRepository" | "save">;
-type TypeOrmQueryRunner = Having<"query" | "isTransactionActive">;
+type PostgresReserved = WithMembers<"unsafe" | "release">;
+type PgPool = WithMembers<"query" | "totalCount">;
+type PgClient = WithMembers<"query" | "escapeLiteral">;
+type MysqlCallbackPool = WithMembers<"getConnection" | "promise">;
+/** A database of `bun:sqlite` or `better-sqlite3`. */
+type OtherSqliteDatabase = WithMembers<"prepare" | "exec" | "inTransaction">;
+type DrizzleServer = WithMembers<"selectDistinct" | "execute">;
+type DrizzleSqlite = WithMembers<"selectDistinct" | "run">;
+type Kysely = WithMembers<"executeQuery" | "isTransaction">;
+type Prisma7 = WithMembers<"$queryRawUnsafe">;
+type Prisma8 = WithMembers<"orm" | "raw" | "query">;
+type TypeOrmDataSource = WithMembers<"query" | "createQueryRunner">;
+type TypeOrmManager = WithMembers<"query" | "getRepository" | "save">;
+type TypeOrmQueryRunner = WithMembers<"query" | "isTransactionActive">;
 
 /** A transaction of Drizzle, Kysely, Prisma or TypeORM. */
 export type OrmTransaction =
-  | Having<"selectDistinct" | "rollback">
+  | WithMembers<"selectDistinct" | "rollback">
   | (Kysely & { readonly isTransaction: true })
   | (Prisma7 & { readonly $connect?: never })
-  | (Prisma8 & Having<"invalidated">)
+  | (Prisma8 & WithMembers<"invalidated">)
   | TypeOrmManager
   | TypeOrmQueryRunner;
 
-/** A pool of `postgres`, `pg` or `mysql2`, or what Drizzle, Kysely, Prisma or TypeORM makes of such a pool. */
+/**
+ * A pool of `postgres`, `pg` or `mysql2`, or a database object of Drizzle, Kysely, Prisma or TypeORM on top of such a
+ * pool.
+ */
 export type ServerDatabase =
   | PostgresPool
   | PgPool
@@ -103,16 +106,18 @@ export type ServerTransaction =
   | MysqlTransaction
   | OrmTransaction;
 
-/** A database of `node:sqlite`, `bun:sqlite` or `better-sqlite3`, or what Drizzle makes of such a database. */
+/** A database of `node:sqlite`, `bun:sqlite` or `better-sqlite3`, or a Drizzle database on top of one of these. */
 export type EmbeddedDatabase = SqliteDatabase | OtherSqliteDatabase | DrizzleSqlite;
 
-/** Connects an outbox to a layer for PostgreSQL that muon does not know. */
+/** Connects an outbox to a PostgreSQL client library or ORM that muon has no built-in support for. */
 export interface PostgresLayer<On> {
   /**
    * Runs one statement, and returns its rows.
    *
-   * @param on A transaction of the program, or the database. On the database, the statement must be committed at once.
-   * @param sql The statement, with `$1`, `$2`… in this order, each once. Its result has at most one column, of type `text`.
+   * @param on Where to run the statement: a transaction of the program, or the database. On the database, the statement
+   *   must be committed at once.
+   * @param sql The statement. Its parameters `$1`, `$2`… appear in this order, each once. Its result has at most one
+   *   column, of type `text`.
    * @param values The values of the parameters.
    */
   readonly run: (on: On, sql: string, values: string[]) => PromiseLike<Iterable<object>>;

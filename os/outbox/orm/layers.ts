@@ -1,5 +1,6 @@
 /**
- * Runs SQL through the program's database layer. muon imports no layer, and recognizes each by the shape of its objects.
+ * Runs SQL through the program's database layer, which is a client library or an ORM. muon imports no layer, and
+ * recognizes each layer by the shape of its objects.
  *
  * @module
  */
@@ -9,43 +10,46 @@ import { checkDrizzle, isDrizzleTracked } from "./drizzle_sessions.ts";
 import { checkKysely, isKyselyTracked } from "./kysely_transactions.ts";
 import type { PostgresLayer, PostgresQueries } from "./layer_types.ts";
 
-/** An object that may belong to any layer. */
-type Shape = Readonly<Record<string, unknown>>;
+/** An object whose database layer is not known yet. */
+type UnknownObject = Readonly<Record<string, unknown>>;
 
-/** How to recognize the objects of a layer, and how to run SQL on them. */
+/** How to recognize the objects of one database layer (client library or ORM), and how to run SQL on them. */
 export interface Layer<On = never> extends PostgresLayer<On> {
-  /** Whether an object is the layer's pool for PostgreSQL. */
-  isPostgresPool(given: Shape): boolean;
-  /** Whether an object is a transaction of the layer, as far as that can be told without asking the server. */
-  isTransaction(given: Shape): boolean;
+  /** Whether an object is a PostgreSQL pool of this layer. */
+  isPostgresPool(candidate: UnknownObject): boolean;
+  /** Whether an object is a transaction of this layer, as far as that can be determined without asking the server. */
+  isTransaction(candidate: UnknownObject): boolean;
   /** Runs a statement of MySQL that has no parameters, and returns the number of affected rows. */
-  change?(on: On, sql: string): Promise<number>;
+  change?(target: On, sql: string): Promise<number>;
 }
 
 const POSTGRES: Layer<PostgresQueries> = {
-  isPostgresPool: (given) => hasMethods(given, "unsafe", "begin"),
-  // A reserved connection is disposable only from version 4 on. Before, nothing shows that it was lost.
-  isTransaction: (given) =>
-    hasMethods(given, "unsafe", "savepoint") ||
-    (hasMethods(given, "unsafe", "release") && Symbol.asyncDispose in given),
-  async run(on, sql, values) {
-    checkConnected(on);
-    return await on.unsafe(sql, values as never[]) as object[];
+  isPostgresPool: (candidate) => hasMethods(candidate, "unsafe", "begin"),
+  // Accept a reserved connection only from version 4 on, where it is disposable. In earlier versions, nothing shows
+  // that the connection was lost.
+  isTransaction: (candidate) =>
+    hasMethods(candidate, "unsafe", "savepoint") ||
+    (hasMethods(candidate, "unsafe", "release") && Symbol.asyncDispose in candidate),
+  async run(target, sql, values) {
+    checkConnected(target);
+    return await target.unsafe(sql, values as never[]) as object[];
   },
 };
 
 const PG: Layer<{ query(sql: string, values: string[]): Promise<{ rows: object[] }> }> = {
-  // On a single client, the relay would see the events of a transaction that is still open.
-  isPostgresPool: (given) => hasMethods(given, "query") && typeof given.totalCount === "number",
-  isTransaction: (given) => hasMethods(given, "query", "escapeLiteral"),
-  run: async (on, sql, values) => (await on.query(sql, values)).rows,
+  // Require a pool and not a single client. On a single client, the relay would see the events of a transaction that is
+  // still open.
+  isPostgresPool: (candidate) => hasMethods(candidate, "query") && typeof candidate.totalCount === "number",
+  isTransaction: (candidate) => hasMethods(candidate, "query", "escapeLiteral"),
+  run: async (target, sql, values) => (await target.query(sql, values)).rows,
 };
 
 /** PGlite has one connection. It queues other statements while a transaction is open, and refuses a transaction that has ended. */
 const PGLITE: typeof PG = {
-  isPostgresPool: (given) => hasMethods(given, "query", "transaction", "execProtocol"),
-  isTransaction: (given) => hasMethods(given, "query", "rollback") && typeof given.closed === "boolean",
-  run: async (on, sql, values) => (await on.query(sql, values)).rows,
+  isPostgresPool: (candidate) => hasMethods(candidate, "query", "transaction", "execProtocol"),
+  isTransaction: (candidate) =>
+    hasMethods(candidate, "query", "rollback") && typeof candidate.closed === "boolean",
+  run: async (target, sql, values) => (await target.query(sql, values)).rows,
 };
 
 interface Kysely {
@@ -54,24 +58,25 @@ interface Kysely {
 }
 
 const KYSELY: Layer<Kysely> = {
-  // Kysely does not name its dialect. Its adapters for MySQL and SQLite lack this ability.
-  isPostgresPool: (given) =>
-    hasMethods(given, "executeQuery", "getExecutor") &&
-    (given as unknown as Kysely).getExecutor().adapter.supportsTransactionalDdl,
-  isTransaction: (given) => hasMethods(given, "executeQuery") && given.isTransaction === true,
-  run: async (on, sql, values) => (await runOnKysely(on, sql, values)).rows,
-  change: async (on, sql) => Number((await runOnKysely(on, sql, [])).numAffectedRows),
+  // Kysely does not expose its dialect. PostgreSQL is recognized by transactional DDL, which the adapters for MySQL and
+  // SQLite lack.
+  isPostgresPool: (candidate) =>
+    hasMethods(candidate, "executeQuery", "getExecutor") &&
+    (candidate as unknown as Kysely).getExecutor().adapter.supportsTransactionalDdl,
+  isTransaction: (candidate) => hasMethods(candidate, "executeQuery") && candidate.isTransaction === true,
+  run: async (target, sql, values) => (await runOnKysely(target, sql, values)).rows,
+  change: async (target, sql) => Number((await runOnKysely(target, sql, [])).numAffectedRows),
 };
 
 function runOnKysely(
-  on: Kysely,
+  target: Kysely,
   sql: string,
   parameters: readonly string[],
 ): ReturnType<Kysely["executeQuery"]> {
-  checkKysely(on);
-  // This is what `CompiledQuery.raw` of Kysely returns.
+  checkKysely(target);
+  // Build the same object that Kysely's `CompiledQuery.raw` returns.
   const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
-  return on.executeQuery({ sql, parameters, query, queryId: { queryId: "muon" } });
+  return target.executeQuery({ sql, parameters, query, queryId: { queryId: "muon" } });
 }
 
 interface Prisma7 {
@@ -80,11 +85,13 @@ interface Prisma7 {
 }
 
 const PRISMA_7: Layer<Prisma7> = {
-  isPostgresPool: (given) =>
-    hasMethods(given, "$queryRawUnsafe") && !["mysql", "sqlite"].includes(String(given._activeProvider)),
-  isTransaction: (given) => hasMethods(given, "$queryRawUnsafe") && !hasMethods(given, "$connect"),
-  run: (on, sql, values) => on.$queryRawUnsafe(sql, ...values),
-  change: (on, sql) => on.$executeRawUnsafe(sql),
+  isPostgresPool: (candidate) =>
+    hasMethods(candidate, "$queryRawUnsafe") &&
+    !["mysql", "sqlite"].includes(String(candidate._activeProvider)),
+  isTransaction: (candidate) =>
+    hasMethods(candidate, "$queryRawUnsafe") && !hasMethods(candidate, "$connect"),
+  run: (target, sql, values) => target.$queryRawUnsafe(sql, ...values),
+  change: (target, sql) => target.$executeRawUnsafe(sql),
 };
 
 interface Prisma8 {
@@ -93,81 +100,95 @@ interface Prisma8 {
 }
 
 const PRISMA_8: Layer<Prisma8> = {
-  isPostgresPool: (given) =>
-    hasMethods(given.raw, "sql") && member(given, "contract", "target") === "postgres",
-  isTransaction: (given) => hasMethods(given.raw, "sql") && typeof given.invalidated === "boolean",
-  run(on, sql, values) {
+  isPostgresPool: (candidate) =>
+    hasMethods(candidate.raw, "sql") && propertyAt(candidate, "contract", "target") === "postgres",
+  isTransaction: (candidate) =>
+    hasMethods(candidate.raw, "sql") && typeof candidate.invalidated === "boolean",
+  run(target, sql, values) {
     const parts = sql.split(/\$\d+/);
     const template = Object.assign(parts, { raw: parts });
-    return on.query(on.raw.sql(template, ...values).returnsRow({ result: "pg/text@1" }).build());
+    return target.query(target.raw.sql(template, ...values).returnsRow({ result: "pg/text@1" }).build());
   },
 };
 
 const TYPEORM: Layer<{ query<Result>(sql: string, values?: string[]): Promise<Result> }> = {
-  isPostgresPool: (given) =>
-    hasMethods(given, "createQueryRunner") && member(given, "options", "type") === "postgres",
-  // A transaction is an `EntityManager`, or its `QueryRunner`.
-  isTransaction: (given) => member(given.queryRunner ?? given, "isTransactionActive") === true,
-  run: (on, sql, values) => on.query<object[]>(sql, values),
-  change: async (on, sql) => (await on.query<{ affectedRows: number }>(sql)).affectedRows,
+  isPostgresPool: (candidate) =>
+    hasMethods(candidate, "createQueryRunner") && propertyAt(candidate, "options", "type") === "postgres",
+  // In TypeORM, a transaction is an `EntityManager` or its `QueryRunner`.
+  isTransaction: (candidate) =>
+    propertyAt(candidate.queryRunner ?? candidate, "isTransactionActive") === true,
+  run: (target, sql, values) => target.query<object[]>(sql, values),
+  change: async (target, sql) => (await target.query<{ affectedRows: number }>(sql)).affectedRows,
 };
 
 const LAYERS: readonly Layer[] = [POSTGRES, PG, KYSELY, PRISMA_7, PRISMA_8, TYPEORM, PGLITE];
 
-/** Returns the layer of which an object is the pool for PostgreSQL. */
-export function layerOfPool(given: unknown): Layer | undefined {
-  return LAYERS.find((layer) => layer.isPostgresPool(Object(given)));
-}
-
-/** Whether an object is a `Bun.SQL` for another database than PostgreSQL. It has the same methods as the package `postgres`. */
-export function isBunSqlWithoutPostgres(given: unknown): boolean {
-  return POSTGRES.isPostgresPool(Object(given)) &&
-    ["mysql", "mariadb", "sqlite"].includes(String(member(given, "options", "adapter")));
-}
-
-/** Returns the layer of which an object is a transaction. */
-export function layerOfTransaction(given: unknown): Layer | undefined {
-  return LAYERS.find((layer) => layer.isTransaction(Object(given)));
+/** Returns the layer that a PostgreSQL pool belongs to, or `undefined` if the object is not such a pool. */
+export function layerOfPool(candidate: unknown): Layer | undefined {
+  return LAYERS.find((layer) => layer.isPostgresPool(Object(candidate)));
 }
 
 /**
- * Returns the client below a database or a transaction of Drizzle, or the pool below TypeORM's `DataSource` for MySQL.
- * Returns any other value as it is.
+ * Whether an object is a `Bun.SQL` for a database other than PostgreSQL. This needs its own check, because `Bun.SQL`
+ * has the same methods as the package `postgres`.
+ */
+export function isBunSqlWithoutPostgres(candidate: unknown): boolean {
+  return POSTGRES.isPostgresPool(Object(candidate)) &&
+    ["mysql", "mariadb", "sqlite"].includes(String(propertyAt(candidate, "options", "adapter")));
+}
+
+/** Returns the layer that a transaction belongs to, or `undefined` if the object is not a transaction. */
+export function layerOfTransaction(candidate: unknown): Layer | undefined {
+  return LAYERS.find((layer) => layer.isTransaction(Object(candidate)));
+}
+
+/**
+ * Returns the underlying client of a Drizzle database or transaction, or the underlying pool of a TypeORM `DataSource`
+ * for MySQL. Any other value is returned unchanged.
  *
  * @throws {MuonError} `aborted`, for a transaction of Drizzle or Kysely that has ended.
- * @throws {TypeError} If a version of these two does not show when its transactions end.
+ * @throws {TypeError} If the installed version of Drizzle or Kysely does not let the outbox detect when a transaction
+ *   ends.
  */
-export function clientOf(given: unknown): unknown {
-  if (hasMethods(given, "executeQuery", "selectFrom")) checkKysely(given as object);
-  if (hasMethods(given, "selectDistinct")) {
-    const client = member(given, "session", "client");
+export function clientOf(candidate: unknown): unknown {
+  if (hasMethods(candidate, "executeQuery", "selectFrom")) checkKysely(candidate as object);
+  if (hasMethods(candidate, "selectDistinct")) {
+    const client = propertyAt(candidate, "session", "client");
     const isSynchronous = hasMethods(client, "prepare", "exec");
-    if (isDrizzleOnConnections(given)) checkDrizzle(given as object, { isSynchronous });
-    return client ?? given;
+    if (isDrizzleOnConnections(candidate)) checkDrizzle(candidate as object, { isSynchronous });
+    return client ?? candidate;
   }
-  if (!hasMethods(given, "createQueryRunner")) return given;
-  return member(given, "driver", "pool") ??
-    member(given, "driver", "poolCluster", "_nodes", "MASTER", "pool") ?? given;
+  if (!hasMethods(candidate, "createQueryRunner")) return candidate;
+  return propertyAt(candidate, "driver", "pool") ??
+    propertyAt(candidate, "driver", "poolCluster", "_nodes", "MASTER", "pool") ?? candidate;
 }
 
-/** Returns the name of an object's ORM if {@link clientOf} has yet to see it, and so to track its transactions. */
-export function untrackedOrmOf(given: unknown): string | undefined {
-  if (hasMethods(given, "executeQuery", "selectFrom") && !isKyselyTracked(given as object)) return "Kysely";
-  return isDrizzleOnConnections(given) && !isDrizzleTracked(given as object) ? "Drizzle" : undefined;
+/**
+ * Returns "Kysely" or "Drizzle" if the object belongs to that ORM and its transactions are not tracked yet. Tracking
+ * starts when {@link clientOf} first sees an object of the ORM.
+ */
+export function untrackedOrmOf(candidate: unknown): string | undefined {
+  if (hasMethods(candidate, "executeQuery", "selectFrom") && !isKyselyTracked(candidate as object)) {
+    return "Kysely";
+  }
+  return isDrizzleOnConnections(candidate) && !isDrizzleTracked(candidate as object) ? "Drizzle" : undefined;
 }
 
-/** The package `postgres` has an object for each transaction. The other clients are only connections. */
-function isDrizzleOnConnections(given: unknown): boolean {
-  if (!hasMethods(given, "selectDistinct")) return false;
-  const client = member(given, "session", "client");
+/**
+ * Whether an object is Drizzle on a client whose transactions are plain connections, and so must be tracked. That is
+ * every client except the package `postgres`, which has a separate object for each transaction.
+ */
+function isDrizzleOnConnections(candidate: unknown): boolean {
+  if (!hasMethods(candidate, "selectDistinct")) return false;
+  const client = propertyAt(candidate, "session", "client");
   return hasMethods(client, "prepare", "exec") || hasMethods(client, "query");
 }
 
-/** Whether a value has methods of these names. */
-export function hasMethods(given: unknown, ...names: readonly string[]): boolean {
-  return names.every((name) => typeof member(given, name) === "function");
+/** Whether a value has methods with all these names. */
+export function hasMethods(candidate: unknown, ...names: readonly string[]): boolean {
+  return names.every((name) => typeof propertyAt(candidate, name) === "function");
 }
 
-function member(given: unknown, ...path: readonly string[]): unknown {
-  return path.reduce((value, name) => Object(value)[name], given);
+function propertyAt(candidate: unknown, ...path: readonly string[]): unknown {
+  return path.reduce((parent, name) => Object(parent)[name], candidate);
 }

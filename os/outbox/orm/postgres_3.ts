@@ -1,9 +1,9 @@
 /**
- * Keeps events out of the dead transactions of the package `postgres` 3.
+ * Prevents events from being written through a dead transaction of version 3 of the package `postgres`.
  *
- * If a connection is lost, that version rejects the promise of `sql.begin`, but sends the transaction's later statements
- * over the next connection. There they are committed at once, or with another caller's transaction. Neither the server
- * nor the transaction's object shows this, so the outbox wraps `sql.begin`.
+ * If a connection is lost, that version rejects the promise of `sql.begin`, but sends the transaction's later
+ * statements over the next connection. There they are committed at once, or together with another caller's transaction.
+ * Neither the server nor the transaction object shows this, so the outbox wraps `sql.begin`.
  *
  * @module
  */
@@ -11,35 +11,38 @@
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { transactionHasEnded } from "../sql/writer.ts";
 
-/** `sql.begin`, or `savepoint` of a transaction. Both take the work as their last argument. */
+/** The type of `sql.begin`, and of a transaction's method `savepoint`. Both take the callback as their last argument. */
 type Begin = (...args: unknown[]) => Promise<unknown>;
 
-/** What a transaction and its savepoints share. */
+/** The state that a transaction and its savepoints share. */
 interface TransactionState {
-  /** Whether the program's work has returned, or `sql.begin` has. The client would never answer some later statements. */
+  /**
+   * Whether the program's callback or `sql.begin` has finished. After that, the client would leave some statements
+   * without a response forever.
+   */
   hasEnded: boolean;
-  /** Whether `sql.begin` has failed. While the work runs, that means that the connection is lost. */
+  /** Whether `sql.begin` has failed. If the callback is still running, this means that the connection was lost. */
   hasFailed: boolean;
-  /** Resolves after the pending events of the connection. */
+  /** Resolves at the end of the current tick of the event loop, after the connection's pending events. */
   nextTurn(): Promise<void>;
 }
 
 const states = new WeakMap<object, TransactionState>();
 const trackedPools = new WeakSet<object>();
 
-/** Whether a pool is of the package `postgres` in version 3. Version 4 has `stats`. */
+/** Whether a pool comes from version 3 of the package `postgres`. Only version 4 has `stats`. */
 export function isPostgres3(pool: unknown): pool is { begin: Begin } {
   return typeof pool === "function" && "largeObject" in pool && !("stats" in pool);
 }
 
-/** Notes the end of each transaction that a pool begins from now on, for {@link checkConnected}. */
+/** Wraps `pool.begin` to record when each later transaction ends, so that {@link checkConnected} can detect that. */
 export function trackTransactions(pool: { begin: Begin }, platform: Pick<Platform, "endOfTurn">): void {
   if (trackedPools.has(pool)) return;
   trackedPools.add(pool);
   const { begin } = pool;
-  const nextTurn = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
+  const nextTick = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
   pool.begin = (...args) => {
-    const state: TransactionState = { hasEnded: false, hasFailed: false, nextTurn };
+    const state: TransactionState = { hasEnded: false, hasFailed: false, nextTurn: nextTick };
     return begin(...withTrackedWork(args, state, { isSavepoint: false })).catch((error) => {
       state.hasEnded = true;
       state.hasFailed = true;
@@ -48,7 +51,7 @@ export function trackTransactions(pool: { begin: Begin }, platform: Pick<Platfor
   };
 }
 
-/** @throws {MuonError} `aborted`, if an object is a tracked transaction that has ended. */
+/** @throws {MuonError} `aborted`, if the object is a tracked transaction that has ended. */
 export function checkConnected(transaction: object): void {
   if (states.get(transaction)?.hasEnded) throw transactionHasEnded();
 }
@@ -68,12 +71,14 @@ function withTrackedWork(
       const result = (work as (transaction: unknown) => unknown)(transaction);
       return await (Array.isArray(result) ? Promise.all(result) : result);
     } catch (error) {
-      // A lost connection fails its statement first. `sql.begin` fails when the socket has closed, up to two turns later.
+      // Wait two ticks of the event loop to learn whether the connection was lost. The statement fails first, and
+      // `sql.begin` fails only when the socket has closed, up to two ticks later.
       await state.nextTurn().then(state.nextTurn);
       throw error;
     } finally {
       if (!isSavepoint) state.hasEnded = true;
-      // The caller has its error already. The client's COMMIT or ROLLBACK would end another caller's transaction.
+      // Never return to the client, because its COMMIT or ROLLBACK would end another caller's transaction. The caller
+      // has already received its error from `sql.begin`.
       if (state.hasFailed) await new Promise(() => {});
     }
   }

@@ -1,9 +1,11 @@
 /**
- * Publishes the pages of a process that has external topics, so that no broker waits for the outage of another broker.
+ * Publishes pages of events for a process that has external topics, and so several brokers. An outage of one broker
+ * must not delay the events of the other brokers.
  *
- * Each broker has a {@link PagePublisher}, which gets that broker's part of a page. If a broker is late, its part goes on in
- * the background. If it fails, it pauses. In both cases, the events of other brokers go on, except those that must follow
- * one of its events because of their keys. These go on only when the broker counts as away.
+ * Each broker has a {@link PagePublisher}, which gets that broker's part of a page. If a broker is slow, its part
+ * continues in the background. If a broker fails, publishing to it pauses. In both cases the events of other brokers
+ * continue, except events that must follow one of that broker's events because they have the same key. Those events
+ * continue only when the broker counts as unreachable.
  *
  * @module
  */
@@ -17,42 +19,48 @@ import { PagePublisher, type PageResult, type PublisherParts } from "./page_publ
 import { PUBLISH_TIMEOUT } from "./publications.ts";
 import { TURN_TIMEOUT, Turns } from "./turns.ts";
 
-/** What a relay knows of one broker. */
+/** The state that a relay tracks for one broker. */
 interface BrokerState {
-  /** `undefined` stands for the entries that are no events, and so have no broker. */
+  /** The broker, or `undefined` in the state for damaged entries, which have no event and so no broker. */
   readonly broker: Broker | undefined;
   readonly publisher: PagePublisher;
-  /** Its part of a page, until the relay has taken the result. */
+  /** The broker's part of a page, from the start of its publication until the relay has taken the result. */
   part?: { readonly ended: Promise<void>; result?: PageResult } | undefined;
-  /** Its last pause, in ms; 0 if it takes events. */
+  /** The length of the broker's last retry pause, in ms; 0 while the broker accepts events. */
   pause: number;
-  /** When its first pause in a row began, on the steady clock. */
+  /** When the current series of failures began, on the steady clock. */
   failedAt: number;
-  /** Whether it has timed out, or has failed for {@link GRACE}. No key waits for its events then. */
+  /**
+   * Whether the broker has timed out, or has been failing for {@link GRACE}. Events of other brokers then no longer
+   * wait for its events with the same key.
+   */
   isAway: boolean;
-  /** When its pause ends, on the steady clock. */
+  /** When the current retry pause ends, on the steady clock. */
   retryAt?: number | undefined;
-  /** For each lane, its first entry that waits for an event in another lane, and since when on the steady clock. */
+  /**
+   * For each lane: this broker's first entry that waits for an event in another lane, and when that wait began on the
+   * steady clock.
+   */
   readonly blocked: Map<string, { readonly position: string; readonly since: number }>;
 }
 
 /** The publishers of all brokers of a process. */
 export class BrokerPublishers {
   readonly #routes: Routes;
-  readonly #parts: PublisherParts;
+  readonly #dependencies: PublisherParts;
   readonly #states: ReadonlyMap<Broker | undefined, BrokerState>;
   readonly #wake: () => void;
 
-  /** @param wake Is called when a part has ended. */
-  constructor(routes: Routes, parts: PublisherParts, wake: () => void) {
+  /** @param wake Called when a broker has finished its part of a page. */
+  constructor(routes: Routes, dependencies: PublisherParts, wake: () => void) {
     this.#routes = routes;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#wake = wake;
     this.#states = new Map([undefined, routes.own, ...routes.external].map((broker) => [
       broker,
       {
         broker,
-        publisher: new PagePublisher(parts),
+        publisher: new PagePublisher(dependencies),
         pause: 0,
         failedAt: 0,
         isAway: false,
@@ -61,73 +69,89 @@ export class BrokerPublishers {
     ]));
   }
 
-  /** The topics that wait, while their broker takes other topics. */
+  /** The failing topics whose events are left out, while their broker accepts other topics. */
   get skip(): ReadonlySet<string> {
-    return new Set(this.#listed.flatMap(({ publisher }) => [...publisher.failing.skip]));
+    return new Set(this.#includedBrokers.flatMap(({ publisher }) => [...publisher.failing.skip]));
   }
 
-  /** The brokers whose events the next page must leave out; `undefined` if there is none. */
+  /** The brokers whose events the next page must leave out, or `undefined` if no broker is left out. */
   get skipped(): SkippedBrokers | undefined {
-    const listed = this.#listed;
-    return listed.length === this.#states.size ? undefined : this.#allBut(listed);
+    const included = this.#includedBrokers;
+    return included.length === this.#states.size ? undefined : this.#skipAllExcept(included);
   }
 
-  /** Whether no broker is late or pauses. */
+  /** Whether all brokers can take new events: none is still publishing or in a retry pause. */
   get areReady(): boolean {
     return this.#states.values().every(isReady);
   }
 
   /** Whether a page may have events that {@link BrokerPublishers.publishable} leaves out. */
   get holdsBack(): boolean {
-    return !this.#listed.every(isReady);
+    return !this.#includedBrokers.every(isReady);
   }
 
-  /** Whether a part is not settled yet. The relay must keep its leases, or another process would repeat that part. */
+  /**
+   * Whether some broker's part of a page is not settled yet. The relay must then keep its leases, or another process
+   * would publish that part again.
+   */
   get isPublishing(): boolean {
     return this.#states.values().some(({ part }) => part !== undefined);
   }
 
-  /** How long the relay may sleep, in ms. While it keeps its leases, no other process can publish new events. */
+  /**
+   * The longest time that the relay may sleep, in ms. It is short during a publication, because no other process can
+   * publish new events while this relay holds the leases.
+   */
   get longestSleep(): number {
     const next = Math.min(...this.#states.values().map(({ retryAt = Infinity }) => retryAt));
-    const untilRetry = Math.max(0, Math.ceil(next - this.#parts.context.system.clock.now()));
+    const untilRetry = Math.max(0, Math.ceil(next - this.#dependencies.context.system.clock.now()));
     return Math.min(untilRetry, this.isPublishing ? TURN_TIMEOUT : Infinity);
   }
 
-  get #ready(): readonly BrokerState[] {
+  get #readyBrokers(): readonly BrokerState[] {
     return [...this.#states.values()].filter(isReady);
   }
 
-  /** The brokers whose events a page has: to publish them, or to learn which keys wait for them. */
-  get #listed(): readonly BrokerState[] {
+  /**
+   * The brokers whose events a page includes. Events of a ready broker are read to publish them. Events of a slow or
+   * paused broker are read to learn which keys must wait for them.
+   */
+  get #includedBrokers(): readonly BrokerState[] {
     return [...this.#states.values()].filter((state) => isReady(state) || !state.isAway);
   }
 
-  /** Returns a page without the entries of brokers that are not ready, and without those that follow them in a key or topic. */
+  /**
+   * Returns the entries of a page that may be published now. It leaves out the entries of brokers that are not ready,
+   * and all later entries with the same key or topic.
+   */
   publishable(entries: readonly OutboxEntry[]): readonly OutboxEntry[] {
-    const keys = new Set<string | undefined>();
-    const topics = new Set<string>();
+    const heldKeys = new Set<string | undefined>();
+    const heldTopics = new Set<string>();
     return entries.filter((entry) => {
       const { event } = entry;
-      const follows = event !== undefined && (keys.has(event.key) || topics.has(event.topic));
-      if (!follows && isReady(this.#stateOf(entry))) return true;
-      if (event?.key !== undefined) keys.add(event.key);
-      if (event !== undefined) topics.add(event.topic);
+      const followsHeldEntry = event !== undefined &&
+        (heldKeys.has(event.key) || heldTopics.has(event.topic));
+      if (!followsHeldEntry && isReady(this.#stateOf(entry))) return true;
+      if (event?.key !== undefined) heldKeys.add(event.key);
+      if (event !== undefined) heldTopics.add(event.topic);
       return false;
     });
   }
 
-  /** Publishes entries. The result lacks those of brokers that are late or have failed, and may lack the later entries. */
-  async publish(entries: readonly OutboxEntry[], mayGoOn: () => boolean): Promise<PageResult> {
+  /**
+   * Publishes entries. The result omits the entries of brokers that are slow or have failed, and may also omit all
+   * later entries.
+   */
+  async publish(entries: readonly OutboxEntry[], mayContinue: () => boolean): Promise<PageResult> {
     const results: Relayed[] = [];
-    for (const section of this.#sections(entries)) {
-      const some = await this.#publishSection(section, mayGoOn);
-      results.push(...some);
-      const done = some.reduce(
+    for (const section of this.#splitIntoSections(entries)) {
+      const sectionResults = await this.#publishSection(section, mayContinue);
+      results.push(...sectionResults);
+      const doneCount = sectionResults.reduce(
         (sum, { published, postponed }) => sum + published.length + postponed.length,
         0,
       );
-      if (done < section.length || !mayGoOn()) break;
+      if (doneCount < section.length || !mayContinue()) break;
     }
     const relayed = {
       published: results.flatMap(({ published }) => published),
@@ -137,8 +161,11 @@ export class BrokerPublishers {
     return { relayed, mustWait: false };
   }
 
-  /** Cuts a page wherever a key changes its broker, because within a section the brokers may pass each other. */
-  #sections(entries: readonly OutboxEntry[]): readonly (readonly OutboxEntry[])[] {
+  /**
+   * Splits a page into sections in which each event key belongs to only one broker. That preserves the order of each
+   * key, although brokers may overtake each other within a section.
+   */
+  #splitIntoSections(entries: readonly OutboxEntry[]): readonly (readonly OutboxEntry[])[] {
     const sections: OutboxEntry[][] = [[]];
     const brokerOfKey = new Map<string | undefined, BrokerState>();
     for (const entry of entries) {
@@ -155,75 +182,88 @@ export class BrokerPublishers {
 
   async #publishSection(
     entries: readonly OutboxEntry[],
-    mayGoOn: () => boolean,
+    mayContinue: () => boolean,
   ): Promise<readonly Relayed[]> {
-    const { clock } = this.#parts.context.system;
+    const { clock } = this.#dependencies.context.system;
     const indexes = new Map(entries.map((entry, index) => [entry, index]));
     const byBroker = this.#byBroker(entries);
-    const working = [...byBroker].filter(([{ pause }]) => pause === 0);
-    const turns = new Turns(clock, working.map(([state, [first]]) => [state, indexes.get(first!)!]));
-    for (const [state, some] of byBroker) {
+    const healthyBrokers = [...byBroker].filter(([{ pause }]) => pause === 0);
+    const sequencer = new Turns(
+      clock,
+      healthyBrokers.map(([state, [first]]) => [state, indexes.get(first!)!]),
+    );
+    for (const [state, brokerEntries] of byBroker) {
       const publishing = state.publisher.publish(
-        some,
-        mayGoOn,
-        (entry) => turns.wait(state, indexes.get(entry)!),
+        brokerEntries,
+        mayContinue,
+        (entry) => sequencer.wait(state, indexes.get(entry)!),
       );
       const ended = publishing.then((result) => {
         state.part!.result = result;
-        turns.leave(state);
+        sequencer.leave(state);
         this.#wake();
       });
       state.part = { ended };
       clock.track?.(ended);
     }
-    await turns.over;
+    await sequencer.over;
     return [...byBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
   }
 
   /**
-   * As `findOverdue` of a read. The relay of another lane publishes the earlier events, so only time tells that their broker
-   * may be away. All entries of a broker pass together, and so keep their order.
+   * Implements {@link PageOptions.findOverdue} for one lane. The earlier events are published by the relay of another
+   * lane, so only the elapsed time can show that their broker may be unreachable. All waiting entries of one broker are
+   * released together, and so keep their order.
    */
   findOverdue(lane: string, waiting: readonly OutboxEntry[]): readonly Overdue[] {
-    const now = this.#parts.context.system.clock.now();
+    const now = this.#dependencies.context.system.clock.now();
     return [...this.#byBroker(waiting)].flatMap(([state, entries]) => {
       const { position } = entries[0]!;
       if (state.blocked.get(lane)?.position !== position) state.blocked.set(lane, { position, since: now });
       const isOverdue = now - state.blocked.get(lane)!.since >= PUBLISH_TIMEOUT;
-      return isOverdue ? { entries, skippedBrokers: this.#allBut([state]) } : [];
+      return isOverdue ? { entries, skippedBrokers: this.#skipAllExcept([state]) } : [];
     });
   }
 
-  /** Settles the parts that have ended in the background, and ends the pauses that are over. Call it before a read. */
+  /**
+   * Settles the parts of pages that have finished in the background, and ends the retry pauses that have expired. Call
+   * this before each read.
+   */
   async update(settle: (relayed: Relayed) => Promise<void>): Promise<void> {
     for (const state of this.#states.values()) {
       const { part, retryAt = Infinity, publisher: { failing } } = state;
       if (part?.result !== undefined) {
         await settle(part.result.relayed);
         this.#takeResult(state);
-      } else if (retryAt <= this.#parts.context.system.clock.now()) {
+      } else if (retryAt <= this.#dependencies.context.system.clock.now()) {
         state.retryAt = undefined;
         failing.retry({ now: true });
       }
     }
-    for (const { publisher } of this.#ready) publisher.failing.retry();
+    for (const { publisher } of this.#readyBrokers) publisher.failing.retry();
   }
 
-  /** Call it if no event waits but skipped ones. A broker pauses if all its topics are skipped. */
+  /**
+   * Forgets the failures of topics that have no events left, and pauses each broker whose topics are all skipped. Call
+   * this when only events of skipped topics are waiting.
+   */
   prune(): void {
-    for (const state of this.#ready) {
+    for (const state of this.#readyBrokers) {
       state.publisher.failing.prune();
       if (state.publisher.failing.brokerIsAway) this.#pause(state);
-      else this.#worked(state);
+      else this.#recordSuccess(state);
     }
   }
 
-  /** Ends all pauses, for a last try before the outbox closes. */
+  /** Ends all retry pauses, so that each broker gets a last attempt before the outbox closes. */
   endPauses(): void {
     for (const state of this.#states.values()) if (state.retryAt !== undefined) state.retryAt = -Infinity;
   }
 
-  /** Resolves when a part has ended. Call it only while {@link BrokerPublishers.isPublishing}. */
+  /**
+   * Resolves when any broker has finished its part of a page. Call this only while
+   * {@link BrokerPublishers.isPublishing} is true.
+   */
   anyEnded(): Promise<void> {
     return Promise.race([...this.#states.values()].flatMap(({ part }) => part?.ended ?? []));
   }
@@ -233,17 +273,17 @@ export class BrokerPublishers {
   }
 
   #stateOf({ event }: OutboxEntry): BrokerState {
-    const { own, find } = this.#routes;
-    return this.#states.get(event && (find(event.topic) ?? own))!;
+    const { own: ownBroker, find } = this.#routes;
+    return this.#states.get(event && (find(event.topic) ?? ownBroker))!;
   }
 
-  #allBut(states: readonly BrokerState[]): SkippedBrokers {
-    const { own, external, find, topicsOf } = this.#routes;
-    const kept = new Set(states.map(({ broker }) => broker));
-    const isInverted = !kept.has(own);
+  #skipAllExcept(states: readonly BrokerState[]): SkippedBrokers {
+    const { own: ownBroker, external, find, topicsOf } = this.#routes;
+    const includedBrokers = new Set(states.map(({ broker }) => broker));
+    const isInverted = !includedBrokers.has(ownBroker);
     return {
-      has: (topic) => !kept.has(find(topic) ?? own),
-      patterns: external.filter((broker) => kept.has(broker) === isInverted).flatMap(topicsOf),
+      has: (topic) => !includedBrokers.has(find(topic) ?? ownBroker),
+      patterns: external.filter((broker) => includedBrokers.has(broker) === isInverted).flatMap(topicsOf),
       isInverted,
     };
   }
@@ -253,12 +293,12 @@ export class BrokerPublishers {
     if (result === undefined) return undefined;
     state.part = undefined;
     if (result.mustWait) this.#pause(state);
-    else if (!state.publisher.failing.brokerIsAway) this.#worked(state);
+    else if (!state.publisher.failing.brokerIsAway) this.#recordSuccess(state);
     return result.relayed;
   }
 
   #pause(state: BrokerState): void {
-    const { log, system: { clock } } = this.#parts.context;
+    const { log, system: { clock } } = this.#dependencies.context;
     if (state.pause === 0) {
       state.failedAt = clock.now();
       log.warn("events wait in the outbox until they can be published", {
@@ -271,24 +311,25 @@ export class BrokerPublishers {
     state.pause = Math.min(2 * state.pause || PAUSE.first, PAUSE.longest);
     state.retryAt = clock.now() + state.pause;
     if (state.pause < PAUSE.longest) return;
-    // Brokers that stay away are tried together. Taking turns, they could keep the leases from a process that reaches them.
+    // Retry all brokers that stay unreachable at the same time. If their retries alternated, this relay could hold the
+    // leases all the time, and block a process that can reach those brokers.
     for (const other of this.#states.values()) {
       if (other.pause === PAUSE.longest && other.retryAt !== undefined) other.retryAt = state.retryAt;
     }
   }
 
-  #worked(state: BrokerState): void {
+  #recordSuccess(state: BrokerState): void {
     if (state.pause === 0) return;
     state.pause = 0;
     state.isAway = false;
-    this.#parts.context.log.info("the events of the outbox are published again", {
+    this.#dependencies.context.log.info("the events of the outbox are published again", {
       broker: this.#nameOf(state),
     });
   }
 
   #nameOf({ broker }: BrokerState): string {
     const isOwn = broker === undefined || broker === this.#routes.own;
-    return isOwn ? this.#parts.context.brokerName() : placeName(broker.name, broker.address);
+    return isOwn ? this.#dependencies.context.brokerName() : placeName(broker.name, broker.address);
   }
 }
 

@@ -1,5 +1,6 @@
 /**
- * Deletes the old records of `first`, beside the relay. In a large table that takes long, and no event must wait for it.
+ * Deletes the old records of the outbox's method `first`, concurrently with the relay. In a large table the deletion
+ * takes long, and events must not wait for it.
  *
  * @module
  */
@@ -8,18 +9,21 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { RelaySource } from "../outbox_store.ts";
 
-/** How long ids of handled events are kept, in ms: 30 days, as long as the broker `sqlite` keeps dead letters. */
-const KEEP_HANDLED = 30 * 86_400_000;
+/**
+ * How long the ids of handled events are retained, in ms: 30 days, which is as long as the broker `sqlite` retains dead
+ * letters.
+ */
+const HANDLED_RETENTION = 30 * 86_400_000;
 /** How often old ids are deleted, in ms. */
-const CLEAN_UP = 3_600_000;
+const CLEAN_UP_INTERVAL = 3_600_000;
 
 /** Options of {@link CleanUp}. */
 export interface CleanUpOptions {
   /** The clock of the process. */
   readonly clock: Clock;
-  /** Gets failures. */
+  /** Logs failed clean-ups. */
   readonly log: Logger;
-  /** Ends a clean-up after its current statement or page. */
+  /** Stops a running clean-up after its current statement or page. */
   readonly signal: AbortSignal;
 }
 
@@ -27,27 +31,29 @@ export interface CleanUpOptions {
 export class CleanUp {
   readonly #store: Pick<RelaySource, "forget">;
   readonly #options: CleanUpOptions;
-  /** When the last one began, on the steady clock. */
-  #began: number;
+  /** When the last clean-up began, on the steady clock. */
+  #lastStartedAt: number;
   #running: Promise<void> | undefined;
 
   constructor(store: Pick<RelaySource, "forget">, options: CleanUpOptions) {
     this.#store = store;
     this.#options = options;
-    this.#began = options.clock.now();
+    this.#lastStartedAt = options.clock.now();
   }
 
-  /** Resolves when no clean-up runs. Never rejects. */
+  /** The promise of the running clean-up, which never rejects; `undefined` if no clean-up is running. */
   get finished(): Promise<void> | undefined {
     return this.#running;
   }
 
-  /** Begins a clean-up if it is time for one. The tables must exist. */
+  /** Starts a clean-up if the interval has passed since the last clean-up. The tables must exist. */
   startIfDue(): void {
     const { clock, log, signal } = this.#options;
-    if (this.#running !== undefined || signal.aborted || clock.now() - this.#began <= CLEAN_UP) return;
-    this.#began = clock.now();
-    this.#running = this.#store.forget?.(clock.wall() - KEEP_HANDLED, signal)
+    if (
+      this.#running !== undefined || signal.aborted || clock.now() - this.#lastStartedAt <= CLEAN_UP_INTERVAL
+    ) return;
+    this.#lastStartedAt = clock.now();
+    this.#running = this.#store.forget?.(clock.wall() - HANDLED_RETENTION, signal)
       .catch((error) =>
         log.warn("the outbox cannot delete old records; it tries again in an hour", { error })
       )

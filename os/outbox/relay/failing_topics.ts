@@ -1,76 +1,84 @@
 /**
- * Decides which events of an outbox wait after a failure.
+ * Decides which events of an outbox must wait after a publication has failed.
  *
- * A broker that is away fails all topics, and their events should keep their order. A topic that fails alone, for example
- * for lack of a permission, must not hold up the others. The errors do not tell the two apart. So all events wait at first,
- * and then those of other topics are tried.
+ * If the broker is unreachable, all topics fail, and their events should keep their order. If only one topic fails, for
+ * example for lack of a permission, it must not block the other topics. The errors do not distinguish these two cases.
+ * So at first all events wait, and after a grace period the events of other topics are tried.
  *
  * @module
  */
 
 import type { Clock } from "../../../runtime/system/clock.ts";
 
-/** How long a failing topic holds up the others, in ms. */
+/** How long a failing topic blocks the other topics before it is skipped, in ms. */
 export const GRACE = 3_000;
-/** The pause after a failure for which all topics wait, in ms. It doubles up to the longest. */
+/** The pause after a failure that blocks all topics, in ms. It starts at `first`, and doubles up to `longest`. */
 export const PAUSE = { first: 100, longest: 5_000 } as const;
-/** How often a topic is tried while others are published, in ms. */
-const RETRY = 5_000;
+/** How often a skipped topic is retried while other topics are published, in ms. */
+const SKIPPED_TOPIC_RETRY_INTERVAL = 5_000;
 
-/** The topics whose oldest event could not be published. */
+/** Tracks the topics whose oldest event could not be published. */
 export class FailingTopics {
   readonly #clock: Clock;
-  /** Since when each has failed. */
-  readonly #since = new Map<string, number>();
-  readonly #skip = new Set<string>();
+  /** For each failing topic, the time at which it began to fail. */
+  readonly #failingSince = new Map<string, number>();
+  readonly #skippedTopics = new Set<string>();
   #retryAt = 0;
-  #othersWork = false;
+  #hasSuccessSinceFailure = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** The topics whose events are left out now. */
+  /** The topics whose events are currently left out of reads. */
   get skip(): ReadonlySet<string> {
-    return this.#skip;
+    return this.#skippedTopics;
   }
 
-  /** Whether the broker has accepted nothing since a topic began to fail. */
+  /** Whether the broker seems unreachable: it has accepted no event since a topic began to fail. */
   get brokerIsAway(): boolean {
-    return this.#since.size > 0 && !this.#othersWork;
+    return this.#failingSince.size > 0 && !this.#hasSuccessSinceFailure;
   }
 
-  /** Whether the last event of a topic that was tried has failed. */
+  /** Whether the last attempt to publish an event of this topic has failed. */
   has(topic: string): boolean {
-    return this.#since.has(topic);
+    return this.#failingSince.has(topic);
   }
 
-  /** Notes a failure. Returns whether the topic is skipped; otherwise all events must wait. */
+  /**
+   * Records that an event of a topic has failed. Returns `true` if the topic is skipped from here on, and `false` if
+   * all events must wait.
+   */
   failed(topic: string): boolean {
     const now = this.#clock.now();
-    if (!this.#since.has(topic)) {
-      this.#since.set(topic, now);
-      this.#othersWork = false;
+    if (!this.#failingSince.has(topic)) {
+      this.#failingSince.set(topic, now);
+      this.#hasSuccessSinceFailure = false;
     }
-    if (now - this.#since.get(topic)! < GRACE) return false;
-    if (this.#skip.size === 0) this.#retryAt = now + RETRY;
-    this.#skip.add(topic);
+    if (now - this.#failingSince.get(topic)! < GRACE) return false;
+    if (this.#skippedTopics.size === 0) this.#retryAt = now + SKIPPED_TOPIC_RETRY_INTERVAL;
+    this.#skippedTopics.add(topic);
     return true;
   }
 
-  /** Notes that an event is published. */
+  /** Records that an event of a topic was published. */
   worked(topic: string): void {
-    this.#since.delete(topic);
-    this.#othersWork = true;
+    this.#failingSince.delete(topic);
+    this.#hasSuccessSinceFailure = true;
   }
 
-  /** Lets the skipped topics be tried again if it is time, or with `now`. */
+  /** Lets the skipped topics be tried again if the retry interval has passed. With `now`, it does so immediately. */
   retry({ now = false }: { readonly now?: boolean } = {}): void {
-    if (now || this.#clock.now() >= this.#retryAt) this.#skip.clear();
+    if (now || this.#clock.now() >= this.#retryAt) this.#skippedTopics.clear();
   }
 
-  /** Forgets the topics that have no events left, as another process has published them. Call it if none waits but skipped ones. */
+  /**
+   * Forgets the failing topics that have no events left, because another process has published them. Call this when
+   * only events of skipped topics are waiting.
+   */
   prune(): void {
-    for (const topic of this.#since.keys()) if (!this.#skip.has(topic)) this.#since.delete(topic);
+    for (const topic of this.#failingSince.keys()) {
+      if (!this.#skippedTopics.has(topic)) this.#failingSince.delete(topic);
+    }
   }
 }

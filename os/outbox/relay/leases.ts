@@ -11,67 +11,74 @@ import { LEASE, leaseFor, type RelaySource } from "../outbox_store.ts";
 export class Leases {
   readonly #store: Pick<RelaySource, "lease" | "release" | "wait">;
   readonly #clock: Clock;
-  /** When each lease ends, on the steady clock. */
-  readonly #held = new Map<string, number>();
-  #timer: Timer | undefined;
-  /** A renewal must not overtake a release. */
-  #last: Promise<unknown> = Promise.resolve();
+  /** For each lane whose lease is held, the time at which the lease expires, on the steady clock. */
+  readonly #expiryByLane = new Map<string, number>();
+  #renewalTimer: Timer | undefined;
+  /** The last queued lease operation. Operations run one at a time, because a renewal must not overtake a release. */
+  #lastOperation: Promise<unknown> = Promise.resolve();
 
   constructor(store: Pick<RelaySource, "lease" | "release" | "wait">, clock: Clock) {
     this.#store = store;
     this.#clock = clock;
   }
 
-  /** Whether no other process can have the lane. After a freeze, one may have. */
+  /**
+   * Whether this process holds an unexpired lease of the lane. If this process was frozen, the lease may have expired
+   * and passed to another process.
+   */
   holds(lane: string): boolean {
-    return (this.#held.get(lane) ?? -Infinity) > this.#clock.now();
+    return (this.#expiryByLane.get(lane) ?? -Infinity) > this.#clock.now();
   }
 
-  /** Takes the leases that are free, and releases those of all other lanes. Returns the lanes that it holds. */
+  /**
+   * Takes the leases of `lanes` that are free, and releases the leases of all other lanes. Returns the lanes whose
+   * leases this process holds afterwards.
+   */
   hold(lanes: readonly string[]): Promise<readonly string[]> {
-    // A renewal may be waiting for a connection.
-    const isUnchanged = lanes.length === this.#held.size && lanes.every((lane) => this.holds(lane));
+    // If nothing changes, return without queuing, because a queued renewal may be waiting for a connection.
+    const isUnchanged = lanes.length === this.#expiryByLane.size && lanes.every((lane) => this.holds(lane));
     if (isUnchanged && lanes.length > 0) return Promise.resolve(lanes);
-    return this.#inTurn(async () => {
-      for (const lane of [...this.#held.keys()]) {
+    return this.#enqueue(async () => {
+      for (const lane of [...this.#expiryByLane.keys()]) {
         if (lanes.includes(lane)) continue;
-        this.#held.delete(lane);
-        // Otherwise it expires.
+        this.#expiryByLane.delete(lane);
+        // Ignore a failed release: the lease then simply expires.
         await this.#store.release(lane).catch(() => {});
       }
       for (const lane of lanes) if (!this.holds(lane)) await this.#take(lane);
-      this.#renewLater();
-      return [...this.#held.keys()];
+      this.#scheduleRenewal();
+      return [...this.#expiryByLane.keys()];
     });
   }
 
   async #take(lane: string): Promise<void> {
-    const asked = this.#clock.now();
+    const requestedAt = this.#clock.now();
     const ms = leaseFor(this.#store.wait);
-    if (await this.#store.lease(lane, ms)) this.#held.set(lane, asked + ms);
-    else this.#held.delete(lane);
+    if (await this.#store.lease(lane, ms)) this.#expiryByLane.set(lane, requestedAt + ms);
+    else this.#expiryByLane.delete(lane);
   }
 
-  #renewLater(): void {
-    if (this.#held.size === 0) {
-      this.#timer?.cancel();
-      this.#timer = undefined;
+  #scheduleRenewal(): void {
+    if (this.#expiryByLane.size === 0) {
+      this.#renewalTimer?.cancel();
+      this.#renewalTimer = undefined;
       return;
     }
-    this.#timer ??= this.#clock.after(LEASE / 4, () =>
-      void this.#inTurn(async () => {
-        this.#timer = undefined;
-        // After a failure there is time for another try. A lease that has lapsed ends the batch instead.
-        for (const lane of [...this.#held.keys()]) {
+    this.#renewalTimer ??= this.#clock.after(LEASE / 4, () =>
+      void this.#enqueue(async () => {
+        this.#renewalTimer = undefined;
+        // Ignore a failed renewal, because there is time for another attempt. Do not take an expired lease again: its
+        // expiry must stop the current batch.
+        for (const lane of [...this.#expiryByLane.keys()]) {
           if (this.holds(lane)) await this.#take(lane).catch(() => {});
         }
-        this.#renewLater();
+        this.#scheduleRenewal();
       }));
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#last.then(work);
-    this.#last = result.catch(() => {});
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#lastOperation.then(work);
+    this.#lastOperation = result.catch(() => {});
     return result;
   }
 }

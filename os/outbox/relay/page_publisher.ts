@@ -1,5 +1,5 @@
 /**
- * Publishes the entries that a relay has read, and decides what becomes of those that fail.
+ * Publishes the entries that a relay has read, and decides what happens to the entries that fail.
  *
  * @module
  */
@@ -14,173 +14,198 @@ import { FailingTopics, GRACE } from "./failing_topics.ts";
 import { type Failure, type Publication, Publications } from "./publications.ts";
 import type { Stall } from "./stall.ts";
 
-/** Most characters of the reason for a refusal. */
-const LONGEST_REASON = 500;
-/** For how long a service counts as absent after it has not come for one of its events, in ms. */
-const ABSENCE = 10_000;
+/** The maximum length of the stored reason for a refusal, in characters. */
+const MAX_REASON_LENGTH = 500;
+/** How long a service counts as absent after it has failed to pick up one of its refused events in time, in ms. */
+const ABSENCE_DURATION = 10_000;
 
-/** What a relay uses of its process. */
+/** What a relay needs from its process. */
 export type RelayContext = Pick<ResourceContext, "caller" | "brokerName" | "system" | "log">;
 
-/** What a {@link PagePublisher} needs. */
+/** The dependencies of a {@link PagePublisher}. */
 export interface PublisherParts {
-  /** Decode the events. */
+  /** The codecs that decode the stored events. */
   readonly codecs: Codecs;
-  /** The process. */
+  /** The caller, broker name, system and log of the process. */
   readonly context: RelayContext;
-  /** Gets the failures of events. */
+  /** Records failed events, to detect that the relay is stalled. */
   readonly stall: Stall;
 }
 
-/** Waits until an entry may begin. */
-type WaitForTurn = (entry: OutboxEntry) => Promise<void> | undefined;
+/** Waits until the publication of an entry may begin. */
+type WaitToBegin = (entry: OutboxEntry) => Promise<void> | undefined;
 
-/** What became of a page. */
+/** The outcome of publishing a page. */
 export interface PageResult {
-  /** The entries that leave their lanes. */
+  /** The entries to remove from their lanes, grouped by outcome. */
   readonly relayed: Relayed;
   /** Whether all further events must wait, because of {@link PagePublisher.failure}. */
   readonly mustWait: boolean;
 }
 
-/** An entry, with its publication unless it has no event that is due. */
-interface Begun {
+/** An entry whose processing has started. It has no `publication` if it is damaged, delayed or skipped. */
+interface StartedEntry {
   readonly entry: OutboxEntry;
   readonly publication?: Publication;
 }
 
 /** Publishes pages, and remembers the failures of earlier pages. */
 export class PagePublisher {
-  /** The topics whose events wait. */
+  /** The topics whose events must wait because of a failure. */
   readonly failing: FailingTopics;
-  /** The last failure of an event that waits. */
+  /** The last error that made an event wait for a retry. */
   failure: MuonError | undefined;
   readonly #codecs: Codecs;
   readonly #context: RelayContext;
   readonly #stall: Stall;
-  /** The skipped topics that were logged. */
-  readonly #told = new Set<string>();
+  /** The skipped topics for which a warning has been logged. */
+  readonly #loggedSkippedTopics = new Set<string>();
   /** The topics whose move to another broker was logged. */
-  readonly #moved = new Set<string>();
-  /** The refused event that waits for a process of its own service. */
-  #offer: { readonly id: string; readonly since: number } | undefined;
+  readonly #loggedMovedTopics = new Set<string>();
+  /**
+   * The refused event that is currently left in its lane so that a process of its own service can publish it, and since
+   * when.
+   */
+  #offeredEvent: { readonly id: string; readonly since: number } | undefined;
   /** Until when each service counts as absent, on the steady clock. */
-  readonly #absent = new Map<string, number>();
+  readonly #absentUntil = new Map<string, number>();
 
-  constructor(parts: PublisherParts) {
-    this.#codecs = parts.codecs;
-    this.#context = parts.context;
-    this.#stall = parts.stall;
-    this.failing = new FailingTopics(parts.context.system.clock);
+  constructor(dependencies: PublisherParts) {
+    this.#codecs = dependencies.codecs;
+    this.#context = dependencies.context;
+    this.#stall = dependencies.stall;
+    this.failing = new FailingTopics(dependencies.context.system.clock);
   }
 
-  /** Publishes entries in their order. `mayGoOn` is asked before each entry but the first. */
+  /**
+   * Publishes entries in their order. `mayContinue` is called before each entry except the first, and stops the page by
+   * returning `false`.
+   */
   async publish(
     entries: readonly OutboxEntry[],
-    mayGoOn: () => boolean,
-    waitForTurn?: WaitForTurn,
+    mayContinue: () => boolean,
+    waitToBegin?: WaitToBegin,
   ): Promise<PageResult> {
-    const relayed: Relayed = { published: [], refused: new Map(), postponed: [] };
-    /** The keys of the events that are left to their services. */
-    const held = new Set<string | undefined>();
-    let next = 0;
+    const outcome: Relayed = { published: [], refused: new Map(), postponed: [] };
+    /**
+     * The keys of the events that are left for the services that wrote them. Later events with these keys stay in the
+     * lane.
+     */
+    const heldKeys = new Set<string | undefined>();
+    let nextIndex = 0;
     do {
-      const begun = await this.#begin(entries, { from: next, mayGoOn, held, waitForTurn });
-      for (const { entry, publication } of begun) {
-        next++;
+      const started = await this.#startEntries(entries, {
+        from: nextIndex,
+        mayGoOn: mayContinue,
+        held: heldKeys,
+        waitForTurn: waitToBegin,
+      });
+      for (const { entry, publication } of started) {
+        nextIndex++;
         const failure = await publication?.failure;
-        if (publication === undefined) this.#passOver(entry, relayed);
-        // Even if the broker has this event already, it must be published again after the event that is left.
-        else if (held.has(entry.event!.key)) continue;
-        else if (failure === undefined) this.#published(entry, relayed);
-        else if (failure.elsewhere !== undefined) this.#move(entry, failure, relayed);
-        else if (failure.kind === "passing" || !this.#setAside(entry, failure, relayed)) {
-          // The later events are published again, even if the broker has them, so that they follow this event.
-          await Promise.all(begun.map(({ publication }) => publication?.failure));
-          if (!this.#skips(entry.event!, failure)) return { relayed, mustWait: true };
+        if (publication === undefined) this.#recordUnpublishable(entry, outcome);
+        // Keep this event in the lane even if the broker already has it. It must be published again after the earlier
+        // event of its key, which was left for its service.
+        else if (heldKeys.has(entry.event!.key)) continue;
+        else if (failure === undefined) this.#recordPublished(entry, outcome);
+        else if (failure.elsewhere !== undefined) this.#moveToOtherBroker(entry, failure, outcome);
+        else if (failure.kind === "passing" || !this.#tryRefuse(entry, failure, outcome)) {
+          // Keep the later events in the lane even if the broker already has them. They are published again, so that
+          // they follow this failed event.
+          await Promise.all(started.map(({ publication }) => publication?.failure));
+          if (!this.#recordRetryableFailure(entry.event!, failure)) {
+            return { relayed: outcome, mustWait: true };
+          }
           break;
         }
         const key = entry.event?.key;
-        if (key !== undefined && relayed.refused.get(entry)?.leftTo !== undefined) held.add(key);
+        if (key !== undefined && outcome.refused.get(entry)?.leftTo !== undefined) heldKeys.add(key);
       }
-    } while (next < entries.length && mayGoOn());
-    return { relayed, mustWait: false };
+    } while (nextIndex < entries.length && mayContinue());
+    return { relayed: outcome, mustWait: false };
   }
 
-  /** Begins as many entries as the broker queues. */
-  async #begin(
+  /** Starts to publish entries, for as long as the broker queues them in order without having responded. */
+  async #startEntries(
     entries: readonly OutboxEntry[],
-    { from, mayGoOn, held, waitForTurn }: {
-      readonly waitForTurn: WaitForTurn | undefined;
+    { from, mayGoOn: mayContinue, held: heldKeys, waitForTurn: waitToBegin }: {
+      readonly waitForTurn: WaitToBegin | undefined;
       readonly from: number;
       readonly mayGoOn: () => boolean;
       readonly held: ReadonlySet<string | undefined>;
     },
-  ): Promise<readonly Begun[]> {
+  ): Promise<readonly StartedEntry[]> {
     const publications = new Publications(this.#codecs, this.#context);
-    const begun: Begun[] = [];
+    const started: StartedEntry[] = [];
     do {
-      const entry = entries[from + begun.length]!;
+      const entry = entries[from + started.length]!;
       const { event } = entry;
       if (
         event === undefined || event.at !== undefined || this.failing.skip.has(event.topic) ||
-        held.has(event.key)
+        heldKeys.has(event.key)
       ) {
-        begun.push({ entry });
+        started.push({ entry });
         continue;
       }
-      if (waitForTurn !== undefined) await waitForTurn(entry);
-      // An event that will probably fail again takes no others with it.
+      if (waitToBegin !== undefined) await waitToBegin(entry);
+      // Publish an event of a failing topic outside any batch, so that its probable failure does not fail other events.
       const publication = await publications.begin(event, { alone: this.failing.has(event.topic) });
-      begun.push({ entry, publication });
+      started.push({ entry, publication });
       if (!publication.isQueued) break;
-    } while (from + begun.length < entries.length && mayGoOn());
-    return begun;
+    } while (from + started.length < entries.length && mayContinue());
+    return started;
   }
 
-  #passOver(entry: OutboxEntry, relayed: Relayed): void {
+  #recordUnpublishable(entry: OutboxEntry, outcome: Relayed): void {
     const { event, position } = entry;
-    if (event?.at !== undefined) relayed.postponed.push(entry);
+    if (event?.at !== undefined) outcome.postponed.push(entry);
     if (event !== undefined) return;
-    relayed.refused.set(entry, { reason: "the entry is no event" });
+    outcome.refused.set(entry, { reason: "the entry is no event" });
     this.#context.log.error("an entry of the outbox is no event; it stays there", { position });
   }
 
-  #published(entry: OutboxEntry, relayed: Relayed): void {
+  #recordPublished(entry: OutboxEntry, outcome: Relayed): void {
     const { topic } = entry.event!;
-    relayed.published.push(entry);
+    outcome.published.push(entry);
     this.failing.worked(topic);
     this.#stall.topicWorked(topic);
-    if (this.#told.delete(topic)) {
+    if (this.#loggedSkippedTopics.delete(topic)) {
       this.#context.log.info("the events of a topic leave the outbox again", { topic });
     }
   }
 
-  #move(entry: OutboxEntry, { error: { detail: reason }, elsewhere }: Failure, relayed: Relayed): void {
+  #moveToOtherBroker(
+    entry: OutboxEntry,
+    { error: { detail: reason }, elsewhere: subscriberBroker }: Failure,
+    outcome: Relayed,
+  ): void {
     const { topic } = entry.event!;
-    relayed.refused.set(entry, { reason, movedTo: elsewhere });
+    outcome.refused.set(entry, { reason, movedTo: subscriberBroker });
     this.failing.worked(topic);
     this.#stall.topicWorked(topic);
-    if (this.#moved.has(topic)) return;
-    this.#moved.add(topic);
+    if (this.#loggedMovedTopics.has(topic)) return;
+    this.#loggedMovedTopics.add(topic);
     this.#context.log.warn(
       "events wait in the outbox, because their subscriber uses another broker: start all with the same --broker",
       { topic, broker: this.#context.brokerName(), reason },
     );
   }
 
-  /** Returns `false` if the event must stay for now, as the limits of its own service may allow it. */
-  #setAside(entry: OutboxEntry, { error, kind }: Failure, relayed: Relayed): boolean {
+  /**
+   * Marks an event as refused, so that it leaves its lane. Returns `false` if the event must stay for now, because the
+   * limits of the service that wrote it may allow it.
+   */
+  #tryRefuse(entry: OutboxEntry, { error, kind }: Failure, outcome: Relayed): boolean {
     const { log, brokerName } = this.#context;
     const { id, topic, header: { [WRITER_HEADER]: service } } = entry.event!;
-    const reason = redact(error.detail).slice(0, LONGEST_REASON).toWellFormed().replaceAll("\0", "");
+    const reason = redact(error.detail).slice(0, MAX_REASON_LENGTH).toWellFormed().replaceAll("\0", "");
     if (kind === "damaged" || service === undefined || servicesOf(this.#context).includes(service)) {
-      relayed.refused.set(entry, { reason });
+      outcome.refused.set(entry, { reason });
       log.error("the broker refuses an event of the outbox; it stays there", { id, topic, error });
       return true;
     }
     if (!this.#isAbsent(service, id)) return false;
-    relayed.refused.set(entry, { reason, leftTo: { service, broker: brokerName() } });
+    outcome.refused.set(entry, { reason, leftTo: { service, broker: brokerName() } });
     log.warn("this process cannot publish an event of another service; it waits for that service", {
       id,
       topic,
@@ -190,24 +215,30 @@ export class PagePublisher {
     return true;
   }
 
-  /** Whether a service has had its time to publish an event. A long backlog of its events does not wait for each. */
+  /**
+   * Whether a service counts as absent, because it has not published its event within the grace period. The result is
+   * cached for a while, so that a long backlog of that service's events does not wait a grace period for each event.
+   */
   #isAbsent(service: string, id: string): boolean {
     const now = this.#context.system.clock.now();
-    if (now < (this.#absent.get(service) ?? -Infinity)) return true;
-    if (this.#offer?.id !== id) this.#offer = { id, since: now };
-    if (now - this.#offer.since < GRACE) return false;
-    this.#absent.set(service, now + ABSENCE);
+    if (now < (this.#absentUntil.get(service) ?? -Infinity)) return true;
+    if (this.#offeredEvent?.id !== id) this.#offeredEvent = { id, since: now };
+    if (now - this.#offeredEvent.since < GRACE) return false;
+    this.#absentUntil.set(service, now + ABSENCE_DURATION);
     return true;
   }
 
-  /** Notes that an event must wait. Returns whether the events of other topics go on. */
-  #skips({ id, topic }: WaitingEvent, { error, kind }: Failure): boolean {
+  /**
+   * Records that an event must wait for a retry. Returns `true` if its topic is skipped, so that events of other topics
+   * can continue.
+   */
+  #recordRetryableFailure({ id, topic }: WaitingEvent, { error, kind }: Failure): boolean {
     this.failure = error;
     if (kind !== "passing") return false;
     this.#stall.eventFailed({ id, topic }, error);
     if (!this.failing.failed(topic)) return false;
-    if (!this.failing.brokerIsAway && !this.#told.has(topic)) {
-      this.#told.add(topic);
+    if (!this.failing.brokerIsAway && !this.#loggedSkippedTopics.has(topic)) {
+      this.#loggedSkippedTopics.add(topic);
       this.#context.log.warn("the events of a topic wait in the outbox, while others go on", {
         topic,
         error,

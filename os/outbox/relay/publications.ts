@@ -1,8 +1,9 @@
 /**
- * Publishes events of an outbox in their order, without waiting for the broker's response to each.
+ * Publishes the events of an outbox in order, without waiting for the broker's response to each event.
  *
- * An event passes the program's interceptors like any other. The next event begins only when the broker has given this one
- * its place in a batch, or has stored it. So slow interceptors, and brokers without batches, keep the order, too.
+ * An event passes through the program's interceptors like any other event. The next event starts only when the broker
+ * has queued the previous event in a batch, or has stored it. So the order is preserved even with slow interceptors,
+ * and with brokers that have no batches.
  *
  * @module
  */
@@ -23,14 +24,14 @@ import type { Timer } from "../../../runtime/system/clock.ts";
 import { splitForm } from "../record_form.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
 
-/** How long a broker may take for its next response, in ms. Large events also get time to reach the broker. */
+/** How long a broker may take for its next response, in ms. For large events, the time to transmit them is added. */
 export const PUBLISH_TIMEOUT = 5_000;
 
-/** How old the records may be that show an event's subscribers on another broker, in ms. */
-const RECORD_AGE = 5_000;
+/** The maximum age of the cached registry records that are used to find an event's subscribers on another broker, in ms. */
+const MAX_REGISTRY_RECORD_AGE = 5_000;
 
-/** Statuses of events that would be refused again. */
-const FINAL: ReadonlySet<Status> = new Set([
+/** The error statuses that are permanent: the broker would refuse the same event again. */
+const PERMANENT_STATUSES: ReadonlySet<Status> = new Set([
   "invalid_argument",
   "out_of_range",
   "unimplemented",
@@ -39,31 +40,43 @@ const FINAL: ReadonlySet<Status> = new Set([
 
 /** Why an event was not published. */
 export interface Failure {
-  /** The error. */
+  /** The error with which the publication failed. */
   readonly error: MuonError;
-  /** `passing`: another try may succeed. `refused`: this process will always fail. `damaged`: every process will. */
+  /**
+   * `passing` means that the failure is temporary, and a retry may succeed. `refused` means that this process will
+   * always fail to publish the event. `damaged` means that every process will fail.
+   */
   readonly kind: "passing" | "refused" | "damaged";
-  /** The broker of the event's subscribers, if that is why it is refused. @default {there is another reason} */
+  /**
+   * The broker that the event's subscribers use, if the event is refused because this process uses another broker.
+   * @default {the failure has another reason}
+   */
   readonly elsewhere?: string;
 }
 
 /** An event whose publication has begun. */
 export interface Publication {
-  /** Resolves when it has ended; with `undefined` if the event is published. */
+  /** Resolves when the publication has ended: with the failure, or with `undefined` if the event was published. */
   readonly failure: Promise<Failure | undefined>;
-  /** Whether the broker has not responded yet, and keeps the next event behind this event. */
+  /**
+   * Whether the broker has queued the event but not responded yet. The next event may then start, and the broker keeps
+   * the two in order.
+   */
   readonly isQueued: boolean;
 }
 
-/** Events that the broker may store together. After a failure, the later events need a new instance. */
+/**
+ * Publishes a sequence of events that the broker may store in one batch. After a failure, the later events need a new
+ * instance.
+ */
 export class Publications {
   readonly #codecs: Codecs;
   readonly #context: Pick<ResourceContext, "caller" | "system">;
   readonly #running = new Set<AbortController>();
-  /** The size of the running events. */
-  #bytes = 0;
-  /** When an event last began or ended, on the steady clock. */
-  #lastChange = 0;
+  /** The total size of the events that are being published, in bytes. */
+  #runningBytes = 0;
+  /** When a publication last began or ended, on the steady clock. */
+  #lastProgressAt = 0;
   #timer: Timer | undefined;
 
   constructor(codecs: Codecs, context: Pick<ResourceContext, "caller" | "system">) {
@@ -71,12 +84,15 @@ export class Publications {
     this.#context = context;
   }
 
-  /** Begins to publish an event. Resolves when the next event may begin. `alone`: the event joins no batch. */
+  /**
+   * Starts to publish an event, and resolves when the next event may start. With `alone`, the event is not added to a
+   * batch.
+   */
   begin(event: WaitingEvent, { alone }: { readonly alone: boolean }): Promise<Publication> {
     return new Promise((resolve) => {
-      const queued = (): void => resolve({ failure, isQueued: true });
-      // An interceptor or a broker may call back before `failure` has its value.
-      const inSequence = { sequence: this, queued: (): void => void Promise.resolve().then(queued) };
+      const resolveAsQueued = (): void => resolve({ failure, isQueued: true });
+      // Defer the callback by a microtask, because an interceptor or a broker may call it before `failure` is assigned.
+      const inSequence = { sequence: this, queued: (): void => void Promise.resolve().then(resolveAsQueued) };
       const failure = this.#publish(event, alone ? undefined : inSequence);
       void failure.then(() => resolve({ failure, isQueued: false }));
     });
@@ -90,13 +106,13 @@ export class Publications {
       const { form, header } = stored = splitForm(event.header);
       value = form.tombstone ? null : form.raw ? body : decodeEvent({ id, header, body }, this.#codecs);
     } catch (cause) {
-      return unreadable(cause);
+      return decodeFailureOf(cause);
     }
     const { form: { external, ...form }, header } = stored;
     const isExternal = externalBrokerOf(partsOf(this.#context).broker, topic) !== undefined;
-    if (external && !isExternal) return { error: withoutRoute(topic), kind: "passing" };
+    if (external && !isExternal) return { error: missingRouteError(topic), kind: "passing" };
     const metadata = metadataOf(header);
-    const vouched = {
+    const trustedOptions = {
       [VOUCHED]: {
         account: header[ACCOUNT_HEADER],
         keep: hasCredentials(metadata),
@@ -107,57 +123,66 @@ export class Publications {
     };
     const timeout = new AbortController();
     this.#running.add(timeout);
-    this.#changed(body.length);
+    this.#recordProgress(body.length);
     try {
       const receipt = await this.#context.caller.publish(topic, value, {
         id,
         metadata,
         ...form,
-        ...vouched,
+        ...trustedOptions,
         signal: timeout.signal,
-        // Without its type, a protobuf message is decoded as bytes. They are published unchanged.
+        // The outbox does not know the type of a protobuf message, so it decodes the message as bytes. Publish these
+        // bytes unchanged.
         ...(header["Content-Type"] === PROTOBUF ? { contentType: PROTOBUF } : {}),
         ...(key === undefined ? {} : { key }),
       });
-      return receipt?.accepted === 0 && !isExternal ? await this.#unreached(topic) : undefined;
+      return receipt?.accepted === 0 && !isExternal ? await this.#findBrokerMismatch(topic) : undefined;
     } catch (thrown) {
-      return { error: MuonError.from(thrown), kind: isFinal(thrown) ? "refused" : "passing" };
+      return { error: MuonError.from(thrown), kind: isPermanentError(thrown) ? "refused" : "passing" };
     } finally {
       this.#running.delete(timeout);
-      this.#changed(-body.length);
+      this.#recordProgress(-body.length);
     }
   }
 
-  /** An event that nobody has taken counts as published, unless its durable subscribers use another broker. */
-  async #unreached(topic: string): Promise<Failure | undefined> {
-    const other = await partsOf(this.#context).findElsewhere?.(topic, RECORD_AGE);
-    if (other === undefined) return undefined;
-    const detail = `The subscriber ${other.service} uses the broker ${other.broker}`;
+  /**
+   * Checks an event that no subscriber has accepted. The event counts as published, unless its durable subscribers use
+   * another broker.
+   */
+  async #findBrokerMismatch(topic: string): Promise<Failure | undefined> {
+    const subscriber = await partsOf(this.#context).findElsewhere?.(topic, MAX_REGISTRY_RECORD_AGE);
+    if (subscriber === undefined) return undefined;
+    const detail = `The subscriber ${subscriber.service} uses the broker ${subscriber.broker}`;
     const error = new MuonError("failed_precondition", detail, { id: "muon.outbox" });
-    return { error, kind: "refused", elsewhere: other.broker };
+    return { error, kind: "refused", elsewhere: subscriber.broker };
   }
 
-  #changed(bytes: number): void {
-    this.#bytes += bytes;
-    this.#lastChange = this.#context.system.clock.now();
+  #recordProgress(bytes: number): void {
+    this.#runningBytes += bytes;
+    this.#lastProgressAt = this.#context.system.clock.now();
     if (this.#running.size === 0) {
       this.#timer?.cancel();
       this.#timer = undefined;
-    } else if (this.#timer === undefined) this.#watch();
+    } else if (this.#timer === undefined) this.#checkTimeout();
   }
 
-  /** One timer serves all events, because those at the end of a long queue must not time out while the queue moves. */
-  #watch(): void {
+  /**
+   * Aborts all running publications once none has begun or ended within the timeout. One timer serves all events,
+   * because events at the end of a long queue must not time out while the queue is moving.
+   */
+  #checkTimeout(): void {
     const { clock } = this.#context.system;
-    const left = this.#lastChange + PUBLISH_TIMEOUT + timeToSend(this.#bytes) - clock.now();
-    this.#timer = left > 0 ? clock.after(left, () => this.#watch()) : undefined;
-    if (left > 0) return;
-    const late = new MuonError("deadline_exceeded", "The broker does not respond", { id: "muon.outbox" });
-    for (const timeout of this.#running) timeout.abort(late);
+    const timeLeft = this.#lastProgressAt + PUBLISH_TIMEOUT + timeToSend(this.#runningBytes) - clock.now();
+    this.#timer = timeLeft > 0 ? clock.after(timeLeft, () => this.#checkTimeout()) : undefined;
+    if (timeLeft > 0) return;
+    const timeoutError = new MuonError("deadline_exceeded", "The broker does not respond", {
+      id: "muon.outbox",
+    });
+    for (const timeout of this.#running) timeout.abort(timeoutError);
   }
 }
 
-function withoutRoute(topic: string): MuonError {
+function missingRouteError(topic: string): MuonError {
   return new MuonError(
     "failed_precondition",
     `The event is for the external topic "${topic}", and waits for a process that lists this topic in --external_topics`,
@@ -165,9 +190,9 @@ function withoutRoute(topic: string): MuonError {
   );
 }
 
-function unreadable(cause: unknown): Failure {
+function decodeFailureOf(cause: unknown): Failure {
   const error = MuonError.from(cause);
-  // A newer process can publish the event.
+  // An event in a newer format is not damaged: a process of a newer release can publish it.
   if (isNewerFormat(cause)) return { error, kind: "passing" };
   return {
     error: new MuonError("data_loss", `Cannot read the event: ${error.detail}`, { cause }),
@@ -175,8 +200,8 @@ function unreadable(cause: unknown): Failure {
   };
 }
 
-/** Whether the event would be refused again. */
-function isFinal(thrown: unknown): boolean {
+/** Whether an error is permanent, so that the same event would be refused again. */
+function isPermanentError(thrown: unknown): boolean {
   return thrown instanceof RefusedMessage || thrown instanceof TypeError || thrown instanceof RangeError ||
-    FINAL.has(MuonError.from(thrown).status);
+    PERMANENT_STATUSES.has(MuonError.from(thrown).status);
 }

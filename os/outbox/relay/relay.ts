@@ -17,28 +17,34 @@ import { Leases } from "./leases.ts";
 import { PagePublisher, type RelayContext } from "./page_publisher.ts";
 import { Stall } from "./stall.ts";
 
-/** How often the outbox is read without a notification, in ms. */
-const POLL = 1_000;
-/** The same while the store is quiet. */
-const QUIET_POLL = 2_000;
-/** Delay while events are due that another process publishes, in ms. It doubles up to {@link POLL}. */
-const BUSY = 20;
+/** How often the outbox is polled when no notification arrives, in ms. */
+const POLL_INTERVAL = 1_000;
+/** How often the outbox is polled while the store reports that it is quiet, in ms. */
+const QUIET_POLL_INTERVAL = 2_000;
 /**
- * How long the publication of a page should take, in ms, besides the time that a statement takes. Larger pages need fewer
- * statements, but a crash repeats the whole page.
+ * The first delay between polls while another process is publishing the due events, in ms. It doubles up to
+ * {@link POLL_INTERVAL}.
  */
-const PAGE_TIME = 50;
-/** How long an event is taken to need before that is measured, in ms. */
-const EVENT_TIME = 5;
-/** By how much a page may be larger than the page before it. */
-const PAGE_GROWTH = 4;
-/** How long a relay goes on to further events when the outbox closes, in ms. */
-const LAST_EVENTS = 2_000;
+const FIRST_BUSY_DELAY = 20;
+/**
+ * The target duration for publishing one page, in ms, in addition to the time that a statement takes. Larger pages need
+ * fewer statements, but after a crash the whole page is published again.
+ */
+const TARGET_PAGE_TIME = 50;
+/** The assumed time to publish one event, in ms, until the real time has been measured. */
+const ASSUMED_EVENT_TIME = 5;
+/** The largest factor by which a page may be larger than the previous page. */
+const MAX_PAGE_GROWTH = 4;
+/** How long a relay keeps starting further events after the outbox has begun to close, in ms. */
+const CLOSE_GRACE_PERIOD = 2_000;
 
-/** The result of reading the outbox once. */
-type Round =
+/** The result of one round of the relay, in which it polls the outbox and publishes at most one page. */
+type RoundResult =
   | { readonly state: "more" }
-  /** `busy`: events wait that this process cannot publish now. `next`: when the next one is due. */
+  /**
+   * `busy` means that events are waiting which this process cannot publish now. `next` is the time at which the next
+   * delayed event is due.
+   */
   | { readonly state: "busy" | "idle"; readonly next: number; readonly isQuiet: boolean }
   | { readonly state: "failed"; readonly error: unknown };
 
@@ -49,22 +55,30 @@ export class Relay implements AsyncDisposable {
   readonly #leases: Leases;
   readonly #stall: Stall;
   readonly #publisher: PagePublisher;
-  /** With external topics, these publish instead of `#publisher`, and only a failure of the store fails a round. */
+  /**
+   * The publishers for each broker, if the process has external topics. They are used instead of `#publisher`, and a
+   * round then fails only if the store fails.
+   */
   readonly #brokers: BrokerPublishers | undefined;
   readonly #cleanUp: CleanUp;
-  readonly #ending = new AbortController();
+  readonly #closing = new AbortController();
   readonly #caughtUp = Promise.withResolvers<void>();
   readonly #running: Promise<void>;
-  #wake: (() => void) | undefined;
-  #woken = false;
-  /** When a relay that closes must stop, on the steady clock. */
-  #end = Infinity;
-  /** How many events the last page has published, and how long each took in ms. */
-  #lastPage = { events: 0, eventTime: EVENT_TIME };
-  /** The last page of a store with a pool, until the next round has settled it. */
+  #interruptSleep: (() => void) | undefined;
+  #wasWoken = false;
+  /** When a closing relay must stop, on the steady clock. */
+  #closeDeadline = Infinity;
+  /** How many events of the last page were published, and the average time for each event, in ms. */
+  #lastPage = { events: 0, eventTime: ASSUMED_EVENT_TIME };
+  /**
+   * The outcome of the last page, until the next round has written it to the store. This is used only for a store with
+   * a connection pool.
+   */
   #unsettled: Relayed | undefined;
-  /** The page that was read while the last page was published, and its lanes. */
-  #ahead: { readonly lanes: readonly string[]; readonly entries: readonly OutboxEntry[] } | undefined;
+  /** The page that was read ahead while the last page was being published, and the lanes that it came from. */
+  #prefetchedPage:
+    | { readonly lanes: readonly string[]; readonly entries: readonly OutboxEntry[] }
+    | undefined;
 
   constructor(store: RelaySource, { codecs, context }: { codecs: Codecs; context: RelayContext }) {
     const { clock } = context.system;
@@ -72,16 +86,19 @@ export class Relay implements AsyncDisposable {
     this.#context = context;
     this.#leases = new Leases(store, clock);
     this.#stall = new Stall(clock);
-    const parts = { codecs, context, stall: this.#stall };
+    const dependencies = { codecs, context, stall: this.#stall };
     const routes = routesOf(partsOf(context).broker);
-    this.#publisher = new PagePublisher(parts);
-    this.#brokers = routes && new BrokerPublishers(routes, parts, () => this.wake());
-    this.#cleanUp = new CleanUp(store, { clock, log: context.log, signal: this.#ending.signal });
+    this.#publisher = new PagePublisher(dependencies);
+    this.#brokers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
+    this.#cleanUp = new CleanUp(store, { clock, log: context.log, signal: this.#closing.signal });
     store.watch(() => this.wake());
     this.#running = this.#run().finally(() => this.#release());
   }
 
-  /** Why the relay has made no progress for a while; `undefined` if it makes progress, or has nothing to do. */
+  /**
+   * The reason why the relay has made no progress for a while; `undefined` if the relay makes progress, or has nothing
+   * to do.
+   */
   get stalled(): string | undefined {
     return this.#stall.reason;
   }
@@ -91,16 +108,19 @@ export class Relay implements AsyncDisposable {
     return this.#caughtUp.promise;
   }
 
-  /** Reads the outbox now. */
+  /** Makes the relay poll the outbox now. */
   wake(): void {
-    this.#woken = true;
-    this.#wake?.();
+    this.#wasWoken = true;
+    this.#interruptSleep?.();
   }
 
-  /** Publishes what is left, and stops. After 2 seconds, it begins no further event. */
+  /** Publishes the remaining events, and stops. After 2 seconds, no further event is started. */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#end = Math.min(this.#end, this.#context.system.clock.now() + LAST_EVENTS);
-    this.#ending.abort();
+    this.#closeDeadline = Math.min(
+      this.#closeDeadline,
+      this.#context.system.clock.now() + CLOSE_GRACE_PERIOD,
+    );
+    this.#closing.abort();
     this.#brokers?.endPauses();
     this.wake();
     await this.#running;
@@ -109,13 +129,13 @@ export class Relay implements AsyncDisposable {
 
   async #run(): Promise<void> {
     const { system: { clock }, log } = this.#context;
-    const { signal } = this.#ending;
-    const { failing } = this.#publisher;
-    let retry: number = PAUSE.first;
-    let busy = BUSY;
-    while (clock.now() <= this.#end) {
-      const closing = signal.aborted;
-      this.#woken = false;
+    const { signal } = this.#closing;
+    const { failing: failingTopics } = this.#publisher;
+    let retryDelay: number = PAUSE.first;
+    let busyDelay = FIRST_BUSY_DELAY;
+    while (clock.now() <= this.#closeDeadline) {
+      const wasClosing = signal.aborted;
+      this.#wasWoken = false;
       const round = await this.#tryRound();
       if (round.state === "failed" && signal.aborted) {
         log.warn("the outbox closes after a failure; events that are left wait for the next process", {
@@ -127,61 +147,61 @@ export class Relay implements AsyncDisposable {
         if (signal.aborted) await this.#brokers.anyEnded();
       } else if (round.state !== "more") {
         this.#caughtUp.resolve();
-        // Another process may reach the broker, or have written an event just now.
+        // Release the leases. Another process may be able to reach the broker, or may just have written an event.
         const releasing = this.#leases.hold([]);
         clock.track?.(releasing);
         await releasing;
-        if (closing) return;
+        if (wasClosing) return;
       }
       if (round.state === "failed") {
-        if (retry === PAUSE.first) {
+        if (retryDelay === PAUSE.first) {
           log.warn("events wait in the outbox until they can be published", { error: round.error });
         }
-        await this.#pause({ poll: Infinity, due: retry }, { unlessWoken: false });
-        retry = Math.min(2 * retry, PAUSE.longest);
-        failing.retry({ now: true });
+        await this.#pause({ poll: Infinity, due: retryDelay }, { unlessWoken: false });
+        retryDelay = Math.min(2 * retryDelay, PAUSE.longest);
+        failingTopics.retry({ now: true });
         continue;
       }
-      if (retry > PAUSE.first && !failing.brokerIsAway) {
+      if (retryDelay > PAUSE.first && !failingTopics.brokerIsAway) {
         log.info("the events of the outbox are published again");
-        retry = PAUSE.first;
+        retryDelay = PAUSE.first;
       }
       if (round.state !== "more") {
         const untilNext = Math.ceil(round.next - clock.wall());
         const isBusy = round.state === "busy" || untilNext <= 0;
         const due = Math.min(
-          isBusy ? busy : Infinity,
+          isBusy ? busyDelay : Infinity,
           untilNext > 0 ? untilNext : Infinity,
           this.#brokers?.longestSleep ?? Infinity,
         );
-        const quietPoll = savesStatements(clock) ? untilBeat(clock, SLOW_BEAT) : QUIET_POLL;
-        await this.#pause({ poll: round.isQuiet ? quietPoll : POLL, due }, { unlessWoken: true });
-        busy = isBusy ? Math.min(POLL, 2 * busy) : BUSY;
+        const quietPoll = savesStatements(clock) ? untilBeat(clock, SLOW_BEAT) : QUIET_POLL_INTERVAL;
+        await this.#pause({ poll: round.isQuiet ? quietPoll : POLL_INTERVAL, due }, { unlessWoken: true });
+        busyDelay = isBusy ? Math.min(POLL_INTERVAL, 2 * busyDelay) : FIRST_BUSY_DELAY;
       }
-      failing.retry();
+      failingTopics.retry();
     }
-    // Otherwise the next process repeats the page.
+    // Settle the last page, or the next process would publish it again.
     await this.#settle().catch(() => {});
     log.info("the outbox has no more time to close; events that are left wait for the next process");
   }
 
-  /** Waits for the brokers that are late, and releases the leases. */
+  /** Waits for slow brokers to finish publishing, and then releases the leases. */
   async #release(): Promise<void> {
     try {
       while (this.#brokers?.isPublishing) {
         await this.#brokers.anyEnded();
-        await this.#brokers.update((relayed) => this.#store.settle(relayed));
+        await this.#brokers.update((outcome) => this.#store.settle(outcome));
       }
     } catch {
-      // The next process repeats their events.
+      // Ignore the failure: the next process publishes the unsettled events again.
     }
     await this.#leases.hold([]);
   }
 
-  async #tryRound(): Promise<Round> {
+  async #tryRound(): Promise<RoundResult> {
     const { clock } = this.#context.system;
     const began = clock.now();
-    const reading = this.#round();
+    const reading = this.#runRound();
     clock.track?.(reading);
     try {
       const round = await reading;
@@ -193,35 +213,40 @@ export class Relay implements AsyncDisposable {
     }
   }
 
-  async #round(): Promise<Round> {
+  async #runRound(): Promise<RoundResult> {
     const store = this.#store;
     const { brokerName } = this.#context;
-    const { failing } = this.#publisher;
-    const ahead = this.#ahead;
-    this.#ahead = undefined;
+    const { failing: failingTopics } = this.#publisher;
+    const prefetched = this.#prefetchedPage;
+    this.#prefetchedPage = undefined;
     await store.prepare();
     this.#cleanUp.startIfDue();
-    if (this.#brokers !== undefined) await this.#brokers.update((relayed) => store.settle(relayed));
-    const settles = this.#unsettled !== undefined;
-    const looking = store.look(brokerName());
-    // In a busy pool, statements that are sent together wait only once.
-    if (settles) await Promise.all([this.#settle(), looking.catch(() => {})]);
-    const { lanes, next, hasMoreDue, isQuiet = false } = await looking;
-    const isUninterrupted = String(ahead?.lanes) === String(lanes) &&
+    if (this.#brokers !== undefined) await this.#brokers.update((outcome) => store.settle(outcome));
+    const hasUnsettledPage = this.#unsettled !== undefined;
+    const polling = store.look(brokerName());
+    // Settle the last page concurrently with the poll. In a busy pool, both statements then wait for their connections
+    // at the same time.
+    if (hasUnsettledPage) await Promise.all([this.#settle(), polling.catch(() => {})]);
+    const { lanes, next, hasMoreDue, isQuiet = false } = await polling;
+    const isPrefetchValid = String(prefetched?.lanes) === String(lanes) &&
       lanes.every((lane) => this.#leases.holds(lane));
-    const held = await this.#leases.hold(lanes);
-    // Read after the leases were taken, so that nobody else publishes the same ones.
-    const page = ahead !== undefined && isUninterrupted ? ahead.entries : await this.#read(held);
+    const leasedLanes = await this.#leases.hold(lanes);
+    // Read only after the leases are taken, so that no other process publishes the same events.
+    const page = prefetched !== undefined && isPrefetchValid
+      ? prefetched.entries
+      : await this.#read(leasedLanes);
     const entries = this.#brokers?.publishable(page) ?? page;
-    if (entries.length > 0) return await this.#publish(entries, held);
-    failing.prune();
-    // Without the leases, nothing was read, and the events of a broker that is away may still wait.
-    if (held.length === lanes.length && page.length === 0) this.#brokers?.prune();
+    if (entries.length > 0) return await this.#publish(entries, leasedLanes);
+    failingTopics.prune();
+    // Prune only if all leases are held. Otherwise some lanes were not read, and events of an unreachable broker may
+    // still be waiting there.
+    if (leasedLanes.length === lanes.length && page.length === 0) this.#brokers?.prune();
     if (lanes.length === 0) this.#stall.emptied();
-    if (failing.brokerIsAway) return { state: "failed", error: this.#publisher.failure };
+    if (failingTopics.brokerIsAway) return { state: "failed", error: this.#publisher.failure };
     if (hasMoreDue) return { state: "more" };
-    // The look may have seen the page that was being settled.
-    const isBusy = lanes.length > (settles ? held.length : 0);
+    // After a concurrent settle, the lanes that this relay holds do not count as busy. The poll may only have seen the
+    // page that was being deleted.
+    const isBusy = lanes.length > (hasUnsettledPage ? leasedLanes.length : 0);
     return { state: isBusy ? "busy" : "idle", next, isQuiet };
   }
 
@@ -233,8 +258,8 @@ export class Relay implements AsyncDisposable {
       skippedBrokers: brokers?.skipped,
       holdsBack: brokers?.holdsBack,
     };
-    const skip = this.#skip;
-    const found = await Promise.all(
+    const skip = this.#skippedTopics;
+    const pages = await Promise.all(
       lanes.map((lane) =>
         this.#store.oldest(lane, skip, {
           ...page,
@@ -242,78 +267,96 @@ export class Relay implements AsyncDisposable {
         })
       ),
     );
-    return inOrder(found.flat(), page.limit);
+    return mergePages(pages.flat(), page.limit);
   }
 
-  get #skip(): ReadonlySet<string> {
+  get #skippedTopics(): ReadonlySet<string> {
     return (this.#brokers ?? this.#publisher.failing).skip;
   }
 
-  async #publish(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<Round> {
+  async #publish(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<RoundResult> {
     const store = this.#store;
     const { clock, platform } = this.#context.system;
     const began = clock.now();
-    // After a freeze, another process has published the rest.
-    const mayGoOn = (): boolean =>
-      clock.now() <= this.#end && lanes.every((lane) => this.#leases.holds(lane));
-    // During a backlog, the server reads the next page meanwhile. After a failure, the next round reads it.
-    const readsAhead = store.wait !== undefined && entries.length >= BATCH && this.#skip.size === 0 &&
+    // Stop when a lease has expired, as after a freeze of this process. Another process has then taken over the
+    // remaining events.
+    const mayContinue = (): boolean =>
+      clock.now() <= this.#closeDeadline && lanes.every((lane) => this.#leases.holds(lane));
+    // During a backlog, read the next page while this page is published. If that read fails, the next round reads the
+    // page again.
+    const readsAhead = store.wait !== undefined && entries.length >= BATCH &&
+      this.#skippedTopics.size === 0 &&
       this.#brokers?.areReady !== false;
     const reading = readsAhead ? this.#read(lanes, entries).catch((): never[] => []) : undefined;
-    const { relayed, mustWait } = await (this.#brokers ?? this.#publisher).publish(entries, mayGoOn);
-    const events = relayed.published.length;
+    const { relayed: outcome, mustWait } = await (this.#brokers ?? this.#publisher).publish(
+      entries,
+      mayContinue,
+    );
+    const events = outcome.published.length;
     this.#lastPage = { events, eventTime: Math.max(clock.now() - began, 1) / Math.max(events, 1) };
-    const next = await reading;
-    if (next?.length && relayed.published.length === entries.length) this.#ahead = { lanes, entries: next };
-    if (store.wait === undefined) await store.settle(relayed);
-    else this.#unsettled = relayed;
+    const nextPage = await reading;
+    if (nextPage?.length && outcome.published.length === entries.length) {
+      this.#prefetchedPage = { lanes, entries: nextPage };
+    }
+    if (store.wait === undefined) await store.settle(outcome);
+    else this.#unsettled = outcome;
     if (mustWait) {
       await this.#settle();
       return { state: "failed", error: this.#publisher.failure };
     }
-    // Store and broker may both work without I/O.
+    // Yield to the event loop after a full page, because the store and the broker may both work without any I/O.
     if (entries.length >= BATCH || entries.at(-1)!.endsPage) {
       await new Promise<void>((resolve) => platform.endOfTurn(resolve));
     }
     return { state: "more" };
   }
 
-  /** After a failure, the next round tries again, so that the page is not published again and again. */
+  /**
+   * Writes the outcome of the last page to the store. If that fails, the outcome is retained and the next round
+   * retries, so that the page is not published again and again.
+   */
   async #settle(): Promise<void> {
     if (this.#unsettled !== undefined) await this.#store.settle(this.#unsettled);
     this.#unsettled = undefined;
   }
 
-  /** Returns how many events to read. In a busy pool, the pages are large from the start, as each costs a long wait. */
+  /**
+   * Returns how many events to read. In a busy pool, pages are large from the start, because each page costs a long
+   * wait for a connection.
+   */
   #pageSize(): number {
     const { wait = 0, largestPage = BATCH } = this.#store;
     const { events, eventTime } = this.#lastPage;
-    const grown = Math.max(PAGE_GROWTH * events, wait / EVENT_TIME);
-    const size = Math.min((PAGE_TIME + wait) / eventTime, grown, largestPage);
-    // Whole batches, so that a store has few different statements to prepare.
+    const growthLimit = Math.max(MAX_PAGE_GROWTH * events, wait / ASSUMED_EVENT_TIME);
+    const size = Math.min((TARGET_PAGE_TIME + wait) / eventTime, growthLimit, largestPage);
+    // Round down to the batch size times a power of two, so that a store has only a few different statements to
+    // prepare.
     return BATCH * 2 ** Math.max(0, Math.floor(Math.log2(size / BATCH)));
   }
 
-  /** Waits, but not once the outbox closes. */
+  /** Sleeps until the next poll or due time. Returns early when the outbox closes. */
   async #pause(
     times: { readonly poll: number; readonly due: number },
     { unlessWoken }: { readonly unlessWoken: boolean },
   ): Promise<void> {
-    const over = new AbortController();
-    const { signal } = this.#ending;
-    if (signal.aborted || (unlessWoken && this.#woken)) return;
-    if (unlessWoken) this.#wake = () => over.abort();
+    const wakeUp = new AbortController();
+    const { signal } = this.#closing;
+    if (signal.aborted || (unlessWoken && this.#wasWoken)) return;
+    if (unlessWoken) this.#interruptSleep = () => wakeUp.abort();
     await sleepUntilPoll(this.#context.system.clock, times, {
-      signal: AbortSignal.any([over.signal, signal]),
+      signal: AbortSignal.any([wakeUp.signal, signal]),
       background: true,
     }).catch(() => {});
-    this.#wake = undefined;
+    this.#interruptSleep = undefined;
   }
 }
 
-/** Merges the pages of several lanes, as far as no entry can overtake an entry that was not read, or that waits. */
-function inOrder(entries: readonly OutboxEntry[], size: number): OutboxEntry[] {
+/**
+ * Merges the pages of several lanes in write order. The result ends before any entry that could overtake an unread or
+ * blocked entry.
+ */
+function mergePages(entries: readonly OutboxEntry[], size: number): OutboxEntry[] {
   const sorted = entries.toSorted((a, b) => a.order - b.order).slice(0, size);
-  const end = sorted.findIndex(({ waits }, at) => waits || sorted[at - 1]?.endsPage);
+  const end = sorted.findIndex(({ waits: isBlocked }, index) => isBlocked || sorted[index - 1]?.endsPage);
   return end < 0 ? sorted : sorted.slice(0, end);
 }

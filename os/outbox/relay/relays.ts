@@ -1,5 +1,6 @@
 /**
- * The relays of one SQL outbox. Each lane has a relay of its own, so that no lane waits for another's pages or failures.
+ * The relays of one SQL outbox. Each lane has its own relay, so that the pages or failures of one lane never delay
+ * another lane.
  *
  * @module
  */
@@ -11,12 +12,12 @@ import type { RelaySource } from "../outbox_store.ts";
 import type { RelayContext } from "./page_publisher.ts";
 import { Relay } from "./relay.ts";
 
-/** How long a cron trigger publishes a backlog, in ms. Cloudflare ends a trigger after 15 minutes. */
-const LONGEST_CATCH_UP = 300_000;
+/** The longest time for which a cron trigger publishes a backlog, in ms. Cloudflare ends a trigger after 15 minutes. */
+const MAX_CATCH_UP_TIME = 300_000;
 
-/** What each relay needs of its process. */
+/** The dependencies of each relay. */
 export interface RelayParts {
-  /** Decode the events. */
+  /** The codecs that decode the stored events. */
   readonly codecs: Codecs;
   /** The outbox's context. */
   readonly context: RelayContext;
@@ -24,36 +25,41 @@ export interface RelayParts {
 
 /** Starts relays, and stops them together. */
 export class Relays implements AsyncDisposable {
-  readonly #parts: RelayParts;
+  readonly #dependencies: RelayParts;
   readonly #relays: Relay[] = [];
-  /** A call may start a relay, which must not keep that call's async context. */
-  readonly #run: RunInContext;
+  /**
+   * Runs a function in the async context in which the outbox was opened. A relay may be started during a call, and must
+   * not retain that call's async context.
+   */
+  readonly #runInOutboxContext: RunInContext;
   #isClosed = false;
 
-  constructor(parts: RelayParts) {
-    this.#parts = parts;
-    this.#run = captureContext(parts.context.system.platform);
+  constructor(dependencies: RelayParts) {
+    this.#dependencies = dependencies;
+    this.#runInOutboxContext = captureContext(dependencies.context.system.platform);
   }
 
-  /** Why a relay has made no progress for a while; `undefined` if all do. */
+  /** The reason why one of the relays has made no progress for a while; `undefined` if no relay is stalled. */
   get stalled(): string | undefined {
     return this.#relays.map(({ stalled }) => stalled).find((reason) => reason !== undefined);
   }
 
-  /** Starts a relay, unless the outbox closes. */
+  /** Starts a relay, unless the outbox is closing. */
   start(source: RelaySource): void {
-    if (!this.#isClosed) this.#relays.push(this.#run(() => new Relay(source, this.#parts)));
+    if (!this.#isClosed) {
+      this.#relays.push(this.#runInOutboxContext(() => new Relay(source, this.#dependencies)));
+    }
   }
 
-  /** Waits until all relays have caught up once, also those that are started meanwhile. */
+  /** Waits until each relay has caught up once, including relays that are started during the wait. */
   async caughtUp(): Promise<void> {
-    const all = async (): Promise<void> => {
+    const waitForAll = async (): Promise<void> => {
       for (const relay of this.#relays) await relay.caughtUp;
     };
-    await waitAtMost(this.#parts.context.system.clock, LONGEST_CATCH_UP, all());
+    await waitAtMost(this.#dependencies.context.system.clock, MAX_CATCH_UP_TIME, waitForAll());
   }
 
-  /** Lets all relays look for events now. */
+  /** Makes all relays poll for events now. */
   wake(): void {
     for (const relay of this.#relays) relay.wake();
   }

@@ -1,5 +1,5 @@
 /**
- * Tells whether a relay has stopped making progress, for health checks and metrics.
+ * Detects whether a relay has stopped making progress, for health checks and metrics.
  *
  * @module
  */
@@ -9,68 +9,82 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import { redact } from "../../../runtime/system/redact.ts";
 import type { EventName } from "../outbox_entries.ts";
 
-/** How long the same thing must fail before that is reported, in ms. */
-const STALLED = 10_000;
-/** How long the failure of an event counts, in ms. Unless it fails again by then, another process has published it. */
-const MEMORY = 30_000;
+/** How long the store or a single event must keep failing before the relay is reported as stalled, in ms. */
+const STALL_THRESHOLD = 10_000;
+/**
+ * How long the failure of an event is remembered, in ms. If the event has not failed again by then, another process
+ * must have published it.
+ */
+const EVENT_FAILURE_LIFETIME = 30_000;
 
-/** Something that keeps failing. Times are on the steady clock. */
-interface Failing {
+/** A failure that keeps recurring. Times are on the steady clock. */
+interface OngoingFailure {
   readonly since: number;
   readonly error: unknown;
 }
 
-/** The lasting failures of one relay. */
+/** Tracks the persistent failures of one relay. */
 export class Stall {
   readonly #clock: Clock;
-  #store: Failing | undefined;
-  /** The oldest event of each topic that fails. */
-  readonly #events = new Map<string, Failing & { readonly id: string; readonly last: number }>();
+  #storeFailure: OngoingFailure | undefined;
+  /** For each failing topic, the failure of its oldest event. */
+  readonly #failureByTopic = new Map<
+    string,
+    OngoingFailure & { readonly id: string; readonly last: number }
+  >();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Why events have not been published for a while, without secrets; `undefined` if they are. */
+  /**
+   * The reason why events have not been published for a while, with secrets redacted; `undefined` if the relay is not
+   * stalled.
+   */
   get reason(): string | undefined {
     const now = this.#clock.now();
-    const describe = (what: string, { error }: Failing): string =>
-      redact(`${what}: ${MuonError.from(error).detail}`);
-    if (this.#store !== undefined && now - this.#store.since >= STALLED) {
-      return describe("the outbox cannot be read or changed", this.#store);
+    const describe = (problem: string, { error }: OngoingFailure): string =>
+      redact(`${problem}: ${MuonError.from(error).detail}`);
+    if (this.#storeFailure !== undefined && now - this.#storeFailure.since >= STALL_THRESHOLD) {
+      return describe("the outbox cannot be read or changed", this.#storeFailure);
     }
-    for (const [topic, event] of this.#events) {
-      if (now - event.since >= STALLED && now - event.last < MEMORY) {
+    for (const [topic, event] of this.#failureByTopic) {
+      if (now - event.since >= STALL_THRESHOLD && now - event.last < EVENT_FAILURE_LIFETIME) {
         return describe(`the broker does not take the events of ${topic}`, event);
       }
     }
     return undefined;
   }
 
-  /** Notes a failure of the store, in a round that began at `began`. */
+  /** Records that the store failed in a round that started at the time `began`. */
   storeFailed(error: unknown, began: number): void {
-    this.#store = { since: this.#store?.since ?? began, error };
+    this.#storeFailure = { since: this.#storeFailure?.since ?? began, error };
   }
 
-  /** Notes a round in which the store has worked. */
+  /** Records that the store worked for a whole round. */
   storeWorked(): void {
-    this.#store = undefined;
+    this.#storeFailure = undefined;
   }
 
-  /** Notes that the broker has not taken an event. */
+  /** Records that the broker did not accept an event. */
   eventFailed({ id, topic }: EventName, error: unknown): void {
     const now = this.#clock.now();
-    const before = this.#events.get(topic);
-    this.#events.set(topic, { id, error, since: before?.id === id ? before.since : now, last: now });
+    const previous = this.#failureByTopic.get(topic);
+    this.#failureByTopic.set(topic, {
+      id,
+      error,
+      since: previous?.id === id ? previous.since : now,
+      last: now,
+    });
   }
 
-  /** Notes that an event of a topic is published. */
+  /** Records that an event of a topic was published. */
   topicWorked(topic: string): void {
-    this.#events.delete(topic);
+    this.#failureByTopic.delete(topic);
   }
 
-  /** Notes that no event waits. */
+  /** Records that the outbox is empty, which clears the failures of all events. */
   emptied(): void {
-    this.#events.clear();
+    this.#failureByTopic.clear();
   }
 }

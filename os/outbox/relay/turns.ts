@@ -1,5 +1,5 @@
 /**
- * Keeps the order of a page's events between several brokers, as long as each broker responds in time.
+ * Preserves the order of a page's events across several brokers, as long as each broker responds in time.
  *
  * @module
  */
@@ -9,33 +9,36 @@ import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 /** How long the events of other brokers wait for a broker's response, in ms. */
 export const TURN_TIMEOUT = 250;
 
-/** Where a broker is in the page. */
-interface Progress {
-  /** The index of the event that it publishes, or wants to begin. */
+/** How far one broker has got in the page. */
+interface BrokerProgress {
+  /** The index in the page of the event that the broker is publishing, or is waiting to start. */
   index: number;
-  /** Lets it begin that event. `undefined`: it waits for its server. */
+  /** Lets the broker start that event. It is `undefined` while the broker is waiting for a response from its server. */
   begin?: (() => void) | undefined;
 }
 
-/** An event may begin when no other broker is at an earlier event. A broker that is late no longer counts. */
+/**
+ * Makes several brokers start the events of a page in page order. An event may start when no other broker is still at
+ * an earlier event. A broker that does not respond in time is no longer waited for.
+ */
 export class Turns<Broker> {
   readonly #clock: Clock;
-  readonly #brokers: Map<Broker, Progress>;
-  readonly #over = Promise.withResolvers<void>();
-  /** When a broker last moved on, on the steady clock. */
-  #lastChange = 0;
+  readonly #brokers: Map<Broker, BrokerProgress>;
+  readonly #finished = Promise.withResolvers<void>();
+  /** When a broker last made progress, on the steady clock. */
+  #lastProgressAt = 0;
   #timer: Timer | undefined;
 
-  /** @param first The brokers that take turns, each with the index of its first event. */
-  constructor(clock: Clock, first: readonly (readonly [Broker, number])[]) {
+  /** @param firstIndexes The brokers to keep in order, each with the index of its first event in the page. */
+  constructor(clock: Clock, firstIndexes: readonly (readonly [Broker, number])[]) {
     this.#clock = clock;
-    this.#brokers = new Map(first.map(([broker, index]) => [broker, { index }]));
+    this.#brokers = new Map(firstIndexes.map(([broker, index]) => [broker, { index }]));
     this.#advance();
   }
 
-  /** Resolves when each broker has left, or is late. */
+  /** Resolves when every broker has either finished its part of the page or timed out. */
   get over(): Promise<void> {
-    return this.#over.promise;
+    return this.#finished.promise;
   }
 
   /** Waits until a broker may begin the event with this index. */
@@ -47,7 +50,7 @@ export class Turns<Broker> {
     });
   }
 
-  /** Notes that a broker has ended its part of the page. */
+  /** Records that a broker has finished its part of the page. */
   leave(broker: Broker): void {
     if (this.#brokers.delete(broker)) this.#advance();
   }
@@ -55,19 +58,19 @@ export class Turns<Broker> {
   #advance(): void {
     if (this.#brokers.size === 0) {
       this.#timer?.cancel();
-      return this.#over.resolve();
+      return this.#finished.resolve();
     }
-    const first = [...this.#brokers.values()].reduce((a, b) => a.index < b.index ? a : b);
-    if (first.begin !== undefined || this.#timer === undefined) this.#lastChange = this.#clock.now();
-    first.begin?.();
-    first.begin = undefined;
-    this.#timer ??= this.#clock.after(TURN_TIMEOUT, () => this.#dropLate());
+    const earliest = [...this.#brokers.values()].reduce((a, b) => a.index < b.index ? a : b);
+    if (earliest.begin !== undefined || this.#timer === undefined) this.#lastProgressAt = this.#clock.now();
+    earliest.begin?.();
+    earliest.begin = undefined;
+    this.#timer ??= this.#clock.after(TURN_TIMEOUT, () => this.#dropSlowBrokers());
   }
 
-  #dropLate(): void {
-    const left = this.#lastChange + TURN_TIMEOUT - this.#clock.now();
-    this.#timer = left > 0 ? this.#clock.after(left, () => this.#dropLate()) : undefined;
-    if (left > 0) return;
+  #dropSlowBrokers(): void {
+    const timeLeft = this.#lastProgressAt + TURN_TIMEOUT - this.#clock.now();
+    this.#timer = timeLeft > 0 ? this.#clock.after(timeLeft, () => this.#dropSlowBrokers()) : undefined;
+    if (timeLeft > 0) return;
     for (const [broker, { begin }] of this.#brokers) if (begin === undefined) this.#brokers.delete(broker);
     this.#advance();
   }

@@ -1,5 +1,5 @@
 /**
- * What metrics and operators do with the events in an SQL outbox.
+ * Counts, lists and moves the events of an SQL outbox, for metrics and operator commands.
  *
  * @module
  */
@@ -24,50 +24,54 @@ import {
 } from "./rows.ts";
 import { PAGE, type SqlTable, updateAll } from "./sql_table.ts";
 
-/** The time at the end of the mark of an event for later, as text. */
+/** The SQL for the due time of a delayed event, as text. The time is the end of the row's mark (the column `refused`). */
 const DUE_TEXT = "substr(refused, length(refused) - 23)";
 
-/** The marks of all lanes sort between these texts. */
-const LANES = { from: "waits for ", to: "waits for!" };
+/** The marks of all waiting events sort between these two strings. */
+const WAITING_MARK_RANGE = { from: "waits for ", to: "waits for!" };
 
-/** Some rows: their number, and the position of the oldest. */
-interface Counted {
+/** The number of rows in a group, and the position of the oldest row. */
+interface RowCount {
   readonly count: number;
   readonly first: number;
 }
 
-/** Counts the events of all lanes. The database does that in the index of marks, with a few statements for each broker. */
+/**
+ * Counts the events of all lanes. The database counts in the index on the mark (the column `refused`), with a few
+ * statements for each broker.
+ */
 export async function countEvents(table: SqlTable): Promise<Backlog> {
   const { mark } = table.sql;
   const between = (from: string, to: string): Statement => [`${mark} >= $1 AND ${mark} <= $2`, from, to];
   const groups = [{ lowest: markOf(ANY_BROKER), ...await countRows(table, [IS_UNMARKED]) }];
-  for (let after = LANES.from;;) {
+  for (let after = WAITING_MARK_RANGE.from;;) {
     const [next] = await table.read([
       `SELECT refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} LIMIT 1`,
-      ...[after, LANES.to],
+      ...[after, WAITING_MARK_RANGE.to],
     ]);
     if (next === undefined) break;
-    const lowest = next.refused;
-    if (typeof lowest !== "string" || lowest <= after) throw oddRows();
-    const [, broker, until] = MARK.exec(lowest) ?? [];
-    after = until !== undefined && until < "~" ? `${markOf(broker!)} until ~` : lowest;
-    groups.push({ lowest, ...await countRows(table, between(lowest, after)) });
+    const lowestMark = next.refused;
+    if (typeof lowestMark !== "string" || lowestMark <= after) throw oddRows();
+    const [, broker, until] = MARK.exec(lowestMark) ?? [];
+    after = until !== undefined && until < "~" ? `${markOf(broker!)} until ~` : lowestMark;
+    groups.push({ lowest: lowestMark, ...await countRows(table, between(lowestMark, after)) });
   }
-  const tally = new Tally();
-  tally.refused = (await countRows(table, [`${mark} <= $1`, LANES.from])).count +
-    (await countRows(table, [`${mark} >= $1`, LANES.to])).count;
-  const found = groups.filter(({ count }) => count > 0).sort((a, b) => a.first - b.first);
-  for (const { lowest, count, first } of found) {
-    const [, broker, until] = MARK.exec(lowest) ?? [];
-    if (broker === undefined) tally.refused += count;
-    else if (until !== undefined) tally.scheduled(broker, dueOf(lowest), count);
-    else tally.waiting(broker, tally.hasWaiting(broker) ? undefined : await timeOf(table, first), count);
+  const counter = new Tally();
+  counter.refused = (await countRows(table, [`${mark} <= $1`, WAITING_MARK_RANGE.from])).count +
+    (await countRows(table, [`${mark} >= $1`, WAITING_MARK_RANGE.to])).count;
+  const nonEmptyGroups = groups.filter(({ count }) => count > 0).sort((a, b) => a.first - b.first);
+  for (const { lowest: lowestMark, count, first } of nonEmptyGroups) {
+    const [, broker, until] = MARK.exec(lowestMark) ?? [];
+    if (broker === undefined) counter.refused += count;
+    else if (until !== undefined) counter.scheduled(broker, dueOf(lowestMark), count);
+    else counter.waiting(broker, counter.hasWaiting(broker) ? undefined : await timeOf(table, first), count);
   }
-  return tally.backlog;
+  return counter.backlog;
 }
 
-async function countRows(table: SqlTable, [where, ...values]: Statement): Promise<Counted> {
-  // Leases have negative positions. With a bare `position`, a database might read the table instead of the index.
+async function countRows(table: SqlTable, [where, ...values]: Statement): Promise<RowCount> {
+  // Exclude leases, which have negative positions. The `+ 0` is needed: with a plain `position`, a database might read
+  // the table instead of the index.
   const [row] = await table.read([
     `SELECT count(*) AS events, min(position) AS oldest FROM muon_outbox WHERE ${where} AND position + 0 > 0`,
     ...values,
@@ -77,60 +81,63 @@ async function countRows(table: SqlTable, [where, ...values]: Statement): Promis
   return { count, first: Number(row!.oldest) };
 }
 
-/** Returns the events for later that match, in the order of their times. */
+/** Returns the delayed events that match a query, sorted by due time. */
 export async function findTimers(
   table: SqlTable,
   query: ScheduledQuery,
 ): Promise<readonly ScheduledMessage[]> {
-  return (await timerRows(table, query)).flatMap((row): ScheduledMessage | [] => {
+  return (await readTimerRows(table, query)).flatMap((row): ScheduledMessage | [] => {
     const event = eventOf(row);
     return event === undefined ? [] : { topic: event.topic, at: dueOf(row.refused), message: event };
   });
 }
 
-/** Makes an event for later due at `now`, in ms since the epoch. Returns `false` if there is no such event. */
+/** Makes a delayed event due at `now`, in ms since the epoch. Returns `false` if there is no such event. */
 export async function advanceTimer(table: SqlTable, timer: EventName, now: number): Promise<boolean> {
-  const [row] = await timerRows(table, { ...timer, limit: 1 });
+  const [row] = await readTimerRows(table, { ...timer, limit: 1 });
   if (row === undefined) return false;
-  const old = String(row.refused);
-  if (dueOf(old) <= now) return true;
+  const oldMark = String(row.refused);
+  if (dueOf(oldMark) <= now) return true;
   await table.noteChangeOf(timer);
   const timeHeader = (time: number): string => `"${TIME_HEADER}":"${time}"`;
-  const changed = await table.updatePage({
+  const changedCount = await table.updatePage({
     set: "refused = $1, header = replace(replace(header, $2, $1), $3, $4)",
     where: `${table.sql.mark} = $2 AND position = CAST($5 AS bigint)`,
     values: [
-      markOf(MARK.exec(old)![1]!, now),
-      old,
-      timeHeader(dueOf(old)),
+      markOf(MARK.exec(oldMark)![1]!, now),
+      oldMark,
+      timeHeader(dueOf(oldMark)),
       timeHeader(now),
       String(row.position),
     ],
   });
-  return changed > 0;
+  return changedCount > 0;
 }
 
-/** Gives the marked events of one broker to another, and returns their number. `ANY_BROKER` gets only those that are due. */
+/**
+ * Reassigns the events that are marked for one broker to another broker, and returns their number. If `to` is
+ * `ANY_BROKER`, delayed events are not moved.
+ */
 export function moveEvents(
   table: SqlTable,
   { from, to }: { readonly from: string; readonly to: string },
 ): Promise<number> {
-  const [mark, old] = [table.sql.mark, markOf(from)];
+  const [mark, oldMark] = [table.sql.mark, markOf(from)];
   const inHeader = (lane: string): string => `"${MARK_HEADER}":"${lane}`;
   return updateAll(table, {
     set: "refused = replace(refused, $2, $1), header = replace(header, $3, $4)",
     where: `${mark} >= $2 AND ${mark} <= $5`,
     values: [
       markOf(to),
-      old,
-      inHeader(old),
+      oldMark,
+      inHeader(oldMark),
       inHeader(markOf(to)),
-      to === ANY_BROKER ? old : `${old} until ~`,
+      to === ANY_BROKER ? oldMark : `${oldMark} until ~`,
     ],
   });
 }
 
-async function timerRows(
+async function readTimerRows(
   table: SqlTable,
   { topic, id, limit, bytes = Infinity }: ScheduledQuery,
 ): Promise<readonly Row[]> {
@@ -146,7 +153,10 @@ async function timerRows(
   return rows;
 }
 
-/** Returns since when the row at a position is due, in ms since the epoch, if that is known. */
+/**
+ * Returns the time since which the row at a position has been due, in ms since the epoch, or `undefined` if that is
+ * unknown.
+ */
 export async function timeOf(table: SqlTable, position: unknown): Promise<number | undefined> {
   const [row] = await table.read([
     `SELECT id, topic, header, ${table.sql.body} AS body, ${table.sql.inserted} AS time FROM muon_outbox

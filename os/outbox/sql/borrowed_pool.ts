@@ -1,10 +1,10 @@
 /**
  * Runs the statements of an outbox on the program's pool, which may be busy, or have connections that no longer respond.
  *
- * Each statement borrows a connection of its own, so a pool of one connection still serves the program while the broker is
- * slow. Both the wait for the connection and the statement have a deadline. A busy pool answers late, and a dead connection
- * never does. So late answers extend the deadlines, and the leases, too. At a peak, statements that follow each other at
- * once share a connection, so that they wait only once.
+ * Each statement borrows its own connection, so that even a pool of one connection still serves the program while the
+ * broker is slow. Both the wait for the connection and the statement have a timeout. A busy pool responds late, whereas
+ * a dead connection never responds. So late responses extend the timeouts, and the leases too. Under peak load,
+ * statements that follow each other immediately share a connection, so that they wait only once.
  *
  * @module
  */
@@ -13,147 +13,173 @@ import { afterSilence, LOOK, type SilenceOptions } from "../../../runtime/engine
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 
-/** The deadline of a statement in a pool that has free connections, in ms. */
-const SILENCE = 5_000;
-/** The longest deadline, in ms. */
-const LONGEST = 600_000;
+/** The timeout of a statement in a pool that has free connections, in ms. */
+const BASE_TIMEOUT = 5_000;
+/** The upper limit of any timeout, in ms. */
+const MAX_TIMEOUT = 600_000;
 /**
- * After so many timeouts in a row, the deadline of a kind of statement doubles, because that statement may just be slow.
- * Until then it stays short, because a failover leaves many dead connections.
+ * After this many timeouts in a row, the timeout for that kind of statement doubles, because the statement may just be
+ * slow. Until then the timeout stays short, because a failover leaves many dead connections.
  */
 const TIMEOUTS_TO_DOUBLE = 5;
 
-/** From this wait on, the pool counts as busy, in ms. */
-const BUSY = 200;
-/** In a busy pool: how long a connection waits for the next statement in ms, and for which share of the wait it is kept. */
-const KEEP = { pause: 10, share: 0.1 };
+/** The pool counts as busy if the wait for a connection takes at least this long, in ms. */
+const BUSY_WAIT_THRESHOLD = 200;
+/**
+ * How a connection is reused in a busy pool. `pause` is how long an idle connection is held for the next statement, in
+ * ms. `share` limits the total time of reuse, as a fraction of the time spent waiting for the connection.
+ */
+const CONNECTION_REUSE = { pause: 10, share: 0.1 };
 
-/** A connection that was taken from a pool. */
+/** A connection that was borrowed from a pool. */
 export interface Loan<On> {
-  /** What statements run on. */
+  /** The connection on which statements run. */
   readonly on: On;
   /** Whether `on` is the pool itself, so that each statement waits for a connection. @default {false} */
   readonly isPool?: boolean;
-  /** Returns the connection. Called once. `silent`: a statement still runs, so nobody may get the connection again. */
-  end(how: "done" | "failed" | "silent"): void;
+  /**
+   * Gives the connection back. It is called once. `silent` means that a statement is still running without a response,
+   * so the connection must not be used again.
+   */
+  end(outcome: "done" | "failed" | "silent"): void;
 }
 
-/** A loan, and until when further statements may use it, on the steady clock. */
-interface Held<On> {
+/** A borrowed connection, and the time until which further statements may reuse it, on the steady clock. */
+interface HeldConnection<On> {
   readonly loan: Loan<On>;
   readonly until: number;
 }
 
-/** Whether an error says that the pool or the database has not answered in time. */
+/** Whether an error says that the pool or the database has not responded in time. */
 export function isLate(error: unknown): boolean {
   return error instanceof MuonError && error.status === "deadline_exceeded";
 }
 
-/** The program's pool. On a virtual clock it has no deadlines, as a real database cannot keep up with that clock. */
+/**
+ * Runs the outbox's statements on the program's pool, with adaptive timeouts. On a virtual clock there are no timeouts,
+ * because a real database cannot keep up with that clock.
+ */
 export class BorrowedPool<On> {
   readonly #clock: Clock;
-  readonly #take: () => Promise<Loan<On>>;
-  /** The timeouts of each kind of statement that are not made up for by quick answers. */
-  readonly #timeouts = new Map<string, number>();
-  #wait = 0;
-  #lastAnswer = -Infinity;
-  /** The connection of the last statement, while it waits for the next. */
-  #kept: (Held<On> & { readonly timer: Timer }) | undefined;
+  readonly #borrowConnection: () => Promise<Loan<On>>;
+  /** The number of timeouts for each kind of statement. A quick response resets the count of its kind. */
+  readonly #timeoutCounts = new Map<string, number>();
+  #recentLatency = 0;
+  #lastResponseAt = -Infinity;
+  /** The connection of the last statement, while it is held for the next statement. */
+  #idleConnection: (HeldConnection<On> & { readonly timer: Timer }) | undefined;
 
-  constructor(clock: Clock, take: () => Promise<Loan<On>>) {
+  constructor(clock: Clock, borrowConnection: () => Promise<Loan<On>>) {
     this.#clock = clock;
-    this.#take = take;
+    this.#borrowConnection = borrowConnection;
   }
 
-  /** How long the last statements took with their wait for a connection, in ms. */
+  /** How long recent statements took, including their wait for a connection, in ms. */
   get wait(): number {
-    return this.#wait;
+    return this.#recentLatency;
   }
 
-  /** When the database last answered, on the steady clock. */
+  /** When the database last responded, on the steady clock. */
   get lastAnswer(): number {
-    return this.#lastAnswer;
+    return this.#lastResponseAt;
   }
 
-  /** Notes that the database has answered in a transaction of the program. */
+  /** Records that the database has just responded, for example within a transaction of the program. */
   answered(): void {
-    this.#lastAnswer = this.#clock.now();
+    this.#lastResponseAt = this.#clock.now();
   }
 
   /**
    * Runs statements on one connection.
    *
-   * @param kind Any text that is the same for statements of a similar cost.
-   * @throws {MuonError} `deadline_exceeded`, if there is no connection or no answer in time.
+   * @param kind A label that is the same for statements of similar cost. Each kind has its own timeout.
+   * @throws {MuonError} `deadline_exceeded`, if no connection or no response arrives in time.
    */
   async use<T>(kind: string, work: (on: On) => Promise<T>): Promise<T> {
     const began = this.#clock.now();
-    const timeouts = this.#timeouts.get(kind) ?? 0;
+    const timeoutCount = this.#timeoutCounts.get(kind) ?? 0;
     const timeout = Math.min(
-      LONGEST,
-      SILENCE * 2 ** Math.floor(timeouts / TIMEOUTS_TO_DOUBLE) + 3 * this.#wait,
+      MAX_TIMEOUT,
+      BASE_TIMEOUT * 2 ** Math.floor(timeoutCount / TIMEOUTS_TO_DOUBLE) + 3 * this.#recentLatency,
     );
-    const kept = this.#kept;
-    kept?.timer.cancel();
-    this.#kept = undefined;
-    const held = kept ?? await this.#borrow(timeout);
-    let how: "failed" | "silent" = "failed";
+    const reused = this.#idleConnection;
+    reused?.timer.cancel();
+    this.#idleConnection = undefined;
+    const held = reused ?? await this.#borrow(timeout);
+    let outcome: "failed" | "silent" = "failed";
     try {
       const working = work(held.loan.on);
-      working.then(() => kept === undefined ? this.#took(began) : this.answered(), () => {});
-      const result = await this.#within(working, {
+      working.then(() => reused === undefined ? this.#recordLatency(began) : this.answered(), () => {});
+      const result = await this.#withTimeout(working, {
         timeout,
         hasReceived: () => false,
         giveUp: () => {
-          how = "silent";
-          this.#timeouts.set(kind, timeouts + 1);
+          outcome = "silent";
+          this.#timeoutCounts.set(kind, timeoutCount + 1);
           return "gets no answer from the database";
         },
       });
-      if (this.#clock.now() - began < SILENCE) this.#timeouts.delete(kind);
+      if (this.#clock.now() - began < BASE_TIMEOUT) this.#timeoutCounts.delete(kind);
       this.#giveBack(held);
       return result;
     } catch (error) {
-      held.loan.end(how);
+      held.loan.end(outcome);
       throw error;
     }
   }
 
-  /** Waits for a connection for as long as the database answers others. Giving up would only lose the place in the queue. */
-  async #borrow(timeout: number): Promise<Held<On>> {
+  /**
+   * Borrows a connection. The wait continues beyond the timeout for as long as the database responds to other
+   * statements, because a new attempt would only lose the position in the pool's queue.
+   */
+  async #borrow(timeout: number): Promise<HeldConnection<On>> {
     const began = this.#clock.now();
-    const taking = this.#take();
-    const loan = await this.#within(taking, {
+    const borrowing = this.#borrowConnection();
+    const borrowed = await this.#withTimeout(borrowing, {
       timeout,
-      hasReceived: () => this.#clock.now() - this.#lastAnswer <= LOOK && this.#clock.now() - began < LONGEST,
+      hasReceived: () =>
+        this.#clock.now() - this.#lastResponseAt <= LOOK && this.#clock.now() - began < MAX_TIMEOUT,
       giveUp: () => {
-        taking.then((late) => (this.#took(began), late.end("done")), () => {});
+        borrowing.then(
+          (lateConnection) => (this.#recordLatency(began), lateConnection.end("done")),
+          () => {},
+        );
         return "gets no connection from the pool";
       },
     });
     const now = this.#clock.now();
-    const isBusy = now - began >= BUSY && !this.#clock.virtual && !loan.isPool;
-    return { loan, until: isBusy ? now + KEEP.share * (now - began) : -Infinity };
+    const isBusy = now - began >= BUSY_WAIT_THRESHOLD && !this.#clock.virtual && !borrowed.isPool;
+    return { loan: borrowed, until: isBusy ? now + CONNECTION_REUSE.share * (now - began) : -Infinity };
   }
 
-  #giveBack({ loan, until }: Held<On>): void {
-    if (this.#kept !== undefined || this.#clock.now() >= until) return loan.end("done");
+  #giveBack({ loan: borrowed, until: reusableUntil }: HeldConnection<On>): void {
+    if (this.#idleConnection !== undefined || this.#clock.now() >= reusableUntil) return borrowed.end("done");
     const release = (): void => {
-      this.#kept = undefined;
-      loan.end("done");
+      this.#idleConnection = undefined;
+      borrowed.end("done");
     };
-    // A pool that closes waits for the connection.
-    this.#kept = { loan, until, timer: this.#clock.after(KEEP.pause, release, { background: false }) };
+    // The timer must keep the process alive, because a closing pool waits for this connection to be returned.
+    this.#idleConnection = {
+      loan: borrowed,
+      until: reusableUntil,
+      timer: this.#clock.after(CONNECTION_REUSE.pause, release, { background: false }),
+    };
   }
 
-  #took(began: number): void {
+  #recordLatency(began: number): void {
     if (this.#clock.virtual) return;
     this.answered();
-    this.#wait = Math.max(this.#lastAnswer - began, this.#wait / 2);
+    this.#recentLatency = Math.max(this.#lastResponseAt - began, this.#recentLatency / 2);
   }
 
-  /** `giveUp` is called at the deadline, and returns the end of the error's sentence. */
-  #within<T>(work: Promise<T>, { giveUp, ...silence }: SilenceOptions & { giveUp(): string }): Promise<T> {
+  /**
+   * Waits for `work`, with a timeout. `giveUp` is called when the timeout expires, and returns the part of the error
+   * message that says what is missing.
+   */
+  #withTimeout<T>(
+    work: Promise<T>,
+    { giveUp, ...silence }: SilenceOptions & { giveUp(): string },
+  ): Promise<T> {
     if (this.#clock.virtual) return work;
     return new Promise((resolve, reject) => {
       // This timer does not count the time in which the process is frozen.

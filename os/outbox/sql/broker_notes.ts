@@ -1,5 +1,6 @@
 /**
- * The ids of brokers in an SQL outbox. They are rows of a table that exists, so they need no right to change the schema.
+ * Stores the ids of brokers in an SQL outbox. The ids are rows of an existing table, so storing them needs no privilege
+ * to change the schema.
  *
  * @module
  */
@@ -7,21 +8,24 @@
 import { MARK, markOf } from "./rows.ts";
 import type { NoteStatements, SqlTable } from "./sql_table.ts";
 
-/** The time of a note, in ms since the epoch: the year 2200. Every release deletes only rows whose time is long past. */
+/**
+ * The timestamp of a row that stores a broker's id, in ms since the epoch: the year 2200. No release deletes such a
+ * row, because every release deletes only rows whose time is long past.
+ */
 export const NOTE_TIME = 7_258_118_400_000;
 
 /**
- * Returns the statements for notes in `muon_handled`.
+ * Returns the statements that store and read broker ids as rows of `muon_handled`.
  *
- * @param time {@link NOTE_TIME} in SQL.
+ * @param time {@link NOTE_TIME} as an SQL expression.
  */
 export function notesInHandled(time: string): NoteStatements {
-  const notes = "FROM muon_handled WHERE event = $1 AND handler LIKE 'broker id %'";
+  const fromIdRows = "FROM muon_handled WHERE event = $1 AND handler LIKE 'broker id %'";
   return {
     isNoNote: "handler NOT LIKE 'broker id %'",
-    select: (broker) => [`SELECT substr(handler, 11) AS id ${notes}`, broker],
+    select: (broker) => [`SELECT substr(handler, 11) AS id ${fromIdRows}`, broker],
     replace: (broker, id) => [
-      [`DELETE ${notes} AND handler <> $2`, broker, `broker id ${id}`],
+      [`DELETE ${fromIdRows} AND handler <> $2`, broker, `broker id ${id}`],
       [
         `INSERT INTO muon_handled (event, handler, time) VALUES ($1, $2, ${time}) ON CONFLICT DO NOTHING`,
         ...[broker, `broker id ${id}`],
@@ -30,18 +34,21 @@ export function notesInHandled(time: string): NoteStatements {
   };
 }
 
-/** Returns the noted ids of the broker `own`, and of the others that have events. */
-export async function notedIdsIn(table: SqlTable, own: string): Promise<ReadonlyMap<string, string>> {
+/** Returns the stored ids by broker name: that of `ownBroker`, and those of the other brokers that have events. */
+export async function notedIdsIn(table: SqlTable, ownBroker: string): Promise<ReadonlyMap<string, string>> {
   const ids = new Map<string, string>();
-  for (const broker of new Set([own, ...await brokersIn(table)])) {
+  for (const broker of new Set([ownBroker, ...await brokersWithEvents(table)])) {
     const [row] = await table.read(table.sql.notes.select(broker));
     if (row !== undefined) ids.set(broker, String(row.id));
   }
   return ids;
 }
 
-/** Reads one entry of the index of marks for each broker, and for each service to which a broker's events are left. */
-async function brokersIn(table: SqlTable): Promise<readonly string[]> {
+/**
+ * Returns the names of the brokers that have events. It reads only one entry of the index on the mark for each broker,
+ * and one for each service for which a broker's events were left.
+ */
+async function brokersWithEvents(table: SqlTable): Promise<readonly string[]> {
   const { mark } = table.sql;
   const brokers: string[] = [];
   for (let from = "left to ";;) {
@@ -49,12 +56,13 @@ async function brokersIn(table: SqlTable): Promise<readonly string[]> {
       `SELECT min(${mark}) AS mark FROM muon_outbox WHERE ${mark} >= $1`,
       from,
     ]);
-    const found = String(row?.mark);
-    const [left, leftFor] = /^left to \S+ for (\S+):(?= )/.exec(found) ?? [];
-    const broker = leftFor ?? MARK.exec(found)?.[1];
+    const nextMark = String(row?.mark);
+    const [leftMarkPrefix, leftMarkBroker] = /^left to \S+ for (\S+):(?= )/.exec(nextMark) ?? [];
+    const broker = leftMarkBroker ?? MARK.exec(nextMark)?.[1];
     if (broker === undefined && from >= markOf("")) return brokers;
     if (broker !== undefined) brokers.push(broker);
-    // A space follows the name in a mark, and sorts before all characters of a name.
-    from = broker === undefined ? markOf("") : `${left ?? markOf(broker)}!`;
+    // Continue after all marks of this broker. In a mark, a space follows the name, and a space sorts before `!` and
+    // all characters of a name.
+    from = broker === undefined ? markOf("") : `${leftMarkPrefix ?? markOf(broker)}!`;
   }
 }

@@ -1,40 +1,49 @@
 /**
- * Wakes the relay soon after an event was added, because the outbox does not learn when the program commits.
+ * Wakes the relay several times soon after an event was added, because the outbox is not notified when the program
+ * commits.
  *
  * @module
  */
 
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 
-/** The pauses between the polls for an event that was just added, in ms. Afterwards the relay's own polls are enough. */
-const PAUSES = [5, 10, 20, 40, 80, 160, 320] as const;
+/**
+ * The pauses between the polls that follow the addition of an event, in ms. After the last pause, the relay's regular
+ * polls are enough.
+ */
+const POLL_DELAYS = [5, 10, 20, 40, 80, 160, 320] as const;
 
 /** A series of polls with growing pauses. */
 export class CommitPolls implements Disposable {
   readonly #clock: Clock;
   readonly #poll: () => void;
-  #next: { readonly timer: Timer; readonly step: number } | undefined;
+  #nextPoll: { readonly timer: Timer; readonly step: number } | undefined;
 
   constructor(clock: Clock, poll: () => void) {
     this.#clock = clock;
     this.#poll = poll;
   }
 
-  /** Starts the series again. A steady flow of events does not put off the first poll. */
+  /**
+   * Restarts the series, unless its first poll is still pending. So a steady flow of events does not postpone that poll
+   * forever.
+   */
   restart(): void {
-    if (this.#next?.step !== 0) this.#schedule(0);
+    if (this.#nextPoll?.step !== 0) this.#schedule(0);
   }
 
   [Symbol.dispose](): void {
-    this.#next?.timer.cancel();
+    this.#nextPoll?.timer.cancel();
   }
 
   #schedule(step: number): void {
-    this.#next?.timer.cancel();
+    this.#nextPoll?.timer.cancel();
     const fire = (): void => {
       this.#poll();
       this.#schedule(step + 1);
     };
-    this.#next = step < PAUSES.length ? { step, timer: this.#clock.after(PAUSES[step]!, fire) } : undefined;
+    this.#nextPoll = step < POLL_DELAYS.length
+      ? { step, timer: this.#clock.after(POLL_DELAYS[step]!, fire) }
+      : undefined;
   }
 }

@@ -1,10 +1,11 @@
 /**
- * What `first` records in the table `muon_handled`.
+ * The records that the outbox's method `first` writes to the table `muon_handled`, to detect repeated events and keys.
  *
- * Every claim writes a common row, which has the id under the name that earlier releases give the handler. Their nodes
- * find a repeat by that row. But several methods, services and events may have the same common row, so a claim also has
- * rows of its own, and a further row notes that the common row is only a copy. A common row without that note counts for
- * all who share it. The note cannot be a column, because earlier releases insert rows without naming their columns.
+ * Every claim writes a common row, which holds the id under the handler name that earlier releases use. Nodes of those
+ * releases detect a repeat by that row. But several methods, services and events can map to the same common row. So a
+ * claim also writes its own rows, and a marker row which says that the common row is only a copy. A common row without
+ * that marker counts as handled for all handlers that map to it. The marker cannot be a column, because earlier
+ * releases insert rows without naming their columns.
  *
  * @module
  */
@@ -12,15 +13,18 @@
 import { nameIn } from "../../../runtime/system/namespace.ts";
 
 /** A second in µs. */
-const SECOND = 1_000_000;
-/** The fraction of a second, in µs, by which earlier releases recognize a row that was written with a unique id. */
-const WITH_UNIQUE_ID = 999_999;
+const MICROS_PER_SECOND = 1_000_000;
+/**
+ * The fraction of a second, in µs, that marks a row's time if the row was written together with a unique event id.
+ * Earlier releases recognize such rows by this fraction.
+ */
+const UNIQUE_ID_TIME_FRACTION = 999_999;
 
-/** The primary key of a row. */
+/** The primary key of a row of `muon_handled`. */
 export interface HandledRow {
-  /** The column `event`. */
+  /** The event id or key, which is stored in the column `event`. */
   readonly id: string;
-  /** Names a handler and its namespace. */
+  /** The name of the handler, including its namespace. */
   readonly handler: string;
 }
 
@@ -28,7 +32,7 @@ export interface HandledRow {
 export type Claim = EventClaim | KeyClaim;
 
 interface BaseClaim {
-  /** The row that all releases read and write. */
+  /** The row that all releases of muon read and write for this claim. */
   readonly common: HandledRow;
   /** The current time, in µs since the epoch. */
   readonly now: number;
@@ -39,23 +43,23 @@ interface EventClaim extends BaseClaim {
   readonly uniqueId: string;
   /** A time before which the event cannot have been handled, in µs since the epoch. */
   readonly notBefore: number;
-  /** Whether the program has passed the event's id as a text, which it may also mean as a key. */
+  /** Whether the program passed the event's id as a string, and so may also have meant it as its own key. */
   readonly mayBeKey: boolean;
 }
 
-/** A claim for an id of the program. */
+/** A claim for a key that the program has chosen. */
 export interface KeyClaim extends BaseClaim {
-  /** The handlers of the claim's own rows. If there are none, the common row is the whole record. */
+  /** The handler names under which the claim writes its own rows. If the list is empty, only the common row is written. */
   readonly owners: readonly string[];
-  /** Whether the owner is a scope, whose other members may have other common rows. @default {false} */
+  /** Whether the owner is a scope. Other methods in the same scope may have different common rows. @default {false} */
   readonly isScope?: boolean;
-  /** Called if the claim succeeds although earlier releases would take it for a repeat. @default {nothing} */
+  /** Called if the claim succeeds although earlier releases would treat it as a repeat. @default {nothing is called} */
   readonly onChangedResult?: () => void;
 }
 
-/** The table, within a transaction. Times are in µs since the epoch. */
+/** Access to the table `muon_handled` within a transaction. Times are in µs since the epoch. */
 export interface HandledRows<Inserted = Promise<boolean>, Time = Promise<number | undefined>> {
-  /** Adds a row. Returns `false` if it exists. */
+  /** Inserts a row. Returns `false` if the row already exists. */
   insert(row: HandledRow, time: number): Inserted;
   /** Returns the time of a row; `undefined` if it does not exist. */
   timeOf(row: HandledRow): Time;
@@ -63,10 +67,13 @@ export interface HandledRows<Inserted = Promise<boolean>, Time = Promise<number 
 
 type AnyRows = HandledRows<unknown, unknown>;
 
-/** Yields the result of each statement and gets its value back, so that one procedure works with and without promises. */
+/**
+ * A generator that yields the return value of each statement, and is resumed with the resolved value. So the same
+ * procedure works for synchronous and asynchronous databases.
+ */
 type Steps<T> = Generator<unknown, T, unknown>;
 
-/** Records a claim. Returns `false` if it is a repeat. */
+/** Records a claim. Returns `false` if the event or key was handled before. */
 export async function record(claim: Claim, rows: HandledRows): Promise<boolean> {
   const steps = stepsOf(claim, rows);
   let step = steps.next();
@@ -74,7 +81,7 @@ export async function record(claim: Claim, rows: HandledRows): Promise<boolean> 
   return step.value;
 }
 
-/** As {@link record}, for SQLite. */
+/** The synchronous variant of {@link record}, for SQLite. */
 export function recordSync(claim: Claim, rows: HandledRows<boolean, number | undefined>): boolean {
   const steps = stepsOf(claim, rows);
   let step = steps.next();
@@ -82,7 +89,7 @@ export function recordSync(claim: Claim, rows: HandledRows<boolean, number | und
   return step.value;
 }
 
-/** Returns the column `handler` of the rows that note when the timers of a topic were last moved or canceled. */
+/** Returns the value of the column `handler` for the rows that record when a topic's timers were last moved or canceled. */
 export function timersOf(topic: string, namespace: string | undefined): string {
   return nameIn(namespace, `timer ${topic}`);
 }
@@ -92,51 +99,58 @@ function stepsOf(claim: Claim, rows: AnyRows): Steps<boolean> {
 }
 
 function* recordEvent(
-  { common, now, uniqueId, notBefore, mayBeKey }: EventClaim,
+  { common: commonRow, now, uniqueId, notBefore, mayBeKey }: EventClaim,
   rows: AnyRows,
 ): Steps<boolean> {
-  const time = now - now % SECOND + WITH_UNIQUE_ID;
-  if (!(yield rows.insert({ ...common, id: uniqueId }, time))) return false;
-  if (yield rows.insert(common, time)) {
-    if (!mayBeKey) yield noteCopy(common, time, rows);
+  const time = now - now % MICROS_PER_SECOND + UNIQUE_ID_TIME_FRACTION;
+  if (!(yield rows.insert({ ...commonRow, id: uniqueId }, time))) return false;
+  if (yield rows.insert(commonRow, time)) {
+    if (!mayBeKey) yield markAsCopy(commonRow, time, rows);
     return true;
   }
-  const written = Number((yield rows.timeOf(common)) ?? 0);
-  const isOfAnotherEvent = written % SECOND === WITH_UNIQUE_ID || written < notBefore;
-  return isOfAnotherEvent || (!mayBeKey && (yield* isCopy(common, rows)));
+  const writtenAt = Number((yield rows.timeOf(commonRow)) ?? 0);
+  const belongsToOtherEvent = writtenAt % MICROS_PER_SECOND === UNIQUE_ID_TIME_FRACTION ||
+    writtenAt < notBefore;
+  return belongsToOtherEvent || (!mayBeKey && (yield* isCopy(commonRow, rows)));
 }
 
 function* recordKey(claim: KeyClaim, rows: AnyRows): Steps<boolean> {
-  const { common, now, owners, isScope, onChangedResult } = claim;
-  const isNew = Boolean(yield rows.insert(common, now));
+  const { common: commonRow, now, owners, isScope, onChangedResult } = claim;
+  const isNew = Boolean(yield rows.insert(commonRow, now));
   if (owners.length === 0) return isNew;
-  if (isNew) yield noteCopy(common, now, rows);
-  else if (!(yield* isCopy(common, rows))) {
+  if (isNew) yield markAsCopy(commonRow, now, rows);
+  else if (!(yield* isCopy(commonRow, rows))) {
     if (isScope) yield* adoptCommonRow(claim, rows);
     return false;
   }
   for (const handler of owners) {
-    if (!(yield rows.insert({ ...common, handler }, now))) return false;
+    if (!(yield rows.insert({ ...commonRow, handler }, now))) return false;
   }
   if (!isNew) onChangedResult?.();
   return true;
 }
 
-/** Makes a common row count for all members of a scope. The new row gets the same time, so that both expire together. */
-function* adoptCommonRow({ common, now, owners }: KeyClaim, rows: AnyRows): Steps<void> {
-  const written = Number((yield rows.timeOf(common)) ?? now);
-  for (const handler of owners) yield rows.insert({ ...common, handler }, written);
+/**
+ * Copies an existing common row to the scope's own rows, so that the key counts as handled for all methods in the
+ * scope. The new rows get the same time as the common row, so that they expire together.
+ */
+function* adoptCommonRow({ common: commonRow, now, owners }: KeyClaim, rows: AnyRows): Steps<void> {
+  const writtenAt = Number((yield rows.timeOf(commonRow)) ?? now);
+  for (const handler of owners) yield rows.insert({ ...commonRow, handler }, writtenAt);
 }
 
-/** Old rows are deleted in batches. The note has a later time than the copy, so that the copy does not outlast it. */
-function noteCopy(common: HandledRow, time: number, rows: AnyRows): unknown {
-  return rows.insert(noteOf(common), time + SECOND);
+/**
+ * Inserts the marker row which says that a common row is only a copy. Old rows are deleted in batches, so the marker
+ * gets a later time than the copy: the copy must not outlive its marker.
+ */
+function markAsCopy(commonRow: HandledRow, time: number, rows: AnyRows): unknown {
+  return rows.insert(copyMarkerOf(commonRow), time + MICROS_PER_SECOND);
 }
 
-function* isCopy(common: HandledRow, rows: AnyRows): Steps<boolean> {
-  return (yield rows.timeOf(noteOf(common))) !== undefined;
+function* isCopy(commonRow: HandledRow, rows: AnyRows): Steps<boolean> {
+  return (yield rows.timeOf(copyMarkerOf(commonRow))) !== undefined;
 }
 
-function noteOf({ id, handler }: HandledRow): HandledRow {
+function copyMarkerOf({ id, handler }: HandledRow): HandledRow {
   return { id, handler: `copy for ${handler}` };
 }

@@ -1,9 +1,10 @@
 /**
  * Finds out which lanes of a broker this process should publish.
  *
- * No index leads to the lane of a service, so a search for its events reads past the events of all others. A process
- * therefore searches a lane only for a reason: it has written to the lane, it has just published from the lane, or a survey
- * has found events there. Surveys take a small share of the time, and are skipped while the common lane is alone and moves.
+ * The lanes of services have no index, so a search for one lane's events must read past the events of all other lanes.
+ * A process therefore searches a lane only if it has a reason: it has written to the lane, it has just published from
+ * the lane, or a scan of all lanes has found events there. Such scans take only a small fraction of the time. They are
+ * skipped while only the common lane is in use and that lane makes progress.
  *
  * @module
  */
@@ -13,16 +14,22 @@ import { leaseFor } from "../outbox_store.ts";
 import { COMMON_LANE, isInLane, LANE_OF_ROW, markOf } from "./rows.ts";
 import type { SqlTable } from "./sql_table.ts";
 
-/** For how long a reason to search a lane holds, in ms. It gives a transaction time to commit. */
-const INTEREST = 5_000;
-/** The pause between two surveys: at least `least` ms, and so many times as long as the last one took. */
-const SURVEY_PAUSE = { least: 1_000, times: 50 };
+/**
+ * How long a lane is searched after there was a reason to expect events in it, in ms. This gives a transaction time to
+ * commit.
+ */
+const SEARCH_DURATION = 5_000;
+/**
+ * The pause between two scans of all lanes: at least `least` ms, and at least `times` times the duration of the last
+ * scan.
+ */
+const SCAN_PAUSE = { least: 1_000, times: 50 };
 
 /** The oldest event of a lane. */
 export interface Head {
-  /** The id of its lane. */
+  /** The id of the event's lane. */
   readonly lane: string;
-  /** Its position. */
+  /** The position of the event's row. */
   readonly position: string;
 }
 
@@ -30,70 +37,78 @@ export interface Head {
 export interface LaneFinderOptions {
   /** The clock of the process. */
   readonly clock: Clock;
-  /** The lanes of the process's services. It is empty unless they write to lanes of their own. */
+  /** The lanes of this process's services. The list is empty unless the services write to their own lanes. */
   readonly own: readonly string[];
   /** Called when there is a new reason to search the lane of a service. */
   readonly onInterest: (lane: string) => void;
 }
 
-/** The table, and how long its statements wait for a connection, in ms. */
+/** The outbox table, and how long its statements wait for a connection, in ms. */
 type Table = SqlTable & { readonly wait?: number | undefined };
 
-/** Knows which lanes may have events for this process. All times are on the steady clock. */
+/** Tracks which lanes may have events for this process. All times are on the steady clock. */
 export class LaneFinder {
   readonly #table: Table;
   readonly #options: LaneFinderOptions;
-  /** Until when each lane is searched. */
-  readonly #interest = new Map<string, number>();
-  /** The lanes whose last page had published events. They probably have more. */
-  readonly #flowing = new Set<string>();
-  /** The own lanes in which the last search has found events. */
-  readonly #waiting = new Set<string>();
+  /** For each lane, the time until which it is searched for events. */
+  readonly #searchUntil = new Map<string, number>();
+  /** The lanes from whose last page events were published. These lanes probably have more events. */
+  readonly #recentlyPublishedLanes = new Set<string>();
+  /** The lanes of this process in which the last search found events. */
+  readonly #nonEmptyOwnLanes = new Set<string>();
   /** The oldest event of each lane, and since when it has been the oldest. */
   readonly #heads = new Map<string, { readonly position: string; readonly since: number }>();
-  #nextSurvey = -Infinity;
+  #nextScanAt = -Infinity;
 
   constructor(table: Table, options: LaneFinderOptions) {
     this.#table = table;
     this.#options = options;
   }
 
-  /** Notes a reason to search a lane. */
+  /** Records that events are expected in a lane, so that the lane is searched for a while. */
   expect(lane: string): void {
-    const { clock, onInterest } = this.#options;
-    this.#interest.set(lane, clock.now() + INTEREST + leaseFor(this.#table.wait));
-    if (lane !== COMMON_LANE) onInterest(lane);
+    const { clock, onInterest: onEventsExpected } = this.#options;
+    this.#searchUntil.set(lane, clock.now() + SEARCH_DURATION + leaseFor(this.#table.wait));
+    if (lane !== COMMON_LANE) onEventsExpected(lane);
   }
 
-  /** Notes that events of a lane were published. */
+  /** Records that events of a lane were published. */
   published(lane: string): void {
-    this.#flowing.add(lane);
+    this.#recentlyPublishedLanes.add(lane);
     this.expect(lane);
   }
 
-  /** Takes note of the oldest event of the whole broker, and surveys the lanes behind that event if it is time. */
+  /**
+   * Records the oldest event across all lanes of a broker. If a scan is due, also scans for the oldest event of each
+   * other lane.
+   */
   async found(broker: string, head: Head | undefined): Promise<void> {
     if (head === undefined) return this.#heads.clear();
-    const { clock, own } = this.#options;
-    const isStuck = this.#note(head);
-    const isUsual = head.lane === COMMON_LANE && !isStuck && own.length === 0;
+    const { clock, own: ownLanes } = this.#options;
+    const isStuck = this.#recordHead(head);
+    const isOnlyCommonLaneActive = head.lane === COMMON_LANE && !isStuck && ownLanes.length === 0;
     const began = clock.now();
-    if (isUsual || began < this.#nextSurvey) return;
+    if (isOnlyCommonLaneActive || began < this.#nextScanAt) return;
     const { wait = 0, sql: { mark } } = this.#table;
-    this.#nextSurvey = began + SURVEY_PAUSE.least;
+    this.#nextScanAt = began + SCAN_PAUSE.least;
     const rows = await this.#table.read([
       `SELECT ${LANE_OF_ROW} AS lane, min(position) AS position FROM muon_outbox WHERE ${mark} = $1 GROUP BY 1`,
       markOf(broker),
     ]);
-    this.#nextSurvey = Math.max(this.#nextSurvey, began + SURVEY_PAUSE.times * (clock.now() - began - wait));
-    for (const { lane, position } of rows) this.#note({ lane: String(lane), position: String(position) });
+    this.#nextScanAt = Math.max(this.#nextScanAt, began + SCAN_PAUSE.times * (clock.now() - began - wait));
+    for (const { lane, position } of rows) {
+      this.#recordHead({ lane: String(lane), position: String(position) });
+    }
   }
 
-  /** Whether a lane has events, or probably has. Without a reason to search the lane, that costs no statement. */
+  /**
+   * Whether a lane has events, or probably has. If there is no reason to search the lane, this returns `false` without
+   * running a statement.
+   */
   async hasEvents(broker: string, lane: string): Promise<boolean> {
-    if (this.#flowing.delete(lane)) return true;
-    const isExpected = this.#options.clock.now() < (this.#interest.get(lane) ?? -Infinity);
-    if (!isExpected && !this.#waiting.has(lane)) return false;
+    if (this.#recentlyPublishedLanes.delete(lane)) return true;
+    const isExpected = this.#options.clock.now() < (this.#searchUntil.get(lane) ?? -Infinity);
+    if (!isExpected && !this.#nonEmptyOwnLanes.has(lane)) return false;
     const { mark } = this.#table.sql;
     const rows = await this.#table.read([
       `SELECT position FROM muon_outbox WHERE ${mark} = $1 AND ${
@@ -101,9 +116,10 @@ export class LaneFinder {
       } ORDER BY ${mark}, position LIMIT 1`,
       ...[markOf(broker), lane],
     ]);
-    // The events of another service are left to that service as soon as it publishes them again.
-    if (rows.length > 0 && this.#isOwn(lane)) this.#waiting.add(lane);
-    else this.#waiting.delete(lane);
+    // Keep searching only this process's own lanes. The lane of another service is left to that service as soon as the
+    // service publishes from it again.
+    if (rows.length > 0 && this.#isOwn(lane)) this.#nonEmptyOwnLanes.add(lane);
+    else this.#nonEmptyOwnLanes.delete(lane);
     return rows.length > 0;
   }
 
@@ -111,8 +127,11 @@ export class LaneFinder {
     return lane === COMMON_LANE || this.#options.own.includes(lane);
   }
 
-  /** Returns whether the lane has not moved for as long as the lease of a dead process lasts. */
-  #note({ lane, position }: Head): boolean {
+  /**
+   * Records the oldest event of a lane. Returns whether the lane is stuck: its oldest event has not changed for as long
+   * as the lease of a dead process would last.
+   */
+  #recordHead({ lane, position }: Head): boolean {
     const now = this.#options.clock.now();
     if (this.#heads.get(lane)?.position !== position) this.#heads.set(lane, { position, since: now });
     const isStuck = now - this.#heads.get(lane)!.since >= leaseFor(this.#table.wait);

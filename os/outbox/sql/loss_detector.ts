@@ -1,8 +1,8 @@
 /**
- * Logs what an outbox has lost because somebody has dropped or emptied its tables.
+ * Logs an error when an outbox has lost data because its tables were dropped or emptied.
  *
- * An empty outbox is normal, and programs check for it, so the tables get no marker row. Instead the detector remembers
- * a few rows that muon would not delete soon, and checks that they are still there.
+ * The tables get no marker row, because an empty outbox is normal and programs check for it. Instead, the detector
+ * remembers a few sample rows that muon would not delete soon, and checks that they still exist.
  *
  * @module
  */
@@ -11,56 +11,62 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { EventName } from "../outbox_entries.ts";
 
-/** By how much another process's clock may be ahead when it publishes a timer, in ms. */
+/** How far ahead another process's clock may be, in ms. That process may publish and delete a timer this much too early. */
 const CLOCK_SKEW = 5_000;
 /** Number of timers that are sampled. */
 export const TIMERS = 3;
-/** Age up to which a row of `muon_handled` is taken as a sample, in ms. Rows are deleted after 30 days. */
-const SAMPLE_AGE = 28 * 86_400_000;
-/** How long such a sample is sure to stay, in ms. */
-const SAMPLE_LIFE = 86_400_000;
+/** The maximum age of a row of `muon_handled` that is chosen as a sample, in ms. Rows are deleted after 30 days. */
+const MAX_SAMPLE_AGE = 28 * 86_400_000;
+/** How long a sampled row of `muon_handled` is certain not to be deleted by the clean-up, in ms. */
+const SAMPLE_LIFETIME = 86_400_000;
 
-/** What the loss of a table means for the program. */
-const LOST: Readonly<Record<string, string>> = {
+/** For each table, what the program loses with it. The text is used in the log. */
+const LOSS_DESCRIPTIONS: Readonly<Record<string, string>> = {
   muon_outbox: "events for later, and events that were not published yet",
   muon_handled: "the ids that first has recorded, so an event may be handled twice",
 };
 
-/** An event for later as it was sampled. `due` is in ms since the epoch. */
+/** A delayed event as it was when it was sampled. `due` is in ms since the epoch. */
 type SampledTimer = EventName & { readonly due: number; readonly lastChange: string | undefined };
 
-/** A row of `muon_handled`: that with a key, or any that was written after a time in ms since the epoch. */
+/**
+ * Selects the row of `muon_handled` that is expected to exist: either the row with `key`, or any row that was written
+ * after the time `after`, in ms since the epoch.
+ */
 export type Expected = { readonly key: string } | { readonly after: number };
 
-/** Enough of both tables to tell that the samples are unchanged. */
+/** Just enough data from both tables to check that the sampled rows are unchanged. */
 export interface Summary {
-  /** When the events of {@link Samples.lastTimers} are due, the latest first, in ms since the epoch. */
+  /** The due times of the events that {@link Samples.lastTimers} returns, the latest first, in ms since the epoch. */
   readonly lastDue: readonly number[];
-  /** Whether the expected row exists. */
+  /** Whether the expected row of `muon_handled` exists. */
   readonly hasHandled: boolean;
 }
 
-/** What the detector reads. */
+/** The queries with which a {@link LossDetector} samples the tables. */
 export interface Samples {
-  /** Returns the summary with one statement. */
+  /** Reads the summary of both tables with a single statement. */
   summary(broker: string, expected: Expected): Promise<Summary>;
-  /** Returns the {@link TIMERS} events for a broker that are due last, the latest first. */
+  /** Returns a broker's {@link TIMERS} delayed events with the latest due times, the latest first. */
   lastTimers(broker: string): Promise<readonly EventName[]>;
-  /** Returns when an event for later is due, in ms since the epoch; `undefined` if it is not in the table. */
+  /** Returns when a delayed event is due, in ms since the epoch; `undefined` if the event is not in the table. */
   dueTimeOf(timer: EventName): Promise<number | undefined>;
-  /** Returns a value that changes whenever muon cancels or replaces a timer; `undefined` if there is no note of that. */
+  /**
+   * Returns a value that changes whenever muon cancels or replaces the timer; `undefined` if no such change is
+   * recorded.
+   */
   lastChangeOf(timer: EventName): Promise<string | undefined>;
   /** Returns the key of some row of `muon_handled` that was written after a time, in ms since the epoch. */
   handledAfter(time: number): Promise<string | undefined>;
 }
 
-/** Notices lost rows, and logs each loss once. */
+/** Detects lost rows, and logs each loss once. */
 export class LossDetector {
   readonly #samples: Samples;
   readonly #clock: Clock;
   readonly #log: Logger;
-  #timers: SampledTimer[] = [];
-  #handled: { readonly key: string; readonly staysUntil: number } | undefined;
+  #sampledTimers: SampledTimer[] = [];
+  #sampledHandledRow: { readonly key: string; readonly staysUntil: number } | undefined;
   #hasTables = false;
 
   constructor(samples: Samples, { clock, log }: { readonly clock: Clock; readonly log: Logger }) {
@@ -69,23 +75,24 @@ export class LossDetector {
     this.#log = log;
   }
 
-  /** Notes which tables are missing. That is a loss only if they were there before. */
+  /** Records which tables are missing. A missing table is logged as a loss only if all tables existed before. */
   found(missing: readonly string[]): void {
     if (this.#hasTables && missing.length > 0) {
-      const lost = missing.flatMap((table) => LOST[table] ?? []).join("; ") || "nothing";
+      const lost = missing.flatMap((table) => LOSS_DESCRIPTIONS[table] ?? []).join("; ") || "nothing";
       this.#log.error("tables of the outbox were dropped; keep schema tools away from the tables muon_*", {
         tables: missing.join(", "),
         lost,
       });
-      this.#timers = [];
-      this.#handled = undefined;
+      this.#sampledTimers = [];
+      this.#sampledHandledRow = undefined;
     }
     this.#hasTables = missing.length === 0;
   }
 
   /**
-   * Returns {@link LossDetector.found} for a query that is about to be sent. If another connection creates the tables
-   * before its answer arrives, that answer shows no loss.
+   * Call this before a query for missing tables, and pass the query's result to the returned function, which calls
+   * {@link LossDetector.found}. This prevents a false alarm if another connection first creates the tables while the
+   * query is running.
    */
   beforeQuery(): (missing: readonly string[]) => void {
     const hadTables = this.#hasTables;
@@ -94,37 +101,50 @@ export class LossDetector {
     };
   }
 
-  /** Whether a check should not wait, as timers have appeared or gone. `next`: when the next timer is due. */
-  isOutdated(next: number): boolean {
-    return this.#timers.length === 0 ? next < Infinity && this.#isFarAhead(next) : next === Infinity;
+  /**
+   * Whether the samples should be checked immediately, because the first timers have appeared or all timers are gone.
+   * `nextDueAt` is the time at which the next timer is due.
+   */
+  isOutdated(nextDueAt: number): boolean {
+    return this.#sampledTimers.length === 0
+      ? nextDueAt < Infinity && this.#isFarAhead(nextDueAt)
+      : nextDueAt === Infinity;
   }
 
-  /** Checks the samples, and takes new ones if they have changed. */
+  /** Checks that the sampled rows still exist, and takes new samples if the rows have changed. */
   async check(broker: string): Promise<void> {
     const now = this.#clock.wall();
-    if (this.#handled !== undefined && now >= this.#handled.staysUntil) this.#handled = undefined;
-    const after = Math.floor(now - SAMPLE_AGE);
-    const { lastDue, hasHandled } = await this.#samples.summary(broker, this.#handled ?? { after });
-    if (String(lastDue) !== String(this.#timers.map(({ due }) => due))) await this.#checkTimers(broker);
-    if (hasHandled === (this.#handled !== undefined)) return;
-    if (!hasHandled) this.#emptied("muon_handled");
-    this.#handled = undefined;
+    if (this.#sampledHandledRow !== undefined && now >= this.#sampledHandledRow.staysUntil) {
+      this.#sampledHandledRow = undefined;
+    }
+    const after = Math.floor(now - MAX_SAMPLE_AGE);
+    const { lastDue, hasHandled } = await this.#samples.summary(broker, this.#sampledHandledRow ?? { after });
+    if (String(lastDue) !== String(this.#sampledTimers.map(({ due }) => due))) {
+      await this.#checkTimers(broker);
+    }
+    if (hasHandled === (this.#sampledHandledRow !== undefined)) return;
+    if (!hasHandled) this.#logEmptiedTable("muon_handled");
+    this.#sampledHandledRow = undefined;
     const key = await this.#samples.handledAfter(after);
-    if (key !== undefined) this.#handled = { key, staysUntil: now + SAMPLE_LIFE };
+    if (key !== undefined) this.#sampledHandledRow = { key, staysUntil: now + SAMPLE_LIFETIME };
   }
 
   async #checkTimers(broker: string): Promise<void> {
-    const expected = this.#timers.filter(({ due }) => this.#isFarAhead(due));
+    const expected = this.#sampledTimers.filter(({ due }) => this.#isFarAhead(due));
     const lost: string[] = [];
     for (const timer of expected) if (await this.#isLost(timer)) lost.push(`${timer.topic} ${timer.id}`);
-    // A single timer among several may have been canceled by an earlier release, which leaves no note.
-    if (lost.length > expected.length / 2) this.#emptied("muon_outbox", { examples: lost.join(", ") });
-    this.#timers = [];
+    // Report a loss only if most of the sampled timers are gone. A single timer may have been canceled by an earlier
+    // release, which does not record that.
+    if (lost.length > expected.length / 2) {
+      this.#logEmptiedTable("muon_outbox", { examples: lost.join(", ") });
+    }
+    this.#sampledTimers = [];
     for (const timer of await this.#samples.lastTimers(broker)) {
-      // In this order, a change between the two queries makes the note look old, and never the time.
+      // Read the change record before the due time. If the timer changes between the two queries, the sample then has
+      // an outdated change record, and never an outdated due time.
       const lastChange = await this.#samples.lastChangeOf(timer);
       const due = await this.#samples.dueTimeOf(timer);
-      if (due !== undefined) this.#timers.push({ ...timer, due, lastChange });
+      if (due !== undefined) this.#sampledTimers.push({ ...timer, due, lastChange });
     }
   }
 
@@ -138,7 +158,11 @@ export class LossDetector {
     return due > this.#clock.wall() + CLOCK_SKEW;
   }
 
-  #emptied(table: string, fields: Readonly<Record<string, string>> = {}): void {
-    this.#log.error("a table of the outbox was emptied or restored", { table, lost: LOST[table], ...fields });
+  #logEmptiedTable(table: string, fields: Readonly<Record<string, string>> = {}): void {
+    this.#log.error("a table of the outbox was emptied or restored", {
+      table,
+      lost: LOSS_DESCRIPTIONS[table],
+      ...fields,
+    });
   }
 }

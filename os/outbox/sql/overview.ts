@@ -1,5 +1,5 @@
 /**
- * The one statement with which a relay polls an SQL outbox.
+ * The single statement with which a relay polls an SQL outbox.
  *
  * @module
  */
@@ -9,31 +9,31 @@ import type { Head } from "./lane_finder.ts";
 import { COMMON_LANE, dueOf, LANE_OF_ROW, leftMarkOf, markOf, oddRows } from "./rows.ts";
 import type { SqlTable } from "./sql_table.ts";
 
-/** What a process asks for. */
+/** Describes the process for which an {@link Overview} is read. */
 export interface OverviewQuery {
-  /** Its broker. */
+  /** The name of the process's broker. */
   readonly broker: string;
-  /** The condition for the rows without a mark that it may publish. */
+  /** The SQL condition for the rows without a mark (`refused IS NULL`) that this process may take over and publish. */
   readonly adoptable: string;
-  /** The names of its services. */
+  /** The names of the process's services. */
   readonly services: readonly string[];
 }
 
-/** What the table has for a process. */
+/** A summary of the work that the outbox table holds for one process. */
 export interface Overview {
-  /** Whether there are adoptable rows. */
+  /** Whether there are rows without a mark that this process may take over. */
   readonly hasUnmarked: boolean;
-  /** Whether there are events for any broker. */
+  /** Whether there are events that are not tied to a broker (`ANY_BROKER`). */
   readonly hasShared: boolean;
-  /** The oldest event for its broker, if there is one. */
+  /** The oldest due event for the process's broker, or `undefined` if there is none. */
   readonly head: Head | undefined;
-  /** When the next event for later is due, in ms since the epoch. */
+  /** When the next delayed event is due, in ms since the epoch. */
   readonly next: number;
-  /** Its services to which events are left. */
+  /** The process's services for which another service has left events that it could not publish. */
   readonly heirs: readonly string[];
 }
 
-/** Reads one entry of the index of marks for each part of the overview. */
+/** Reads the overview. Each of its fields needs only one entry of the index on the mark (the column `refused`). */
 export async function readOverview(
   table: SqlTable,
   { broker, adoptable, services }: OverviewQuery,
@@ -41,30 +41,36 @@ export async function readOverview(
   const { mark } = table.sql;
   const lane = markOf(broker);
   const leftMarks = services.map((service) => leftMarkOf({ service, broker }));
-  // With `=`, PostgreSQL would scan the table for a mark that it expects to be common.
-  const markFrom = (number: number): string =>
-    `(SELECT min(${mark}) FROM muon_outbox WHERE ${mark} >= $${number})`;
-  const ofHead = (column: string): string =>
+  // Compare with `>=` and take the minimum. With `=`, PostgreSQL would scan the table if it expects the mark to be
+  // common.
+  const firstMarkFrom = (parameterNumber: number): string =>
+    `(SELECT min(${mark}) FROM muon_outbox WHERE ${mark} >= $${parameterNumber})`;
+  const headColumn = (column: string): string =>
     `(SELECT ${column} FROM muon_outbox WHERE ${mark} >= $2 ORDER BY ${mark}, muon_outbox.position LIMIT 1)`;
   const columns = [
     `(SELECT 1 FROM muon_outbox WHERE ${adoptable} ORDER BY ${mark} LIMIT 1) AS unmarked`,
-    `${markFrom(1)} AS shared, ${markFrom(2)} AS own, ${markFrom(3)} AS next`,
-    `${ofHead("position")} AS head, ${ofHead(LANE_OF_ROW)} AS lane`,
-    ...leftMarks.map((_, at) => `${markFrom(at + 4)} AS left${at}`),
+    `${firstMarkFrom(1)} AS shared, ${firstMarkFrom(2)} AS own, ${firstMarkFrom(3)} AS next`,
+    `${headColumn("position")} AS head, ${headColumn(LANE_OF_ROW)} AS lane`,
+    ...leftMarks.map((_, index) => `${firstMarkFrom(index + 4)} AS left${index}`),
   ];
   const [row = {}] = await table.read([
     `SELECT ${columns.join(", ")}`,
     ...[markOf(ANY_BROKER), lane, `${lane} until `, ...leftMarks],
   ]);
-  const { unmarked, shared, own, next } = row;
-  if (unmarked === undefined || [shared, own, next].some((one) => one !== null && typeof one !== "string")) {
+  const { unmarked, shared: sharedMark, own: ownMark, next: nextTimerMark } = row;
+  if (
+    unmarked === undefined ||
+    [sharedMark, ownMark, nextTimerMark].some((value) => value !== null && typeof value !== "string")
+  ) {
     throw oddRows();
   }
   return {
     hasUnmarked: unmarked !== null,
-    hasShared: shared === markOf(ANY_BROKER),
-    head: own === lane ? { position: String(row.head), lane: String(row.lane ?? COMMON_LANE) } : undefined,
-    next: String(next).startsWith(`${lane} until `) ? dueOf(next) : Infinity,
-    heirs: services.filter((_, at) => String(row[`left${at}`]).startsWith(`${leftMarks[at]} `)),
+    hasShared: sharedMark === markOf(ANY_BROKER),
+    head: ownMark === lane
+      ? { position: String(row.head), lane: String(row.lane ?? COMMON_LANE) }
+      : undefined,
+    next: String(nextTimerMark).startsWith(`${lane} until `) ? dueOf(nextTimerMark) : Infinity,
+    heirs: services.filter((_, index) => String(row[`left${index}`]).startsWith(`${leftMarks[index]} `)),
   };
 }

@@ -23,83 +23,93 @@ import {
 import { withoutBrokers } from "./skipped_brokers.ts";
 import type { SqlTable } from "./sql_table.ts";
 
-/** Most events in a page. */
+/** The maximum number of events in a page. */
 export const LARGEST_PAGE = 6_400;
 
-/** Chooses the oldest events of a lane. */
+/** A query for the oldest events of a lane. */
 export interface PageQuery extends PageOptions {
-  /** The name of the broker in the lane's events. */
+  /** The broker name with which the lane's events are marked. */
   readonly broker: string;
   /** The other names of that broker. */
   readonly aliases: readonly string[];
-  /** The id of a service's lane, {@link COMMON_LANE}, {@link ANY_BROKER}, or `broker` for all its lanes as one. */
+  /**
+   * The lane to read: the id of a service's lane, {@link COMMON_LANE}, or {@link ANY_BROKER}. The value of `broker`
+   * selects all lanes of that broker together.
+   */
   readonly lane: string;
   /** The topics to leave out. */
   readonly skip: ReadonlySet<string>;
   /**
-   * A position up to which all rows have skipped topics. Later rows of these topics then count for the limit, so that no
-   * statement is long. @default {the database passes all skipped rows}
+   * A position up to which all rows are known to have skipped topics, so that the read starts after it. Later rows of
+   * skipped topics then count towards the limit, which keeps each statement short.
+   * @default {the database filters out all skipped rows itself}
    */
   readonly after?: number | undefined;
 }
 
 /**
- * Returns the oldest events of a lane. Those whose key has an earlier event in another lane are left out, or marked. Those
- * whose key has an event that is left to its service are left out.
+ * Returns the oldest events of a lane. An event whose key has an earlier event in another lane is either left out, or
+ * flagged with {@link OutboxEntry.waits}. An event is also left out if another event with its key has been left for the
+ * service that wrote it.
  */
 export async function oldestIn(table: SqlTable, query: PageQuery): Promise<readonly OutboxEntry[]> {
   const { broker, aliases, lane, limit } = query;
-  const isWhole = lane === ANY_BROKER || lane === broker;
-  // Unless services have lanes, the broker's oldest events are those of the common lane, and no key has an earlier event.
+  const readsAllLanes = lane === ANY_BROKER || lane === broker;
+  // Fast path: if no service has its own lane, the broker's oldest events all belong to the common lane, and no key can
+  // have an earlier event in another lane.
   if (lane === COMMON_LANE && aliases.length === 0) {
     const entries = await readPage(table, query, { ofAllLanes: true });
     if (!entries.some(({ event }) => event !== undefined && hasOwnLane(event))) {
-      return unskipped(entries, query);
+      return withoutSkipped(entries, query);
     }
   }
-  const page = await readPage(table, query, { ofAllLanes: isWhole });
-  const entries = unskipped(page, query);
-  const waiting = new Set(await waitingAmong(table, { ...query, entries }));
-  for (const overdue of query.findOverdue?.([...waiting]) ?? []) {
-    const stillWaiting = await waitingAmong(table, { ...query, ...overdue });
-    for (const entry of overdue.entries) waiting.delete(entry);
-    for (const entry of stillWaiting) waiting.add(entry);
+  const page = await readPage(table, query, { ofAllLanes: readsAllLanes });
+  const entries = withoutSkipped(page, query);
+  const blocked = new Set(await findBlockedEntries(table, { ...query, entries }));
+  for (const overdue of query.findOverdue?.([...blocked]) ?? []) {
+    const stillBlocked = await findBlockedEntries(table, { ...query, ...overdue });
+    for (const entry of overdue.entries) blocked.delete(entry);
+    for (const entry of stillBlocked) blocked.add(entry);
   }
-  const waits = (entry: OutboxEntry): boolean => waiting.has(entry);
-  if (!entries.some(waits)) return entries;
-  if (lane === COMMON_LANE || isWhole) {
-    // These lanes keep the order of all their events, also between each other.
-    return entries.map((entry) => ({ ...entry, waits: waits(entry) }));
+  const isBlocked = (entry: OutboxEntry): boolean => blocked.has(entry);
+  if (!entries.some(isBlocked)) return entries;
+  if (lane === COMMON_LANE || readsAllLanes) {
+    // Flag the blocked entries instead of leaving them out. These lanes preserve the order of all their events, also
+    // across lanes.
+    return entries.map((entry) => ({ ...entry, waits: isBlocked(entry) }));
   }
-  const free = entries.filter((entry) => !waits(entry));
-  const mayFindMore = free.length === 0 && page.length === limit && limit < LARGEST_PAGE;
-  return mayFindMore ? await oldestIn(table, { ...query, limit: Math.min(8 * limit, LARGEST_PAGE) }) : free;
+  const unblocked = entries.filter((entry) => !isBlocked(entry));
+  const mayFindMore = unblocked.length === 0 && page.length === limit && limit < LARGEST_PAGE;
+  return mayFindMore
+    ? await oldestIn(table, { ...query, limit: Math.min(8 * limit, LARGEST_PAGE) })
+    : unblocked;
 }
 
 /**
- * Reads the first rows that a `WHERE` and an `ORDER BY` choose, up to the row with which the bodies reach some bytes.
- * Small events need one query. Of large events, that query returns only the sizes.
+ * Reads the first rows that the given `WHERE` and `ORDER BY` clauses select, and stops at the row with which the bodies
+ * reach `bytes`. Small events need one query. For large events, that query returns only their sizes, and a second query
+ * reads the rows that fit.
  */
 export async function readEvents(
   table: SqlTable,
-  [choice, ...values]: Statement,
+  [whereAndOrder, ...values]: Statement,
   { limit, bytes }: { readonly limit: number; readonly bytes: number },
 ): Promise<{ readonly rows: readonly Row[]; readonly isCut: boolean }> {
-  const select = (contents: string, count: number): Promise<readonly Row[]> =>
+  const select = (contentColumns: string, count: number): Promise<readonly Row[]> =>
     table.read([
-      `SELECT position, id, topic, muon_outbox.key, refused, ${contents} FROM muon_outbox ${choice} LIMIT ${
+      `SELECT position, id, topic, muon_outbox.key, refused, ${contentColumns} FROM muon_outbox ${whereAndOrder} LIMIT ${
         table.sql.limit(count)
       }`,
       ...values,
     ]);
-  const small = Math.floor(Math.min(bytes / limit, PAGE_BYTES));
-  const ifSmall = (column: string): string => `CASE WHEN length(body) <= ${small} THEN ${column} END`;
+  const maxSmallSize = Math.floor(Math.min(bytes / limit, PAGE_BYTES));
+  const ifSmall = (column: string): string => `CASE WHEN length(body) <= ${maxSmallSize} THEN ${column} END`;
   const rows = await select(
     `length(body) AS size, ${ifSmall("header")} AS header, ${ifSmall(table.sql.body)} AS body`,
     limit,
   );
   const sizes = rows.map(({ size }) => Number(size));
-  if (sizes.every((size) => size <= small)) return { rows, isCut: false };
+  if (sizes.every((size) => size <= maxSmallSize)) return { rows, isCut: false };
   const count = countUpTo(sizes, bytes);
   return { rows: await select(`header, ${table.sql.body} AS body`, count), isCut: count < rows.length };
 }
@@ -113,12 +123,13 @@ async function readPage(
   const { mark, keyIn } = table.sql;
   const values: unknown[] = [markOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
   const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
-  // In the same statement, because a service may take its event back into this lane at any time.
+  // Leave out the keys that have an event which was left for its service. This must be part of the same statement,
+  // because the service may move that event back into this lane at any time.
   conditions.push(
     `(muon_outbox.key IS NULL OR ${keyIn("muon_outbox")} NOT IN (SELECT ${
       keyIn("aside")
     } FROM muon_outbox AS aside
-    WHERE ${isLeftFor(table, query, values)} AND aside.key IS NOT NULL))`,
+    WHERE ${leftForServiceCondition(table, query, values)} AND aside.key IS NOT NULL))`,
   );
   if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
   if (except !== undefined) conditions.push(`position NOT IN (${except.map(({ order }) => order).join()})`);
@@ -138,15 +149,22 @@ async function readPage(
   }));
 }
 
-/** Returns the condition that a row for the query's broker is left to its service, and adds its parameters to `values`. */
-function isLeftFor({ sql: { mark } }: SqlTable, { broker, aliases }: PageQuery, values: unknown[]): string {
+/**
+ * Returns the SQL condition that a row for the query's broker was left for the service that wrote it. Appends the
+ * condition's parameters to `values`.
+ */
+function leftForServiceCondition(
+  { sql: { mark } }: SqlTable,
+  { broker, aliases }: PageQuery,
+  values: unknown[],
+): string {
   const patterns = [broker, ...aliases].map((name) => `${leftMarkOf({ service: "%", broker: name })} %`);
   return `${isLeft(mark)} AND (${
     patterns.map((pattern) => `refused LIKE $${values.push(pattern)}`).join(" OR ")
   })`;
 }
 
-function unskipped(
+function withoutSkipped(
   entries: readonly OutboxEntry[],
   { skip, skippedBrokers }: PageQuery,
 ): readonly OutboxEntry[] {
@@ -155,20 +173,24 @@ function unskipped(
   );
 }
 
-/** Returns the entries whose key has an earlier event in another lane, or aside. */
-async function waitingAmong(
+/**
+ * Returns the entries that are blocked, because their key has an earlier event in another lane, or an earlier event
+ * that was left for its service.
+ */
+async function findBlockedEntries(
   table: SqlTable,
   query: PageQuery & { readonly entries: readonly OutboxEntry[] },
 ): Promise<readonly OutboxEntry[]> {
-  const firstOfKey = await firstInOtherLanes(table, query);
+  const firstOfKey = await firstPositionsInOtherLanes(table, query);
   return query.entries.filter(({ event, order }) => (firstOfKey.get(event?.key) ?? Infinity) < order);
 }
 
 /**
- * Returns the position of the first event that each key of some entries has in another lane, or aside. An earlier event of a key was
- * committed before the entry was written, so this later query cannot miss it.
+ * For each key of the given entries, returns the position of its first event that is in another lane, or was left for
+ * its service. This later query cannot miss an earlier event of a key, because that event was committed before the
+ * entry was written.
  */
-async function firstInOtherLanes(
+async function firstPositionsInOtherLanes(
   table: SqlTable,
   query: PageQuery & { readonly entries: readonly OutboxEntry[] },
 ): Promise<ReadonlyMap<unknown, number>> {
@@ -176,13 +198,17 @@ async function firstInOtherLanes(
   const keyed = entries.filter(({ event }) => event?.key !== undefined);
   if (keyed.length === 0) return new Map();
   const { mark, isOneOf } = table.sql;
-  // The relay merges the common lane and that of any broker by their positions.
-  const sharesWith = lane === ANY_BROKER ? COMMON_LANE : lane;
+  // Treat the lane for any broker and the common lane as one, because the relay merges these two lanes by position.
+  const mergedLane = lane === ANY_BROKER ? COMMON_LANE : lane;
   const values: unknown[] = [String(after), keyed.at(-1)!.position];
-  const isFor = (name: string): string => `${mark} = $${values.push(markOf(name))}`;
-  const others = aliases.map(isFor);
-  if (lane !== broker) others.push(`${isFor(broker)} AND ${LANE_OF_ROW} <> $${values.push(sharesWith)}`);
-  if (sharesWith !== COMMON_LANE && table.namespace === undefined) others.push(isFor(ANY_BROKER));
+  const isForBroker = (name: string): string => `${mark} = $${values.push(markOf(name))}`;
+  const otherLaneConditions = aliases.map(isForBroker);
+  if (lane !== broker) {
+    otherLaneConditions.push(`${isForBroker(broker)} AND ${LANE_OF_ROW} <> $${values.push(mergedLane)}`);
+  }
+  if (mergedLane !== COMMON_LANE && table.namespace === undefined) {
+    otherLaneConditions.push(isForBroker(ANY_BROKER));
+  }
   const keys = [...new Set(keyed.map(({ event }) => event!.key!))];
   const hasKey = isOneOf("muon_outbox.key", keys, (value) => `$${values.push(value)}`);
   const conditions = [
@@ -190,16 +216,18 @@ async function firstInOtherLanes(
     hasKey,
     ...Array.from(skip, (topic) => `topic <> $${values.push(topic)}`),
     ...withoutBrokers(query.skippedBrokers, table.sql, values),
-    `(${others.join(" OR ")})`,
+    `(${otherLaneConditions.join(" OR ")})`,
   ];
-  // As one more alternative of the other query, this would make SQLite read past all timers.
-  const left = `${isLeftFor(table, query, values)} AND ${hasKey}`;
+  // Find the events that were left for a service with a separate `SELECT`. As another `OR` branch of the first
+  // `SELECT`, this condition would make SQLite read past all timers.
+  const leftCondition = `${leftForServiceCondition(table, query, values)} AND ${hasKey}`;
   const firstWhere = (condition: string): string =>
     `SELECT muon_outbox.key, min(position) AS position FROM muon_outbox WHERE ${condition} GROUP BY muon_outbox.key`;
   const rows = await table.read([
-    `${firstWhere(conditions.join(" AND "))} UNION ALL ${firstWhere(left)} ORDER BY position DESC`,
+    `${firstWhere(conditions.join(" AND "))} UNION ALL ${firstWhere(leftCondition)} ORDER BY position DESC`,
     ...values,
   ]);
-  // Of two rows with one key, the later row counts, which has the lower position.
+  // If a key appears in two rows, the later row overwrites the earlier. The rows are sorted in descending order, so the
+  // lower position wins.
   return new Map(rows.map(({ key, position }) => [String(key), Number(position)]));
 }

@@ -1,22 +1,23 @@
 /**
  * The rows of the table `muon_outbox`, in SQLite, PostgreSQL and MySQL.
  *
- * The column `refused` holds the mark of a row:
+ * Despite its name, the column `refused` holds the state of every row. That value is called the row's mark:
  *
- * | mark                          | the row                                                    |
- * | ----------------------------- | ---------------------------------------------------------- |
- * | `NULL`                        | is of an earlier release, or somebody asks for another try |
- * | `waits for BROKER`            | is in the lane of that broker                              |
- * | `waits for BROKER until TIME` | is not due yet                                             |
- * | `lease`                       | is no event, but the lease of a lane in PostgreSQL         |
- * | `left to SERVICE for BROKER: …` | is refused by another service, and is taken back by its own |
- * | anything else                 | is refused for that reason                                 |
+ * | mark                            | meaning                                                              |
+ * | ------------------------------- | -------------------------------------------------------------------- |
+ * | `NULL`                          | An earlier release wrote the row, or somebody has requested a retry. |
+ * | `waits for BROKER`              | The event is due, and is in the lane of that broker.                 |
+ * | `waits for BROKER until TIME`   | The event is delayed, and is not due yet.                            |
+ * | `lease`                         | The row is not an event, but the lease of a lane in PostgreSQL.      |
+ * | `left to SERVICE for BROKER: …` | Another service could not publish the event, so SERVICE will try.    |
+ * | anything else                   | The event was refused, and the mark is the reason.                   |
  *
- * Earlier releases publish only rows with `NULL`, so they send none to the wrong broker, and none early. And unlike a new
- * column or table, a mark needs no role that may change the schema. The header keeps a copy, from which a mark is restored.
+ * Earlier releases publish only rows whose mark is `NULL`, so they never send a marked row to the wrong broker, or
+ * before it is due. Unlike a new column or table, a mark needs no role that may change the schema. The row's header
+ * holds a copy of the mark, from which the mark can be restored.
  *
- * The lane of a service is a part of a broker's lane: its rows have the same mark, and a header that begins with the id of
- * the lane. So earlier releases publish them, too, and keep the order of all keys.
+ * The lane of a service is part of a broker's lane: its rows have the same mark, and a header that begins with the id
+ * of the service's lane. So earlier releases publish these rows too, and preserve the order of all keys.
  *
  * @module
  */
@@ -29,58 +30,68 @@ import type { Heir, OutboxEntry, Refusal } from "../outbox_store.ts";
 import { eventFrom, type WaitingEvent } from "../waiting_event.ts";
 import { IS_SCHEDULED } from "./tables.ts";
 
-/** A row of a result. */
+/** A row of a query result. */
 export type Row = Readonly<Record<string, unknown>>;
 
 /** A statement with `$1`, `$2`… and their values. */
 export type Statement = readonly [sql: string, ...values: unknown[]];
 
-/** Header with the mark that the row was written with. */
+/** The name of the header that holds a copy of the mark (the column `refused`) with which the row was written. */
 export const MARK_HEADER = "Micro-Outbox";
-/** Header with the time from which the event is due, in ms since the epoch. */
+/** The name of the header that holds the time from which the event is due, in ms since the epoch. */
 export const TIME_HEADER = "Micro-Outbox-Time";
-/** The mark of a lease. */
+/** The value of the column `refused` in a row that is a lease and not an event. */
 export const LEASE_MARK = "lease";
-/** How the header of a row in a service's lane begins. The id of the lane follows. */
+/** The start of the column `header` for a row in a service's lane. The id of the lane follows. */
 const LANE_PREFIX = '{"Micro-Outbox-Lane":"';
-/** The id of the lane that all services without a lane of their own share. */
+/** The id of the lane that is shared by all services that do not have their own lane. */
 export const COMMON_LANE = "";
 
-/** Whether a row has no mark. */
+/** The SQL condition that a row has no mark. */
 export const IS_UNMARKED = "refused IS NULL";
-/** Whether a row was written in a namespace. In the header, only the time follows the mark. */
+/**
+ * The SQL condition that a row was written in a namespace, which shows as `#` in the header's copy of the mark. The
+ * pattern cannot match another header, because only the time follows the mark.
+ */
 export const HAS_NAMESPACE = `header LIKE '%"${MARK_HEADER}":"%#%'`;
-/** The id of a row's lane. */
+/** The SQL expression for the id of a row's lane. */
 export const LANE_OF_ROW: string =
   `CASE WHEN substr(header, 1, ${LANE_PREFIX.length}) = '${LANE_PREFIX}' THEN substr(header, ${
     LANE_PREFIX.length + 1
   }, 16) ELSE '' END`;
 
 /**
- * Returns the condition that a row is in the lane of a parameter. With a plain `=`, PostgreSQL would expect few such rows,
- * and sort the whole backlog for each page.
+ * Returns the SQL condition that a row is in the lane that `parameter` names. The `CASE` hides the comparison from the
+ * planner. With a plain `=`, PostgreSQL would expect few matching rows, and sort the whole backlog for each page.
  */
 export function isInLane(parameter: string): string {
   return `CASE WHEN ${LANE_OF_ROW} = ${parameter} THEN 1 ELSE 0 END <> 0`;
 }
 
-/** Matches the mark of an event that is not refused: its broker, and its time. */
+/** Matches the mark of a waiting event. The groups are the broker and, for a delayed event, the due time. */
 export const MARK: RegExp = /^waits for (\S+)(?: until (\S+))?$/;
 
-/** Returns the mark of an event for a broker, which is due now or at a time. Marks of one broker sort by their time. */
+/**
+ * Returns the mark (the value of the column `refused`) for an event that waits for `broker`, and is due now or at the
+ * time `at`. The marks of one broker sort by due time.
+ */
 export function markOf(broker: string, at?: number): string {
   return `waits for ${broker}${at === undefined ? "" : ` until ${new Date(Math.ceil(at)).toISOString()}`}`;
 }
 
-/** Returns how the marks of the rows that are left to a service begin. A space and the reason follow. */
+/**
+ * Returns the prefix of the marks of rows that were left for the service that wrote them. In a mark, a space and the
+ * reason follow the prefix.
+ */
 export function leftMarkOf({ service, broker }: Heir): string {
   return `left to ${service} for ${broker}:`;
 }
 
 /**
- * Returns the condition that a row is left to its service.
+ * Returns the SQL condition that a row was left for the service that wrote it, because another service could not
+ * publish it.
  *
- * @param mark The column `refused`, compared byte by byte.
+ * @param mark The SQL expression for the column `refused`, compared byte by byte.
  */
 export function isLeft(mark: string): string {
   return `${mark} > 'left to ' AND ${mark} < 'left to!'`;
@@ -104,7 +115,7 @@ export interface EventColumns extends Readonly<Record<"id" | "topic" | "header" 
   readonly body: Uint8Array;
 }
 
-/** Returns the row for an event. */
+/** Returns the column values of the row that stores an event. */
 export function columnsOf(
   { id, topic, key, header, body, broker = ANY_BROKER, time, at, lane }: WaitingEvent,
 ): EventColumns {
@@ -114,20 +125,26 @@ export function columnsOf(
   return { id, topic, key: key ?? null, header: withLane, body, mark };
 }
 
-/** Returns the condition for the rows of a namespace that are not due yet. A valid namespace needs no quoting. */
+/**
+ * Returns the SQL condition for the delayed events of a namespace. The namespace is inserted unescaped, because a valid
+ * namespace needs no quoting.
+ */
 export function isTimerOf(namespace: string | undefined): string {
-  // The name of a broker ends with its namespace.
+  // The namespace is found in the mark, because the name of a broker ends with `#` and its namespace.
   return `${IS_SCHEDULED} AND refused ${
     namespace === undefined ? "NOT LIKE '%#%'" : `LIKE '%#${namespace} until %'`
   }`;
 }
 
-/** Returns when a row with a mark is due, in ms since the epoch; `Infinity` if the mark has no time. */
+/** Returns the due time in a row's mark, in ms since the epoch; `Infinity` if the mark has no time. */
 export function dueOf(mark: unknown): number {
   return new Date(MARK.exec(String(mark))?.[2] ?? "").getTime() || Infinity;
 }
 
-/** Returns the error for rows that the program's client has changed. */
+/**
+ * Returns the error for result rows that have an unexpected shape, because the program's database client has
+ * transformed them.
+ */
 export function oddRows(): MuonError {
   return new MuonError(
     "failed_precondition",
@@ -136,21 +153,30 @@ export function oddRows(): MuonError {
   );
 }
 
-/** Whether a query has failed with {@link oddRows}. A client's own errors are no `MuonError`. */
+/**
+ * Whether an error comes from {@link oddRows}. The status is enough to tell, because a database client's own errors are
+ * never a `MuonError`.
+ */
 export function isOddRows(error: unknown): boolean {
   return error instanceof MuonError && error.status === "failed_precondition";
 }
 
-/** Returns the statement that sets a row aside, with the reason. A damaged row has no id that could be checked. */
+/**
+ * Returns the statement that marks a row as refused, with the reason. The statement also checks the event's id, except
+ * for a damaged row, which has no id to check.
+ */
 export function refusalOf({ position, event }: OutboxEntry, { reason, leftTo, movedTo }: Refusal): Statement {
-  if (movedTo !== undefined) return moveOf(position, event!, movedTo);
+  if (movedTo !== undefined) return moveStatementOf(position, event!, movedTo);
   const update = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
   const mark = leftTo === undefined ? reason : `${leftMarkOf(leftTo)} ${reason}`;
   return event === undefined ? [update, mark, position] : [`${update} AND id = $3`, mark, position, event.id];
 }
 
-/** Returns the statement that gives a row to the lane of another broker, also in the header's copy of its mark. */
-function moveOf(position: string, { id, header }: WaitingEvent, broker: string): Statement {
+/**
+ * Returns the statement that moves a row to the lane of another broker. It also updates the copy of the mark in the
+ * header.
+ */
+function moveStatementOf(position: string, { id, header }: WaitingEvent, broker: string): Statement {
   const inHeader = (lane: string): string => `"${MARK_HEADER}":"${markOf(lane)}`;
   return [
     "UPDATE muon_outbox SET refused = $1, header = replace(header, $2, $3) WHERE position = CAST($4 AS bigint) AND id = $5",
@@ -162,7 +188,10 @@ function moveOf(position: string, { id, header }: WaitingEvent, broker: string):
   ];
 }
 
-/** Converts the column `body` from the form that a client returns. Returns `undefined` if the value is no bytes. */
+/**
+ * Converts the column `body`, in whichever type the client returns it, to a `Uint8Array`. Returns `undefined` if the
+ * value is not binary data.
+ */
 export function bytesOfBody(body: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(body)) return plainBytes(body as Uint8Array);
   // Unlike `instanceof`, this also recognizes a buffer of another realm, as in Jest.

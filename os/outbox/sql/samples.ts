@@ -9,7 +9,7 @@ import { type Expected, type Samples, type Summary, TIMERS } from "./loss_detect
 import { dueOf, isTimerOf, markOf } from "./rows.ts";
 import type { SqlTable } from "./sql_table.ts";
 
-/** Reads the samples of some tables. */
+/** Implements the sampling queries for the tables of an SQL outbox. */
 export class SqlSamples implements Samples {
   readonly #table: SqlTable;
 
@@ -19,12 +19,14 @@ export class SqlSamples implements Samples {
 
   async summary(broker: string, expected: Expected): Promise<Summary> {
     const { handledKey, handledTime, notes } = this.#table.sql;
-    const handled = "key" in expected ? `${handledKey} = $1` : `time > ${handledTime} AND ${notes.isNoNote}`;
+    const handledCondition = "key" in expected
+      ? `${handledKey} = $1`
+      : `time > ${handledTime} AND ${notes.isNoNote}`;
     const rows = await this.#table.read([
-      `SELECT refused FROM (SELECT refused ${this.#lastTimers("$2", "$3")}) AS timers
-        UNION ALL SELECT 'handled' FROM (SELECT 1 FROM muon_handled WHERE ${handled} LIMIT 1) AS handled`,
+      `SELECT refused FROM (SELECT refused ${this.#lastTimersClause("$2", "$3")}) AS timers
+        UNION ALL SELECT 'handled' FROM (SELECT 1 FROM muon_handled WHERE ${handledCondition} LIMIT 1) AS handled`,
       "key" in expected ? expected.key : expected.after,
-      ...boundsOf(broker),
+      ...timerMarkBoundsOf(broker),
     ]);
     const marks = rows.map(({ refused }) => refused);
     return {
@@ -35,8 +37,8 @@ export class SqlSamples implements Samples {
 
   async lastTimers(broker: string): Promise<readonly EventName[]> {
     const rows = await this.#table.read([
-      `SELECT id, topic ${this.#lastTimers("$1", "$2")}`,
-      ...boundsOf(broker),
+      `SELECT id, topic ${this.#lastTimersClause("$1", "$2")}`,
+      ...timerMarkBoundsOf(broker),
     ]);
     return rows.map(({ id, topic }) => ({ id: String(id), topic: String(topic) }));
   }
@@ -61,14 +63,14 @@ export class SqlSamples implements Samples {
     return row && String(row.sample);
   }
 
-  #lastTimers(lower: string, upper: string): string {
+  #lastTimersClause(lower: string, upper: string): string {
     const { mark } = this.#table.sql;
     return `FROM muon_outbox WHERE ${mark} > ${lower} AND ${mark} < ${upper} ORDER BY ${mark} DESC LIMIT ${TIMERS}`;
   }
 }
 
-/** Returns the texts between which the marks of a broker's timers sort. */
-function boundsOf(broker: string): readonly [lower: string, upper: string] {
+/** Returns the lower and upper bound between which the marks (the column `refused`) of a broker's timers sort. */
+function timerMarkBoundsOf(broker: string): readonly [lower: string, upper: string] {
   const lower = `${markOf(broker)} until `;
   return [lower, `${lower}~`];
 }

@@ -1,6 +1,6 @@
 /**
- * Lets the database leave out the events of some brokers. `LIKE` would not do: it cannot match one part between dots, and
- * SQLite ignores case in it.
+ * Builds SQL conditions that leave out the events of some brokers, by matching their topic patterns. `LIKE` cannot be
+ * used: it cannot match exactly one segment between dots, and in SQLite it ignores case.
  *
  * @module
  */
@@ -9,7 +9,10 @@ import { isPattern } from "../../../runtime/model/definition.ts";
 import type { SkippedBrokers } from "../outbox_store.ts";
 import type { Expressions } from "./sql_table.ts";
 
-/** Returns the conditions that a row is for none of some brokers, and adds their parameters to `values`. */
+/**
+ * Returns the SQL conditions that a row's topic belongs to none of the skipped brokers. Appends their parameters to
+ * `values`.
+ */
 export function withoutBrokers(
   skipped: SkippedBrokers | undefined,
   { isOneOf, indexOf }: Expressions,
@@ -18,30 +21,33 @@ export function withoutBrokers(
   if (skipped === undefined) return [];
   const parameter = (value: string): string => `$${values.push(value)}`;
   const topics = skipped.patterns.filter((topic) => !isPattern(topic));
-  const isListed = [
+  const topicConditions = [
     topics.length > 0 ? isOneOf("topic", topics, parameter) : "1 = 0",
-    ...skipped.patterns.filter(isPattern).map((pattern) => matches(pattern, indexOf, parameter)),
+    ...skipped.patterns.filter(isPattern).map((pattern) => topicMatchSql(pattern, indexOf, parameter)),
   ];
-  const isExternal = `((${isListed.join(" OR ")}) AND NOT ${matches("muon.>", indexOf, parameter)})`;
+  const isExternal = `((${topicConditions.join(" OR ")}) AND NOT ${
+    topicMatchSql("muon.>", indexOf, parameter)
+  })`;
   return [skipped.isInverted ? isExternal : `NOT ${isExternal}`];
 }
 
-/** Returns the condition that a pattern covers the topic of a row. */
-function matches(pattern: string, indexOf: string, parameter: (value: string) => string): string {
+/** Returns the SQL condition that a row's topic matches a topic pattern. */
+function topicMatchSql(pattern: string, indexOf: string, parameter: (value: string) => string): string {
   const conditions = ["1 = 1"];
   let rest = "topic";
-  // The pieces are wildcards and the texts between them. A `*` that is not the last part includes its dot.
+  // Split the pattern into wildcards and the literal text between them. A `*` that is not the last segment includes the
+  // dot after it.
   const pieces = pattern.split(/(\*\.?|(?<![^.])>$)/).filter((piece) => piece !== "");
-  for (const [at, piece] of pieces.entries()) {
+  for (const [index, piece] of pieces.entries()) {
     const dot = `${indexOf}(${rest}, '.')`;
     if (piece === ">") break;
     if (piece === "*") conditions.push(`${dot} = 0`);
     else if (piece === "*.") {
       conditions.push(`${dot} > 0`);
       rest = `substr(${rest}, ${dot} + 1)`;
-    } else if (at === pieces.length - 1) conditions.push(`${rest} = ${parameter(piece)}`);
+    } else if (index === pieces.length - 1) conditions.push(`${rest} = ${parameter(piece)}`);
     else {
-      // The database measures the text, because MySQL counts bytes, and the others count characters.
+      // Let the database compute the length, because MySQL counts bytes, and the other databases count characters.
       const text = parameter(piece);
       conditions.push(`substr(${rest}, 1, length(${text})) = ${text}`);
       rest = `substr(${rest}, length(${text}) + 1)`;

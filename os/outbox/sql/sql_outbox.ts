@@ -1,5 +1,6 @@
 /**
- * What the outboxes in SQLite, PostgreSQL and MySQL share, as their relays use them. `rows.ts` describes the rows.
+ * The relay-side logic that the outboxes in SQLite, PostgreSQL and MySQL share. `rows.ts` describes the rows, and the
+ * "mark" that the column `refused` holds.
  *
  * @module
  */
@@ -44,72 +45,91 @@ import { SqlSamples } from "./samples.ts";
 import { type Expressions, PAGE, type SqlTable, type Update, updateAll } from "./sql_table.ts";
 import type { Writer } from "./writer.ts";
 
-/** The pause between two checks of the tables and their rows: `least` ms, and so many times the wait for a connection. */
-const INSPECTION = { least: 5_000, times: 20 };
+/**
+ * The interval between two checks of the tables and their rows: `least` ms, plus `times` times the current wait for a
+ * connection.
+ */
+const INSPECTION_INTERVAL = { least: 5_000, times: 20 };
 
-/** The owner of a broker's lease while its lanes are published. No earlier release has this name. */
+/**
+ * The owner name in a broker's shared lease while relays publish the broker's lanes. No process of an earlier release
+ * uses this name.
+ */
 export const ALL_LANES = "lanes";
 
-/** What an outbox uses of its process. */
+/** What an SQL outbox needs from its process. */
 export interface SqlOutboxOptions {
   /** The clock of the process. */
   readonly clock: Clock;
-  /** Gets losses and warnings about the set-up. */
+  /** Logs lost data, and warnings about the set-up. */
   readonly log: Logger;
-  /** Lets other work run. */
+  /** Used to yield to the event loop, so that other work can run. */
   readonly platform: Pick<Platform, "endOfTurn">;
-  /** The namespace of the process. Others may use the same tables. */
+  /** The namespace of the process. Other namespaces may use the same tables. */
   readonly namespace: string | undefined;
-  /** Any text that no other process uses. */
+  /** The name under which this process holds leases: any string that no other process uses. */
   readonly owner: string;
   /** Returns the name of the process's broker. */
   readonly brokerName: () => string;
-  /** That broker, if it can have an id. @default {only its name identifies it} */
+  /** The process's broker, if that kind of broker can have an id. @default {only its name identifies the broker} */
   readonly broker?: OwnBroker | undefined;
   /** The names of the process's services. */
   readonly services: readonly string[];
-  /** Those of these services that write to a lane of their own. @default {none} */
+  /** The names of the services that write to their own lane. @default {none} */
   readonly withLanes?: readonly string[];
-  /** Checks the client before its first statement. @default {the client is trusted} */
+  /** Tests the database client before the first statement. @default {the client is not tested} */
   readonly trial?: ClientTrial | undefined;
-  /** The program's database, which the trial names if it refuses the client. @default {the client has no name} */
+  /**
+   * The program's database object, which the error message describes if the client fails its test.
+   * @default {the message does not name the client}
+   */
   readonly database?: unknown;
   /** Starts a relay for the lane of a service. The relay runs until the outbox closes. */
   readonly startRelay: (lane: RelaySource) => void;
 }
 
 /**
- * The leases that a relay needs. Earlier releases publish all events of a broker under the broker's lease. So the relays
- * of the broker's lanes share that lease, under the name {@link ALL_LANES}, and each has a lease of its own lane.
+ * The two leases that a relay needs to publish a lane. Earlier releases publish all events of a broker under one lease
+ * for that broker. To exclude them, the relays of all the broker's lanes hold that lease together, under the owner name
+ * {@link ALL_LANES}. Each relay also holds an exclusive lease for its own lane.
  */
 export interface LaneLease {
-  /** The name of the lease that only one process has. It begins with `shared` and a space. */
+  /**
+   * The name of the lane's exclusive lease, which only one process holds. It begins with the value of `shared` and a
+   * space.
+   */
   readonly own: string;
-  /** The name of the broker's lease, which ends with the last lease of its lanes. @default {there is none} */
+  /**
+   * The name of the broker's shared lease, which is released together with the last lease of its lanes.
+   * @default {there is no shared lease}
+   */
   readonly shared?: string;
 }
 
-/** The marks that {@link SqlOutbox.admit} works with. */
+/** The marks for {@link SqlOutbox.admit}: timers with a mark above `after` and up to `due` get the mark `lane`. */
 export type AdmittedMarks = Readonly<Record<"lane" | "after" | "due", string>>;
 
-/** The common lane of an outbox in SQL. It starts further relays for the lanes of services. */
+/**
+ * The base class of the outboxes in SQL databases. It is the relay source for the common lane, and starts further
+ * relays for the lanes of services.
+ */
 export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   readonly namespace: string | undefined;
   readonly sql: Expressions;
   readonly largestPage: number = LARGEST_PAGE;
-  /** Must be told of missing tables. */
+  /** Detects lost data. Subclasses must report missing tables to it. */
   protected readonly losses: LossDetector;
   readonly #options: SqlOutboxOptions;
   readonly #ownLanes: readonly string[];
-  readonly #finder: LaneFinder;
+  readonly #laneFinder: LaneFinder;
   readonly #aliases: BrokerAliases;
-  /** What wakes each relay, by the id of its lane. */
-  readonly #watchers = new Map<string, () => void>();
-  #adopted = false;
-  /** The last check of the tables, unless something has failed since. */
+  /** The callbacks that wake the relays, by lane id. */
+  readonly #wakeByLane = new Map<string, () => void>();
+  #hasMarkedOldRows = false;
+  /** The promise of the last check of the tables. It is cleared after a failure, so that the tables are checked again. */
   #prepared: Promise<void> | undefined;
   /** When the tables were last inspected, on the steady clock. */
-  #inspected: number;
+  #inspectedAt: number;
 
   constructor(expressions: Expressions, options: SqlOutboxOptions) {
     const { clock } = options;
@@ -118,20 +138,20 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     this.losses = new LossDetector(new SqlSamples(this), options);
     this.#options = options;
     this.#ownLanes = options.withLanes?.map(laneOf) ?? [];
-    this.#finder = new LaneFinder(this, {
+    this.#laneFinder = new LaneFinder(this, {
       clock,
       own: this.#ownLanes,
       onInterest: (lane) => this.#startRelayOf(lane),
     });
     this.#aliases = new BrokerAliases(this, options);
-    this.#inspected = clock.now();
+    this.#inspectedAt = clock.now();
   }
 
   abstract readonly wait: number | undefined;
   /**
    * Returns a writer for one call within a transaction of the program.
    *
-   * @throws {TypeError} If the value is no transaction.
+   * @throws {TypeError} If the value is not a transaction.
    */
   abstract writerIn(transaction: unknown): Writer;
   /** Resolves if the tables exist, and a transaction could add an event. */
@@ -144,27 +164,40 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   abstract noteChangeOf(timer: EventName): Promise<void>;
   abstract noteId(broker: string, id: string): Promise<void>;
   /**
-   * Deletes the published rows, and marks the refused rows. Must find a row by its position and its id. After the table was
-   * emptied or restored, a new event may have the same position.
+   * Deletes the published rows, and marks the refused rows. An implementation must match each row by both position and
+   * id, because after the table was emptied or restored, a new event may have the same position.
    */
-  protected abstract remove(relayed: Relayed): Promise<void>;
-  /** Takes or renews both leases, the shared lease first. Returns `false` if another process has either. */
+  protected abstract remove(outcome: Relayed): Promise<void>;
+  /**
+   * Takes or renews both leases of a lane, the shared lease first. Returns `false` if another process holds either
+   * lease.
+   */
   protected abstract take(lease: LaneLease, ms: number): Promise<boolean>;
-  /** Ends the own lease, and the shared lease unless another lane is being published. */
+  /**
+   * Releases the lane's own lease. Also releases the broker's shared lease, unless another lane of that broker is still
+   * being published.
+   */
   protected abstract free(lease: LaneLease): Promise<void>;
-  /** As {@link TrialSubject.echo}. It writes nothing, and runs outside the program's transactions. */
+  /**
+   * Selects the given text and bytes back from the database, to test the client: see {@link TrialSubject.echo}. It
+   * writes nothing, and runs outside the program's transactions.
+   */
   protected abstract echo(text: string, bytes: Uint8Array): unknown;
-  /** Checks the format of the tables, creates those that are missing, and repairs what a restore may leave behind. */
+  /**
+   * Checks the format of the tables, creates missing tables, and repairs the inconsistencies that restoring a backup
+   * can cause.
+   */
   protected abstract repair(): Promise<void>;
   /**
-   * Marks a page of the oldest rows that have no mark, unless an earlier release is publishing them. Returns their number.
+   * Sets the mark on a page of the oldest unmarked rows, so that this release publishes them. Does nothing while an
+   * earlier release is publishing them. Returns the number of marked rows.
    *
-   * @param where A condition that only rows without a mark meet.
+   * @param where An SQL condition that only unmarked rows meet.
    */
   protected abstract adopt(where: string): Promise<number>;
   /**
-   * Moves a batch of the rows with marks after `after` and up to `due` to the end of `lane`, in the order of the marks.
-   * Returns their number.
+   * Moves a batch of due timers to the end of `lane`, in order of their due times, and returns their number. The due
+   * timers are the rows whose mark is above `after` and up to `due`.
    */
   protected abstract admit(marks: AdmittedMarks): Promise<number>;
 
@@ -177,46 +210,47 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
 
   async look(broker: string): Promise<Found> {
     const { clock } = this.#options;
-    const inspects = clock.now() - this.#inspected >= INSPECTION.least + INSPECTION.times * (this.wait ?? 0);
+    const isInspectionDue = clock.now() - this.#inspectedAt >=
+      INSPECTION_INTERVAL.least + INSPECTION_INTERVAL.times * (this.wait ?? 0);
     return await this.needingTables(async () => {
-      if (inspects) {
-        this.#inspected = clock.now();
+      if (isInspectionDue) {
+        this.#inspectedAt = clock.now();
         this.#prepared = undefined;
         await this.prepare();
       }
       await this.#aliases.update({ publishes: true });
-      let found = await this.#findLanes(broker);
-      if (inspects || this.losses.isOutdated(found.next)) await this.losses.check(broker);
-      for (const alias of this.#aliases.names) found = await this.#withAlias(found, alias);
-      return found;
+      let pollResult = await this.#findLanes(broker);
+      if (isInspectionDue || this.losses.isOutdated(pollResult.next)) await this.losses.check(broker);
+      for (const alias of this.#aliases.names) pollResult = await this.#addAliasLane(pollResult, alias);
+      return pollResult;
     });
   }
 
   lease(lane: string, ms: number): Promise<boolean> {
-    return this.take(this.#leaseOfFound(lane), ms);
+    return this.take(this.#leaseOfPolledLane(lane), ms);
   }
 
   release(lane: string): Promise<void> {
-    return this.free(this.#leaseOfFound(lane));
+    return this.free(this.#leaseOfPolledLane(lane));
   }
 
   oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]> {
-    const own = this.#options.brokerName();
-    const broker = lane === ANY_BROKER ? own : lane;
-    const aliases = [own, ...this.#aliases.names].filter((name) => name !== broker);
-    return this.page({ broker, aliases, lane: lane === own ? COMMON_LANE : lane, skip, ...page });
+    const ownBroker = this.#options.brokerName();
+    const broker = lane === ANY_BROKER ? ownBroker : lane;
+    const aliases = [ownBroker, ...this.#aliases.names].filter((name) => name !== broker);
+    return this.page({ broker, aliases, lane: lane === ownBroker ? COMMON_LANE : lane, skip, ...page });
   }
 
-  notedIds(own: string): Promise<ReadonlyMap<string, string>> {
-    return notedIdsIn(this, own);
+  notedIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
+    return notedIdsIn(this, ownBroker);
   }
 
-  settle(relayed: Relayed): Promise<void> {
-    return this.remove(relayed);
+  settle(outcome: Relayed): Promise<void> {
+    return this.remove(outcome);
   }
 
-  watch(changed: () => void): void {
-    this.#watchers.set(COMMON_LANE, changed);
+  watch(onChange: () => void): void {
+    this.#wakeByLane.set(COMMON_LANE, onChange);
   }
 
   async backlog(): Promise<Backlog> {
@@ -238,14 +272,17 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     await this.prepare();
     while (from === ANY_BROKER && await this.adopt(IS_UNMARKED) === PAGE) await this.pause();
     const moved = await moveEvents(this, { from, to });
-    if (to === ANY_BROKER) await this.#unmark();
+    if (to === ANY_BROKER) await this.#unmarkAnyBrokerRows();
     return moved;
   }
 
-  /** Leaves the rows of earlier releases as they were: only such processes may be left. */
+  /**
+   * Removes the marks that this process set on rows of earlier releases, because only processes of those releases may
+   * remain to publish them.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#watchers.clear();
-    if (this.#adopted) await this.#unmark();
+    this.#wakeByLane.clear();
+    if (this.#hasMarkedOldRows) await this.#unmarkAnyBrokerRows();
   }
 
   /** Returns the oldest events of a lane. */
@@ -253,17 +290,23 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     return oldestIn(this, query);
   }
 
-  /** Notes that this process has added events to a transaction. Call {@link SqlOutbox.changed} when that may be over. */
+  /**
+   * Records that this process has added events to a transaction, so that their lanes are searched. Call
+   * {@link SqlOutbox.changed} when the transaction may have been committed.
+   */
   protected expect(events: readonly WaitingEvent[]): void {
-    for (const lane of new Set(events.map(({ lane = COMMON_LANE }) => lane))) this.#finder.expect(lane);
+    for (const lane of new Set(events.map(({ lane = COMMON_LANE }) => lane))) this.#laneFinder.expect(lane);
   }
 
   /** Wakes the relays, because an event may have been committed. */
   protected changed(): void {
-    for (const wake of this.#watchers.values()) wake();
+    for (const wake of this.#wakeByLane.values()) wake();
   }
 
-  /** Runs statements after whose failure the tables must be checked again, because they may be gone. */
+  /**
+   * Runs statements that need the tables. If they fail other than by a timeout, the tables are checked again before
+   * their next use, because they may have been dropped.
+   */
   protected async needingTables<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work();
@@ -285,57 +328,73 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
 
   async #findLanes(broker: string): Promise<Found> {
     const { clock, services } = this.#options;
-    // A mark hides a row from earlier releases, and a process in a namespace would not publish it in their place.
+    // In a namespace, take over only unmarked rows that were written in a namespace. A mark would hide any other row
+    // from earlier releases, and this process would not publish it instead.
     const adoptable = this.namespace === undefined ? IS_UNMARKED : `${IS_UNMARKED} AND ${HAS_NAMESPACE}`;
     let overview = await readOverview(this, { broker, adoptable, services });
-    const { hasUnmarked, next, heirs } = overview;
+    const { hasUnmarked, next: nextDueAt, heirs: servicesWithLeftEvents } = overview;
     const [lane, now] = [markOf(broker), Math.floor(clock.wall())];
-    let admitted = 0;
-    if (hasUnmarked || next <= now || heirs.length > 0) {
-      this.#adopted ||= hasUnmarked;
+    let enqueuedCount = 0;
+    if (hasUnmarked || nextDueAt <= now || servicesWithLeftEvents.length > 0) {
+      this.#hasMarkedOldRows ||= hasUnmarked;
       if (hasUnmarked) await this.adopt(adoptable);
-      if (next <= now) {
-        admitted = await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now) });
+      if (nextDueAt <= now) {
+        enqueuedCount = await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now) });
       }
-      for (const service of heirs) await this.#takeBack(leftMarkOf({ service, broker }), lane);
-      for (const own of [COMMON_LANE, ...this.#ownLanes]) this.#finder.expect(own);
-      for (const own of this.#ownLanes) this.#watchers.get(own)?.();
-      if (admitted === BATCH) await this.pause();
+      for (const service of servicesWithLeftEvents) {
+        await this.#reclaimLeftRows(leftMarkOf({ service, broker }), lane);
+      }
+      for (const ownLane of [COMMON_LANE, ...this.#ownLanes]) this.#laneFinder.expect(ownLane);
+      for (const ownLane of this.#ownLanes) this.#wakeByLane.get(ownLane)?.();
+      if (enqueuedCount === BATCH) await this.pause();
       overview = await readOverview(this, { broker, adoptable, services });
     }
-    const { head, hasShared } = overview;
-    await this.#finder.found(broker, head);
+    const { head, hasShared: hasAnyBrokerEvents } = overview;
+    await this.#laneFinder.found(broker, head);
     const hasCommon = head !== undefined &&
-      (head.lane === COMMON_LANE || await this.#finder.hasEvents(broker, COMMON_LANE));
-    // Events for any broker were written without a namespace.
-    const takesShared = hasShared && this.namespace === undefined;
+      (head.lane === COMMON_LANE || await this.#laneFinder.hasEvents(broker, COMMON_LANE));
+    // Only a process without a namespace publishes the events for any broker, because those events were written without
+    // a namespace.
+    const publishesAnyBrokerLane = hasAnyBrokerEvents && this.namespace === undefined;
     return {
-      lanes: [...takesShared ? [ANY_BROKER] : [], ...hasCommon ? [broker] : []],
+      lanes: [...publishesAnyBrokerLane ? [ANY_BROKER] : [], ...hasCommon ? [broker] : []],
       next: overview.next,
-      hasMoreDue: admitted > 0 && overview.next <= now,
+      hasMoreDue: enqueuedCount > 0 && overview.next <= now,
     };
   }
 
-  /** Adds the events under another name of the broker, as one lane. They keep that name, which other processes may use. */
-  async #withAlias(found: Found, broker: string): Promise<Found> {
+  /**
+   * Adds the lane of one of the broker's aliases to a poll result, if its events are overdue. All events of the alias
+   * count as one lane. They keep the alias in their mark, because other processes may use that name.
+   */
+  async #addAliasLane(pollResult: Found, broker: string): Promise<Found> {
     const { clock, services } = this.#options;
-    const { head, next, heirs } = await readOverview(this, { broker, adoptable: "1 = 0", services });
+    const { head, next: nextDueAt, heirs: servicesWithLeftEvents } = await readOverview(this, {
+      broker,
+      adoptable: "1 = 0",
+      services,
+    });
     const [lane, now] = [markOf(broker), Math.floor(clock.wall())];
-    const admitted = next <= now - OVERDUE
+    const enqueuedCount = nextDueAt <= now - OVERDUE
       ? await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now - OVERDUE) })
       : 0;
-    for (const service of heirs) await this.#takeBack(leftMarkOf({ service, broker }), lane);
+    for (const service of servicesWithLeftEvents) {
+      await this.#reclaimLeftRows(leftMarkOf({ service, broker }), lane);
+    }
     const since = head === undefined ? Infinity : await timeOf(this, head.position) ?? -Infinity;
-    const isOverdue = admitted > 0 || since <= now - OVERDUE;
+    const isOverdue = enqueuedCount > 0 || since <= now - OVERDUE;
     return {
-      ...found,
-      lanes: isOverdue ? [...found.lanes, broker] : found.lanes,
-      next: Math.min(found.next, Math.min(next, isOverdue ? Infinity : since) + OVERDUE),
+      ...pollResult,
+      lanes: isOverdue ? [...pollResult.lanes, broker] : pollResult.lanes,
+      next: Math.min(pollResult.next, Math.min(nextDueAt, isOverdue ? Infinity : since) + OVERDUE),
     };
   }
 
-  /** Returns the rows that another service has left to a service of this process to their lane. */
-  #takeBack(leftMark: string, lane: string): Promise<number> {
+  /**
+   * Moves rows back into their lane if another service could not publish them and left them for a service of this
+   * process.
+   */
+  #reclaimLeftRows(leftMark: string, lane: string): Promise<number> {
     const { mark } = this.sql;
     return this.updatePage({
       set: "refused = $1",
@@ -345,9 +404,9 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   }
 
   #startRelayOf(lane: string): void {
-    if (this.#watchers.has(lane)) return;
+    if (this.#wakeByLane.has(lane)) return;
     const { brokerName, startRelay } = this.#options;
-    this.#watchers.set(lane, () => {});
+    this.#wakeByLane.set(lane, () => {});
     const wait = (): number | undefined => this.wait;
     startRelay({
       get wait(): number | undefined {
@@ -357,17 +416,17 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
       prepare: () => this.prepare(),
       look: async (broker) => {
         await this.#aliases.update({ publishes: true });
-        return { lanes: await this.#finder.hasEvents(broker, lane) ? [lane] : [], next: Infinity };
+        return { lanes: await this.#laneFinder.hasEvents(broker, lane) ? [lane] : [], next: Infinity };
       },
       lease: (_, ms) => this.take(this.#leaseOf(lane), ms),
       release: () => this.free(this.#leaseOf(lane)),
       oldest: (_, skip, page) =>
         this.page({ broker: brokerName(), aliases: this.#aliases.names, lane, skip, ...page }),
-      settle: (relayed) => {
-        if (relayed.published.length > 0) this.#finder.published(lane);
-        return this.remove(relayed);
+      settle: (outcome) => {
+        if (outcome.published.length > 0) this.#laneFinder.published(lane);
+        return this.remove(outcome);
       },
-      watch: (changed) => void this.#watchers.set(lane, changed),
+      watch: (onChange) => void this.#wakeByLane.set(lane, onChange),
     });
   }
 
@@ -376,13 +435,16 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     return { shared: broker, own: `${broker} ${lane || "common"}` };
   }
 
-  /** Returns the leases for a lane that {@link SqlOutbox.look} has found. That of an alias excludes all its processes. */
-  #leaseOfFound(lane: string): LaneLease {
+  /**
+   * Returns the leases for a lane that {@link SqlOutbox.look} has found. For an alias, this is an exclusive lease on
+   * the whole broker name, which locks out all processes that use that name.
+   */
+  #leaseOfPolledLane(lane: string): LaneLease {
     const isCommon = lane !== ANY_BROKER && lane === this.#options.brokerName();
     return isCommon ? this.#leaseOf(COMMON_LANE) : { own: lane };
   }
 
-  #unmark(): Promise<number> {
+  #unmarkAnyBrokerRows(): Promise<number> {
     return updateAll(this, {
       set: "refused = NULL",
       where: `${this.sql.mark} = $1`,

@@ -1,5 +1,5 @@
 /**
- * What the parts that all SQL outboxes share need of a database.
+ * The interface through which the code that all SQL outboxes share accesses a specific database.
  *
  * @module
  */
@@ -7,68 +7,89 @@
 import type { EventName } from "../outbox_entries.ts";
 import type { Row, Statement } from "./rows.ts";
 
-/** Number of rows that one statement changes or counts. */
+/** The maximum number of rows that one statement changes or counts. */
 export const PAGE = 1_000;
 
-/** A change of the rows that meet a condition, with the values of its `$1`, `$2`… */
+/** An `UPDATE` of the rows of `muon_outbox` that meet a condition. */
 export interface Update {
-  /** The assignments. */
+  /** The assignments of the `SET` clause. */
   readonly set: string;
-  /** The condition, which no changed row meets. */
+  /** The `WHERE` condition. A row must no longer meet it after the update, because the update is repeated page by page. */
   readonly where: string;
-  /** The values. */
+  /** The values of the parameters `$1`, `$2`… */
   readonly values: readonly unknown[];
 }
 
-/** The statements that note the ids of brokers. */
+/** The statements that store and read the ids of brokers. */
 export interface NoteStatements {
-  /** The condition that a row of `muon_handled` is no note. */
+  /** The SQL condition that a row of `muon_handled` does not store a broker's id. */
   readonly isNoNote: string;
-  /** Returns the query for the id that is noted for a broker, as the column `id`. */
+  /** Returns the query that selects a broker's stored id, as the column `id`. */
   select(broker: string): Statement;
-  /** Returns the statements that note an id, in place of any other. */
+  /** Returns the statements that store a broker's id, and replace any id that was stored before. */
   replace(broker: string, id: string): readonly Statement[];
 }
 
-/** The expressions that differ between databases. */
+/** The SQL expressions that differ between databases. */
 export interface Expressions {
-  /** The column `refused`, compared byte by byte. */
+  /** The expression for a row's mark: the column `refused`, compared byte by byte. */
   readonly mark: string;
-  /** The column `body`, in the form that `read` turns into bytes. */
+  /** The expression for the column `body`, in the format that {@link SqlTable.read} converts to bytes. */
   readonly body: string;
-  /** When a row of `muon_outbox` was inserted, in ms since the epoch, or `NULL`. */
+  /**
+   * The expression for the time at which a row of `muon_outbox` was inserted, in ms since the epoch. It is `NULL` if
+   * the database does not store that time.
+   */
   readonly inserted: string;
-  /** The first column of the key of `muon_handled`. */
+  /** The first column of the primary key of `muon_handled`. */
   readonly handledKey: string;
-  /** The time $1, given in ms since the epoch, in the form of the column `time` of `muon_handled`. */
+  /**
+   * The expression that converts $1, a time in ms since the epoch, to the format of the column `time` of
+   * `muon_handled`.
+   */
   readonly handledTime: string;
-  /** The name of the function that finds its second argument in its first. It counts from 1, and returns 0 for none. */
+  /**
+   * The name of the SQL function that returns the position of its second argument in its first argument. It counts from
+   * 1, and returns 0 if there is no match.
+   */
   readonly indexOf: string;
-  /** The statements for the ids of brokers. */
+  /** The statements that store and read the ids of brokers. */
   readonly notes: NoteStatements;
-  /** Returns a column `key` in a form for which `IN` runs its subquery only once. */
+  /**
+   * Returns an expression for the column `key` of a table, chosen so that the database runs the subquery of an `IN` on
+   * it only once.
+   */
   keyIn(table: string): string;
-  /** Returns the value of a `LIMIT` for the first rows of an index. */
+  /** Returns the expression to write after `LIMIT` in a query that reads the first rows of an index. */
   limit(count: number): string;
-  /** Returns the condition that a column has one of some texts. `parameter` returns the `$1`, `$2`… for a value. */
+  /**
+   * Returns the SQL condition that a column equals one of `texts`. The callback `parameter` registers a value, and
+   * returns its placeholder, such as `$1`.
+   */
   isOneOf(column: string, texts: readonly string[], parameter: (value: string) => string): string;
 }
 
-/** The tables of an outbox, outside of the program's transactions. */
+/** Access to the tables of an outbox, outside of the program's transactions. */
 export interface SqlTable {
-  /** The namespace of the process. Others may use the same tables. */
+  /** The namespace of the process. Other namespaces may use the same tables. */
   readonly namespace: string | undefined;
-  /** The expressions of this database. */
+  /** The SQL expressions for this kind of database. */
   readonly sql: Expressions;
   /** Runs a query. */
   read(statement: Statement): Promise<readonly Row[]>;
-  /** Changes a page of rows. Returns their number. */
+  /** Applies an update to at most one page of rows. Returns the number of changed rows. */
   updatePage(update: Update): Promise<number>;
   /** Lets other work run between two pages. */
   pause(): Promise<void> | void;
-  /** Returns a value that changes whenever muon cancels or replaces a timer; `undefined` if there is no note of that. */
+  /**
+   * Returns a value that changes whenever muon cancels or replaces the timer; `undefined` if no such change is
+   * recorded.
+   */
   lastChangeOf(timer: EventName): Promise<string | undefined>;
-  /** Changes what `lastChangeOf` returns, so that no relay takes the timer for lost. */
+  /**
+   * Records that muon has changed a timer. This changes the result of `lastChangeOf`, so that no relay mistakes the
+   * timer for lost.
+   */
   noteChangeOf(timer: EventName): Promise<void>;
 }
 
@@ -81,11 +102,11 @@ export function pageUpdateOf({ set, where, values }: Update, { mark }: Expressio
   ];
 }
 
-/** Repeats an update until it changes less than a page. Returns the number of all rows. */
+/** Repeats an update until it changes less than a full page. Returns the total number of changed rows. */
 export async function updateAll(table: SqlTable, update: Update): Promise<number> {
   for (let total = 0;; await table.pause()) {
-    const length = await table.updatePage(update);
-    total += length;
-    if (length < PAGE) return total;
+    const changedCount = await table.updatePage(update);
+    total += changedCount;
+    if (changedCount < PAGE) return total;
   }
 }

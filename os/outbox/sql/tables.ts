@@ -9,7 +9,10 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 /** A kind of SQL database. */
 export type Dialect = "postgres" | "mysql" | "sqlite";
 
-/** Whether a row is not due yet. Statements and their index must have the same text. */
+/**
+ * The SQL condition that a row is a delayed event. Queries and the partial index must use exactly the same text, or the
+ * database does not use the index.
+ */
 export const IS_SCHEDULED = "refused LIKE 'waits for % until %'";
 /** The column `refused` in PostgreSQL, compared byte by byte. */
 export const POSTGRES_MARK = 'refused COLLATE "C"';
@@ -27,7 +30,8 @@ const TABLES: Readonly<Record<Dialect, Readonly<Record<string, string>>>> = {
     muon_handled: `(
   event text, handler text, time timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (event, handler))`,
   },
-  // `muon_outbox` comes last, because earlier releases look for no other table.
+  // `muon_outbox` is created last, because earlier releases check only for that table, and then assume that the others
+  // exist.
   mysql: {
     muon_handled: `(
   name BINARY(64) PRIMARY KEY, time BIGINT NOT NULL, INDEX (time)) ${MYSQL_OPTIONS}`,
@@ -49,7 +53,7 @@ const TABLES: Readonly<Record<Dialect, Readonly<Record<string, string>>>> = {
   },
 };
 
-/** The indexes of `muon_outbox` that are no part of its definition. */
+/** The statements for the indexes of `muon_outbox` that are not part of its `CREATE TABLE`. */
 export const INDEXES: Readonly<Record<Dialect, readonly string[]>> = {
   postgres: postgresIndexes("CREATE INDEX"),
   mysql: [],
@@ -75,8 +79,8 @@ export function tableNames(dialect: Dialect): readonly string[] {
 /**
  * Returns the statements that create an outbox's tables and their indexes, unless they exist.
  *
- * @param names Which tables. By default, all.
- * @param prefix A schema with its dot.
+ * @param names The tables to create. By default, all tables.
+ * @param prefix The schema name followed by a dot, to put before each table name.
  */
 export function outboxTables(
   dialect: Dialect,
@@ -87,7 +91,10 @@ export function outboxTables(
   return names.includes("muon_outbox") ? [...tables, ...INDEXES[dialect]] : tables;
 }
 
-/** Returns the error for missing tables that the account may not create. A migration may still bring them. */
+/**
+ * Returns the error for missing tables that the database account may not create. Its status is `unavailable`, because a
+ * migration may still create them.
+ */
 export function mayNotCreate(dialect: Dialect, missing: readonly string[], schema = "public"): MuonError {
   const flag = schema === "public" ? "" : ` --schema ${schema}`;
   return new MuonError(

@@ -1,5 +1,5 @@
 /**
- * The readiness check of an outbox on a server.
+ * The readiness check of an outbox in a database server.
  *
  * @module
  */
@@ -8,12 +8,15 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, waitAtMost } from "../../../runtime/system/clock.ts";
 import { type BorrowedPool, isLate } from "./borrowed_pool.ts";
 
-/** How long a check waits for its statement before it asks whether the pool is just busy, in ms. */
-const PATIENCE = 300;
-/** How old the database's last answer may be in a pool without a wait, in ms. An idle relay polls more often. */
-const RECENT = 2_500;
+/** How long a check waits for its statement before it considers that the pool may just be busy, in ms. */
+const CHECK_WAIT_TIME = 300;
+/**
+ * The maximum age of the database's last response for the database to count as responsive, in ms. Twice the pool's
+ * current wait is added. Even an idle relay polls more often than this.
+ */
+const MAX_RESPONSE_AGE = 2_500;
 
-/** Returns the error for an outbox to which a transaction could add no event. */
+/** Returns the error which says that the outbox is not writable. A timeout error is returned unchanged. */
 export function notWritable(cause: unknown): unknown {
   if (isLate(cause)) return cause;
   const detail = `The outbox cannot be written: ${MuonError.from(cause).detail}`;
@@ -21,8 +24,9 @@ export function notWritable(cause: unknown): unknown {
 }
 
 /**
- * Checks that the outbox can be written. At a peak, the check waits for a connection like every caller, on all nodes at
- * once. That must not take the nodes out of service. So while the database answers others, the last result counts.
+ * Checks that the outbox can be written. Under peak load, the check waits for a connection like any other caller, on
+ * all nodes at once. That wait must not take the nodes out of service. So the last result stays valid while the
+ * database responds to other statements.
  */
 export class WriteCheck {
   readonly #pool: Pick<BorrowedPool<unknown>, "wait" | "lastAnswer">;
@@ -31,7 +35,10 @@ export class WriteCheck {
   #running: Promise<void> | undefined;
   #hasPassed = false;
 
-  /** `write` runs an `INSERT` of no row. It fails on a standby, without the privilege, and without the table. */
+  /**
+   * `write` must run an `INSERT` of no rows. That statement fails on a standby server, without the privilege to insert,
+   * and without the table.
+   */
   constructor(
     pool: Pick<BorrowedPool<unknown>, "wait" | "lastAnswer">,
     { clock, write }: { readonly clock: Clock; readonly write: () => Promise<unknown> },
@@ -43,20 +50,23 @@ export class WriteCheck {
 
   /** @throws {MuonError} `unavailable` or `deadline_exceeded`, if the outbox cannot be written. */
   async run(): Promise<void> {
-    const running = this.#running ??= this.#ask().finally(() => this.#running = undefined);
+    const running = this.#running ??= this.#tryWrite().finally(() => this.#running = undefined);
     if (this.#hasPassed && !this.#clock.virtual) {
-      await waitAtMost(this.#clock, PATIENCE, running.catch(() => {}));
-      if (this.#hasPassed && this.#clock.now() - this.#pool.lastAnswer < RECENT + 2 * this.#pool.wait) return;
+      await waitAtMost(this.#clock, CHECK_WAIT_TIME, running.catch(() => {}));
+      if (
+        this.#hasPassed && this.#clock.now() - this.#pool.lastAnswer < MAX_RESPONSE_AGE + 2 * this.#pool.wait
+      ) return;
     }
     await running;
   }
 
-  async #ask(): Promise<void> {
+  async #tryWrite(): Promise<void> {
     try {
       await this.#write();
       this.#hasPassed = true;
     } catch (error) {
-      // A late answer says nothing about the right to write. If the database is silent, `run` notices that.
+      // Keep the last result after a timeout, which says nothing about the permission to write. If the database has
+      // stopped responding, `run` detects that.
       if (!isLate(error)) this.#hasPassed = false;
       throw error;
     }

@@ -1,5 +1,5 @@
 /**
- * What an outbox in SQL does within one transaction of the program.
+ * The operations of an SQL outbox within one transaction of the program.
  *
  * @module
  */
@@ -11,21 +11,24 @@ import type { Claim } from "./handled.ts";
 
 /** An event that is about to be stored. */
 export interface NewEvent extends WaitingEvent {
-  /** Whether it is an event for later whose id the program has chosen. Only such an event can replace another. */
+  /** Whether this is a delayed event whose id the program has chosen. Only such an event can replace an earlier event. */
   readonly isNamedTimer: boolean;
 }
 
-/** Writes within a transaction. In SQLite, the methods return their results at once. */
+/** Writes to the outbox within a transaction. In SQLite, the methods are synchronous. */
 export interface Writer {
   /** Adds events in their order. Events with the same key are published in the order of their commits. */
   add(events: readonly NewEvent[]): Promise<void> | void;
-  /** Deletes an event that is not due yet. Returns whether there was one. */
+  /** Deletes a delayed event that is not due yet. Returns whether there was such an event. */
   cancel(timer: EventName): Promise<boolean> | boolean;
-  /** Notes that an id is handled. Returns `false` if that was noted before. */
+  /** Records that an event or key has been handled. Returns `false` if that was already recorded. */
   first(claim: Claim): Promise<boolean> | boolean;
 }
 
-/** Returns the keys that a transaction must lock, each once. Events for later are ordered by their time, and need no lock. */
+/**
+ * Returns the event keys that a transaction must lock, sorted and without duplicates. Delayed events need no lock,
+ * because their due time decides their order.
+ */
 export function keysToLock(events: readonly NewEvent[]): string[] {
   const keys = events.flatMap(({ key, at }) =>
     key === undefined || key === null || at !== undefined ? [] : [key]
@@ -33,7 +36,7 @@ export function keysToLock(events: readonly NewEvent[]): string[] {
   return [...new Set(keys)].sort();
 }
 
-/** Leaves out the timers that a later event of the same list replaces. */
+/** Returns the events without the timers that a later event in the same list replaces. */
 export function withoutReplaced(events: readonly NewEvent[]): readonly NewEvent[] {
   const nameOf = ({ topic, id }: EventName): string => `${topic} ${id}`;
   const timers = events.filter((event) => event.isNamedTimer);
@@ -41,14 +44,17 @@ export function withoutReplaced(events: readonly NewEvent[]): readonly NewEvent[
   return events.filter((event) => !event.isNamedTimer || lastByName.get(nameOf(event)) === event);
 }
 
-/** Returns the error for a connection on which no transaction is open, or not the transaction that the call began in. */
+/**
+ * Returns the error for a connection that has no open transaction, or whose open transaction is not the transaction in
+ * which the call began.
+ */
 export function noOpenTransaction(howToBegin: string): TypeError {
   return new TypeError(
     `The connection has no open transaction: write ${howToBegin} before, and await the outbox before the transaction ends`,
   );
 }
 
-/** Returns the error for the object of a transaction that is over. */
+/** Returns the error for a transaction object whose transaction has already ended. */
 export function transactionHasEnded(): MuonError {
   return new MuonError("aborted", "The transaction has ended, or has lost its connection", {
     id: "muon.outbox",
