@@ -11,47 +11,60 @@ import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
 import { ALL_LANES, type LaneLease } from "../../../os/outbox/sql/sql_outbox.ts";
 import type { MysqlConnection } from "./query.ts";
 
-/** A lease that ends too far in the future is of a clock that was set back. */
-const IS_VALID = `time BETWEEN ${NOW} AND ${NOW} + ${2 * LONGEST_LEASE * 1_000}`;
-const RENEW = `UPDATE muon_outbox_locks SET owner = $2, time = ${NOW} + $3 WHERE name = SHA2($1, 256)
-  AND (owner = $2 OR NOT ${IS_VALID})`;
-const ADD = `INSERT IGNORE INTO muon_outbox_locks VALUES (SHA2($1, 256), ${NOW} + $3, $2)`;
-const END = "UPDATE muon_outbox_locks SET time = 0 WHERE name = SHA2($1, 256) AND owner = $2";
+/**
+ * The SQL condition that a lease has not expired. A lease that ends too far in the future is also invalid, because it
+ * was taken before the clock was set back.
+ */
+const IS_LEASE_VALID = `time BETWEEN ${NOW} AND ${NOW} + ${2 * LONGEST_LEASE * 1_000}`;
+const RENEW_LEASE = `UPDATE muon_outbox_locks SET owner = $2, time = ${NOW} + $3 WHERE name = SHA2($1, 256)
+  AND (owner = $2 OR NOT ${IS_LEASE_VALID})`;
+const INSERT_LEASE = `INSERT IGNORE INTO muon_outbox_locks VALUES (SHA2($1, 256), ${NOW} + $3, $2)`;
+const EXPIRE_LEASE = "UPDATE muon_outbox_locks SET time = 0 WHERE name = SHA2($1, 256) AND owner = $2";
 
-/** Takes or renews the leases of a lane. Returns `false` if another process has either. */
+/**
+ * Takes or renews a lane's own lease and its broker's shared lease. Returns `false` if another process holds either
+ * lease.
+ */
 export async function takeLease(
-  on: MysqlConnection,
-  { own, shared }: LaneLease,
+  connection: MysqlConnection,
+  { own: exclusive, shared }: LaneLease,
   { owner, ms }: { readonly owner: string; readonly ms: number },
 ): Promise<boolean> {
-  async function take(name: string, as: string): Promise<boolean> {
-    const values = [rowNameOf(name), as, ms * 1_000];
-    return (await on.change([RENEW, ...values])).affectedRows > 0 ||
-      (await on.change([ADD, ...values])).affectedRows > 0;
+  async function take(name: string, leaseOwner: string): Promise<boolean> {
+    const values = [rowNameOf(name), leaseOwner, ms * 1_000];
+    return (await connection.change([RENEW_LEASE, ...values])).affectedRows > 0 ||
+      (await connection.change([INSERT_LEASE, ...values])).affectedRows > 0;
   }
-  return (shared === undefined || await take(shared, ALL_LANES)) && await take(own, prefixOf(shared) + owner);
+  return (shared === undefined || await take(shared, ALL_LANES)) &&
+    await take(exclusive, ownerPrefixOf(shared) + owner);
 }
 
-/** Ends the own lease, and the shared lease unless another lane is being published. */
+/**
+ * Releases the lane's own lease. Also releases the broker's shared lease, unless another lane of that broker is still
+ * being published.
+ */
 export async function freeLease(
-  on: MysqlConnection,
-  { own, shared }: LaneLease,
+  connection: MysqlConnection,
+  { own: exclusive, shared }: LaneLease,
   owner: string,
 ): Promise<void> {
-  await on.change([END, rowNameOf(own), prefixOf(shared) + owner]);
+  await connection.change([EXPIRE_LEASE, rowNameOf(exclusive), ownerPrefixOf(shared) + owner]);
   if (shared === undefined) return;
-  const others = await on.query([
-    `SELECT 1 FROM muon_outbox_locks WHERE ${IS_VALID} AND LOCATE($1, owner) = 1 LIMIT 1`,
-    prefixOf(shared),
+  const otherLaneLeases = await connection.query([
+    `SELECT 1 FROM muon_outbox_locks WHERE ${IS_LEASE_VALID} AND LOCATE($1, owner) = 1 LIMIT 1`,
+    ownerPrefixOf(shared),
   ]);
-  if (others.length === 0) await on.change([END, rowNameOf(shared), ALL_LANES]);
+  if (otherLaneLeases.length === 0) await connection.change([EXPIRE_LEASE, rowNameOf(shared), ALL_LANES]);
 }
 
 function rowNameOf(lease: string): string {
   return JSON.stringify(["lane", lease]);
 }
 
-/** The table has only the hashes of names, so the owners of a broker's leases begin alike. */
-function prefixOf(shared: string | undefined): string {
+/**
+ * Returns the prefix of the `owner` column for all lane leases of one broker. The prefix is needed to find these
+ * leases, because the table stores only hashes of their names.
+ */
+function ownerPrefixOf(shared: string | undefined): string {
   return shared === undefined ? "" : `${fnv1a64(utf8(shared))} `;
 }

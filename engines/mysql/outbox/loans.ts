@@ -1,5 +1,5 @@
 /**
- * Takes connections from the program's pool for MySQL, whatever state their last user has left them in.
+ * Borrows connections from the program's MySQL pool, and copes with any session state that their last user left behind.
  *
  * @module
  */
@@ -10,27 +10,37 @@ import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
 import type { Loan } from "../../../os/outbox/sql/borrowed_pool.ts";
 import { type MysqlConnection, onClient } from "./query.ts";
 
-/** Ends a transaction, whatever the session's `completion_type`. */
+/**
+ * The suffix for `COMMIT` and `ROLLBACK` that makes them only end the transaction, whatever the session's
+ * `completion_type` is.
+ */
 export const ONLY = "AND NO CHAIN NO RELEASE";
 
-/** Takes a connection. After any failure it is closed, because its settings may not be restored. */
+/**
+ * Borrows a connection from the pool. After any failure the connection is closed instead of returned, because its
+ * settings may not have been restored.
+ */
 export async function borrowFrom(pool: MysqlPool): Promise<Loan<MysqlConnection>> {
   const connection = await pool.getConnection();
   return {
     on: onClient(connection),
-    end: (how) => how === "done" ? connection.release() : connection.destroy(),
+    end: (outcome) => outcome === "done" ? connection.release() : connection.destroy(),
   };
 }
 
-/** Works on a connection so that each statement sees all commits and is committed at once. It keeps its settings. */
-export async function withAutocommit<T>(on: MysqlConnection, work: () => Promise<T>): Promise<T> {
+/**
+ * Runs `work` with autocommit on, so that each statement sees all commits and is committed at once. If `work` succeeds,
+ * the connection's autocommit setting is restored.
+ */
+export async function withAutocommit<T>(connection: MysqlConnection, work: () => Promise<T>): Promise<T> {
   try {
-    // Its last user may have left a transaction, with an old snapshot. The outbox must not commit that.
-    await on.change([`ROLLBACK ${ONLY}`]);
-    const isManual = !await commitsItself(on);
-    if (isManual) await on.change(["SET autocommit = 1"]);
+    // Roll back first, because the connection's last user may have left a transaction open. That transaction has an old
+    // snapshot, and the outbox must not commit it.
+    await connection.change([`ROLLBACK ${ONLY}`]);
+    const wasAutocommitOff = !await isAutocommitOn(connection);
+    if (wasAutocommitOff) await connection.change(["SET autocommit = 1"]);
     const result = await work();
-    if (isManual) await on.change(["SET autocommit = 0"]);
+    if (wasAutocommitOff) await connection.change(["SET autocommit = 0"]);
     return result;
   } catch (error) {
     if (!needsRowLogging(error)) throw error;
@@ -38,7 +48,10 @@ export async function withAutocommit<T>(on: MysqlConnection, work: () => Promise
   }
 }
 
-/** MySQL sets the bit for autocommit in `serverStatus` of a new connection even if the server has turned it off. */
-async function commitsItself(on: MysqlConnection): Promise<boolean> {
-  return (await on.query(["SELECT 1 FROM DUAL WHERE @@autocommit"])).length > 0;
+/**
+ * Asks the server whether autocommit is on. `serverStatus` cannot be trusted for this: on a new connection, MySQL sets
+ * the autocommit bit even if the server has turned autocommit off.
+ */
+async function isAutocommitOn(connection: MysqlConnection): Promise<boolean> {
+  return (await connection.query(["SELECT 1 FROM DUAL WHERE @@autocommit"])).length > 0;
 }

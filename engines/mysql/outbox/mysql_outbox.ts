@@ -1,7 +1,8 @@
 /**
- * An outbox in MySQL or MariaDB, as its relay uses it.
+ * The storage of an outbox in MySQL or MariaDB, with the operations that its relay needs.
  *
- * A named lock would outlast a transaction, so the rows of `muon_outbox_locks` serve as locks and as leases.
+ * Rows of `muon_outbox_locks` serve as both locks and leases. MySQL's named locks are not used, because they are not
+ * released when a transaction ends.
  *
  * @module
  */
@@ -41,12 +42,12 @@ import { borrowFrom, ONLY, withAutocommit } from "./loans.ts";
 import { BY_POSITION, inDatabase, type MysqlConnection, onTransaction } from "./query.ts";
 import { lockNameOf, MysqlWriter, type MysqlWriterHost } from "./writer.ts";
 
-/** How long a transaction waits for tables that another connection must create, in ms. */
-const PATIENCE = 5_000;
-/** Number of published rows that one statement deletes. */
-const DELETED = 400;
-/** Number of characters at the start of a statement that tell its kind. */
-const KIND = 80;
+/** How long a transaction waits for another connection to create the missing tables, in ms. */
+const CREATE_TABLES_TIMEOUT = 5_000;
+/** The maximum number of published rows that one statement deletes. */
+const ROWS_PER_DELETE = 400;
+/** How many leading characters of a statement identify its kind. The pool adapts its timeout for each kind. */
+const STATEMENT_KIND_LENGTH = 80;
 
 const INSERT_NOTHING =
   "INSERT INTO muon_outbox (id, topic, header, body) SELECT '', '', '', '' FROM DUAL WHERE FALSE";
@@ -57,37 +58,40 @@ const EXPRESSIONS: Expressions = {
   inserted: "NULL",
   handledKey: "name",
   handledTime: "$1 * 1000",
-  // `muon_handled` has no column for a text.
+  // Broker ids are stored in `muon_outbox_locks`, because `muon_handled` has no text column in MySQL.
   notes: {
     isNoNote: "TRUE",
     select: (
       broker,
-    ) => ["SELECT owner AS id FROM muon_outbox_locks WHERE name = SHA2($1, 256)", noteNameOf(broker)],
+    ) => ["SELECT owner AS id FROM muon_outbox_locks WHERE name = SHA2($1, 256)", brokerIdRowNameOf(broker)],
     replace: (broker, id) => [[
       `INSERT INTO muon_outbox_locks VALUES (SHA2($1, 256), ${
         NOTE_TIME * 1_000
       }, $2) ON DUPLICATE KEY UPDATE owner = $2`,
-      ...[noteNameOf(broker), id],
+      ...[brokerIdRowNameOf(broker), id],
     ]],
   },
   indexOf: "instr",
   limit: String,
-  // The server cannot keep the results of a subquery that are blobs.
+  // Compare hashes of the keys, because the server cannot cache a subquery's results if they are blobs.
   keyIn: (table) => `SHA2(${table}.key, 256)`,
   isOneOf: (column, texts, parameter) => `${column} IN (${texts.map(parameter).join()})`,
 };
 
-/** Keeps the events of an outbox in MySQL or MariaDB. */
+/** Stores the events of an outbox in MySQL or MariaDB. */
 export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   hasChecked = false;
-  /** The database in which the tables were first found. A connection of the pool may later use another. */
+  /**
+   * The database in which the tables were first found. Later statements name it, because a pooled connection may switch
+   * to another database.
+   */
   database: string | undefined;
   readonly #pool: BorrowedPool<MysqlConnection>;
   readonly #clock: Clock;
   readonly #owner: string;
-  readonly #polls: CommitPolls;
-  readonly #check: WriteCheck;
-  #tokens = 0;
+  readonly #commitPolls: CommitPolls;
+  readonly #writeCheck: WriteCheck;
+  #tokenCount = 0;
 
   constructor(pool: MysqlPool, options: SqlOutboxOptions) {
     super(EXPRESSIONS, options);
@@ -95,16 +99,16 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     this.#pool = new BorrowedPool(clock, () => borrowFrom(pool));
     this.#clock = clock;
     this.#owner = options.owner;
-    this.#polls = new CommitPolls(clock, () => this.changed());
-    this.#check = new WriteCheck(this.#pool, { clock, write: () => this.#writeNothing() });
+    this.#commitPolls = new CommitPolls(clock, () => this.changed());
+    this.#writeCheck = new WriteCheck(this.#pool, { clock, write: () => this.#writeNothing() });
   }
 
   get wait(): number {
     return this.#pool.wait;
   }
 
-  writerIn(given: unknown): Writer {
-    const transaction = clientOf(given);
+  writerIn(transactionOrOrm: unknown): Writer {
+    const transaction = clientOf(transactionOrOrm);
     const connection = onTransaction(transaction);
     if (connection !== undefined) return new MysqlWriter(connection, transaction as object, this);
     throw new TypeError(
@@ -114,22 +118,22 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   nextToken(): string {
-    return `${this.#owner} ${this.#tokens++}`;
+    return `${this.#owner} ${this.#tokenCount++}`;
   }
 
   added(events: readonly NewEvent[]): void {
     this.#pool.answered();
     this.expect(events);
-    this.#polls.restart();
+    this.#commitPolls.restart();
   }
 
   ready(): Promise<void> {
-    return this.#check.run();
+    return this.#writeCheck.run();
   }
 
-  async missingTables(on: MysqlConnection): Promise<readonly string[]> {
+  async missingTables(connection: MysqlConnection): Promise<readonly string[]> {
     const names = tableNames("mysql");
-    const tables = await on.query([
+    const tables = await connection.query([
       `SELECT table_name AS name, table_comment AS comment FROM information_schema.tables
         WHERE table_schema = COALESCE($1, DATABASE()) AND table_name IN ('${names.join("', '")}')`,
       this.database,
@@ -139,11 +143,14 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return names.filter((name) => !comments.has(name));
   }
 
-  /** The pool may have no connection left. */
+  /**
+   * Creates the missing tables on another connection. The wait has a timeout, because the pool may have no connection
+   * left.
+   */
   async createTablesAside(): Promise<void> {
     const message = "The outbox has no tables yet, and gets no connection to create them. List it in uses";
-    const late = (): MuonError => new MuonError("unavailable", message, { id: "muon.outbox" });
-    await rejectAfter(this.#clock, PATIENCE, this.repair(), late);
+    const timeoutError = (): MuonError => new MuonError("unavailable", message, { id: "muon.outbox" });
+    await rejectAfter(this.#clock, CREATE_TABLES_TIMEOUT, this.repair(), timeoutError);
   }
 
   async lastChangeOf(timer: EventName): Promise<string | undefined> {
@@ -166,70 +173,82 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   protected take(lease: LaneLease, ms: number): Promise<boolean> {
-    return this.#borrow("take", (on) => takeLease(on, lease, { owner: this.#owner, ms }));
+    return this.#withConnection(
+      "take",
+      (connection) => takeLease(connection, lease, { owner: this.#owner, ms }),
+    );
   }
 
   protected free(lease: LaneLease): Promise<void> {
-    return this.#borrow("free", (on) => freeLease(on, lease, this.#owner));
+    return this.#withConnection("free", (connection) => freeLease(connection, lease, this.#owner));
   }
 
   protected async remove({ published, refused }: Relayed): Promise<void> {
-    // MySQL searches the branches of a `CASE` one by one, so each statement gets few rows.
-    const statements = Array.from({ length: Math.ceil(published.length / DELETED) }, (_, at): Statement => {
-      const rows = published.slice(at * DELETED, (at + 1) * DELETED);
-      const ids = rows.map(({ position, event }) => `WHEN ${Number(position)} THEN ${literal(event!.id)}`);
-      return [`${deletion(rows)} AND id = CASE position ${ids.join(" ")} END`];
-    });
+    // Delete only a few rows with each statement, because MySQL searches the branches of a `CASE` one by one.
+    const statements = Array.from(
+      { length: Math.ceil(published.length / ROWS_PER_DELETE) },
+      (_, chunk): Statement => {
+        const rows = published.slice(chunk * ROWS_PER_DELETE, (chunk + 1) * ROWS_PER_DELETE);
+        const ids = rows.map(({ position, event }) => `WHEN ${Number(position)} THEN ${literal(event!.id)}`);
+        return [`${deleteStatementOf(rows)} AND id = CASE position ${ids.join(" ")} END`];
+      },
+    );
     for (const [entry, refusal] of refused) statements.push(refusalOf(entry, refusal));
     if (statements.length > 0) await this.#write(...statements);
   }
 
-  /** Waiting for a row that the program has locked, while other rows are held, could deadlock with the program. */
+  /**
+   * Deletes old records and old locks, but skips rows that the program has locked. Waiting for such a row while holding
+   * other rows could deadlock with the program.
+   */
   async forget(before: number, signal: AbortSignal): Promise<void> {
     for (const table of ["muon_handled", "muon_outbox_locks"]) {
-      const deletePage = async (on: MysqlConnection): Promise<number> => {
-        const old = await on.query([
+      const deletePage = async (connection: MysqlConnection): Promise<number> => {
+        const expiredRows = await connection.query([
           `SELECT name FROM ${table} WHERE time < $1 LIMIT ${PAGE}`,
           Math.floor(before * 1_000),
         ]);
-        const named = (rows: readonly Row[]): string =>
+        const fromClauseOf = (rows: readonly Row[]): string =>
           `${table} FORCE INDEX (PRIMARY) WHERE name IN (${
             rows.map(({ name }) => literal(String(name))).join() || "NULL"
           })`;
-        const free = await on.query([
-          `SELECT name FROM ${named(old)} AND time < $1 FOR UPDATE SKIP LOCKED`,
+        const unlockedRows = await connection.query([
+          `SELECT name FROM ${fromClauseOf(expiredRows)} AND time < $1 FOR UPDATE SKIP LOCKED`,
           Math.floor(before * 1_000),
         ]);
-        return await changed(on, [
-          `DELETE ${table} FROM ${named(free)} AND time < $1`,
+        return await countAffectedRows(connection, [
+          `DELETE ${table} FROM ${fromClauseOf(unlockedRows)} AND time < $1`,
           Math.floor(before * 1_000),
         ]);
       };
-      while (!signal.aborted && await this.#transact("forget", deletePage) > 0);
+      while (!signal.aborted && await this.#runTransaction("forget", deletePage) > 0);
     }
   }
 
   override async [Symbol.asyncDispose](): Promise<void> {
-    this.#polls[Symbol.dispose]();
+    this.#commitPolls[Symbol.dispose]();
     await super[Symbol.asyncDispose]();
   }
 
   protected echo(text: string, bytes: Uint8Array): Promise<unknown> {
-    return this.#pool.use("echo", (on) => on.query(["SELECT $1 AS topic, $2 AS body", text, bytes]));
+    return this.#pool.use(
+      "echo",
+      (connection) => connection.query(["SELECT $1 AS topic, $2 AS body", text, bytes]),
+    );
   }
 
   protected async repair(): Promise<void> {
-    await this.#borrow("repair", async (on) => {
-      const found = this.losses.beforeQuery();
-      const missing = await this.missingTables(on);
-      found(missing);
+    await this.#withConnection("repair", async (connection) => {
+      const reportMissing = this.losses.beforeQuery();
+      const missing = await this.missingTables(connection);
+      reportMissing(missing);
       for (const statement of outboxTables("mysql", missing)) {
-        await on.change([statement]).catch((error) => {
+        await connection.change([statement]).catch((error) => {
           throw error?.code === "ER_TABLEACCESS_DENIED_ERROR" ? mayNotCreate("mysql", missing) : error;
         });
       }
       const [{ name } = {}] = this.database === undefined
-        ? await on.query(["SELECT DATABASE() AS name"])
+        ? await connection.query(["SELECT DATABASE() AS name"])
         : [];
       if (typeof name === "string") this.database ??= name;
     });
@@ -241,17 +260,20 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   read(statement: Statement): Promise<readonly Row[]> {
-    return this.#borrow(statement[0].slice(0, KIND), (on) => on.query(statement));
+    return this.#withConnection(
+      statement[0].slice(0, STATEMENT_KIND_LENGTH),
+      (connection) => connection.query(statement),
+    );
   }
 
-  /** Each statement waits for the server. */
+  /** Does nothing: each statement waits for the server, so other work already gets to run between pages. */
   pause(): void {}
 
-  /** MySQL has no `RETURNING`, and no `LIMIT` in a subquery. */
+  /** Updates one page of rows with `UPDATE … LIMIT`, because MySQL has neither `RETURNING` nor `LIMIT` in a subquery. */
   updatePage({ set, where, values }: Update): Promise<number> {
     const update = `UPDATE muon_outbox FORCE INDEX (marks) SET ${set} WHERE ${where}
       ORDER BY refused, position LIMIT ${PAGE}`;
-    return this.#transact("update", (on) => changed(on, [update, ...values]));
+    return this.#runTransaction("update", (connection) => countAffectedRows(connection, [update, ...values]));
   }
 
   protected adopt(where: string): Promise<number> {
@@ -262,25 +284,31 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     });
   }
 
-  /** A locked row is being canceled, or moved by another process. */
+  /**
+   * Moves a batch of due timers to the end of their lane. Locked rows are skipped, because they are being canceled, or
+   * moved by another process.
+   */
   protected admit({ lane, after, due }: AdmittedMarks): Promise<number> {
-    return this.#transact("admit", async (on) => {
-      const rows = await on.query([
+    return this.#runTransaction("admit", async (connection) => {
+      const rows = await connection.query([
         `SELECT position FROM muon_outbox FORCE INDEX (marks) WHERE refused > $1 AND refused <= $2
           ORDER BY refused, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED`,
         ...[after, due],
       ]);
       if (rows.length === 0) return 0;
-      await on.change([
+      await connection.change([
         `INSERT INTO muon_outbox (${COLUMNS}, refused) SELECT ${COLUMNS}, $1 FROM ${BY_POSITION}
           WHERE position IN (${positionsOf(rows)}) ORDER BY refused, position`,
         lane,
       ]);
-      return await changed(on, [`${deletion(rows)} AND refused > $1`, after]);
+      return await countAffectedRows(connection, [`${deleteStatementOf(rows)} AND refused > $1`, after]);
     });
   }
 
-  /** The rollback keeps the statement out of the binary log. */
+  /**
+   * Tests that the outbox is writable, with an `INSERT` of no rows. The rollback keeps that statement out of the binary
+   * log.
+   */
   async #writeNothing(): Promise<void> {
     await this.prepare();
     const statements = ["START TRANSACTION", INSERT_NOTHING, `ROLLBACK ${ONLY}`];
@@ -292,60 +320,75 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   #write(...statements: readonly Statement[]): Promise<void> {
-    return this.#borrow("write", async (on) => {
-      for (const statement of statements) await on.change(statement);
+    return this.#withConnection("write", async (connection) => {
+      for (const statement of statements) await connection.change(statement);
     });
   }
 
-  /** A transaction that locks no gaps, and so delays no new event. */
-  #transact<T>(kind: string, work: (on: MysqlConnection) => Promise<T>): Promise<T> {
-    return this.#borrow(kind, async (on) => {
-      await on.change(["SET TRANSACTION ISOLATION LEVEL READ COMMITTED"]);
-      await on.change(["START TRANSACTION"]);
-      const result = await work(on);
-      await on.change([`COMMIT ${ONLY}`]);
+  /**
+   * Runs `work` in a `READ COMMITTED` transaction. That level takes no gap locks, so it does not delay the insertion of
+   * new events.
+   */
+  #runTransaction<T>(kind: string, work: (connection: MysqlConnection) => Promise<T>): Promise<T> {
+    return this.#withConnection(kind, async (connection) => {
+      await connection.change(["SET TRANSACTION ISOLATION LEVEL READ COMMITTED"]);
+      await connection.change(["START TRANSACTION"]);
+      const result = await work(connection);
+      await connection.change([`COMMIT ${ONLY}`]);
       return result;
     });
   }
 
-  #borrow<T>(kind: string, work: (on: MysqlConnection) => Promise<T>): Promise<T> {
-    return this.#pool.use(kind, (on) => withAutocommit(on, () => work(inDatabase(on, this.database))));
+  #withConnection<T>(kind: string, work: (connection: MysqlConnection) => Promise<T>): Promise<T> {
+    return this.#pool.use(
+      kind,
+      (connection) => withAutocommit(connection, () => work(inDatabase(connection, this.database))),
+    );
   }
 }
 
 /**
- * A timer without a lock can be neither moved nor canceled. If the oldest timer has none, the table of locks was dropped or
- * emptied. The oldest timers get their locks last, so an interrupted repair begins again.
+ * Recreates the timers' rows in `muon_outbox_locks` after that table was dropped or emptied, which shows in the oldest
+ * timer having no lock row. A timer without a lock row can be neither moved nor canceled. The oldest timers get their
+ * rows last, so that an interrupted repair starts again.
  */
 async function restoreTimerLocks(
-  on: { query(statement: Statement): Promise<readonly Row[]>; change(statement: Statement): Promise<void> },
+  connection: {
+    query(statement: Statement): Promise<readonly Row[]>;
+    change(statement: Statement): Promise<void>;
+  },
 ): Promise<void> {
-  const timers = `SELECT position, id, topic, refused FROM ${BY_POSITION} WHERE ${IS_SCHEDULED}`;
-  const lockOf = ({ topic, id }: Row): string =>
+  const selectTimers = `SELECT position, id, topic, refused FROM ${BY_POSITION} WHERE ${IS_SCHEDULED}`;
+  const lockKeyOf = ({ topic, id }: Row): string =>
     `SHA2(${literal(lockNameOf({ topic: String(topic), id: String(id) }))}, 256)`;
-  const [oldest] = await on.query([
+  const [oldest] = await connection.query([
     `SELECT id, topic FROM (SELECT position, id, topic, refused FROM muon_outbox ORDER BY position LIMIT ${PAGE}) AS page
       WHERE ${IS_SCHEDULED} ORDER BY position LIMIT 1`,
   ]);
   if (oldest === undefined) return;
-  if ((await on.query([`SELECT 1 FROM muon_outbox_locks WHERE name = ${lockOf(oldest)}`])).length > 0) return;
-  for (let before = Number.MAX_SAFE_INTEGER;;) {
-    const page = await on.query([`${timers} AND position < $1 ORDER BY position DESC LIMIT ${PAGE}`, before]);
+  if (
+    (await connection.query([`SELECT 1 FROM muon_outbox_locks WHERE name = ${lockKeyOf(oldest)}`])).length > 0
+  ) return;
+  for (let beforePosition = Number.MAX_SAFE_INTEGER;;) {
+    const page = await connection.query([
+      `${selectTimers} AND position < $1 ORDER BY position DESC LIMIT ${PAGE}`,
+      beforePosition,
+    ]);
     if (page.length === 0) return;
-    // One row at a time, as a statement that holds several locks could deadlock with the program.
+    // Insert one row at a time, because a statement that holds several locks could deadlock with the program.
     for (const timer of page) {
-      await on.change([
+      await connection.change([
         `INSERT INTO muon_outbox_locks (name, time) VALUES (${
-          lockOf(timer)
+          lockKeyOf(timer)
         }, $1) ON DUPLICATE KEY UPDATE owner = NULL`,
         Math.min(dueOf(timer.refused) * 1_000, Number.MAX_SAFE_INTEGER),
       ]);
     }
-    before = Number(page.at(-1)!.position);
+    beforePosition = Number(page.at(-1)!.position);
   }
 }
 
-function noteNameOf(broker: string): string {
+function brokerIdRowNameOf(broker: string): string {
   return JSON.stringify(["broker", broker]);
 }
 
@@ -353,11 +396,14 @@ function positionsOf(rows: readonly { readonly position?: unknown }[]): string {
   return rows.map(({ position }) => Number(position)).join();
 }
 
-/** Add a condition on another column. Without it, MariaDB scans a small table, and waits for the rows of open transactions. */
-function deletion(rows: readonly { readonly position?: unknown }[]): string {
+/**
+ * Returns a `DELETE` for the rows at these positions. The caller must append a condition on another column. Otherwise
+ * MariaDB scans a small table in full, and waits for the rows of open transactions.
+ */
+function deleteStatementOf(rows: readonly { readonly position?: unknown }[]): string {
   return `DELETE muon_outbox FROM ${BY_POSITION} WHERE position IN (${positionsOf(rows)})`;
 }
 
-async function changed(on: MysqlConnection, statement: Statement): Promise<number> {
-  return (await on.change(statement)).affectedRows;
+async function countAffectedRows(connection: MysqlConnection, statement: Statement): Promise<number> {
+  return (await connection.change(statement)).affectedRows;
 }

@@ -1,5 +1,6 @@
 /**
- * Runs statements of MySQL through `mysql2`, or through a layer above it. Values are part of a statement's text.
+ * Runs MySQL statements through `mysql2`, or through an ORM on top of it. Values are written into the statement's text
+ * as literals, and not sent as parameters.
  *
  * @module
  */
@@ -10,10 +11,13 @@ import type { MysqlQueries } from "../../../os/outbox/orm/layer_types.ts";
 import { hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";
 import type { Row, Statement } from "../../../os/outbox/sql/rows.ts";
 
-/** A scan of a small table would wait for the rows of open transactions. */
+/**
+ * The table `muon_outbox` with a hint to use its primary key. Without the hint, the server may scan a small table in
+ * full, and then waits for the rows of open transactions.
+ */
 export const BY_POSITION = "muon_outbox FORCE INDEX (PRIMARY)";
 
-/** What a statement without rows returns. */
+/** The result of a statement that returns no rows. */
 export interface Changed {
   /** Number of affected rows. */
   readonly affectedRows: number;
@@ -27,78 +31,93 @@ export interface MysqlConnection {
   query(statement: Statement): Promise<Row[]>;
   /** Runs a statement that returns no rows. */
   change(statement: Statement): Promise<Changed>;
-  /** Asks the server whether a transaction is open. Only a connection that does not get the server's status has this. */
+  /**
+   * Asks the server whether a transaction is open. This method exists only on connections through an ORM, which does
+   * not pass on the server's status.
+   */
   hasTransaction?(): Promise<boolean>;
 }
 
-/** A bit of `serverStatus`. */
-const IN_TRANSACTION = 1;
-/** The number of the server's error for a savepoint that does not exist. */
+/** The bit of `serverStatus` that is set while a transaction is open. */
+const IN_TRANSACTION_FLAG = 1;
+/** MySQL's error number for a savepoint that does not exist. */
 const NO_SUCH_SAVEPOINT = 1305;
-/** The pool is the program's. These undo its settings that change statements or rows. */
-const PLAIN = {
+/**
+ * Query options that override the settings of the program's pool which would change the outbox's statements or result
+ * rows.
+ */
+const PLAIN_QUERY_OPTIONS = {
   rowsAsArray: false,
   nestTables: false,
   namedPlaceholders: false,
-  // Only a function overrides a function.
-  typeCast: (_: unknown, usual: () => unknown): unknown => usual(),
+  // This must be a function, because no other value overrides a `typeCast` function that the pool has.
+  typeCast: (_: unknown, defaultCast: () => unknown): unknown => defaultCast(),
 } as const;
 
-/** A table in a statement, but not its name in quotes. */
-const TABLE = /(?<!')\bmuon_(?:outbox|outbox_locks|handled)\b/g;
+/** Matches the name of an outbox table in a statement, unless the name is in a string literal. */
+const TABLE_NAME_PATTERN = /(?<!')\bmuon_(?:outbox|outbox_locks|handled)\b/g;
 
-/** Returns the same connection, whose statements name a database with each table, whichever database is in use. */
-export function inDatabase(on: MysqlConnection, database: string | undefined): MysqlConnection {
-  if (database === undefined) return on;
+/**
+ * Wraps a connection so that its statements qualify each outbox table with `database`, whichever database the
+ * connection currently uses.
+ */
+export function inDatabase(connection: MysqlConnection, database: string | undefined): MysqlConnection {
+  if (database === undefined) return connection;
   const prefix = `\`${database.replaceAll("`", "``")}\`.`;
-  const qualified = ([sql, ...values]: Statement): Statement => [
-    sql.replaceAll(TABLE, (table) => prefix + table),
+  const qualify = ([sql, ...values]: Statement): Statement => [
+    sql.replaceAll(TABLE_NAME_PATTERN, (table) => prefix + table),
     ...values,
   ];
   return {
-    ...on,
-    query: (statement) => on.query(qualified(statement)),
-    change: (statement) => on.change(qualified(statement)),
+    ...connection,
+    query: (statement) => connection.query(qualify(statement)),
+    change: (statement) => connection.change(qualify(statement)),
   };
 }
 
-/** Runs statements on a connection of `mysql2/promise`. */
+/** Wraps a connection of `mysql2/promise` as a {@link MysqlConnection}. */
 export function onClient(client: MysqlQueries): MysqlConnection {
   const run = async <Result>(statement: Statement): Promise<Result> =>
-    (await client.query({ sql: textOf(statement), ...PLAIN }) as [Result])[0];
+    (await client.query({ sql: inlineValues(statement), ...PLAIN_QUERY_OPTIONS }) as [Result])[0];
   return {
-    query: async (statement) => withTexts(await run(statement)),
+    query: async (statement) => decodeTextColumns(await run(statement)),
     async change(statement) {
       const { affectedRows, serverStatus } = await run<Record<"affectedRows" | "serverStatus", number>>(
         statement,
       );
-      return { affectedRows, inTransaction: (serverStatus & IN_TRANSACTION) !== 0 };
+      return { affectedRows, inTransaction: (serverStatus & IN_TRANSACTION_FLAG) !== 0 };
     },
   };
 }
 
-/** Runs statements in a transaction of `mysql2` or of a layer. Returns `undefined` if the value is no transaction. */
-export function onTransaction(given: unknown): MysqlConnection | undefined {
-  // A connection with callbacks has the method `promise`.
-  if (hasMethods(given, "beginTransaction") && !hasMethods(given, "promise")) {
-    return onClient(given as MysqlQueries);
+/**
+ * Wraps a transaction of `mysql2` or of an ORM as a {@link MysqlConnection}. Returns `undefined` if the value is not a
+ * transaction.
+ */
+export function onTransaction(transaction: unknown): MysqlConnection | undefined {
+  // Accept only the promise API of `mysql2`. A connection of the callback API is recognized by its method `promise`.
+  if (hasMethods(transaction, "beginTransaction") && !hasMethods(transaction, "promise")) {
+    return onClient(transaction as MysqlQueries);
   }
-  const layer = layerOfTransaction(given);
+  const layer = layerOfTransaction(transaction);
   if (layer?.change === undefined) return undefined;
   const { run, change } = layer;
   return {
-    query: async (statement) => withTexts(await run(given as never, textOf(statement), [])),
+    query: async (statement) =>
+      decodeTextColumns(await run(transaction as never, inlineValues(statement), [])),
     change: async (statement) => ({
-      affectedRows: await change(given as never, textOf(statement)),
-      // Layers do not pass on the server's status.
-      inTransaction: layer.isTransaction(Object(given)),
+      affectedRows: await change(transaction as never, inlineValues(statement)),
+      // ORMs do not pass on the server's status, so use the ORM's own view of the transaction.
+      inTransaction: layer.isTransaction(Object(transaction)),
     }),
-    // MySQL has no variable for this, but it forgets a savepoint that was set outside of a transaction.
+    // Test with a savepoint, because MySQL has no variable that shows an open transaction. Outside of a transaction,
+    // the server forgets a savepoint at once, so its release fails.
     async hasTransaction() {
-      // Both are sent at once, because the release would also remove a savepoint that the program sets in between.
+      // Send both statements together, because the release would also remove any savepoint that the program sets
+      // between them.
       const statements = ["SAVEPOINT muon_outbox", "RELEASE SAVEPOINT muon_outbox"];
       try {
-        await Promise.all(statements.map((sql) => change(given as never, sql)));
+        await Promise.all(statements.map((sql) => change(transaction as never, sql)));
         return true;
       } catch (error) {
         if (errorNumberOf(error) === NO_SUCH_SAVEPOINT) return false;
@@ -108,24 +127,30 @@ export function onTransaction(given: unknown): MysqlConnection | undefined {
   };
 }
 
-/** Returns the number of the server's error. Prisma wraps that error, in a way that depends on its version. */
+/**
+ * Returns MySQL's error number for an error. Prisma wraps the server's error, in a way that depends on Prisma's
+ * version.
+ */
 export function errorNumberOf(error: unknown): number {
   const { errno, meta } = Object(error);
   return Number(errno ?? meta?.driverAdapterError?.cause?.originalCode ?? meta?.code);
 }
 
-function textOf([text, ...values]: Statement): string {
+function inlineValues([text, ...values]: Statement): string {
   return text.replaceAll(
     /`[^`]*`|CAST\(\$(\d+) AS bigint\)|\$(\d+)/g,
-    (found, number, other) =>
-      found.startsWith("`")
-        ? found
-        : literal(number === undefined ? values[other - 1] as string : Number(values[number - 1])),
+    (match, bigintIndex, valueIndex) =>
+      match.startsWith("`") ? match : literal(
+        bigintIndex === undefined ? values[valueIndex - 1] as string : Number(values[bigintIndex - 1]),
+      ),
   );
 }
 
-/** Texts are stored as bytes, so that no collation takes two for the same. */
-function withTexts(rows: Iterable<object>): Row[] {
+/**
+ * Decodes all byte columns except `body` to strings. Text is stored as bytes, so that no collation treats two different
+ * strings as equal.
+ */
+function decodeTextColumns(rows: Iterable<object>): Row[] {
   const decode = (
     [name, value]: [string, unknown],
   ): [string, unknown] => [name, isBytes(value) && name !== "body" ? looseText(value) : value];

@@ -1,12 +1,13 @@
 /**
  * Writes to an outbox within a transaction of MySQL.
  *
- * A transaction may end between two statements of the outbox: by a deadlock, or because the program has rolled back after
- * a concurrent failure. MySQL would commit the later statements at once. So each method first inserts a token into
- * `muon_outbox_locks`, which a rollback removes, and writes only while that token exists.
+ * A transaction may end between two statements of the outbox: through a deadlock, or because the program rolled back
+ * after a concurrent failure. MySQL would then commit the later statements at once. To prevent that, each method first
+ * inserts a token row into `muon_outbox_locks`, which a rollback removes, and writes only while that row exists.
  *
- * A search for a timer's id would lock a gap of the index, and so delay unrelated transactions. So the column `owner` of
- * a timer's lock notes the position of its row.
+ * A timer is an event with a delay. The column `owner` of a timer's lock row records the position of the timer's row in
+ * `muon_outbox`. Searching by the timer's id instead would lock a gap of the index, and so delay unrelated
+ * transactions.
  *
  * @module
  */
@@ -20,70 +21,86 @@ import { BY_POSITION, type Changed, errorNumberOf, inDatabase, type MysqlConnect
 
 const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${NOW})`;
 const DELETE_TOKEN = "DELETE FROM muon_outbox_locks WHERE name = SHA2($1, 256)";
-/** Has one row while the transaction of the token $1 is open. */
-const TOKEN = "muon_outbox_locks AS token WHERE token.name = SHA2($1, 256)";
 /**
- * How the note of a position begins, for the namespace $3. Earlier releases and other namespaces share the lock. If they
- * take it, they change its time or this beginning, and so make the note invalid.
+ * A `FROM` clause that yields one row while the transaction that inserted the token $1 is open, and no row after a
+ * rollback.
  */
-const notePrefix = (time: string): string => `CONCAT(${time}, ' ', LEFT(SHA2($3, 256), 16), ' ')`;
+const TOKEN_ROW = "muon_outbox_locks AS token WHERE token.name = SHA2($1, 256)";
+/**
+ * Returns the SQL for the prefix of the position record in a lock's `owner` column: the lock's time and a hash of the
+ * namespace $3. Earlier releases and other namespaces share the lock row. When they take the lock, they change its time
+ * or this prefix, which invalidates the recorded position.
+ */
+const positionRecordPrefix = (time: string): string => `CONCAT(${time}, ' ', LEFT(SHA2($3, 256), 16), ' ')`;
 
-/** The time of a row of `muon_handled` that stands for a missing row. It has expired, so the next cleanup deletes it. */
+/**
+ * The time of a placeholder row in `muon_handled`, which readers treat as a missing row. The time is long past, so the
+ * next cleanup deletes the placeholder.
+ */
 const PLACEHOLDER_TIME = 0;
 
-/** Numbers of the server's errors. */
+/** MySQL's error numbers. */
 const NO_SUCH_TABLE = 1146;
 const CANNOT_BE_PREPARED = 1295;
 
-/** The outboxes whose layer prepares each statement, as Prisma does, on a server that cannot prepare a savepoint. */
-const withoutSavepoints = new WeakSet<MysqlWriterHost>();
+/**
+ * The outboxes that cannot use savepoints, because their ORM prepares every statement (as Prisma does) and their server
+ * cannot prepare `SAVEPOINT`.
+ */
+const hostsWithoutSavepoints = new WeakSet<MysqlWriterHost>();
 
-/** The last method that was called for each transaction. Methods take turns, since each has several statements. */
+/**
+ * The promise of the last outbox call in each transaction. Calls run one after another, because each call consists of
+ * several statements.
+ */
 const lastCalls = new WeakMap<object, Promise<unknown>>();
 
-/** What a writer needs of its outbox. */
+/** What a {@link MysqlWriter} needs from its outbox. */
 export interface MysqlWriterHost {
   /** The namespace of the process. */
   readonly namespace: string | undefined;
   /** Whether the relay has checked the tables. */
   readonly hasChecked: boolean;
-  /** The database of the tables; `undefined` until the relay has found them. */
+  /** The database that contains the tables; `undefined` until the relay has found them. */
   readonly database: string | undefined;
-  /** Returns a text that no process has used before. */
+  /** Returns a new token: a string that no process has used before. */
   nextToken(): string;
-  /** Returns the tables that a connection does not find. */
-  missingTables(on: MysqlConnection): Promise<readonly string[]>;
-  /** Runs a query on another connection. */
+  /** Returns the names of the outbox tables that do not exist for this connection. */
+  missingTables(connection: MysqlConnection): Promise<readonly string[]>;
+  /** Runs a query on another connection, outside the program's transaction. */
   read(statement: Statement): Promise<readonly Row[]>;
-  /** Creates the missing tables on another connection, as that would commit the program's transaction. */
+  /** Creates the missing tables on another connection, because `CREATE TABLE` would commit the program's transaction. */
   createTablesAside(): Promise<void>;
   /** Called after events were added. */
   added(events: readonly NewEvent[]): void;
 }
 
-/** Returns the name of a timer's lock. */
+/** Returns the name of a timer's lock row in `muon_outbox_locks`. */
 export function lockNameOf({ topic, id }: EventName): string {
   return JSON.stringify(["event", topic, id]);
 }
 
-/** Runs one method within a transaction. */
+/** Performs one outbox call (`add`, `cancel` or `first`) within a transaction of the program. */
 export class MysqlWriter implements Writer {
-  /** Until {@link MysqlWriter.#turnToOutbox}, statements use the tables of the connection's current database. */
-  #on: MysqlConnection;
-  #hasTurned = false;
+  /**
+   * The transaction's connection. Its statements use the tables of the connection's current database until
+   * {@link MysqlWriter.#useOutboxDatabase} is called.
+   */
+  #connection: MysqlConnection;
+  #usesOutboxDatabase = false;
   readonly #transaction: object;
   readonly #host: MysqlWriterHost;
   readonly #token: string;
 
-  constructor(on: MysqlConnection, transaction: object, host: MysqlWriterHost) {
-    this.#on = on;
+  constructor(connection: MysqlConnection, transaction: object, host: MysqlWriterHost) {
+    this.#connection = connection;
     this.#transaction = transaction;
     this.#host = host;
     this.#token = host.nextToken();
   }
 
   add(events: readonly NewEvent[]): Promise<void> {
-    this.#turnToOutbox();
+    this.#useOutboxDatabase();
     return this.#withToken(async () => {
       // All transactions take their locks in the same order, so they cannot deadlock here.
       for (const key of keysToLock(events)) await this.#lock(JSON.stringify(["key", key]));
@@ -97,12 +114,12 @@ export class MysqlWriter implements Writer {
   }
 
   cancel(timer: EventName): Promise<boolean> {
-    this.#turnToOutbox();
+    this.#useOutboxDatabase();
     return this.#withToken(async () => {
       const existed = await this.#deleteTimer(timer);
       await this.#change([
         `UPDATE muon_outbox_locks AS timer, muon_outbox_locks AS token SET timer.owner = CONCAT(${
-          notePrefix("timer.time")
+          positionRecordPrefix("timer.time")
         }, 0)
           WHERE token.name = SHA2($1, 256) AND timer.name = SHA2($2, 256)`,
         ...[this.#token, lockNameOf(timer), this.#host.namespace ?? ""],
@@ -111,32 +128,39 @@ export class MysqlWriter implements Writer {
     });
   }
 
-  /** These records need no relay. So the database of a tenant may have tables of its own for them. */
+  /**
+   * Records a claim in the connection's current database. The relay does not read these records, so a tenant's database
+   * may have its own tables for them.
+   */
   first(claim: Claim): Promise<boolean> {
     const nameOf = ({ id, handler }: HandledRow): string => JSON.stringify([id, handler]);
-    const insert = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN}`;
+    const insert = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN_ROW}`;
     const select =
       "SELECT CAST(time AS CHAR) AS time FROM muon_handled WHERE name = SHA2($1, 256) LOCK IN SHARE MODE";
     const rows: HandledRows = {
       insert: async (row, time) =>
         (await this.#change([insert, this.#token, nameOf(row), time])).affectedRows > 0,
-      // Only a read with a lock sees past the snapshot. For a missing row it would lock a gap, so a placeholder comes first.
+      // Use a locking read, because only that sees commits after the snapshot. Insert a placeholder first, because a
+      // locking read of a missing row would lock a gap.
       timeOf: async (row) => {
         if (await rows.insert(row, PLACEHOLDER_TIME)) return undefined;
-        const [found] = await this.#on.query([select, nameOf(row)]);
-        const time = found && Number(found.time);
+        const [storedRow] = await this.#connection.query([select, nameOf(row)]);
+        const time = storedRow && Number(storedRow.time);
         return time === PLACEHOLDER_TIME ? undefined : time;
       },
     };
     return this.#withToken(() => record(claim, rows));
   }
 
-  /** The token is sent at once, while the transaction is still the caller's. Only the work waits for its turn. */
+  /**
+   * Runs `work` after the transaction's earlier outbox calls, and guards it with a token row. The token is inserted
+   * without waiting, while the connection certainly still runs the caller's transaction.
+   */
   #withToken<T>(work: () => Promise<T>): Promise<T> {
-    const inTurn = async ([inserted]: [Changed, unknown]): Promise<T> => {
+    const runGuarded = async ([inserted]: [Changed, unknown]): Promise<T> => {
       const inTransaction = inserted.inTransaction && await this.#hasTransaction();
-      // This also checks the format of the tables.
-      if (!this.#host.hasChecked) await this.#host.missingTables(this.#on);
+      // The call is made for its side effect: it throws if the tables have an unknown format.
+      if (!this.#host.hasChecked) await this.#host.missingTables(this.#connection);
       const result = inTransaction ? await work() : undefined;
       const { affectedRows } = await this.#change([DELETE_TOKEN, this.#token]);
       if (!inTransaction || affectedRows === 0) {
@@ -145,54 +169,69 @@ export class MysqlWriter implements Writer {
       return result as T;
     };
     const inserted = this.#change([INSERT_TOKEN, this.#token]);
-    const call = Promise.all([inserted, lastCalls.get(this.#transaction)]).then(inTurn);
+    const call = Promise.all([inserted, lastCalls.get(this.#transaction)]).then(runGuarded);
     lastCalls.set(this.#transaction, call.catch(() => {}));
     return call;
   }
 
-  /** Lets all further statements name the outbox's database. Returns whether that changes anything. */
-  #turnToOutbox(): boolean {
-    if (this.#hasTurned || this.#host.database === undefined) return false;
-    this.#on = inDatabase(this.#on, this.#host.database);
-    return this.#hasTurned = true;
+  /**
+   * Makes all further statements qualify their tables with the outbox's database. Returns `false` if they already do,
+   * or if that database is not known yet.
+   */
+  #useOutboxDatabase(): boolean {
+    if (this.#usesOutboxDatabase || this.#host.database === undefined) return false;
+    this.#connection = inDatabase(this.#connection, this.#host.database);
+    return this.#usesOutboxDatabase = true;
   }
 
-  /** A layer does not notice that the server has ended its transaction, and an old one may not notice its own rollback. */
+  /**
+   * Asks the server whether the transaction is still open. An ORM does not notice when the server ends its transaction,
+   * and an old ORM may not even notice its own rollback.
+   */
   async #hasTransaction(): Promise<boolean> {
-    if (this.#on.hasTransaction === undefined) return true;
+    if (this.#connection.hasTransaction === undefined) return true;
     try {
-      if (!withoutSavepoints.has(this.#host)) return await this.#on.hasTransaction();
+      if (!hostsWithoutSavepoints.has(this.#host)) return await this.#connection.hasTransaction();
     } catch (error) {
       if (errorNumberOf(error) !== CANNOT_BE_PREPARED) throw error;
-      withoutSavepoints.add(this.#host);
+      hostsWithoutSavepoints.add(this.#host);
     }
-    // Prisma has connections of its own, so this cannot wait for a pool that the program's transactions have filled.
-    const committed = await this.#host.read([`SELECT 1 FROM ${TOKEN} FOR UPDATE SKIP LOCKED`, this.#token]);
+    // Without savepoints, check from another connection whether the token was committed, which means that no
+    // transaction is open. Prisma has its own connections, so this query cannot be blocked by a pool that the program's
+    // transactions have filled.
+    const committed = await this.#host.read([
+      `SELECT 1 FROM ${TOKEN_ROW} FOR UPDATE SKIP LOCKED`,
+      this.#token,
+    ]);
     return committed.length === 0;
   }
 
   async #insert(event: NewEvent): Promise<void> {
     const { id, topic, key, header, body, mark } = columnsOf(event);
     await this.#change([
-      `INSERT INTO muon_outbox (id, topic, \`key\`, header, body, refused) SELECT $2, $3, $4, $5, $6, $7 FROM ${TOKEN}`,
+      `INSERT INTO muon_outbox (id, topic, \`key\`, header, body, refused) SELECT $2, $3, $4, $5, $6, $7 FROM ${TOKEN_ROW}`,
       ...[this.#token, id, topic, key, header, body, mark],
     ]);
     if (event.at === undefined) return;
-    // The join makes sure that the last insert was this event, and not a concurrent statement of the program.
+    // Record the new row's position in the timer's lock row. The join checks that `LAST_INSERT_ID()` belongs to this
+    // event, and not to a concurrent statement of the program.
     await this.#change([
       `UPDATE muon_outbox_locks AS timer, ${BY_POSITION} SET timer.owner = CONCAT(${
-        notePrefix("timer.time")
+        positionRecordPrefix("timer.time")
       }, position)
         WHERE timer.name = SHA2($2, 256) AND position = LAST_INSERT_ID() AND header = $1`,
       ...[header, lockNameOf(event), this.#host.namespace ?? ""],
     ]);
   }
 
-  /** Locks a timer and deletes its row. Returns whether there was a row. A timer that never had a lock has no row. */
+  /**
+   * Locks a timer and deletes its row from `muon_outbox`. Returns whether that row existed. If the timer had no lock
+   * row yet, it cannot have a row in `muon_outbox` either.
+   */
   async #deleteTimer(timer: EventName, keepLockUntil?: number): Promise<boolean> {
     const name = lockNameOf(timer);
     if (!await this.#lock(name, keepLockUntil)) return false;
-    const [lock] = await this.#on.query([
+    const [lock] = await this.#connection.query([
       "SELECT owner FROM muon_outbox_locks WHERE name = SHA2($1, 256) FOR UPDATE",
       name,
     ]);
@@ -200,16 +239,17 @@ export class MysqlWriter implements Writer {
     const values = [this.#token, timer.id, timer.topic, position];
     const remove = async (rows: string): Promise<boolean> => {
       const sql =
-        `DELETE muon_outbox FROM ${rows} AND id = $2 AND topic = $3 AND EXISTS (SELECT 1 FROM ${TOKEN})`;
+        `DELETE muon_outbox FROM ${rows} AND id = $2 AND topic = $3 AND EXISTS (SELECT 1 FROM ${TOKEN_ROW})`;
       return (await this.#change([sql, ...values])).affectedRows > 0;
     };
     const isTimer = isTimerOf(this.#host.namespace);
     if (Number.isNaN(position)) return await remove(`muon_outbox FORCE INDEX (ids) WHERE ${isTimer}`);
     if (position === 0) return false;
-    // The timer may have fired. Deleting a row that does not exist locks a gap, so a placeholder fills the position first.
+    // Fill the position with a placeholder first. The timer may have fired already, and deleting a row that does not
+    // exist would lock a gap.
     await this.#change([
       `INSERT INTO muon_outbox (position, id, topic, header, body, refused) SELECT $4, $2, $3, '', '', 'placeholder'
-        FROM ${TOKEN} ON DUPLICATE KEY UPDATE position = position`,
+        FROM ${TOKEN_ROW} ON DUPLICATE KEY UPDATE position = position`,
       ...values,
     ]);
     if (await remove(`${BY_POSITION} WHERE position = $4 AND ${isTimer}`)) return true;
@@ -218,33 +258,36 @@ export class MysqlWriter implements Writer {
   }
 
   /**
-   * Locks a name until the transaction ends. Returns whether it was locked before. Afterwards `owner` is the position
-   * that a valid note had, or `NULL`.
+   * Locks a name until the transaction ends, and returns whether its lock row already existed. Afterwards the row's
+   * `owner` is the recorded position of the timer if that record was valid, and otherwise `NULL`.
    *
-   * @param until The lock is remembered at least until then, in ms since the epoch.
+   * @param keepUntil The lock row is retained at least until this time, in ms since the epoch.
    */
-  async #lock(name: string, until = 0): Promise<boolean> {
+  async #lock(name: string, keepUntil = 0): Promise<boolean> {
     const time = `GREATEST(${NOW}, $2 * 1000)`;
     const { affectedRows } = await this.#change([
       `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${time}) ON DUPLICATE KEY UPDATE
-        owner = IF(LOCATE(${notePrefix("time")}, owner) = 1, SUBSTRING_INDEX(owner, ' ', -1), NULL),
+        owner = IF(LOCATE(${positionRecordPrefix("time")}, owner) = 1, SUBSTRING_INDEX(owner, ' ', -1), NULL),
         time = GREATEST(time + 1, ${time})`,
-      ...[name, Math.ceil(until), this.#host.namespace ?? ""],
+      ...[name, Math.ceil(keepUntil), this.#host.namespace ?? ""],
     ]);
-    // A row that is changed counts as two.
+    // MySQL reports 1 affected row if it inserted the row, and 2 if it updated an existing row.
     return affectedRows > 1;
   }
 
-  /** A missing table fails only its statement, so the statement can be repeated once the table exists. */
+  /**
+   * Runs a statement, and repeats it if a table was missing, after switching to the outbox's database or creating the
+   * table. That is safe, because a missing table fails only the statement, and not the transaction.
+   */
   async #change(statement: Statement): Promise<Changed> {
     try {
-      return await this.#on.change(statement);
+      return await this.#connection.change(statement);
     } catch (error) {
       if (!isMissingTable(error)) throw error;
-      if (this.#turnToOutbox()) return await this.#change(statement);
+      if (this.#useOutboxDatabase()) return await this.#change(statement);
       await this.#host.createTablesAside();
-      this.#turnToOutbox();
-      return await this.#on.change(statement);
+      this.#useOutboxDatabase();
+      return await this.#connection.change(statement);
     }
   }
 }
