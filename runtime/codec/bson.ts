@@ -15,7 +15,7 @@ import { checkMaxDepth } from "./limits.ts";
 
 /** Options of {@link createBsonCodec}. */
 export interface BsonOptions {
-  /** Deepest nesting of lists and documents that is read or written. @default {64} */
+  /** The maximum nesting depth of lists and documents that is read or written. @default {64} */
   readonly maxDepth?: number;
   /** Imports the package. @default {import()} */
   readonly load?: ImportPackage;
@@ -58,7 +58,7 @@ export async function createBsonCodec(options: BsonOptions = {}): Promise<Codec>
       if (bytes.length === 0) return undefined;
       try {
         const document = library.deserialize(bytes, { useBigInt64: true, promoteBuffers: true });
-        return plain(document, maxDepth);
+        return toPlainValue(document, maxDepth);
       } catch (cause) {
         throw new MuonError("invalid_argument", `cannot read BSON: ${messageOf(cause)}`, {
           id: "muon.codec",
@@ -79,18 +79,18 @@ function isDate(value: object): boolean {
  *
  * @throws {RangeError} If the value is nested too deep, or has a key `__proto__`.
  */
-function plain(value: unknown, levels: number): unknown {
+function toPlainValue(value: unknown, remainingDepth: number): unknown {
   if (typeof value !== "object" || value === null || isDate(value)) return value;
   // Copy the bytes: the library may return a view of the message.
   if (isBytes(value)) return new Uint8Array(value);
-  if (levels === 0) throw new RangeError("it is nested too deep");
+  if (remainingDepth === 0) throw new RangeError("it is nested too deep");
   const fields = value as Record<string, unknown>;
   // Types that only BSON has, such as ObjectId, stay as they are.
   if (!Array.isArray(value) && Object.getPrototypeOf(value) !== Object.prototype) return value;
   for (const key of Object.keys(fields)) {
     if (key === "__proto__") throw new RangeError('the key "__proto__" is not allowed');
     const item = fields[key];
-    if (typeof item === "object" && item !== null) fields[key] = plain(item, levels - 1);
+    if (typeof item === "object" && item !== null) fields[key] = toPlainValue(item, remainingDepth - 1);
   }
   return value;
 }

@@ -13,11 +13,14 @@ import { readDocument, writeDocument } from "../util/go_bson.ts";
 import { serializable } from "../util/serializable.ts";
 import type { Codec, Marshal } from "./codec.ts";
 
-/** The only field of a document that stands for a value which is no object, as in Go. */
-const SIMPLE = "_Val_";
+/** The name of the single field of a document that wraps a value which is not an object, as in Go. */
+const WRAPPED_VALUE_KEY = "_Val_";
 
-/** Go writes strings and bytes alike, and so all sizes of integers. The schema tells them apart. */
-const BY_SCHEMA: Replacement = {
+/**
+ * Restores bytes and bigints with the help of the schema. Go writes strings and bytes in the same way, and also all
+ * sizes of integers, so only the schema can distinguish them.
+ */
+const RESTORE_TYPES_BY_SCHEMA: Replacement = {
   where: ({ types, isAny }) => !isAny && (types.has("Uint8Array") || types.has("bigint")),
   replace(value, { shape: { types } }) {
     if (typeof value === "string") {
@@ -31,37 +34,39 @@ const BY_SCHEMA: Replacement = {
 
 /** Creates the codec of `application/bson-rpc`. */
 export function createBsonRpcCodec({ maxDepth }: { readonly maxDepth: number }): Codec {
-  const typed = new WeakMap<AnySchema, Marshal>();
+  const marshalsBySchema = new WeakMap<AnySchema, Marshal>();
   const marshal: Marshal = {
     ...marshalOf(undefined, maxDepth),
     forSchema(schema) {
-      if (!typed.has(schema)) {
-        typed.set(schema, marshalOf(Shape.of(jsonSchema(schema, "input").schema), maxDepth));
+      if (!marshalsBySchema.has(schema)) {
+        marshalsBySchema.set(schema, marshalOf(Shape.of(jsonSchema(schema, "input").schema), maxDepth));
       }
-      return typed.get(schema)!;
+      return marshalsBySchema.get(schema)!;
     },
   };
   return { contentType: "application/bson-rpc", bind: () => marshal };
 }
 
 function marshalOf(shape: Shape | undefined, maxDepth: number): Marshal {
-  const simple = shape && Shape.of({ properties: { [SIMPLE]: { anyOf: shape.members } } });
+  const wrapperShape = shape && Shape.of({ properties: { [WRAPPED_VALUE_KEY]: { anyOf: shape.members } } });
   return {
     encode(value) {
       const data = serializable(value, { format: "BSON", maxDepth });
       if (data === undefined) return EMPTY;
       const isDocument = Array.isArray(data) || Object.prototype.toString.call(data) === "[object Object]";
-      return isDocument ? writeDocument(data as object, shape) : writeDocument({ [SIMPLE]: data }, simple);
+      return isDocument
+        ? writeDocument(data as object, shape)
+        : writeDocument({ [WRAPPED_VALUE_KEY]: data }, wrapperShape);
     },
     decode(bytes) {
       if (bytes.length === 0) return undefined;
-      const value = read(bytes, { maxDepth, isList: shape?.types.has("array") === true });
-      return shape === undefined ? value : replaceScalars(shape, value, BY_SCHEMA);
+      const value = decodeDocument(bytes, { maxDepth, isList: shape?.types.has("array") === true });
+      return shape === undefined ? value : replaceScalars(shape, value, RESTORE_TYPES_BY_SCHEMA);
     },
   };
 }
 
-function read(
+function decodeDocument(
   bytes: Uint8Array,
   { maxDepth, isList }: { readonly maxDepth: number; readonly isList: boolean },
 ): unknown {
@@ -69,9 +74,9 @@ function read(
     const { fields, rest } = readDocument(bytes, maxDepth);
     if (rest.length > 0) throw new RangeError(`${rest.length} bytes follow the document`);
     const keys = Object.keys(fields);
-    if (keys.length === 1 && keys[0] === SIMPLE) return fields[SIMPLE];
-    // A list is a document with the keys 0, 1, 2 …
-    return isList && keys.every((key, at) => key === String(at)) ? Object.values(fields) : fields;
+    if (keys.length === 1 && keys[0] === WRAPPED_VALUE_KEY) return fields[WRAPPED_VALUE_KEY];
+    // BSON writes a list as a document with the keys 0, 1, 2 and so on.
+    return isList && keys.every((key, index) => key === String(index)) ? Object.values(fields) : fields;
   } catch (cause) {
     throw new MuonError("invalid_argument", `cannot read BSON: ${messageOf(cause)}`, {
       id: "muon.codec",

@@ -13,18 +13,18 @@ import { raw } from "./raw.ts";
 /**
  * Creates muon's codecs: CBOR, JSON, and bytes, which are also used for protobuf.
  *
- * @param own Codecs that the program adds.
+ * @param customCodecs Codecs that the program adds.
  * @param limits `maxDepth`: how deep values may be nested.
- * @param createPacker Adds packed CBOR. It is passed in, so that bundles without muon.v1 do not have its code.
+ * @param createPacker Adds packed CBOR. It is passed in, so that bundles without muon.v1 do not include its code.
  */
 export function createCodecs(
-  own: readonly Codec[],
+  customCodecs: readonly Codec[],
   { maxDepth }: { readonly maxDepth: number },
   createPacker?: (cbor: CborMarshal) => Packer,
 ): Codecs {
   const cborCodec = cbor({ maxDepth });
   return new Codecs(
-    [cborCodec, json({ maxDepth }), raw(), raw("application/protobuf"), ...own],
+    [cborCodec, json({ maxDepth }), raw(), raw("application/protobuf"), ...customCodecs],
     createPacker?.(cborCodec.bind()),
   );
 }
@@ -32,7 +32,7 @@ export function createCodecs(
 /**
  * Loads a codec by its name.
  *
- * @throws {StartError} If its package is not installed.
+ * @throws {StartError} If the codec's package is not installed.
  */
 export async function loadCodec(
   name: CodecName,

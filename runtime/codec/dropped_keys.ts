@@ -1,5 +1,6 @@
 /**
- * What happens to a key that the encoder of a protobuf message would drop, although the `.proto` file has that name.
+ * Decides what happens when the encoder of a protobuf message would drop a key because it is spelled as in the `.proto`
+ * file, and not as in the generated type.
  *
  * @module
  */
@@ -8,19 +9,22 @@ import { applies, type HasEdition } from "../model/edition.ts";
 import type { Logger } from "../system/log.ts";
 import type { OnDroppedKey } from "./codec.ts";
 
-const warnings = new WeakMap<Logger, OnDroppedKey>();
+const warnersByLogger = new WeakMap<Logger, OnDroppedKey>();
 
-const refuse: OnDroppedKey = ({ type, key, write }) => {
+const throwForDroppedKey: OnDroppedKey = ({ type, key, write }) => {
   throw new TypeError(`the key "${key}" of ${type} would be dropped: write ${write}`);
 };
 
-/** Returns what refuses such keys for a service with the edition, and otherwise logs each of them once. */
+/**
+ * Returns the handler for dropped keys. If the service's edition requires it, the handler throws. Otherwise it logs a
+ * warning once for each key.
+ */
 export function onDroppedKey(writer: HasEdition | undefined, log: Logger): OnDroppedKey {
-  if (applies("droppedKeys", writer)) return refuse;
-  return warnings.get(log) ?? warnings.set(log, warningOnce(log)).get(log)!;
+  if (applies("droppedKeys", writer)) return throwForDroppedKey;
+  return warnersByLogger.get(log) ?? warnersByLogger.set(log, createOnceWarner(log)).get(log)!;
 }
 
-function warningOnce(log: Logger): OnDroppedKey {
+function createOnceWarner(log: Logger): OnDroppedKey {
   const logged = new Set<string>();
   return ({ type, key, write }) => {
     if (logged.has(`${type} ${key}`)) return;

@@ -14,12 +14,15 @@ import type { Codec, Marshal } from "./codec.ts";
 import { checkMaxDepth } from "./limits.ts";
 import { checkMsgpack, type TextStart } from "./msgpack_check.ts";
 
-/** The type of an extension that only the decoder sees. The specification reserves negative types, and uses only -1. */
-const WHOLE_TEXT = -128;
+/**
+ * The type of a private extension that wraps a text which begins with U+FEFF. It is never sent; only the decoder sees
+ * it. The specification reserves negative types, and uses only -1.
+ */
+const BOM_TEXT_EXTENSION = -128;
 
 /** Options of {@link createMsgpackCodec}. */
 export interface MsgpackOptions {
-  /** Deepest nesting of lists and maps that is read or written. @default {64} */
+  /** The maximum nesting depth of lists and maps that is read or written. @default {64} */
   readonly maxDepth?: number;
   /** Imports the package. @default {import()} */
   readonly load?: ImportPackage;
@@ -51,14 +54,14 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     },
   );
   const encoder = new library.Encoder({ useBigInt64: true, ignoreUndefined: true, maxDepth: maxDepth + 1 });
-  // A program may have registered extensions of its own there.
+  // Pass other extension types to the package's default codec, where a program may have registered its own extensions.
   const { defaultCodec } = library.ExtensionCodec;
   const decoder = new library.Decoder({
     useBigInt64: true,
     extensionCodec: {
       tryToEncode: () => null,
       decode: (data, type) =>
-        type === WHOLE_TEXT ? looseText(data) : defaultCodec.decode(data, type, undefined),
+        type === BOM_TEXT_EXTENSION ? looseText(data) : defaultCodec.decode(data, type, undefined),
     },
   });
   const marshal: Marshal = {
@@ -69,7 +72,7 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     decode(bytes) {
       if (bytes.length === 0) return undefined;
       try {
-        return decoder.decode(withWholeTexts(bytes, checkMsgpack(bytes, maxDepth)));
+        return decoder.decode(wrapBomTexts(bytes, checkMsgpack(bytes, maxDepth)));
       } catch (cause) {
         throw new MuonError("invalid_argument", `cannot read MessagePack: ${messageOf(cause)}`, {
           id: "muon.codec",
@@ -81,17 +84,21 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
   return { contentType: "application/msgpack", bind: () => marshal };
 }
 
-/** The package drops U+FEFF at the beginning of a long text. So it gets such texts as an extension, which muon reads. */
-function withWholeTexts(bytes: Uint8Array, texts: readonly TextStart[]): Uint8Array {
+/**
+ * Rewrites the texts that begin with U+FEFF as an extension, which muon decodes itself. The package would drop U+FEFF
+ * at the beginning of a long text.
+ */
+function wrapBomTexts(bytes: Uint8Array, texts: readonly TextStart[]): Uint8Array {
   if (texts.length === 0) return bytes;
   const parts: Uint8Array[] = [];
   let from = 0;
   for (const { head, start } of texts) {
-    // The heads `ext 8`, `ext 16` and `ext 32` are those of texts, with another first byte and the type at their end.
+    // The headers `ext 8`, `ext 16` and `ext 32` equal the headers of texts, except for a different first byte and an
+    // added type byte at the end.
     const extension = Uint8Array.of(
       bytes[head]! - 0xd9 + 0xc7,
       ...bytes.subarray(head + 1, start),
-      WHOLE_TEXT,
+      BOM_TEXT_EXTENSION,
     );
     parts.push(bytes.subarray(from, head), extension);
     from = start;

@@ -1,5 +1,5 @@
 /**
- * Reads bytes, dates and bigints from JSON, where a schema has them.
+ * Restores bytes, dates and bigints when JSON is decoded, at the positions where a schema has these types.
  *
  * @module
  */
@@ -12,7 +12,10 @@ import { joinMarshals, type Marshal, typeOf } from "./codec.ts";
 
 const outputShapes = new WeakMap<AnySchema, Shape>();
 
-/** Returns a codec for JSON that reads the types which the schema takes (`input`) or returns (`output`). */
+/**
+ * Wraps a JSON codec so that it restores the bytes, dates and bigints that the schema takes (`input`) or returns
+ * (`output`).
+ */
 export function readingNativeTypes(
   marshal: Marshal,
   schema: AnySchema | undefined,
@@ -22,9 +25,9 @@ export function readingNativeTypes(
   const shape = side === "input" ? inputShapeOf(schema) : outputShapeOf(schema);
   if (!needsNativeTypes(shape)) return marshal;
   const decode = (bytes: Uint8Array): unknown => {
-    const before = readsWithBigints();
+    const bigintReadsBefore = readsWithBigints();
     const value = marshal.decode(bytes);
-    return withNativeTypes(shape, value, readsWithBigints() !== before);
+    return withNativeTypes(shape, value, readsWithBigints() !== bigintReadsBefore);
   };
   return joinMarshals({ ...marshal, decode }, marshal);
 }
@@ -33,7 +36,7 @@ export function readingNativeTypes(
 export function outputShapeOf(schema: AnySchema): Shape {
   if (!outputShapes.has(schema)) {
     const json = jsonSchema(schema, "output").schema;
-    // A caller does not run the schema of an output, so nothing coerces there.
+    // Remove the `x-coerce` marks: a caller does not run the schema of an output, so nothing is coerced there.
     const text = JSON.stringify(json, (key, value) => key === "x-coerce" ? undefined : value);
     outputShapes.set(schema, Shape.of(JSON.parse(text)));
   }

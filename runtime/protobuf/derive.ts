@@ -14,7 +14,10 @@ import type { MessageType } from "./message_type.ts";
 import { isSmallNumber, SchemaTypes, takesBytes } from "./schema_types.ts";
 import { Reader } from "./wire.ts";
 
-/** Protobuf codecs of an endpoint. A side has none if its values are bytes or generated messages. */
+/**
+ * The protobuf codecs of an endpoint. The input or output has no codec here if its values are bytes or generated
+ * messages.
+ */
 export interface EndpointMarshals {
   /** Decodes inputs. */
   readonly input?: Marshal;
@@ -22,11 +25,11 @@ export interface EndpointMarshals {
   readonly output?: Marshal;
 }
 
-/** The services of one package, in protobuf. */
+/** The protobuf definition that was derived for the services of one package. */
 export interface Derived {
-  /** Their file. */
+  /** The `.proto` file that declares the services. */
   readonly file: FileDeclaration;
-  /** The codecs of their endpoints. */
+  /** The codecs of the services' endpoints. */
   readonly marshals: ReadonlyMap<Endpoint, EndpointMarshals>;
 }
 
@@ -40,15 +43,15 @@ export function derivablePackages(
 /**
  * Derives the file of one package. The method `hello` gets the messages `HelloRequest` and `HelloResponse`.
  *
- * @throws {TypeError} If a field number is invalid, or two fields of a message have the same one.
+ * @throws {TypeError} If a field number is invalid, or two fields of a message have the same number.
  */
 export function derive(name: string, definitions: readonly ServiceDefinition[]): Derived {
   const handlers = Map.groupBy(definitions.flatMap(({ endpoints }) => endpoints), protoServiceOf);
   const types = new SchemaTypes(name, [...handlers.keys()]);
   const marshals = new Map<Endpoint, EndpointMarshals>();
   const methodOf = (endpoint: Endpoint): MethodDeclaration => {
-    const input = sideOf(endpoint, "input", types);
-    const output = sideOf(endpoint, "output", types);
+    const input = deriveSide(endpoint, "input", types);
+    const output = deriveSide(endpoint, "output", types);
     marshals.set(endpoint, { input: input.marshal, output: output.marshal });
     return {
       name: shortName(endpoint.name),
@@ -62,7 +65,7 @@ export function derive(name: string, definitions: readonly ServiceDefinition[]):
   const services = [...handlers].map(([name, endpoints]) => ({ name, methods: endpoints.map(methodOf) }));
   const byName = new Map([...types.imports].map((file) => [file.name, file]));
   const imports = [...byName.keys()].sort().map((name) => byName.get(name)!);
-  // The folder avoids a conflict with a file of the user.
+  // Put the file into the folder `muon/`, to avoid a name conflict with a file of the user.
   return {
     file: { name: `muon/${name}.proto`, package: name, imports, messages: types.messages, services },
     marshals,
@@ -75,15 +78,15 @@ export function derive(name: string, definitions: readonly ServiceDefinition[]):
  * @throws {TypeError} As {@link derive}.
  */
 export function checkFieldNumbers(definitions: readonly ServiceDefinition[]): void {
-  for (const [name, parts] of derivablePackages(definitions)) derive(name, parts);
+  for (const [name, packageServices] of derivablePackages(definitions)) derive(name, packageServices);
 }
 
-/** Returns the first part of an endpoint's name, which is its service in protobuf. */
+/** Returns the part of an endpoint's name before the last dot, which is the name of its service in protobuf. */
 export function protoServiceOf({ name }: Endpoint): string {
   return name.slice(0, name.lastIndexOf("."));
 }
 
-function sideOf(
+function deriveSide(
   endpoint: Endpoint,
   side: "input" | "output",
   types: SchemaTypes,
@@ -94,18 +97,22 @@ function sideOf(
     types.imports.add(generated.file());
     return { name: generated.name };
   }
-  // A handler of bytes decodes its messages itself. Their fields are unknown here, so they are declared as empty.
-  const isRaw = [endpoint.input, endpoint.output].every((one) => one === undefined || takesBytes(one));
+  // A handler that takes bytes decodes its messages itself. Their fields are unknown here, so the messages are declared
+  // as empty.
+  const isRaw = [endpoint.input, endpoint.output].every((sideSchema) =>
+    sideSchema === undefined || takesBytes(sideSchema)
+  );
   const name = shortName(endpoint.name) + (side === "input" ? "Request" : "Response");
   const type = types.derive(isRaw ? undefined : schema, { name, side });
-  return { name: type.name, marshal: isRaw ? undefined : refusingOtherNumbers(type) };
+  return { name: type.name, marshal: isRaw ? undefined : withFieldNumberCheck(type) };
 }
 
 /**
- * A caller with a `.proto` of its own numbers the fields from 1. Protobuf would ignore all of them, and the handler would
- * run with an empty input. So if a type has only derived numbers, a message with only small ones is an error.
+ * Wraps a type's decoder so that it detects a caller with the wrong field numbers. A caller with a hand-written
+ * `.proto` numbers the fields from 1. Protobuf would ignore all of them, and the handler would run with an empty input.
+ * So if the type has only derived (large) numbers, a message with only small numbers is an error.
  */
-function refusingOtherNumbers(type: MessageType): Marshal {
+function withFieldNumberCheck(type: MessageType): Marshal {
   if (type.fields.length === 0 || type.fields.some(({ number }) => isSmallNumber(number))) return type;
   return {
     encode: (value) => type.encode(value),

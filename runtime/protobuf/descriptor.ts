@@ -11,7 +11,7 @@ import { ENUM_ID, type EnumType, enumType, type FieldType, MESSAGE_ID, SCALARS }
 
 /** A method in a `.proto` file. */
 export interface MethodDeclaration {
-  /** Its name: `Hello`. */
+  /** The method's name, such as `Hello`. */
   readonly name: string;
   /** Which side streams. */
   readonly kind: Kind;
@@ -19,78 +19,100 @@ export interface MethodDeclaration {
   readonly input: string;
   /** Full name of the response's type. */
   readonly output: string;
-  /** Its `idempotency_level`. @default {unknown} */
+  /** The method's `idempotency_level`. @default {unknown} */
   readonly idempotency?: "NO_SIDE_EFFECTS" | "IDEMPOTENT";
-  /** Its comment. */
+  /** The comment above the method in the `.proto` file. */
   readonly comment?: string;
 }
 
 /** The content of a proto3 file. */
 export interface FileDeclaration {
-  /** Its path in `import` statements. */
+  /** The file's path in `import` statements. */
   readonly name: string;
-  /** Its package. */
+  /** The file's package. */
   readonly package: string;
-  /** Files that it imports. @default {[]} */
+  /** The files that this file imports. @default {[]} */
   readonly imports?: readonly ProtoFile[];
-  /** Its messages. None is nested in another. */
+  /** The file's messages. None is nested in another. */
   readonly messages: readonly MessageType[];
-  /** Its enums. Their full names say in which message they are nested. @default {[]} */
+  /** The file's enums. The full name of an enum shows in which message it is nested. @default {[]} */
   readonly enums?: readonly EnumType[];
-  /** Its services. @default {[]} */
+  /** The file's services. @default {[]} */
   readonly services?: readonly { readonly name: string; readonly methods: readonly MethodDeclaration[] }[];
 }
 
 const { string, int32, bool } = SCALARS;
-const one = (number: number, key: string, type: FieldType): Field => ({ number, key, type, optional: true });
-const many = (number: number, key: string, type: FieldType): Field => ({ number, key, type, repeated: true });
+const optionalField = (number: number, key: string, type: FieldType): Field => ({
+  number,
+  key,
+  type,
+  optional: true,
+});
+const repeatedField = (number: number, key: string, type: FieldType): Field => ({
+  number,
+  key,
+  type,
+  repeated: true,
+});
 const message = (name: string, ...fields: Field[]) => new MessageType(name).define(fields);
-const NAME = one(1, "name", string);
+const NAME_FIELD = optionalField(1, "name", string);
 
 const FieldDescriptor = message(
   "FieldDescriptorProto",
-  NAME,
-  one(2, "extendee", string),
-  one(3, "number", int32),
-  one(4, "label", enumType("Label", ["", "OPTIONAL", "REQUIRED", "REPEATED"])),
-  one(5, "type", int32),
-  one(6, "typeName", string),
-  one(9, "oneofIndex", int32),
-  one(10, "jsonName", string),
-  one(17, "proto3Optional", bool),
+  NAME_FIELD,
+  optionalField(2, "extendee", string),
+  optionalField(3, "number", int32),
+  optionalField(4, "label", enumType("Label", ["", "OPTIONAL", "REQUIRED", "REPEATED"])),
+  optionalField(5, "type", int32),
+  optionalField(6, "typeName", string),
+  optionalField(9, "oneofIndex", int32),
+  optionalField(10, "jsonName", string),
+  optionalField(17, "proto3Optional", bool),
 );
-const EnumValueDescriptor = message("EnumValueDescriptorProto", NAME, one(2, "number", int32));
-const EnumDescriptor = message("EnumDescriptorProto", NAME, many(2, "values", EnumValueDescriptor));
+const EnumValueDescriptor = message(
+  "EnumValueDescriptorProto",
+  NAME_FIELD,
+  optionalField(2, "number", int32),
+);
+const EnumDescriptor = message(
+  "EnumDescriptorProto",
+  NAME_FIELD,
+  repeatedField(2, "values", EnumValueDescriptor),
+);
 const MessageDescriptor = new MessageType("DescriptorProto");
 MessageDescriptor.define([
-  NAME,
-  many(2, "fields", FieldDescriptor),
-  many(3, "messages", MessageDescriptor),
-  many(4, "enums", EnumDescriptor),
-  many(6, "extensions", FieldDescriptor),
-  one(7, "options", message("MessageOptions", one(7, "mapEntry", bool))),
-  many(8, "oneofs", message("OneofDescriptorProto", NAME)),
+  NAME_FIELD,
+  repeatedField(2, "fields", FieldDescriptor),
+  repeatedField(3, "messages", MessageDescriptor),
+  repeatedField(4, "enums", EnumDescriptor),
+  repeatedField(6, "extensions", FieldDescriptor),
+  optionalField(7, "options", message("MessageOptions", optionalField(7, "mapEntry", bool))),
+  repeatedField(8, "oneofs", message("OneofDescriptorProto", NAME_FIELD)),
 ]);
 const Idempotency = enumType("IdempotencyLevel", ["IDEMPOTENCY_UNKNOWN", "NO_SIDE_EFFECTS", "IDEMPOTENT"]);
 const MethodDescriptor = message(
   "MethodDescriptorProto",
-  NAME,
-  one(2, "inputType", string),
-  one(3, "outputType", string),
-  one(4, "options", message("MethodOptions", one(34, "idempotency", Idempotency))),
-  one(5, "clientStreaming", bool),
-  one(6, "serverStreaming", bool),
+  NAME_FIELD,
+  optionalField(2, "inputType", string),
+  optionalField(3, "outputType", string),
+  optionalField(4, "options", message("MethodOptions", optionalField(34, "idempotency", Idempotency))),
+  optionalField(5, "clientStreaming", bool),
+  optionalField(6, "serverStreaming", bool),
 );
 const FileDescriptor = message(
   "FileDescriptorProto",
-  NAME,
-  one(2, "package", string),
-  many(3, "imports", string),
-  many(4, "messages", MessageDescriptor),
-  many(5, "enums", EnumDescriptor),
-  many(6, "services", message("ServiceDescriptorProto", NAME, many(2, "methods", MethodDescriptor))),
-  many(7, "extensions", FieldDescriptor),
-  one(12, "syntax", string),
+  NAME_FIELD,
+  optionalField(2, "package", string),
+  repeatedField(3, "imports", string),
+  repeatedField(4, "messages", MessageDescriptor),
+  repeatedField(5, "enums", EnumDescriptor),
+  repeatedField(
+    6,
+    "services",
+    message("ServiceDescriptorProto", NAME_FIELD, repeatedField(2, "methods", MethodDescriptor)),
+  ),
+  repeatedField(7, "extensions", FieldDescriptor),
+  optionalField(12, "syntax", string),
 );
 
 /** Returns the last part of a full name. */
@@ -113,7 +135,7 @@ export function hasOptionalKeyword({ optional = false, repeated, mapKey, type }:
   return optional && !repeated && mapKey === undefined && type.id !== MESSAGE_ID;
 }
 
-/** Compiles a file, as protoc would compile its text. */
+/** Compiles a file declaration into a binary descriptor, as protoc would compile the file's text. */
 export function compileFile(file: FileDeclaration): ProtoFile {
   const { name, imports = [], enums = [] } = file;
   const enumsIn = (scope: string) =>
@@ -148,17 +170,21 @@ function describeMessage(type: MessageType): Fields {
   const oneofs = [...new Set(type.fields.map(({ oneof }) => oneof).filter((oneof) => oneof !== undefined))];
   const entries: Fields[] = [];
   const fields = type.fields.map((field): Fields => {
-    const described = describeField(field);
-    if (field.oneof !== undefined) return { ...described, oneofIndex: oneofs.indexOf(field.oneof) };
+    const fieldDescriptor = describeField(field);
+    if (field.oneof !== undefined) return { ...fieldDescriptor, oneofIndex: oneofs.indexOf(field.oneof) };
     if (hasOptionalKeyword(field)) {
-      // In descriptors, `optional` is a oneof with one field.
-      return { ...described, proto3Optional: true, oneofIndex: oneofs.push(`_${fieldName(field)}`) - 1 };
+      // In a descriptor, an `optional` field is represented as a oneof with a single field.
+      return {
+        ...fieldDescriptor,
+        proto3Optional: true,
+        oneofIndex: oneofs.push(`_${fieldName(field)}`) - 1,
+      };
     }
-    if (field.mapKey === undefined) return described;
+    if (field.mapKey === undefined) return fieldDescriptor;
     const name = `${camelCase(`_${fieldName(field)}`)}Entry`;
-    const pair = [one(1, "key", field.mapKey), one(2, "value", field.type)];
+    const pair = [optionalField(1, "key", field.mapKey), optionalField(2, "value", field.type)];
     entries.push({ name, fields: pair.map(describeField), options: { mapEntry: true } });
-    return { ...described, label: "REPEATED", type: MESSAGE_ID, typeName: `.${type.name}.${name}` };
+    return { ...fieldDescriptor, label: "REPEATED", type: MESSAGE_ID, typeName: `.${type.name}.${name}` };
   });
   return { name: shortName(type.name), fields, messages: entries, oneofs: oneofs.map((name) => ({ name })) };
 }
@@ -175,28 +201,28 @@ function describeField(field: Field): Fields {
   };
 }
 
-/** Something that a file declares. */
+/** A name that a `.proto` file declares, such as a message, a field or a method. */
 export interface ProtoSymbol {
-  /** Its full name. */
+  /** The symbol's full name. */
   readonly name: string;
   /** For an extension: the full name of the message that it extends, and its field number. */
   readonly extension?: { readonly of: string; readonly number: number };
 }
 
-const CHILDREN = ["messages", "fields", "oneofs", "enums", "extensions", "services", "methods"] as const;
+const CHILD_KINDS = ["messages", "fields", "oneofs", "enums", "extensions", "services", "methods"] as const;
 
-type Described =
+type DescriptorNode =
   & { readonly name: string; readonly package?: string; readonly extendee?: string; readonly number: number }
-  & { readonly [K in typeof CHILDREN[number] | "values"]?: readonly Described[] };
+  & { readonly [K in typeof CHILD_KINDS[number] | "values"]?: readonly DescriptorNode[] };
 
 /** Lists everything that a file declares. */
 export function symbolsOf(file: ProtoFile): ProtoSymbol[] {
-  const root = FileDescriptor.decode(file.descriptor) as Described;
+  const root = FileDescriptor.decode(file.descriptor) as DescriptorNode;
   return [...symbolsIn(root, root.package ? `${root.package}.` : "")];
 }
 
-function* symbolsIn(parent: Described, prefix: string): Generator<ProtoSymbol> {
-  for (const child of CHILDREN.flatMap((kind) => parent[kind] ?? [])) {
+function* symbolsIn(parent: DescriptorNode, prefix: string): Generator<ProtoSymbol> {
+  for (const child of CHILD_KINDS.flatMap((kind) => parent[kind] ?? [])) {
     const { extendee, number } = child;
     const name = prefix + child.name;
     yield { name, extension: extendee === undefined ? undefined : { of: extendee.slice(1), number } };

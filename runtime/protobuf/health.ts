@@ -15,18 +15,18 @@ import { standardDefinition, type StandardService } from "./standard_service.ts"
 
 /** Options of {@link healthService}. */
 export interface HealthOptions {
-  /** Clock. */
+  /** The clock for the polling of `Watch`. */
   readonly clock: Clock;
   /** Returns the status of `Debug.Health`: `ok` while the process accepts calls. */
   health(): string;
   /** Resolves to whether the readiness checks pass. */
   isReady(): Promise<boolean>;
-  /** The services that callers may ask about, by their names. */
+  /** The services whose health callers may query, by name. */
   readonly services: ReadonlyMap<string, HasEdition>;
 }
 
-/** How often `Watch` checks for a change, in ms. It reports a stop immediately. */
-const INTERVAL = 1_000;
+/** How often `Watch` checks for a change, in ms. A stop of the service is reported immediately. */
+const WATCH_POLL_INTERVAL = 1_000;
 
 const ServingStatus = enumType("grpc.health.v1.HealthCheckResponse.ServingStatus", [
   "UNKNOWN",
@@ -60,14 +60,14 @@ const definition = standardDefinition(
 type Request = { readonly service?: string } | undefined;
 
 /**
- * Creates `grpc.health.v1.Health`. The empty name stands for the whole process. The names `liveness` and `readiness` respond
- * as `/healthz` and `/readyz` do, unless a service has that name.
+ * Creates `grpc.health.v1.Health`. The empty service name stands for the whole process. The names `liveness` and
+ * `readiness` respond as `/healthz` and `/readyz` do, unless a service has that name.
  */
 export function healthService({ clock, health, isReady, services }: HealthOptions): StandardService {
-  const process = commonEdition([...services.values()]);
+  const processEdition = commonEdition([...services.values()]);
   const statusOf = async (request: Request): Promise<string> => {
     const name = request?.service ?? "";
-    const service = name === "" ? process : services.get(name);
+    const service = name === "" ? processEdition : services.get(name);
     if (service === undefined && name !== "readiness") {
       return name === "liveness" ? "SERVING" : "SERVICE_UNKNOWN";
     }
@@ -88,14 +88,14 @@ export function healthService({ clock, health, isReady, services }: HealthOption
     async *Watch(request: Request, context: Context) {
       // The stream ends when the service stops. Otherwise it would delay the graceful shutdown.
       const signal = AbortSignal.any([context.signal, context.stopping]);
-      let sent: string | undefined;
+      let lastSentStatus: string | undefined;
       while (true) {
         const isLast = signal.aborted;
         const status = await statusOf(request);
-        if (status !== sent) yield { status };
+        if (status !== lastSentStatus) yield { status };
         if (isLast) return;
-        sent = status;
-        await sleep(clock, INTERVAL, { signal, background: true }).catch(() => {});
+        lastSentStatus = status;
+        await sleep(clock, WATCH_POLL_INTERVAL, { signal, background: true }).catch(() => {});
       }
     },
   };

@@ -1,8 +1,9 @@
 /**
- * Encodes and decodes proto3 messages by a list of their fields.
+ * Encodes and decodes proto3 messages, driven by a list of their fields.
  *
- * muon has this codec for two reasons. Reflection, health checks and services with schemas work without a package. And
- * for small messages it needs a fraction of the CPU time of protobuf-es. `protobuf/binary_test.ts` compares the two.
+ * muon has its own codec for two reasons. Reflection, health checks and services with schemas then work without an
+ * extra package. And for small messages, this codec needs a fraction of the CPU time of protobuf-es.
+ * `protobuf/binary_test.ts` compares the two.
  *
  * @module
  */
@@ -20,29 +21,35 @@ export type Fields = Record<string, unknown>;
 
 /** One field of a message. */
 export interface Field {
-  /** Its number. */
+  /** The field's number. */
   readonly number: number;
-  /** Its property in JavaScript. */
+  /** The field's property name in JavaScript. */
   readonly key: string;
-  /** Its name in a `.proto` file. @default {`key` in snake_case} */
+  /** The field's name in a `.proto` file. @default {`key` in snake_case} */
   readonly name?: string;
-  /** Type of its value, or of the values in its list or map. */
+  /** The type of the field's value, or of the values in its list or map. */
   readonly type: FieldType;
-  /** Whether it is a list. Lists of numbers are packed, unless this is `expanded`. @default {false} */
+  /** Whether the field is a list. Lists of numbers are packed, unless this is `expanded`. @default {false} */
   readonly repeated?: boolean | "expanded";
-  /** Type of the keys, if it is a map. */
+  /** The type of the keys, if the field is a map. */
   readonly mapKey?: FieldType;
-  /** Whether the property is missing if the field was not sent. Otherwise it has its zero value. @default {false} */
+  /**
+   * If true, the property is missing when the field was not sent. Otherwise the property then has its zero value.
+   * @default {false}
+   */
   readonly optional?: boolean;
-  /** Name of its `oneof`. */
+  /** The name of the `oneof` to which the field belongs. */
   readonly oneof?: string;
-  /** Comment in a `.proto` file. */
+  /** The field's comment in a `.proto` file. */
   readonly comment?: string;
 }
 
 /** How the messages of a type look in JavaScript. By default they are objects with a property for each field. */
 export interface MessageShape {
-  /** As in protobuf-es: with `$typeName`, unknown fields in `$unknown`, and a `{ case, value }` for each `oneof`. */
+  /**
+   * Whether messages look as in protobuf-es: with `$typeName`, unknown fields in `$unknown`, and a `{ case, value }`
+   * for each `oneof`.
+   */
   readonly generated?: boolean;
   /** Converts a value to fields before it is written. */
   readonly wrap?: (value: unknown) => Fields;
@@ -50,20 +57,20 @@ export interface MessageShape {
   readonly unwrap?: (fields: Fields) => unknown;
   /** Whether `null` is a value of this type. */
   readonly nullable?: boolean;
-  /** Looks at a message that has keys from which nothing was written. */
+  /** Called for a message that has keys which were not written, to report misspelled keys. */
   readonly checkKeys?: KeyCheck | undefined;
 }
 
-/** Reports the keys of one message that are other names of its fields. */
+/** Reports the keys of one message that are alternative names of its fields, and would be dropped. */
 export type KeyCheck = (message: Fields, report: OnDroppedKey) => void;
 
 /** Reads and writes one field. */
 interface FieldCodec {
-  /** Name for errors. */
+  /** The field's name in error messages. */
   readonly key: string;
-  /** The property that has its value. */
+  /** The message's property that holds the field's value. */
   readonly property: string;
-  /** Returns the value of the property if the field was not sent; `undefined`: the property is missing. */
+  /** Returns the value of the property if the field was not sent. If this is `undefined`, the property is left out. */
   readonly initial: (() => unknown) | undefined;
   /** Writes the value of the property, with tags. */
   write(writer: Writer, value: unknown): void;
@@ -77,13 +84,16 @@ interface UnknownField {
   readonly data: Uint8Array;
 }
 
-/** An unknown field takes about as much memory as this many known ones. */
+/** For the memory limit, an unknown field counts as this many known fields, because it takes about that much memory. */
 const UNKNOWN_FIELD_SIZE = 8;
 
 /** An error that already names its field. */
 class FieldError extends TypeError {}
 
-/** Not set while it is in use: a getter of a message may encode another message. */
+/**
+ * The writer that is reused for encoding. It is unset while in use, because a getter of a message may encode another
+ * message.
+ */
 let idleWriter: Writer | undefined;
 
 /**
@@ -100,7 +110,7 @@ export class MessageType implements FieldType, Marshal {
   readonly id: number = MESSAGE_ID;
   readonly wire: number = Wire.LEN;
   readonly zero: null | undefined;
-  /** Its fields, in the order of their declaration. */
+  /** The type's fields, in the order of their declaration. */
   fields: readonly Field[] = [];
   readonly #shape: MessageShape;
   readonly #codecs: FieldCodec[] = [];
@@ -125,7 +135,7 @@ export class MessageType implements FieldType, Marshal {
     return this;
   }
 
-  /** @param report Gets what {@link MessageShape.checkKeys} finds, also in nested messages. */
+  /** @param report Called for each misspelled key that {@link MessageShape.checkKeys} finds, also in nested messages. */
   encode(value: unknown, report?: OnDroppedKey): Uint8Array {
     if (value === undefined) return EMPTY;
     const writer = idleWriter ?? new Writer();
@@ -158,9 +168,9 @@ export class MessageType implements FieldType, Marshal {
 
   read(reader: Reader, previous?: unknown): unknown {
     descend(reader);
-    const outer = reader.open();
+    const outerLimit = reader.open();
     const message = this.#readFields(reader, this.#shape.unwrap ? undefined : previous as Fields | undefined);
-    reader.close(outer);
+    reader.close(outerLimit);
     reader.depth--;
     return message;
   }
@@ -172,14 +182,14 @@ export class MessageType implements FieldType, Marshal {
     for (const codec of this.#codecs) {
       const field = valueIn(message, codec.property);
       if (field === undefined) continue;
-      // The members of a `oneof` share one property.
-      const chosen = codec.key === codec.property ? codec.key : (field as Fields | null)?.case;
-      if (chosen === codec.key) usedKeys++;
-      else if (chosen !== undefined) continue;
+      // The members of a `oneof` share one property, so write only the member that its `case` names.
+      const selectedKey = codec.key === codec.property ? codec.key : (field as Fields | null)?.case;
+      if (selectedKey === codec.key) usedKeys++;
+      else if (selectedKey !== undefined) continue;
       try {
         codec.write(writer, field);
       } catch (cause) {
-        // The fields of a wrapper are not the user's, so the enclosing field is named.
+        // Do not name a field of a wrapper message, which the user does not know. The enclosing field is named instead.
         if (cause instanceof FieldError || wrap !== undefined) throw cause;
         throw new FieldError(`field "${codec.key}": ${messageOf(cause)}`);
       }
@@ -226,14 +236,14 @@ export class MessageType implements FieldType, Marshal {
 
 /** Whether the properties of a value can be the fields of a message or the entries of a map. */
 export function hasFields(value: unknown): value is Fields {
-  // Lists, bytes, maps, dates and promises would silently become empty messages.
+  // Refuse lists, bytes, maps, dates and promises, which would silently become empty messages.
   return typeof value === "object" && value !== null &&
     (value.constructor === Object ||
       !(Symbol.iterator in value || value instanceof Date || isPromise(value)));
 }
 
 /**
- * Returns a value that {@link hasFields}.
+ * Returns the value as the fields of a message, if {@link hasFields} accepts it.
  *
  * @throws {TypeError} For any other value.
  */
@@ -241,13 +251,16 @@ export function fieldsOf(value: unknown): Fields {
   return hasFields(value) ? value : expected("a plain object", value);
 }
 
-/** Reads a property. Ignores the methods that every object has: a field may be named `constructor`. */
+/**
+ * Reads a property of a message. Ignores the methods that every object inherits, because a field may be named
+ * `constructor`.
+ */
 export function valueIn(message: Fields, property: string): unknown {
   const value = message[property];
   return typeof value === "function" && property in Object.prototype ? undefined : value;
 }
 
-/** Counting is much faster than looking each key up. */
+/** Counts a message's keys, to detect keys that were not written. Counting is much faster than looking each key up. */
 function countKeys(message: Fields): number {
   let count = 0;
   for (const key in message) if (key !== "$typeName") count++;
@@ -330,16 +343,16 @@ function listCodec(field: Field): FieldCodec {
       const items = (previous ?? []) as unknown[];
       if (tag === itemTag) items.push(type.read(reader));
       else {
-        const outer = reader.open();
+        const outerLimit = reader.open();
         while (reader.more) items.push(type.read(reader));
-        reader.close(outer);
+        reader.close(outerLimit);
       }
       return items;
     },
   };
 }
 
-/** On the wire, a map is a list of messages with a key and a value. */
+/** Returns the codec of a map field. On the wire, a map is a list of messages that each have a key and a value. */
 function mapCodec(field: Field, keyType: FieldType): FieldCodec {
   const { key, type } = field;
   const tag = tagOf(field, Wire.LEN);
@@ -374,7 +387,10 @@ function mapCodec(field: Field, keyType: FieldType): FieldCodec {
   };
 }
 
-/** Converts the name of a property to a key of a map. An invalid name stays a string, which the type then refuses. */
+/**
+ * Converts a property name to the key of a protobuf map. An invalid name stays a string, which the key's type then
+ * refuses.
+ */
 export function parseKey(name: string, type: FieldType): unknown {
   if (type === SCALARS.bool && (name === "true" || name === "false")) return name === "true";
   return type.zero === 0 && /^-?\d+$/.test(name) ? Number(name) : name;

@@ -15,9 +15,9 @@ import { type HealthOptions, healthService } from "./health.ts";
 import { ReflectionIndex, reflectionService } from "./reflection.ts";
 import type { StandardService } from "./standard_service.ts";
 
-/** The services of one server, in protobuf. */
+/** The protobuf view of one server's services: their derived codecs, reflection and health checks. */
 export class ProtobufServices {
-  /** Reflection and health. */
+  /** gRPC's standard services: reflection and health checks. */
   readonly standard: readonly StandardService[];
   readonly #definitions: readonly ServiceDefinition[];
   readonly #derived = new Map<string, Derived>();
@@ -25,8 +25,10 @@ export class ProtobufServices {
 
   constructor(definitions: readonly ServiceDefinition[], options: Omit<HealthOptions, "services">) {
     const services = new Map([
-      ...definitions.map((one) => [one.name, one] as const),
-      ...definitions.flatMap((one) => fullNames([one]).map((name) => [name, one] as const)),
+      ...definitions.map((definition) => [definition.name, definition] as const),
+      ...definitions.flatMap((definition) =>
+        fullNames([definition]).map((name) => [name, definition] as const)
+      ),
     ]);
     const index = () => this.#index ??= this.#createIndex();
     this.standard = [
@@ -40,7 +42,7 @@ export class ProtobufServices {
   /**
    * Returns the derived codecs of an endpoint.
    *
-   * @throws {MuonError} `internal`, if the schemas of its service have invalid field numbers.
+   * @throws {MuonError} `internal`, if the schemas of the endpoint's service have invalid field numbers.
    */
   marshals(service: ServiceDefinition, endpoint: Endpoint): EndpointMarshals {
     return this.#derive(packageOf(service)).marshals.get(endpoint) ?? {};
@@ -66,7 +68,7 @@ export class ProtobufServices {
   }
 }
 
-/** Returns the names under which gRPC's clients know the services. */
+/** Returns the full names by which gRPC clients know the services. */
 function fullNames(definitions: readonly ServiceDefinition[]): string[] {
   const names = definitions.flatMap((definition) =>
     definition.type ??

@@ -1,6 +1,6 @@
 /**
- * {@link https://github.com/grpc/grpc/blob/master/doc/server-reflection.md | gRPC server reflection}: tools such as grpcurl
- * download the `.proto` files of a server with it.
+ * {@link https://github.com/grpc/grpc/blob/master/doc/server-reflection.md | gRPC server reflection}, with which tools
+ * such as grpcurl download the `.proto` files of a server.
  *
  * @module
  */
@@ -27,7 +27,7 @@ interface Request {
   readonly listServices?: string;
 }
 
-/** The files and services of a server. */
+/** An index of a server's `.proto` files and services, which responds to reflection requests. */
 export class ReflectionIndex {
   readonly #services: readonly string[];
   readonly #files = new Map<string, ProtoFile>();
@@ -35,7 +35,7 @@ export class ReflectionIndex {
 
   /**
    * @param services Full names of the services.
-   * @param files Their files. If two files or imports have the same name, the first one is used.
+   * @param files The services' files. If two files or imports have the same name, the first one is used.
    */
   constructor(services: readonly string[], files: readonly ProtoFile[]) {
     this.#services = services;
@@ -54,25 +54,25 @@ export class ReflectionIndex {
   /**
    * Returns the `message_response` for a request.
    *
-   * @param sent Names of the files that the caller already has. This adds to it.
+   * @param sent The names of the files that the caller already has. This method adds the files that it sends.
    */
   respond(request: Request, sent: Set<string>): Fields {
     const { fileByFilename: path, fileContainingSymbol: symbol, fileContainingExtension: extension } =
       request;
     const { allExtensionNumbersOfType: type } = request;
-    const send = (file: ProtoFile | undefined, what: string) =>
+    const fileResponse = (file: ProtoFile | undefined, description: string) =>
       file === undefined
-        ? notFound(what)
+        ? notFound(description)
         : { fileDescriptorResponse: { fileDescriptorProto: [...this.#descriptors(file, sent)] } };
     if (request.listServices !== undefined) {
       return { listServicesResponse: { service: this.#services.map((name) => ({ name })) } };
     }
-    if (path !== undefined) return send(this.#files.get(path), `file ${path}`);
-    if (symbol !== undefined) return send(this.#symbols.get(symbol)?.file, `symbol ${symbol}`);
+    if (path !== undefined) return fileResponse(this.#files.get(path), `file ${path}`);
+    if (symbol !== undefined) return fileResponse(this.#symbols.get(symbol)?.file, `symbol ${symbol}`);
     if (extension) {
       const { containingType, extensionNumber } = extension;
       const file = this.#extensions(containingType).get(extensionNumber);
-      return send(file, `extension ${extensionNumber} of ${containingType}`);
+      return fileResponse(file, `extension ${extensionNumber} of ${containingType}`);
     }
     if (type === undefined) {
       return {
@@ -88,7 +88,7 @@ export class ReflectionIndex {
     };
   }
 
-  /** Yields a file, then those of its imports that the caller does not have. */
+  /** Yields the descriptor of a file, and then the descriptors of its imports that the caller does not have yet. */
   *#descriptors(file: ProtoFile, sent: Set<string>): Generator<Uint8Array> {
     sent.add(file.name);
     yield file.descriptor;
@@ -99,28 +99,28 @@ export class ReflectionIndex {
 
   /** Returns the files that extend a message, by field number. */
   #extensions(type: string): Map<number, ProtoFile> {
-    const found = new Map<number, ProtoFile>();
+    const filesByNumber = new Map<number, ProtoFile>();
     for (const { extension, file } of this.#symbols.values()) {
-      if (extension !== undefined && extension.of === type) found.set(extension.number, file);
+      if (extension !== undefined && extension.of === type) filesByNumber.set(extension.number, file);
     }
-    return found;
+    return filesByNumber;
   }
 }
 
-function notFound(what: string): Fields {
-  return { errorResponse: { errorCode: NOT_FOUND, errorMessage: `This node has no ${what}` } };
+function notFound(description: string): Fields {
+  return { errorResponse: { errorCode: NOT_FOUND, errorMessage: `This node has no ${description}` } };
 }
 
 /**
  * Creates `ServerReflection`. The two versions differ only in their package. Older tools know only `v1alpha`.
  *
- * @param index Called for each request.
+ * @param index Returns the server's index. Called for each request.
  */
 export function reflectionService(version: "v1" | "v1alpha", index: () => ReflectionIndex): StandardService {
   const implementation = {
     async *ServerReflectionInfo(requests: AsyncIterable<Request | undefined>, { stopping }: Context) {
       const sent = new Set<string>();
-      // Tools keep this stream open. It must not delay a graceful shutdown.
+      // End the stream when the service stops: tools keep it open, and it must not delay a graceful shutdown.
       for await (const item of iterateUntil(requests, stopping)) {
         const request = item ?? {};
         yield { validHost: request.host, originalRequest: request, ...index().respond(request, sent) };

@@ -10,13 +10,16 @@ import { type Reader, Wire, type Writer } from "./wire.ts";
 
 /** The type of a field: reads and writes its values. */
 export interface FieldType {
-  /** Name in a `.proto` file. Messages and enums have their full name. */
+  /** The type's name in a `.proto` file. Messages and enums have their full name. */
   readonly name: string;
-  /** Its number in `google.protobuf.FieldDescriptorProto.Type`. */
+  /** The type's number in `google.protobuf.FieldDescriptorProto.Type`. */
   readonly id: number;
-  /** Its wire type. */
+  /** The type's wire type. */
   readonly wire: number;
-  /** Value of a field that was not sent. If it is `null`, `null` is a value of this type; otherwise it means "not set". */
+  /**
+   * The value of a field that was not sent. If this is `null`, then `null` is a real value of the type. For all other
+   * types, `null` means "not set".
+   */
   readonly zero: unknown;
   /**
    * Writes a value.
@@ -37,25 +40,25 @@ export const MESSAGE_ID = 11;
 /** {@link FieldType.id} of enums. */
 export const ENUM_ID = 14;
 
-/** Throws the `TypeError` for a value that is not what a field needs. */
-export function expected(what: string, value: unknown): never {
-  const found = value instanceof Date
+/** Throws a `TypeError` that says what a field expects, and which value it has got instead. */
+export function expected(expectation: string, value: unknown): never {
+  const actual = value instanceof Date
     ? "a Date. For a Timestamp, write timestampFromDate(date), from @bufbuild/protobuf/wkt"
     : valueText(value);
-  throw new TypeError(`expected ${what}, current value is ${found}`);
+  throw new TypeError(`expected ${expectation}, current value is ${actual}`);
 }
 
 const MAX_FLOAT = 3.4028234663852886e38;
 
-/** Returns a 32-bit integer, and throws for any other value. */
+/** Returns the value if it is a 32-bit integer, and otherwise throws. */
 export const int32 = (value: unknown): number =>
   typeof value === "number" && (value | 0) === value ? value : expected("a 32-bit integer", value);
-/** Returns an unsigned 32-bit integer, and throws for any other value. */
+/** Returns the value if it is an unsigned 32-bit integer, and otherwise throws. */
 export const uint32 = (value: unknown): number =>
   typeof value === "number" && value >>> 0 === value ? value : expected("an unsigned 32-bit integer", value);
 const double = (value: unknown) => typeof value === "number" ? value : expected("a number", value);
 
-/** Returns a number in the range of a 32-bit float, and throws for any other value. */
+/** Returns the value if it is a number in the range of a 32-bit float, and otherwise throws. */
 export function float(value: unknown): number {
   const number = double(value);
   return Number.isFinite(number) && Math.abs(number) > MAX_FLOAT ? expected("a 32-bit float", value) : number;
@@ -69,13 +72,13 @@ function bigintOf(value: unknown): bigint {
     : expected("an integer", value);
 }
 
-/** Returns a 64-bit integer from a bigint, a number or digits, and throws for any other value. */
+/** Converts a bigint, a number or a string of digits to a signed 64-bit integer. Throws for any other value. */
 export function int64(value: unknown): bigint {
   const big = bigintOf(value);
   return BigInt.asIntN(64, big) === big ? big : expected("a 64-bit integer", value);
 }
 
-/** As {@link int64}, without a sign. */
+/** Like {@link int64}, but for an unsigned 64-bit integer. */
 export function uint64(value: unknown): bigint {
   const big = bigintOf(value);
   return BigInt.asUintN(64, big) === big ? big : expected("an unsigned 64-bit integer", value);
@@ -83,11 +86,11 @@ export function uint64(value: unknown): bigint {
 
 type Coding = Pick<FieldType, "wire" | "write" | "read">;
 
-function varint(write: Coding["write"], read: Coding["read"]): Coding {
+function varintCoding(write: Coding["write"], read: Coding["read"]): Coding {
   return { wire: Wire.VARINT, write, read };
 }
 
-function fixed(
+function fixedCoding(
   size: 4 | 8,
   set: (view: DataView, value: unknown) => void,
   get: (view: DataView) => unknown,
@@ -100,21 +103,29 @@ function fixed(
 }
 
 /** The scalar types by name. 64-bit integers are read as `bigint`. */
-export const SCALARS = named({
+export const SCALARS = withNames({
   double: {
     id: 1,
     zero: 0,
-    ...fixed(8, (view, value) => view.setFloat64(0, double(value), true), (view) => view.getFloat64(0, true)),
+    ...fixedCoding(
+      8,
+      (view, value) => view.setFloat64(0, double(value), true),
+      (view) => view.getFloat64(0, true),
+    ),
   },
   float: {
     id: 2,
     zero: 0,
-    ...fixed(4, (view, value) => view.setFloat32(0, float(value), true), (view) => view.getFloat32(0, true)),
+    ...fixedCoding(
+      4,
+      (view, value) => view.setFloat32(0, float(value), true),
+      (view) => view.getFloat32(0, true),
+    ),
   },
   int64: {
     id: 3,
     zero: 0n,
-    ...varint(
+    ...varintCoding(
       (writer, value) => writer.varint64(int64(value)),
       (reader) => BigInt.asIntN(64, reader.varint64()),
     ),
@@ -122,13 +133,13 @@ export const SCALARS = named({
   uint64: {
     id: 4,
     zero: 0n,
-    ...varint((writer, value) => writer.varint64(uint64(value)), (reader) => reader.varint64()),
+    ...varintCoding((writer, value) => writer.varint64(uint64(value)), (reader) => reader.varint64()),
   },
   int32: {
     id: 5,
     zero: 0,
-    ...varint((writer, value) => {
-      // A negative number is extended to 64 bits.
+    ...varintCoding((writer, value) => {
+      // Sign-extend a negative number to 64 bits.
       const number = int32(value);
       writer.varint(number >>> 0, number >> 31 >>> 0);
     }, (reader) => reader.varint() | 0),
@@ -136,7 +147,7 @@ export const SCALARS = named({
   fixed64: {
     id: 6,
     zero: 0n,
-    ...fixed(
+    ...fixedCoding(
       8,
       (view, value) => view.setBigUint64(0, uint64(value), true),
       (view) => view.getBigUint64(0, true),
@@ -145,12 +156,16 @@ export const SCALARS = named({
   fixed32: {
     id: 7,
     zero: 0,
-    ...fixed(4, (view, value) => view.setUint32(0, uint32(value), true), (view) => view.getUint32(0, true)),
+    ...fixedCoding(
+      4,
+      (view, value) => view.setUint32(0, uint32(value), true),
+      (view) => view.getUint32(0, true),
+    ),
   },
   bool: {
     id: 8,
     zero: false,
-    ...varint(
+    ...varintCoding(
       (writer, value) => writer.varint(typeof value === "boolean" ? +value : expected("a boolean", value)),
       (reader) => reader.varint() !== 0 || reader.high !== 0,
     ),
@@ -172,17 +187,21 @@ export const SCALARS = named({
   uint32: {
     id: 13,
     zero: 0,
-    ...varint((writer, value) => writer.varint(uint32(value)), (reader) => reader.varint()),
+    ...varintCoding((writer, value) => writer.varint(uint32(value)), (reader) => reader.varint()),
   },
   sfixed32: {
     id: 15,
     zero: 0,
-    ...fixed(4, (view, value) => view.setInt32(0, int32(value), true), (view) => view.getInt32(0, true)),
+    ...fixedCoding(
+      4,
+      (view, value) => view.setInt32(0, int32(value), true),
+      (view) => view.getInt32(0, true),
+    ),
   },
   sfixed64: {
     id: 16,
     zero: 0n,
-    ...fixed(
+    ...fixedCoding(
       8,
       (view, value) => view.setBigInt64(0, int64(value), true),
       (view) => view.getBigInt64(0, true),
@@ -191,7 +210,7 @@ export const SCALARS = named({
   sint32: {
     id: 17,
     zero: 0,
-    ...varint((writer, value) => {
+    ...varintCoding((writer, value) => {
       const number = int32(value);
       writer.varint((number << 1 ^ number >> 31) >>> 0);
     }, (reader) => {
@@ -202,7 +221,7 @@ export const SCALARS = named({
   sint64: {
     id: 18,
     zero: 0n,
-    ...varint((writer, value) => {
+    ...varintCoding((writer, value) => {
       const number = int64(value);
       writer.varint64(number << 1n ^ number >> 63n);
     }, (reader) => {
@@ -212,7 +231,9 @@ export const SCALARS = named({
   },
 });
 
-function named<K extends string>(types: Record<K, Omit<FieldType, "name">>): Readonly<Record<K, FieldType>> {
+function withNames<K extends string>(
+  types: Record<K, Omit<FieldType, "name">>,
+): Readonly<Record<K, FieldType>> {
   const entries = Object.entries<Omit<FieldType, "name">>(types).map((
     [name, type],
   ) => [name, { name, ...type }]);
@@ -221,7 +242,7 @@ function named<K extends string>(types: Record<K, Omit<FieldType, "name">>): Rea
 
 /** An enum whose values are numbered from 0. */
 export interface EnumType extends FieldType {
-  /** Names of its values. */
+  /** The names of the enum's values. */
   readonly values: readonly string[];
 }
 
@@ -232,8 +253,8 @@ export function enumType(name: string, values: readonly string[]): EnumType {
     values,
     id: ENUM_ID,
     zero: values[0],
-    ...varint((writer, value) => {
-      const number = values.findIndex((one) => one === value);
+    ...varintCoding((writer, value) => {
+      const number = values.findIndex((valueName) => valueName === value);
       writer.varint(number >= 0 ? number : expected(`a ${name}`, value));
     }, (reader) => values[reader.varint()]),
   };

@@ -17,11 +17,11 @@ import { Empty, EMPTY_FILE, STRUCT_FILE, Value, wrapperType } from "./well_known
 type Schema = Readonly<Record<string, unknown>>;
 
 /** Field numbers that protobuf reserves. */
-const RESERVED = { from: 19_000, below: 20_000 };
-/** The tags of field numbers below this take at most four bytes. */
-const FOUR_BYTES = 2 ** 25;
-const MAX_NUMBER = 2 ** 29 - 1;
-/** Longest chain of `$ref`s that is followed. They may form a cycle. */
+const RESERVED_FIELD_NUMBERS = { from: 19_000, below: 20_000 };
+/** The upper bound of derived field numbers. The tag of a field number below this takes at most four bytes. */
+const FOUR_BYTE_TAG_LIMIT = 2 ** 25;
+const MAX_FIELD_NUMBER = 2 ** 29 - 1;
+/** The longest chain of `$ref`s that is followed. The limit is needed because references may form a cycle. */
 const MAX_REFERENCES = 16;
 
 /**
@@ -31,15 +31,15 @@ const MAX_REFERENCES = 16;
 export function fieldNumber(name: string): number {
   let hash = 0x811c9dc5;
   for (const byte of utf8(name)) hash = Math.imul(hash ^ byte, 0x01000193) >>> 0;
-  return RESERVED.below + hash % (FOUR_BYTES - RESERVED.below);
+  return RESERVED_FIELD_NUMBERS.below + hash % (FOUR_BYTE_TAG_LIMIT - RESERVED_FIELD_NUMBERS.below);
 }
 
 /** Whether a field number is in the range that `.proto` files usually use. {@link fieldNumber} never returns such a number. */
 export function isSmallNumber(number: number): boolean {
-  return number < RESERVED.from;
+  return number < RESERVED_FIELD_NUMBERS.from;
 }
 
-/** An `int64` as a `number`. */
+/** A field type that is an `int64` on the wire, and a `number` in JavaScript. */
 const SAFE_INTEGER: FieldType = {
   ...SCALARS.int64,
   zero: 0,
@@ -50,7 +50,10 @@ const SAFE_INTEGER: FieldType = {
   },
 };
 
-/** A `string` in ISO 8601 as a `Date`. The schema refuses an invalid one. */
+/**
+ * A field type that is an ISO 8601 `string` on the wire, and a `Date` in JavaScript. An invalid date is refused later,
+ * by the schema.
+ */
 const DATE: FieldType = {
   ...SCALARS.string,
   zero: undefined,
@@ -58,7 +61,7 @@ const DATE: FieldType = {
   read: (reader) => new Date(reader.string()),
 };
 
-const BY_TYPE = new Map<unknown, FieldType>([
+const FIELD_TYPE_BY_JSON_TYPE = new Map<unknown, FieldType>([
   ["string", SCALARS.string],
   ["boolean", SCALARS.bool],
   ["number", SCALARS.double],
@@ -67,7 +70,10 @@ const BY_TYPE = new Map<unknown, FieldType>([
   ["bytes", SCALARS.bytes],
 ]);
 
-/** Makes zod name the types that JSON Schema lacks. Source: https://zod.dev/json-schema#override */
+/**
+ * Options that make zod write the names of the types that JSON Schema lacks, such as `date`. Source:
+ * https://zod.dev/json-schema#override
+ */
 const ZOD_OPTIONS = {
   unrepresentable: "any",
   override(
@@ -82,37 +88,40 @@ const ZOD_OPTIONS = {
   },
 };
 
-/** Whether a schema is one for bytes. Schemas of objects accept a `Uint8Array` if all their fields are optional. */
+/**
+ * Whether a schema describes bytes. Accepting a `Uint8Array` is not enough, because an object schema with only optional
+ * fields accepts one, too.
+ */
 export function takesBytes(schema: AnySchema): boolean {
   return [EMPTY, Uint8Array.of(0)].some((bytes) => accepts(schema, bytes)) &&
     ![{}, { length: 0 }].some((object) => accepts(schema, object));
 }
 
-/** One JSON Schema, with the messages that were derived from it, by their `properties`. */
-interface Document {
+/** One JSON Schema, and the messages that were derived from it, keyed by their `properties` object. */
+interface SchemaDocument {
   readonly root: Schema;
   readonly messages: Map<unknown, MessageType>;
 }
 
-/** The messages of one package. */
+/** Derives and collects the protobuf messages of one package. */
 export class SchemaTypes {
   /** The messages that were derived so far. */
   readonly messages: MessageType[] = [];
-  /** The files that they need. */
+  /** The files that the derived messages import. */
   readonly imports: Set<ProtoFile> = new Set();
   readonly #package: string;
-  readonly #names: Set<string>;
+  readonly #takenNames: Set<string>;
 
-  /** @param taken Names in the package that no message may have. */
+  /** @param taken Names that are already used in the package, so that no message may have them. */
   constructor(name: string, taken: readonly string[]) {
     this.#package = name;
-    this.#names = new Set(taken);
+    this.#takenNames = new Set(taken);
   }
 
   /**
    * Returns the message for the input or output of a method.
    *
-   * @throws {TypeError} If a field number is invalid, or two fields have the same one.
+   * @throws {TypeError} If a field number is invalid, or two fields have the same number.
    */
   derive(
     schema: AnySchema | undefined,
@@ -124,30 +133,33 @@ export class SchemaTypes {
       this.imports.add(EMPTY_FILE);
       return Empty;
     }
-    const document: Document = { root, messages: new Map() };
-    const top = resolve(root, root);
-    if (isMessage(top)) return this.#message(top, name, document);
-    const field = this.#field("value", top, { parent: name, document });
+    const document: SchemaDocument = { root, messages: new Map() };
+    const resolvedRoot = resolveRef(root, root);
+    if (isMessage(resolvedRoot)) return this.#deriveMessage(resolvedRoot, name, document);
+    const field = this.#deriveField("value", resolvedRoot, { parent: name, document });
     if (field.type === Value && !field.repeated && field.mapKey === undefined) return Value;
     const wrapper = wrapperType(this.#fullName(name), { ...field, optional: accepts(schema, undefined) });
     this.messages.push(wrapper);
     return wrapper;
   }
 
-  #fullName(wanted: string): string {
-    return `${this.#package}.${unique(identifierOf(wanted), this.#names)}`;
+  #fullName(preferredName: string): string {
+    return `${this.#package}.${claimUniqueName(identifierOf(preferredName), this.#takenNames)}`;
   }
 
-  #message({ properties, required }: Schema, name: string, document: Document): MessageType {
-    const known = document.messages.get(properties);
-    if (known !== undefined) return known;
+  #deriveMessage({ properties, required }: Schema, name: string, document: SchemaDocument): MessageType {
+    const existing = document.messages.get(properties);
+    if (existing !== undefined) return existing;
     const type = new MessageType(this.#fullName(name));
     document.messages.set(properties, type);
     this.messages.push(type);
     const names = new Set<string>();
     const fields = Object.entries(properties as Schema).map(([key, schema]) => ({
-      ...this.#field(key, resolve(schema, document.root), { parent: shortName(type.name), document }),
-      name: unique(identifierOf(fieldName({ key })).replace(/^_/, "x_"), names),
+      ...this.#deriveField(key, resolveRef(schema, document.root), {
+        parent: shortName(type.name),
+        document,
+      }),
+      name: claimUniqueName(identifierOf(fieldName({ key })).replace(/^_/, "x_"), names),
       optional: !(Array.isArray(required) && required.includes(key)),
     }));
     for (const [number, [first, second]] of Map.groupBy(fields, ({ number }) => number)) {
@@ -162,23 +174,23 @@ export class SchemaTypes {
     return type.define(fields);
   }
 
-  #field(
+  #deriveField(
     key: string,
     schema: Schema,
-    { parent, document }: { readonly parent: string; readonly document: Document },
+    { parent, document }: { readonly parent: string; readonly document: SchemaDocument },
   ): Field {
     const { proto: number = fieldNumber(key), description, additionalProperties = {} } = schema;
     if (!isFieldNumber(number)) {
       throw new TypeError(
-        `The protobuf number of the field "${key}" of ${this.#package}.${parent} must be from 1 to ${MAX_NUMBER}, ` +
-          `and not from ${RESERVED.from} to ${RESERVED.below - 1}: current value is ${
-            JSON.stringify(number)
-          }`,
+        `The protobuf number of the field "${key}" of ${this.#package}.${parent} must be from 1 to ${MAX_FIELD_NUMBER}, ` +
+          `and not from ${RESERVED_FIELD_NUMBERS.from} to ${
+            RESERVED_FIELD_NUMBERS.below - 1
+          }: current value is ${JSON.stringify(number)}`,
       );
     }
     const field = { key, number, comment: typeof description === "string" ? description : undefined };
     const typeOf = (inner: unknown) =>
-      this.#type(resolve(inner, document.root), `${parent}_${pascalCase(key)}`, document);
+      this.#deriveType(resolveRef(inner, document.root), `${parent}_${pascalCase(key)}`, document);
     if (schema.type === "array" && schema.prefixItems === undefined) {
       return { ...field, repeated: true, type: typeOf(schema.items) };
     }
@@ -188,23 +200,29 @@ export class SchemaTypes {
     return { ...field, type: typeOf(schema) };
   }
 
-  #type(schema: Schema, name: string, document: Document): FieldType {
-    if (isMessage(schema)) return this.#message(schema, name, document);
+  #deriveType(schema: Schema, name: string, document: SchemaDocument): FieldType {
+    if (isMessage(schema)) return this.#deriveMessage(schema, name, document);
     if (schema.type === "integer") return integerType(schema);
-    const scalar = BY_TYPE.get(schema.type);
+    const scalar = FIELD_TYPE_BY_JSON_TYPE.get(schema.type);
     if (scalar !== undefined) return scalar;
     this.imports.add(STRUCT_FILE);
     return Value;
   }
 }
 
-/** Whether a schema lists all properties of an object. A message would drop other ones. */
+/**
+ * Whether a schema is an object with a fixed list of properties. Only such an object can be a message, because a
+ * message would drop additional properties.
+ */
 function isMessage({ type, properties, additionalProperties = false }: Schema): boolean {
   return type === "object" && hasFields(properties) && additionalProperties === false &&
     !Object.hasOwn(properties, "__proto__");
 }
 
-/** All three types have the same wire format, so changing the bounds breaks no caller. */
+/**
+ * Returns the field type that fits an integer's bounds. All three possible types have the same wire format, so changing
+ * the bounds breaks no caller.
+ */
 function integerType(schema: Schema): FieldType {
   const min = Number(schema.minimum ?? schema.exclusiveMinimum);
   const max = Number(schema.maximum ?? schema.exclusiveMaximum);
@@ -213,26 +231,29 @@ function integerType(schema: Schema): FieldType {
 }
 
 function isFieldNumber(value: unknown): value is number {
-  return typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= MAX_NUMBER &&
-    (value < RESERVED.from || value >= RESERVED.below);
+  return typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= MAX_FIELD_NUMBER &&
+    (value < RESERVED_FIELD_NUMBERS.from || value >= RESERVED_FIELD_NUMBERS.below);
 }
 
-/** Follows `$ref`. Keeps the keywords beside it, and the field number of a type that was made nullable. */
-function resolve(given: unknown, root: Schema): Schema {
-  let schema = hasFields(given) ? given : {};
+/**
+ * Resolves a schema's `$ref`. Keeps the keywords next to the `$ref`, and the field number of a type that was made
+ * nullable.
+ */
+function resolveRef(input: unknown, root: Schema): Schema {
+  let schema = hasFields(input) ? input : {};
   for (let n = 0; n < MAX_REFERENCES && typeof schema.$ref === "string"; n++) {
-    const { $ref, ...beside } = schema;
-    schema = { ...pointed($ref, root) as Schema | undefined, ...beside };
+    const { $ref, ...siblingKeywords } = schema;
+    schema = { ...pointed($ref, root) as Schema | undefined, ...siblingKeywords };
   }
   const { anyOf } = schema;
   const isNullable = Array.isArray(anyOf) && anyOf.length === 2 && anyOf[1]?.type === "null";
   return isNullable ? { proto: anyOf[0]?.proto, ...schema } : schema;
 }
 
-/** Returns a name that is not taken, and takes it. For protoc, names conflict if they are equal in camelCase. */
-function unique(wanted: string, taken: Set<string>): string {
-  let name = wanted;
-  for (let n = 2; taken.has(name) || taken.has(camelCase(name)); n++) name = `${wanted}_${n}`;
+/** Returns a name that is not in `taken`, and adds it there. For protoc, names conflict if they are equal in camelCase. */
+function claimUniqueName(preferredName: string, taken: Set<string>): string {
+  let name = preferredName;
+  for (let n = 2; taken.has(name) || taken.has(camelCase(name)); n++) name = `${preferredName}_${n}`;
   taken.add(camelCase(name));
   return name;
 }

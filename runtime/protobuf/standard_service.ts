@@ -10,38 +10,38 @@ import type { AnySchema } from "../model/schema/schema.ts";
 import { compileFile, type FileDeclaration } from "./descriptor.ts";
 import type { MessageType } from "./message_type.ts";
 
-/** A method of a standard service. Its member has the same name. */
+/** A method of one of gRPC's standard services. The implementation's method has the same name. */
 export interface StandardMethod {
-  /** Its name. */
+  /** The method's name. */
   readonly name: string;
   /** Which side streams. */
   readonly kind: Kind;
-  /** Type of its requests. */
+  /** The type of the method's requests. */
   readonly input: MessageType;
-  /** Type of its responses. */
+  /** The type of the method's responses. */
   readonly output: MessageType;
 }
 
 /** A standard service, ready to be served. */
 export interface StandardService {
-  /** Its definition. */
+  /** The service's definition. */
   readonly definition: ServiceDefinition;
-  /** Its handlers. */
+  /** The object with the service's handlers. */
   readonly implementation: object;
 }
 
-/** Returns the definition of the only service of a file. */
+/** Returns the definition of a standard service, which is the only service in its `.proto` file. */
 export function standardDefinition(
   declared: Omit<FileDeclaration, "services">,
   { handler, methods }: { readonly handler: string; readonly methods: readonly StandardMethod[] },
 ): ServiceDefinition {
-  const named = methods.map((method) => ({
+  const methodDeclarations = methods.map((method) => ({
     ...method,
     input: method.input.name,
     output: method.output.name,
   }));
-  const file = () => compileFile({ ...declared, services: [{ name: handler, methods: named }] });
-  // The values of these messages are their JSON form, so other codecs need no conversion.
+  const file = () => compileFile({ ...declared, services: [{ name: handler, methods: methodDeclarations }] });
+  // The JavaScript values of these messages are already their JSON form, so other codecs need no conversion.
   const schemaOf = (type: MessageType): AnySchema & { readonly "~codec": TypeInfo } => ({
     "~standard": { version: 1, vendor: "protobuf", validate: (value) => ({ value }) },
     "~codec": {

@@ -18,23 +18,26 @@ export function wrapperType(name: string, field: Field): MessageType {
     .define([field]);
 }
 
-/** `google.protobuf.Empty`, as `undefined`. */
+/** `google.protobuf.Empty`, whose JavaScript value is `undefined`. */
 export const Empty: MessageType = new MessageType("google.protobuf.Empty", {
   wrap: (value) => expected("no value, because the method has no output schema", value),
   unwrap: (): undefined => undefined,
 });
 
-/** `google.protobuf.Value`, as any JSON value. Dates and bytes are written as strings, as the JSON codec does. */
+/**
+ * `google.protobuf.Value`, whose JavaScript value is any JSON value. Dates and bytes are written as strings, as the
+ * JSON codec does.
+ */
 export const Value: MessageType = new MessageType("google.protobuf.Value", {
   nullable: true,
-  wrap: kindOf,
+  wrap: toValueFields,
   unwrap: (fields) => "nullValue" in fields ? null : Object.values(fields).at(-1),
 });
 
-function kindOf(given: unknown): Fields {
-  if (isBytes(given)) return { stringValue: toBase64(given) };
-  const toJson = (given as { readonly toJSON?: unknown } | undefined)?.toJSON;
-  const value: unknown = typeof toJson === "function" ? toJson.call(given) : given;
+function toValueFields(input: unknown): Fields {
+  if (isBytes(input)) return { stringValue: toBase64(input) };
+  const toJson = (input as { readonly toJSON?: unknown } | undefined)?.toJSON;
+  const value: unknown = typeof toJson === "function" ? toJson.call(input) : input;
   if (value === null) return { nullValue: "NULL_VALUE" };
   if (typeof value === "string") return { stringValue: value };
   if (typeof value === "boolean") return { boolValue: value };
@@ -68,22 +71,25 @@ Value.define([
 ]);
 
 /** The file that declares {@link Empty}. */
-export const EMPTY_FILE: ProtoFile = compileLater({
+export const EMPTY_FILE: ProtoFile = compileLazily({
   name: "google/protobuf/empty.proto",
   package: "google.protobuf",
   messages: [Empty],
 });
 
 /** The file that declares {@link Value}. */
-export const STRUCT_FILE: ProtoFile = compileLater({
+export const STRUCT_FILE: ProtoFile = compileLazily({
   name: "google/protobuf/struct.proto",
   package: "google.protobuf",
   messages: [Struct, Value, ListValue],
   enums: [NullValue],
 });
 
-/** Compiles a file without imports when its descriptor is first read. A Worker runs this module at each start. */
-function compileLater(file: Omit<FileDeclaration, "imports">): ProtoFile {
+/**
+ * Returns a file without imports that is compiled only when its descriptor is first read, because a Worker runs this
+ * module at each start.
+ */
+function compileLazily(file: Omit<FileDeclaration, "imports">): ProtoFile {
   let compiled: ProtoFile | undefined;
   return {
     name: file.name,

@@ -10,45 +10,51 @@ import { text, utf8, utf8Into } from "../util/bytes.ts";
 /** Wire types: how a reader finds the end of a value. */
 export const Wire = { VARINT: 0, I64: 1, LEN: 2, SGROUP: 3, EGROUP: 4, I32: 5 } as const;
 
-/** Deepest nesting of messages. A `google.protobuf.Value` needs three levels for each level of JSON. */
+/** The maximum nesting depth of messages. A `google.protobuf.Value` needs three levels for each level of JSON. */
 export const MAX_DEPTH = 200;
 
 /**
- * Most fields in a decoded message, with its nested messages and the fields that were not sent. Two bytes can stand for a
- * message with hundreds of fields, so a limit on bytes alone does not bound the memory.
+ * The maximum number of fields in a decoded message, including nested messages and fields that were not sent. Two bytes
+ * can stand for a message with hundreds of fields, so a limit on bytes alone does not bound the memory.
  */
 const MAX_FIELDS = { base: 2_000_000, perByte: 2 };
 
-/** Size of the buffer that short messages share, in bytes. Allocating one for each costs more than encoding it. */
-const POOL = 16_384;
+/**
+ * The size of the buffer that short messages share, in bytes. Allocating a buffer for each message would cost more than
+ * encoding it.
+ */
+const POOL_SIZE = 16_384;
 /** Up to this length, a loop converts ASCII faster than TextEncoder and TextDecoder. */
-const SHORT_TEXT = 24;
-/** Arrays for the characters of short texts, by length. */
-const characters = Array.from({ length: SHORT_TEXT + 1 }, (_, length) => new Array<number>(length).fill(0));
+const MAX_SHORT_TEXT_LENGTH = 24;
+/** Reusable arrays for the character codes of short texts, one for each length. */
+const charCodeArrays = Array.from(
+  { length: MAX_SHORT_TEXT_LENGTH + 1 },
+  (_, length) => new Array<number>(length).fill(0),
+);
 
-/** Converts numbers of a fixed size from and to bytes. */
+/** A scratch buffer for converting fixed-size numbers from and to bytes. */
 const scratchBytes = new Uint8Array(8);
 const scratch = new DataView(scratchBytes.buffer);
 
-/** Writes one message after another. */
+/** Writes protobuf messages, one after another, into a shared buffer. */
 export class Writer {
-  /** Gets the keys of the present message that are not written. */
+  /** Called for each misspelled key of the current message, which is not written. */
   report: OnDroppedKey | undefined = undefined;
   /** How deep the current message is nested. */
   depth = 0;
   #bytes = new Uint8Array(0);
-  /** Where the current top-level message begins. Bytes before that belong to finished messages. */
+  /** The offset at which the current top-level message begins. The bytes before it belong to finished messages. */
   #start = 0;
-  #at = 0;
+  #offset = 0;
 
-  /** Returns the message, and begins the next one. */
+  /** Returns the bytes of the current message, and begins the next message. */
   finish(): Uint8Array {
-    const message = this.#bytes.subarray(this.#start, this.#at);
-    if (this.#bytes.length > POOL) {
+    const message = this.#bytes.subarray(this.#start, this.#offset);
+    if (this.#bytes.length > POOL_SIZE) {
       this.#bytes = new Uint8Array(0);
-      this.#at = 0;
+      this.#offset = 0;
     }
-    this.#start = this.#at;
+    this.#start = this.#offset;
     return message;
   }
 
@@ -56,11 +62,11 @@ export class Writer {
   varint(low: number, high = 0): void {
     const bytes = this.#reserve(10);
     while (high !== 0 || low > 0x7f) {
-      bytes[this.#at++] = low & 0x7f | 0x80;
+      bytes[this.#offset++] = low & 0x7f | 0x80;
       low = (low >>> 7 | high << 25) >>> 0;
       high >>>= 7;
     }
-    bytes[this.#at++] = low;
+    bytes[this.#offset++] = low;
   }
 
   /** Writes the lower 64 bits of a number as a varint. */
@@ -73,67 +79,69 @@ export class Writer {
   fixed<T>(size: number, value: T, set: (view: DataView, value: T) => void): void {
     set(scratch, value);
     const bytes = this.#reserve(size);
-    for (let i = 0; i < size; i++) bytes[this.#at++] = scratchBytes[i]!;
+    for (let i = 0; i < size; i++) bytes[this.#offset++] = scratchBytes[i]!;
   }
 
   /** Writes bytes without their length. */
   raw(value: Uint8Array): void {
-    this.#reserve(value.length).set(value, this.#at);
-    this.#at += value.length;
+    this.#reserve(value.length).set(value, this.#offset);
+    this.#offset += value.length;
   }
 
-  /** Writes bytes after their length. */
+  /** Writes bytes with a length prefix. */
   bytes(value: Uint8Array): void {
     this.varint(value.length);
     this.raw(value);
   }
 
-  /** Writes a text as UTF-8 after its length. */
+  /** Writes a text as UTF-8, with a length prefix. */
   string(value: string): void {
     const { length } = value;
-    if (length * 3 > POOL / 4) return this.bytes(utf8(value));
+    if (length * 3 > POOL_SIZE / 4) return this.bytes(utf8(value));
     const mark = this.open();
     const bytes = this.#reserve(length * 3);
-    const at = this.#at;
+    const offset = this.#offset;
     let bits = 0;
-    if (length <= SHORT_TEXT) {
-      for (let i = 0; i < length; i++) bits |= bytes[at + i] = value.charCodeAt(i);
+    if (length <= MAX_SHORT_TEXT_LENGTH) {
+      for (let i = 0; i < length; i++) bits |= bytes[offset + i] = value.charCodeAt(i);
     }
-    this.#at += length <= SHORT_TEXT && bits < 0x80 ? length : utf8Into(value, bytes.subarray(at)).written;
+    this.#offset += length <= MAX_SHORT_TEXT_LENGTH && bits < 0x80
+      ? length
+      : utf8Into(value, bytes.subarray(offset)).written;
     this.close(mark);
   }
 
-  /** Begins a value whose length is not known yet. Pass the result to {@link Writer.close}. */
+  /** Begins a length-prefixed value whose length is not known yet. Pass the result to {@link Writer.close}. */
   open(): number {
     this.#reserve(1);
-    return ++this.#at - this.#start;
+    return ++this.#offset - this.#start;
   }
 
   /** Writes the length of a value in front of it. Moves the value if its length needs more than one byte. */
   close(mark: number): void {
-    const length = this.#at - this.#start - mark;
+    const length = this.#offset - this.#start - mark;
     if (length < 0x80) {
       this.#bytes[this.#start + mark - 1] = length;
       return;
     }
-    const extra = Math.floor((31 - Math.clz32(length)) / 7);
-    const bytes = this.#reserve(extra);
+    const extraLengthBytes = Math.floor((31 - Math.clz32(length)) / 7);
+    const bytes = this.#reserve(extraLengthBytes);
     const from = this.#start + mark;
-    bytes.copyWithin(from + extra, from, this.#at);
-    this.#at = from - 1;
+    bytes.copyWithin(from + extraLengthBytes, from, this.#offset);
+    this.#offset = from - 1;
     this.varint(length);
-    this.#at += length;
+    this.#offset += length;
   }
 
-  /** Returns the buffer, with room for `size` more bytes. */
+  /** Returns the buffer, after growing it if needed to fit `size` more bytes. */
   #reserve(size: number): Uint8Array {
-    if (this.#at + size <= this.#bytes.length) return this.#bytes;
-    const written = this.#bytes.subarray(this.#start, this.#at);
-    // The margin keeps a few small fields after a large one from causing another copy.
-    this.#bytes = new Uint8Array(Math.max(POOL, 2 * written.length + size + 1_024));
+    if (this.#offset + size <= this.#bytes.length) return this.#bytes;
+    const written = this.#bytes.subarray(this.#start, this.#offset);
+    // Add a margin, so that a few small fields after a large field do not cause another copy.
+    this.#bytes = new Uint8Array(Math.max(POOL_SIZE, 2 * written.length + size + 1_024));
     this.#bytes.set(written);
     this.#start = 0;
-    this.#at = written.length;
+    this.#offset = written.length;
     return this.#bytes;
   }
 }
@@ -142,12 +150,12 @@ export class Writer {
 export class Reader {
   /** How deep the current message is nested. */
   depth = 0;
-  /** Upper 32 bits of the last varint. */
+  /** The upper 32 bits of the varint that was read last. */
   high = 0;
   readonly #bytes: Uint8Array;
-  #at = 0;
+  #offset = 0;
   #end: number;
-  #fields = 0;
+  #fieldCount = 0;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
@@ -156,13 +164,13 @@ export class Reader {
 
   /** Whether the current message or packed list has more bytes. */
   get more(): boolean {
-    return this.#at < this.#end;
+    return this.#offset < this.#end;
   }
 
-  /** Counts fields before they are created. */
+  /** Counts fields against the memory limit before they are created. Throws if the limit is exceeded. */
   allocate(fields: number): void {
     const limit = MAX_FIELDS.base + MAX_FIELDS.perByte * this.#bytes.length;
-    if ((this.#fields += fields) > limit) {
+    if ((this.#fieldCount += fields) > limit) {
       throw new RangeError(`it would have more than ${limit} fields in memory: send it in smaller parts`);
     }
   }
@@ -172,7 +180,7 @@ export class Reader {
     let low = 0;
     let high = 0;
     for (let shift = 0; shift < 70; shift += 7) {
-      const byte = this.#bytes[this.#take(1)]!;
+      const byte = this.#bytes[this.#advance(1)]!;
       const bits = byte & 0x7f;
       if (shift < 32) low |= bits << shift;
       if (shift >= 28) high |= shift === 28 ? bits >> 4 : bits << shift - 32;
@@ -200,88 +208,91 @@ export class Reader {
 
   /** Reads `size` bytes into a view that is valid until the next read. */
   fixed(size: number): DataView {
-    const from = this.#take(size);
+    const from = this.#advance(size);
     for (let i = 0; i < size; i++) scratchBytes[i] = this.#bytes[from + i]!;
     return scratch;
   }
 
-  /** Reads bytes after their length, as a view of the message. */
+  /** Reads length-prefixed bytes, and returns them as a view of the message. */
   bytes(): Uint8Array {
-    return this.#since(this.#take(this.#length()));
+    return this.#viewFrom(this.#advance(this.#readLength()));
   }
 
-  /** Reads a text after its length. Throws a `TypeError` if it is not UTF-8. */
+  /** Reads a length-prefixed text. Throws a `TypeError` if it is not UTF-8. */
   string(): string {
-    const length = this.#length();
-    const from = this.#take(length);
-    if (length <= SHORT_TEXT) {
-      const codes = characters[length]!;
+    const length = this.#readLength();
+    const from = this.#advance(length);
+    if (length <= MAX_SHORT_TEXT_LENGTH) {
+      const codes = charCodeArrays[length]!;
       let bits = 0;
       for (let i = 0; i < length; i++) bits |= codes[i] = this.#bytes[from + i]!;
       if (bits < 0x80) return String.fromCharCode.apply(String, codes);
     }
-    return text(this.#since(from));
+    return text(this.#viewFrom(from));
   }
 
   /** Reads a length, and limits reading to that many bytes. Pass the result to {@link Reader.close}. */
   open(): number {
-    const outer = this.#end;
-    const length = this.#length();
-    this.#end = this.#at + length;
-    return outer;
+    const outerLimit = this.#end;
+    const length = this.#readLength();
+    this.#end = this.#offset + length;
+    return outerLimit;
   }
 
   /** Removes the limit that {@link Reader.open} set. */
-  close(outer: number): void {
-    this.#end = outer;
+  close(outerLimit: number): void {
+    this.#end = outerLimit;
   }
 
   /** Skips the value after a tag, and returns its bytes. */
   skip(tag: number): Uint8Array {
-    const from = this.#at;
+    const from = this.#offset;
     const wire = tag & 7;
     if (wire === Wire.VARINT) this.varint();
-    else if (wire === Wire.I64) this.#take(8);
-    else if (wire === Wire.I32) this.#take(4);
-    else if (wire === Wire.LEN) this.#take(this.#length());
+    else if (wire === Wire.I64) this.#advance(8);
+    else if (wire === Wire.I32) this.#advance(4);
+    else if (wire === Wire.LEN) this.#advance(this.#readLength());
     else if (wire === Wire.SGROUP) {
       descend(this);
       const end = tag - Wire.SGROUP + Wire.EGROUP;
       for (let inner = this.tag(); inner !== end; inner = this.tag()) this.skip(inner);
       this.depth--;
     } else throw new RangeError(`field ${tag >>> 3} has the invalid wire type ${wire}`);
-    return this.#since(from);
+    return this.#viewFrom(from);
   }
 
-  #length(): number {
+  #readLength(): number {
     const length = this.varint();
-    if (this.high !== 0 || length > this.#end - this.#at) throw truncated();
+    if (this.high !== 0 || length > this.#end - this.#offset) throw truncatedError();
     return length;
   }
 
   /** Moves past `size` bytes, and returns where they begin. */
-  #take(size: number): number {
-    const from = this.#at;
-    if (from + size > this.#end) throw truncated();
-    this.#at += size;
+  #advance(size: number): number {
+    const from = this.#offset;
+    if (from + size > this.#end) throw truncatedError();
+    this.#offset += size;
     return from;
   }
 
-  /** Not `subarray`: for a Node Buffer, it returns a Buffer. */
-  #since(from: number): Uint8Array {
-    return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + from, this.#at - from);
+  /**
+   * Returns a view of the bytes from `from` to the current offset. It avoids `subarray`, which returns a Buffer for a
+   * Node Buffer.
+   */
+  #viewFrom(from: number): Uint8Array {
+    return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + from, this.#offset - from);
   }
 }
 
 /**
- * Counts one more level of nesting.
+ * Increases the nesting depth of a reader or writer by one.
  *
- * @throws {RangeError} Beyond {@link MAX_DEPTH}.
+ * @throws {RangeError} If the depth exceeds {@link MAX_DEPTH}.
  */
 export function descend(cursor: Reader | Writer): void {
   if (++cursor.depth > MAX_DEPTH) throw new RangeError(`messages are nested deeper than ${MAX_DEPTH}`);
 }
 
-function truncated(): RangeError {
+function truncatedError(): RangeError {
   return new RangeError("the message ends in the middle of a field");
 }

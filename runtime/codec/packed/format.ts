@@ -1,28 +1,37 @@
 /**
- * The marks and limits of packed CBOR. See "Packed CBOR" in `contributing/protocol.md`.
+ * The marker bytes and limits of packed CBOR. See "Packed CBOR" in `contributing/protocol.md`.
  *
  * @module
  */
 
-/** First byte of a packed message. No CBOR begins with it. */
+/** The first byte of a packed message. No valid CBOR begins with this byte. */
 export const PACKED = 0x1c;
-/** First byte of an output that is JSON. No CBOR begins with it. */
+/** The first byte of an output that is encoded as JSON. No valid CBOR begins with this byte. */
 export const AS_JSON = 0x1d;
-/** Bytes before the value of a packed message: {@link PACKED}, and the length of the value. */
+/** The size of a packed message's header, in bytes: {@link PACKED}, and the length of the value. */
 export const HEADER = 5;
 
-/** Stands for the next text, object or list of the message's JSON. It is CBOR's simple value 0. */
+/** A placeholder byte for the next text, object or list in the JSON part of the message. It is CBOR's simple value 0. */
 export const FROM_JSON = 0xe0;
-/** Begins an object with a new shape: the list of its keys follows, then its values. It is CBOR's simple value 1. */
+/**
+ * The byte that begins an object with a new shape (set of keys): the list of keys follows, and then the values. It is
+ * CBOR's simple value 1.
+ */
 export const NEW_SHAPE = 0xe1;
-/** Begins an object with the message's first shape: its values follow. The next bytes stand for the next shapes. */
+/**
+ * The byte that begins an object with the message's first shape: only the values follow. The next higher byte values
+ * stand for the second shape, the third, and so on.
+ */
 export const FIRST_SHAPE = 0xe2;
-/** Comes before a byte string with the CBOR of a value that is not plain, such as a `Map`. CBOR does not use it. */
+/**
+ * The byte that precedes a byte string with the CBOR of a value that is not plain data, such as a `Map`. CBOR itself
+ * does not use this byte.
+ */
 export const EMBEDDED = 0xfc;
 
-/** Most shapes of a message. Their marks end before CBOR's `false`. */
+/** The maximum number of shapes in a message, so that their marker bytes stay below CBOR's byte for `false`. */
 export const MAX_SHAPES = 18;
-/** Most keys of a shape. */
+/** The maximum number of keys in a shape. */
 export const MAX_KEYS = 64;
-/** Most bytes of the list of a shape's keys. */
+/** The maximum size of a shape's list of keys, in bytes. */
 export const MAX_SHAPE_BYTES = 4_096;

@@ -1,6 +1,6 @@
 /**
- * Packed CBOR, which muon.v1 carries in place of CBOR if both sides have it. Callers and handlers get the same values and
- * errors as with CBOR. A packed message is only sent: it is made for one connection, and never stored.
+ * Packed CBOR, which muon.v1 uses instead of CBOR if both sides support it. Callers and handlers get the same values
+ * and errors as with CBOR. A packed message exists only in transit: it is made for one connection, and never stored.
  *
  * @module
  */
@@ -16,7 +16,7 @@ import { JsonOutput, Snapshot } from "./json_output.ts";
 import { decodePacked } from "./reader.ts";
 import { PackedWriter } from "./writer.ts";
 
-/** Creates the packer of a process, from its marshal of CBOR. */
+/** Creates the packer of a process from the process's CBOR codec. */
 export function createPacker(cbor: CborMarshal): Packer {
   return {
     readsAnyJson: cbor.maxDepth >= DEEPEST,
@@ -27,10 +27,13 @@ export function createPacker(cbor: CborMarshal): Packer {
 
 class PackedMarshal implements Marshal {
   readonly #cbor: CborMarshal;
-  /** The same, unless a schema of the call has its own codec. That codec must read and write plain CBOR. */
+  /**
+   * The call's codec for unpacked CBOR. It is the same object as `#cbor`, unless a schema of the call has its own
+   * codec, which must be given plain CBOR.
+   */
   readonly #plain: Marshal;
   readonly #limits: PackingLimits;
-  readonly #json: "writes" | "reads" | undefined;
+  readonly #jsonRole: "writes" | "reads" | undefined;
 
   constructor(
     cbor: CborMarshal,
@@ -39,7 +42,7 @@ class PackedMarshal implements Marshal {
     this.#cbor = cbor;
     this.#plain = call.plain;
     this.#limits = call.limits;
-    this.#json = call.json;
+    this.#jsonRole = call.json;
   }
 
   encode(value: unknown): Uint8Array {
@@ -49,16 +52,17 @@ class PackedMarshal implements Marshal {
     let data: unknown = value;
     const writer = new PackedWriter(this.#cbor);
     try {
-      if (this.#json === "writes") {
+      if (this.#jsonRole === "writes") {
         const snapshot = new Snapshot(value, this.#limits.maxSent);
         const json = snapshot.toMessage();
         if (json !== undefined) return json;
         data = snapshot.toValue();
       }
-      const message = encodePlain(data, writer, levelsOf(this.#cbor));
+      const message = encodePlain(data, writer, maxWriteDepthOf(this.#cbor));
       if (message !== undefined) return this.#withinLimit(message, writer.keyBytes);
     } catch {
-      // A getter threw, or a part is refused. That happens again below, where the error says which part it is.
+      // A getter threw, or a part of the value cannot be encoded. The fallback below fails in the same way, with an
+      // error that names the part.
     }
     const { maxDepth } = this.#cbor;
     return this.#cbor.encodeData(
@@ -72,27 +76,32 @@ class PackedMarshal implements Marshal {
   }
 
   decode(bytes: Uint8Array): unknown {
-    if (bytes[0] === AS_JSON && this.#json === "reads") return new JsonOutput(bytes.subarray(1));
+    if (bytes[0] === AS_JSON && this.#jsonRole === "reads") return new JsonOutput(bytes.subarray(1));
     if (bytes[0] !== PACKED) return this.#plain.decode(bytes);
     const value = decodePacked(bytes, this.#limits.maxReceived, this.#cbor.maxDepth);
     return this.#plain === this.#cbor ? value : this.#plain.decode(this.#cbor.encode(value));
   }
 
-  /** Near the limit, only the plain CBOR tells whether a value fits. Returns that CBOR then. */
+  /**
+   * Returns the packed message if its plain CBOR is certainly within the size limit. Otherwise returns the plain CBOR,
+   * whose size decides whether the value fits.
+   */
   #withinLimit(message: Uint8Array, keyBytes: number): Uint8Array {
-    // The plain CBOR is no longer than this. Only a key of 65,536 bytes or more takes fewer bytes in JSON.
-    const most = message.length + keyBytes + (message.length >> 15);
-    return message[0] === PACKED && most > this.#limits.maxSent ? unpack(message, this.#cbor) : message;
+    // An upper bound on the size of the plain CBOR. Only a key of 65,536 bytes or more takes fewer bytes in JSON.
+    const maxPlainSize = message.length + keyBytes + (message.length >> 15);
+    return message[0] === PACKED && maxPlainSize > this.#limits.maxSent
+      ? unpack(message, this.#cbor)
+      : message;
   }
 }
 
-/** As in plain CBOR, a low `maxDepth` does not limit what is written. */
-function levelsOf(cbor: CborMarshal): number {
+/** Returns the nesting depth that may be written. As in plain CBOR, a low `maxDepth` limits only reading. */
+function maxWriteDepthOf(cbor: CborMarshal): number {
   return Math.max(cbor.maxDepth, DEEPEST);
 }
 
 function unpack(message: Uint8Array, cbor: CborMarshal): Uint8Array {
   if (message[0] !== PACKED) return message.slice();
-  const data = decodePacked(message, Infinity, levelsOf(cbor));
+  const data = decodePacked(message, Infinity, maxWriteDepthOf(cbor));
   return encodePlain(data) ?? cbor.encodeData(data);
 }

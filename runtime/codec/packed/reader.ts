@@ -1,5 +1,5 @@
 /**
- * Reads packed CBOR. Nothing is kept from one message to the next.
+ * Reads packed CBOR. No state is kept from one message to the next.
  *
  * @module
  */
@@ -31,15 +31,16 @@ import {
 const { hasOwnProperty } = Object.prototype;
 
 /**
- * Decodes a message that begins with the mark of packed CBOR.
+ * Decodes a message that begins with the marker byte of packed CBOR.
  *
- * @param maxMessage Most bytes of the message, with the keys of a shape counted for each object that has them.
+ * @param maxMessage The maximum size of the message in bytes, where the keys of a shape count once for each object that
+ *   has them.
  * @param maxDepth How deep lists and objects may be nested.
  * @throws {MuonError} `invalid_argument` if the message is malformed, `resource_exhausted` if it is too large.
  */
 export function decodePacked(bytes: Uint8Array, maxMessage: number, maxDepth: number): unknown {
   const end = HEADER + bytes[1]! * 0x1000000 + (bytes[2]! << 16 | bytes[3]! << 8 | bytes[4]!);
-  if (!(end < bytes.length)) throw malformed("it is cut");
+  if (!(end < bytes.length)) throw malformedError("it is cut");
   const reader = new PackedReader(jsonItemsOf(bytes.subarray(end)), maxMessage - bytes.length, maxDepth);
   const value = decodePlain(bytes.subarray(HEADER, end), maxDepth, reader);
   if (reader.room < 0) {
@@ -49,56 +50,59 @@ export function decodePacked(bytes: Uint8Array, maxMessage: number, maxDepth: nu
       { id: "muon.codec" },
     );
   }
-  if (value === NOT_PLAIN) throw malformed(`its value is malformed, or nested deeper than ${maxDepth}`);
-  if (reader.hasUnusedJson) throw malformed("its JSON has more items than its value uses");
+  if (value === NOT_PLAIN) throw malformedError(`its value is malformed, or nested deeper than ${maxDepth}`);
+  if (reader.hasUnusedJson) throw malformedError("its JSON has more items than its value uses");
   return value;
 }
 
-/** Reads the JSON list. `JSON.parse` copies each text, so a text that is kept does not hold the whole message. */
+/**
+ * Reads the JSON list at the end of a message. `JSON.parse` copies each text, so a text that the program retains does
+ * not keep the whole message in memory.
+ */
 function jsonItemsOf(bytes: Uint8Array): readonly unknown[] {
   const json = decodePlain(bytes, 0);
-  const items = typeof json === "string" ? parsed(withoutLoneSurrogates(json)) : undefined;
-  if (!Array.isArray(items)) throw malformed("it does not end with a JSON list");
+  const items = typeof json === "string" ? tryParseJson(withoutLoneSurrogates(json)) : undefined;
+  if (!Array.isArray(items)) throw malformedError("it does not end with a JSON list");
   return items;
 }
 
-function parsed(json: string): unknown {
+function tryParseJson(json: string): unknown {
   try {
     return parseJson(json);
   } catch {
-    // The parser's error may quote a text, which may be a secret.
+    // Discard the parser's error, because it may quote a text that is a secret.
     return undefined;
   }
 }
 
-/** The keys that several objects of a message have. */
+/** A list of keys that several objects in a message share. */
 interface Shape {
   readonly keys: readonly string[];
-  /** Bytes of the list of keys in CBOR. */
+  /** The size of the list of keys in CBOR, in bytes. */
   readonly size: number;
 }
 
 class PackedReader implements MarkReader {
-  /** Bytes that the marks of shapes may still stand for. */
+  /** The remaining size budget, in bytes. Each reuse of a shape subtracts the size of its keys. */
   room: number;
-  readonly #json: readonly unknown[];
+  readonly #jsonItems: readonly unknown[];
   readonly #maxDepth: number;
-  #next = 0;
+  #nextJsonIndex = 0;
   readonly #shapes: Shape[] = [];
 
-  constructor(json: readonly unknown[], room: number, maxDepth: number) {
-    this.#json = json;
+  constructor(json: readonly unknown[], sizeBudget: number, maxDepth: number) {
+    this.#jsonItems = json;
     this.#maxDepth = maxDepth;
-    this.room = room;
+    this.room = sizeBudget;
   }
 
   get hasUnusedJson(): boolean {
-    return this.#next < this.#json.length;
+    return this.#nextJsonIndex < this.#jsonItems.length;
   }
 
   readMarked(mark: number, levels: number): unknown {
     if (mark === FROM_JSON) {
-      const item = this.#json[this.#next++];
+      const item = this.#jsonItems[this.#nextJsonIndex++];
       if (typeof item === "string") return item;
       if (typeof item !== "object" || item === null || levels === 0) return NOT_PLAIN;
       return Array.isArray(item)
@@ -110,15 +114,18 @@ class PackedReader implements MarkReader {
     return shape === undefined || levels === 0 ? NOT_PLAIN : readRow(shape.keys, levels);
   }
 
-  /** Returns `undefined` if there is no such shape, or no room for its keys. */
-  #knownShape(number: number): Shape | undefined {
-    const shape = this.#shapes[number];
+  /**
+   * Returns an earlier shape by its number. Returns `undefined` if there is no such shape, or its keys exceed the size
+   * budget.
+   */
+  #knownShape(shapeIndex: number): Shape | undefined {
+    const shape = this.#shapes[shapeIndex];
     return shape === undefined || (this.room -= shape.size) < 0 ? undefined : shape;
   }
 
-  /** Returns `undefined` if the shape is malformed, or beyond a limit. */
+  /** Reads the keys of a new shape. Returns `undefined` if the shape is malformed, or exceeds a limit. */
   #readShape(): Shape | undefined {
-    const unread = unreadBytes();
+    const unreadBefore = unreadBytes();
     const count = readHead(0x80);
     if (count === -1 || count > MAX_KEYS || this.#shapes.length === MAX_SHAPES) return undefined;
     const keys: string[] = [];
@@ -127,13 +134,13 @@ class PackedReader implements MarkReader {
       if (key === undefined) return undefined;
       keys.push(key);
     }
-    const shape = { keys, size: unread - unreadBytes() };
+    const shape = { keys, size: unreadBefore - unreadBytes() };
     this.#shapes.push(shape);
     return shape.size > MAX_SHAPE_BYTES ? undefined : shape;
   }
 }
 
-/** Checks an object of the JSON, and reads a value for each of its nulls. */
+/** Validates an object from the JSON list, and replaces each `null` in it with the next CBOR value. */
 function fillObject(object: Record<string, unknown>, levels: number): unknown {
   for (const key in object) {
     if (key === "__proto__") return NOT_PLAIN;
@@ -146,7 +153,7 @@ function fillObject(object: Record<string, unknown>, levels: number): unknown {
   return object;
 }
 
-/** The same for a list. */
+/** Validates a list from the JSON list, and replaces each `null` in it with the next CBOR value. */
 function fillList(list: unknown[], levels: number): unknown {
   for (let i = 0; i < list.length; i++) {
     const item = list[i];
@@ -174,6 +181,6 @@ function readEmbedded(levels: number, maxDepth: number): unknown {
   return bytes === NOT_PLAIN ? bytes : readCbor(bytes, maxDepth, maxDepth - levels);
 }
 
-function malformed(what: string): MuonError {
-  return new MuonError("invalid_argument", `cannot read packed CBOR: ${what}`, { id: "muon.codec" });
+function malformedError(problem: string): MuonError {
+  return new MuonError("invalid_argument", `cannot read packed CBOR: ${problem}`, { id: "muon.codec" });
 }

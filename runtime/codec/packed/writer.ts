@@ -1,6 +1,6 @@
 /**
- * Writes packed CBOR. The runtime converts JSON much faster than JavaScript converts each key and text, so these are
- * collected in one JSON list. What JSON would change or converts slowly stays in CBOR.
+ * Writes packed CBOR. The runtime's native JSON is much faster than encoding each key and text in JavaScript, so keys
+ * and texts are collected in one JSON list. Values that JSON would change, or converts slowly, stay in CBOR.
  *
  * @module
  */
@@ -30,61 +30,79 @@ import {
   PACKED,
 } from "./format.ts";
 
-/** Packing pays from this many fields and items in a message on, and a shape from this many rows on. */
-const WORTH_PACKING = 8;
-/** Longest text that goes into the JSON, in UTF-16 units. A longer text is converted faster without escapes. */
-const LONGEST_IN_JSON = 256;
-/** What the copy of an object or a list counts towards {@link LONGEST}, besides its keys and texts. */
-const COPY_SIZE = 16;
+/**
+ * The minimum number of fields and items for which packing a message pays off. A shape also pays off from this many
+ * rows on.
+ */
+const MIN_ITEMS_TO_PACK = 8;
+/**
+ * The longest text that goes into the JSON list, in UTF-16 units. A longer text is faster as CBOR, which needs no
+ * escapes.
+ */
+const MAX_JSON_TEXT_LENGTH = 256;
+/**
+ * The fixed size that each copied object or list adds to the estimated JSON length, which {@link LONGEST} limits. Its
+ * keys and texts are counted separately.
+ */
+const CONTAINER_JSON_COST = 16;
 /** If the first index of an object is at least this large, V8 allocates no slots for the indexes below it. */
-const LARGEST_GAP = 1_024;
-/** Most slots that a map of CBOR may cost its reader for each key. */
-const SLOTS_PER_KEY = 16;
+const V8_SPARSE_INDEX_THRESHOLD = 1_024;
+/**
+ * An object with index keys is written as a CBOR map only if V8 allocates at most this many slots per key when it is
+ * read.
+ */
+const MAX_SLOTS_PER_KEY = 16;
 
 const { hasOwnProperty } = Object.prototype;
 
 type Fields = Readonly<Record<string, unknown>>;
 type JsonItem = string | Fields | readonly unknown[];
 
-/** The keys that the rows of a list have. */
+/** A list of keys that the rows of a list share. */
 interface Shape {
   readonly keys: readonly string[];
   /** The byte that begins the next object with these keys. */
   mark: number;
-  /** Bytes of the list of keys in CBOR; 0 until it is written. */
+  /** The size of the list of keys in CBOR, in bytes; 0 until the list has been written. */
   size: number;
 }
 
-/** Writes one message, for `encodePlain`. Each field is read once. A small message stays plain CBOR. */
+/**
+ * Writes one packed message, as the container writer of `encodePlain`. Each field is read only once. A small message
+ * stays plain CBOR.
+ */
 export class PackedWriter implements ContainerWriter {
-  /** Bytes of the keys that shapes have left out. */
+  /** The bytes of keys that were saved by using shapes. */
   keyBytes = 0;
-  /** What each value that is not plain has become. If the writer gives up, no `toJSON` need run again. */
+  /**
+   * The converted form of each value that is not plain data. If the writer falls back to plain CBOR, no `toJSON` has to
+   * run again.
+   */
   converted: Map<unknown, Converted> | undefined = undefined;
   readonly #cbor: CborMarshal;
-  /** Fields and items of the message, as far as they are known. */
-  #count = 0;
+  /** The number of fields and items that have been seen in the message so far. */
+  #itemCount = 0;
   // The lists are created on first use, because most messages are too small to be packed.
-  #json: JsonItem[] | undefined = undefined;
+  #jsonItems: JsonItem[] | undefined = undefined;
   #shapes: Shape[] | undefined = undefined;
-  /** About the length of the JSON. It stops a value that contains the same list again and again. */
+  /** The approximate length of the JSON. Its limit stops the encoding of a value that contains the same list many times. */
   #jsonLength = 0;
   #writtenShapes = 0;
   /** The shape that the next object probably has. */
-  #expected: Shape | undefined = undefined;
+  #expectedShape: Shape | undefined = undefined;
   /** The key or index of the current value, which is the argument of its `toJSON`. */
-  #key: string | number = "";
+  #currentKey: string | number = "";
 
   constructor(cbor: CborMarshal) {
     this.#cbor = cbor;
   }
 
   writeObject(value: Fields, levels: number): boolean {
-    const shape = this.#expected;
-    this.#expected = undefined;
+    const shape = this.#expectedShape;
+    this.#expectedShape = undefined;
     if (shape !== undefined && hasKeys(value, shape.keys)) return this.#writeRow(value, shape, levels);
     const keys = Object.keys(value);
-    if ((this.#count += keys.length) < WORTH_PACKING || suitsMap(keys)) {
+    if ((this.#itemCount += keys.length) < MIN_ITEMS_TO_PACK || isCheaperAsCborMap(keys)) {
       return this.#writeMap(value, keys, levels);
     }
     return isIndex(keys[0])
@@ -95,12 +113,14 @@ export class PackedWriter implements ContainerWriter {
   writeList(value: readonly unknown[], levels: number): boolean {
     const { length } = value;
     if (length > LONGEST) return false;
-    this.#count += length;
-    if (this.#count >= WORTH_PACKING && isShortText(value[0])) return this.#writeListAsJson(value, levels);
+    this.#itemCount += length;
+    if (this.#itemCount >= MIN_ITEMS_TO_PACK && isShortText(value[0])) {
+      return this.#writeListAsJson(value, levels);
+    }
     writeHead(0x80, length);
-    const shape = length < WORTH_PACKING ? undefined : this.#shapeOfRows(value[0], value[1]);
+    const shape = length < MIN_ITEMS_TO_PACK ? undefined : this.#shapeOfRows(value[0], value[1]);
     for (let i = 0; i < length; i++) {
-      this.#expected = shape;
+      this.#expectedShape = shape;
       if (!this.#writeItem(value[i], i, levels - 1)) return false;
     }
     return true;
@@ -108,22 +128,23 @@ export class PackedWriter implements ContainerWriter {
 
   writeOther(value: unknown, levels: number): boolean {
     if (value instanceof Uint8Array) return write(plainBytes(value), levels);
-    if (isBareObject(value)) return this.writeObject(value, levels);
-    const key = `${this.#key}`;
+    if (isPlainDataObject(value)) return this.writeObject(value, levels);
+    const key = `${this.#currentKey}`;
     const data = serializable(value, { format: "CBOR", maxDepth: levels, key });
     (this.converted ??= new Map()).set(value, { key, data });
     if (data !== value && !(data instanceof Map || data instanceof Set)) return write(data, levels);
-    this.#json ??= [];
+    this.#jsonItems ??= [];
     return writeByte(EMBEDDED) && write(plainBytes(this.#cbor.encodeData(data)), levels);
   }
 
   finish(): boolean {
-    if (this.#json === undefined && this.#writtenShapes === 0) return true;
-    const items = this.#json ?? [];
-    const exact = JSON.stringify(withoutToJson(items));
-    const json = withoutLoneSurrogates(exact);
-    // With U+FFFD, two keys can become the same. The reader would then fill the wrong fields.
-    if (json !== exact && items.some(hasBrokenKey)) return false;
+    if (this.#jsonItems === undefined && this.#writtenShapes === 0) return true;
+    const items = this.#jsonItems ?? [];
+    const rawJson = JSON.stringify(withoutToJson(items));
+    const json = withoutLoneSurrogates(rawJson);
+    // Do not pack if a key has a lone surrogate. Replacing it with U+FFFD can make two keys equal, and the reader would
+    // then fill the wrong fields.
+    if (json !== rawJson && items.some(hasIllFormedKey)) return false;
     return prependLength(PACKED) && writeText(json);
   }
 
@@ -142,9 +163,9 @@ export class PackedWriter implements ContainerWriter {
 
   /** Puts a copy of an object into the JSON, with `null` for each field that is written as CBOR. */
   #writeObjectAsJson(value: Fields, levels: number): boolean {
-    // Engines copy a whole object, and walk it with `for … in`, much faster than they look up each key.
+    // Spread the object and use `for … in`: JavaScript engines do that much faster than looking up each key.
     const copy: Record<string, unknown> = { ...value };
-    if (levels === 1 || !this.#addToJson(copy, COPY_SIZE)) return false;
+    if (levels === 1 || !this.#addToJson(copy, CONTAINER_JSON_COST)) return false;
     let length = 0;
     for (const key in copy) {
       if (key === "__proto__") return false;
@@ -153,7 +174,7 @@ export class PackedWriter implements ContainerWriter {
       if (isShortText(item)) {
         length += item.length;
       } else if (!isIntegerOrBoolean(item) && hasOwnProperty.call(copy, key)) {
-        this.#key = key;
+        this.#currentKey = key;
         if (!write(item, levels - 1)) return false;
         copy[key] = null;
       }
@@ -162,32 +183,37 @@ export class PackedWriter implements ContainerWriter {
     return true;
   }
 
-  /** The same for an object with scattered indexes, which V8 walks slowly with `for … in`. */
+  /**
+   * Like `#writeObjectAsJson`, for an object whose keys are scattered array indexes. V8 iterates such an object slowly
+   * with `for … in`.
+   */
   #writeSparseAsJson(value: Fields, keys: readonly string[], levels: number): boolean {
     const copy: Record<string, unknown> = {};
-    if (levels === 1 || !this.#addToJson(copy, COPY_SIZE)) return false;
+    if (levels === 1 || !this.#addToJson(copy, CONTAINER_JSON_COST)) return false;
     for (const key of keys) {
       if (key === "__proto__") return false;
       const item = value[key];
       const staysInJson = isShortText(item) || isIntegerOrBoolean(item);
       copy[key] = staysInJson ? item : null;
       this.#jsonLength += key.length + (isShortText(item) ? item.length : 0);
-      this.#key = key;
+      this.#currentKey = key;
       if (!staysInJson && !write(item, levels - 1)) return false;
     }
     return true;
   }
 
-  /** The same for a list of texts, which may have other items, too. */
+  /** Puts a copy of a list of texts into the JSON, with `null` for each other item, which is written as CBOR. */
   #writeListAsJson(value: readonly unknown[], levels: number): boolean {
     const copy = value.slice();
-    if (levels === 1 || !this.#addToJson(withoutToJson(copy), COPY_SIZE + copy.length)) return false;
+    if (levels === 1 || !this.#addToJson(withoutToJson(copy), CONTAINER_JSON_COST + copy.length)) {
+      return false;
+    }
     for (let i = 0; i < copy.length; i++) {
       const item = copy[i];
       if (isShortText(item)) {
         this.#jsonLength += item.length;
       } else {
-        this.#key = i;
+        this.#currentKey = i;
         if (!write(item, levels - 1)) return false;
         copy[i] = null;
       }
@@ -196,26 +222,29 @@ export class PackedWriter implements ContainerWriter {
   }
 
   #writeItem(item: unknown, key: string | number, levels: number): boolean {
-    if (isShortText(item) && this.#count >= WORTH_PACKING) {
+    if (isShortText(item) && this.#itemCount >= MIN_ITEMS_TO_PACK) {
       return levels > 0 && this.#addToJson(item, item.length);
     }
-    this.#key = key;
+    this.#currentKey = key;
     return write(item, levels);
   }
 
   #addToJson(item: JsonItem, length: number): boolean {
-    (this.#json ??= []).push(item);
+    (this.#jsonItems ??= []).push(item);
     return (this.#jsonLength += length) <= LONGEST && writeByte(FROM_JSON);
   }
 
-  /** Returns the shape of a list's first two items; `undefined` if they have none, or there is no room for it. */
+  /**
+   * Returns the shape that a list's first two items share. Returns `undefined` if they share none, or the message
+   * already has the maximum number of shapes.
+   */
   #shapeOfRows(first: unknown, second: unknown): Shape | undefined {
     if (!mayBeRow(first) || !mayBeRow(second)) return undefined;
     const shapes = this.#shapes ??= [];
-    const known = shapes.find(({ keys }) => hasKeys(first, keys));
-    if (known !== undefined || shapes.length === MAX_SHAPES) return known;
+    const existingShape = shapes.find(({ keys }) => hasKeys(first, keys));
+    if (existingShape !== undefined || shapes.length === MAX_SHAPES) return existingShape;
     const keys = Object.keys(first);
-    if (!fitShape(keys) || !hasKeys(second, keys)) return undefined;
+    if (!canBeShape(keys) || !hasKeys(second, keys)) return undefined;
     shapes.push({ keys, mark: NEW_SHAPE, size: 0 });
     return shapes.at(-1);
   }
@@ -225,61 +254,74 @@ export class PackedWriter implements ContainerWriter {
     const { keys } = shape;
     let i = 0;
     for (const key in value) {
-      // A getter may have removed a key.
+      // Check each key again, because a getter may have removed one.
       if (key !== keys[i++] || !this.#writeItem(value[key], key, levels - 1)) return false;
     }
     return i === keys.length;
   }
 
-  /** Writes the mark of a shape, and its keys the first time. */
+  /** Writes the marker byte of a shape, followed by its keys if the shape is new. */
   #writeShape(shape: Shape): boolean {
     if (!writeByte(shape.mark) || (this.keyBytes += shape.size) > LONGEST) return false;
     if (shape.mark !== NEW_SHAPE) return true;
-    const begin = writtenBytes();
+    const startOffset = writtenBytes();
     writeHead(0x80, shape.keys.length);
     for (const key of shape.keys) if (!writeText(key)) return false;
     shape.mark = FIRST_SHAPE + this.#writtenShapes++;
-    shape.size = writtenBytes() - begin;
+    shape.size = writtenBytes() - startOffset;
     return true;
   }
 }
 
 function isShortText(item: unknown): item is string {
-  return typeof item === "string" && item.length <= LONGEST_IN_JSON;
+  return typeof item === "string" && item.length <= MAX_JSON_TEXT_LENGTH;
 }
 
 /**
- * Whether an object with these keys costs less as a map of CBOR. Runtimes store array indexes apart from other keys, and copy an
- * object that has any, or walk it with `for … in`, many times more slowly. But a reader that assigns a few small indexes, such as
- * 200 and 404, makes V8 allocate a slot for every index below them, which `JSON.parse` avoids.
+ * Whether an object with these keys is cheaper as a CBOR map than as JSON. Runtimes store array indexes apart from
+ * other keys, and are many times slower at copying or iterating an object that has any. But a reader that assigns a few
+ * small indexes, such as 200 and 404, makes V8 allocate a slot for every index below them, which `JSON.parse` avoids.
  */
-function suitsMap(keys: readonly string[]): boolean {
-  // Indexes come first, in ascending order.
+function isCheaperAsCborMap(keys: readonly string[]): boolean {
+  // Checking the first key is enough, because index keys come first, in ascending order.
   if (!isIndex(keys[0])) return false;
-  return Number(keys[0]) >= LARGEST_GAP || Number(keys.findLast(isIndex)) < SLOTS_PER_KEY * keys.length;
+  return Number(keys[0]) >= V8_SPARSE_INDEX_THRESHOLD ||
+    Number(keys.findLast(isIndex)) < MAX_SLOTS_PER_KEY * keys.length;
 }
 
 function isIndex(key: string | undefined): boolean {
   return key !== undefined && key.charCodeAt(0) <= 0x39 && `${Number(key) >>> 0}` === key;
 }
 
-/** Some old libraries give all lists a `toJSON`, which `JSON.stringify` would call. */
+/**
+ * Hides a list's inherited `toJSON`. Some old libraries add that method to all arrays, and `JSON.stringify` would call
+ * it.
+ */
 function withoutToJson<T extends object>(list: T): T {
   return "toJSON" in list ? Object.defineProperty(list, "toJSON", { value: undefined }) : list;
 }
 
-/** Other numbers than integers of 32 bits are converted faster as CBOR, which also has `NaN`. */
+/**
+ * Whether a value is a boolean or a 32-bit integer, which stay in the JSON. Other numbers are converted faster as CBOR,
+ * which also supports `NaN`.
+ */
 function isIntegerOrBoolean(item: unknown): boolean {
   return typeof item === "number" ? (item | 0) === item : typeof item === "boolean";
 }
 
-/** Database drivers return rows as instances, or without a prototype. */
+/**
+ * Whether a value may be a row of a list. The prototype is not checked, because database drivers return rows as class
+ * instances, or without a prototype.
+ */
 function mayBeRow(value: unknown): value is Fields {
   return typeof value === "object" && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value);
 }
 
-/** Whether a value is plain data, although it has no prototype, or a field named `constructor` or `toJSON`. */
-function isBareObject(value: unknown): value is Fields {
+/**
+ * Whether a value is a plain object. This includes objects without a prototype, and objects with a data field named
+ * `constructor` or `toJSON`.
+ */
+function isPlainDataObject(value: unknown): value is Fields {
   if (typeof value !== "object" || Array.isArray(value)) return false;
   if (typeof (value as Fields).toJSON === "function") return false;
   const prototype = Object.getPrototypeOf(value);
@@ -293,10 +335,10 @@ function hasKeys(value: Fields, keys: readonly string[]): boolean {
   return i === keys.length;
 }
 
-/** Whether keys may become a shape. */
-function fitShape(keys: readonly string[]): boolean {
-  if (keys.length > MAX_KEYS || suitsMap(keys)) return false;
-  // A UTF-16 unit takes up to three bytes, and so does a head.
+/** Whether a list of keys is suitable for a shape, and within its limits. */
+function canBeShape(keys: readonly string[]): boolean {
+  if (keys.length > MAX_KEYS || isCheaperAsCborMap(keys)) return false;
+  // Estimate the largest possible size: a UTF-16 unit takes up to three bytes, and so does a CBOR header.
   let bytes = 3;
   for (const key of keys) {
     if (key === "__proto__") return false;
@@ -305,6 +347,6 @@ function fitShape(keys: readonly string[]): boolean {
   return bytes <= MAX_SHAPE_BYTES;
 }
 
-function hasBrokenKey(item: JsonItem): boolean {
+function hasIllFormedKey(item: JsonItem): boolean {
   return typeof item !== "string" && Object.keys(item).some((key) => !key.isWellFormed());
 }
