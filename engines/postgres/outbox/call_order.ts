@@ -1,30 +1,34 @@
 /**
- * Keeps the order of concurrent calls within a transaction of PostgreSQL.
+ * Preserves the order of concurrent outbox calls within one PostgreSQL transaction.
  *
- * Before its change, a call needs one statement or several: it may have to find the tables, or to lock timers. So a later
- * call could be ready first. A call waits only until the earlier calls are ready too, and not for the results of their
- * changes, so a client can still send all changes in one round trip.
+ * Before a call can write, it runs one or more preparatory statements: it may have to find the tables, or to lock
+ * timers. So a later call could be ready before an earlier call. Each call therefore waits until the earlier calls are
+ * ready too. It does not wait for the results of their writes, so a client can still send all writes in one round trip.
  *
  * @module
  */
 
-/** The calls of one outbox that are not ready for their change yet. */
+/** Tracks the calls of one outbox that are still preparing their write, and lets them proceed in call order. */
 export class CallOrder {
-  /** By the id of the transaction, because a layer of the program may pass one object for all its transactions. */
+  /**
+   * The last call of each transaction, by transaction id. The transaction's object cannot be the key, because a custom
+   * database layer may pass the same object for all its transactions.
+   */
   readonly #lastCalls = new Map<string, Promise<unknown>>();
 
   /**
-   * Settles as `ready` does, but only after the earlier calls of the transaction. If an earlier call fails meanwhile, this
-   * rejects with the same error: the program may be rolling back to a savepoint, and a later change would outlast that.
+   * Settles with the result of `ready`, but only after the transaction's earlier calls are ready. If an earlier call
+   * fails in the meantime, this call rejects with the same error. The program may then be rolling back to a savepoint,
+   * and a later write would survive that rollback.
    */
   async inTurn<T>(transaction: string, ready: Promise<T>): Promise<T> {
     const earlier = this.#lastCalls.get(transaction);
-    const turn = Promise.allSettled([earlier, ready]).then(() => earlier).then(() => ready);
-    this.#lastCalls.set(transaction, turn);
+    const orderedReady = Promise.allSettled([earlier, ready]).then(() => earlier).then(() => ready);
+    this.#lastCalls.set(transaction, orderedReady);
     try {
-      return await turn;
+      return await orderedReady;
     } finally {
-      if (this.#lastCalls.get(transaction) === turn) this.#lastCalls.delete(transaction);
+      if (this.#lastCalls.get(transaction) === orderedReady) this.#lastCalls.delete(transaction);
     }
   }
 }

@@ -1,8 +1,10 @@
 /**
- * Lets the outbox's own statements work in a pool whose isolation level is above `READ COMMITTED`.
+ * Retries the outbox's own statements after serialization failures, so that they work in a pool whose isolation level
+ * is above `READ COMMITTED`.
  *
- * There, a statement fails if another process changes one of its rows at the same time, such as a lease. A single statement
- * cannot choose its level, and some layers lend no connection for a transaction.
+ * At such a level, a statement fails if another process concurrently changes one of its rows, such as a lease. The
+ * outbox cannot lower the level: a single statement cannot choose its level, and some database layers provide no
+ * connection on which to open a transaction.
  *
  * @module
  */
@@ -11,16 +13,22 @@ import { hasState } from "./query.ts";
 
 /** The SQLSTATE of "could not serialize access". */
 const SERIALIZATION_FAILURE = "40001";
-/** How often a statement is tried. Each failure means that another statement has succeeded, so no pause is needed. */
-const ATTEMPTS = 20;
+/**
+ * The maximum number of attempts for a statement. No pause is needed between them, because each failure means that a
+ * competing statement has succeeded.
+ */
+const MAX_ATTEMPTS = 20;
 
-/** Repeats a statement after a serialization failure. It must be a transaction of its own, which that failure has undone. */
+/**
+ * Runs a statement, and retries it after a serialization failure. The statement must be its own transaction, so that
+ * the failure has undone it completely.
+ */
 export async function repeatConflicts<T>(run: () => PromiseLike<T>): Promise<T> {
   for (let attempt = 1;; attempt++) {
     try {
       return await run();
     } catch (error) {
-      if (attempt === ATTEMPTS || !hasState(error, SERIALIZATION_FAILURE)) throw error;
+      if (attempt === MAX_ATTEMPTS || !hasState(error, SERIALIZATION_FAILURE)) throw error;
     }
   }
 }

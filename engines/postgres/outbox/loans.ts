@@ -1,5 +1,6 @@
 /**
- * Takes connections from the program's pool for PostgreSQL, so that a connection that has fallen silent can be closed.
+ * Borrows single connections from the program's PostgreSQL pool, so that the outbox can close a connection that no
+ * longer responds.
  *
  * @module
  */
@@ -24,51 +25,55 @@ interface Postgres4Pool {
   reserve(): Promise<PostgresQueries & { release(): void }>;
 }
 
-/** Returns a function that takes a connection from a pool. */
+/** Returns a function that borrows a connection from the pool. */
 export function lenderOf(pool: unknown, layer: PostgresLayer<never>): () => Promise<Loan<RunSql>> {
-  // A layer of the program must get all statements.
-  const isPlain = layer === layerOfPool(pool);
-  if (isPlain && hasMethods(pool, "query", "connect") && "totalCount" in Object(pool)) {
-    return () => fromPg(pool as PgPool);
+  // Bypass the layer only if it is a built-in layer. A custom layer of the program must receive all statements.
+  const isBuiltInLayer = layer === layerOfPool(pool);
+  if (isBuiltInLayer && hasMethods(pool, "query", "connect") && "totalCount" in Object(pool)) {
+    return () => borrowFromPg(pool as PgPool);
   }
-  // In version 3, a reserved connection does not show that it was lost.
-  if (isPlain && hasMethods(pool, "unsafe", "reserve") && "stats" in Object(pool)) {
-    return () => fromPostgres4(pool as Postgres4Pool);
+  // Reserve connections only in version 4 of the package `postgres`, which has `stats`. In version 3, nothing shows
+  // that a reserved connection was lost.
+  if (isBuiltInLayer && hasMethods(pool, "unsafe", "reserve") && "stats" in Object(pool)) {
+    return () => borrowFromPostgres4(pool as Postgres4Pool);
   }
-  // Other layers hide their connections. A silent connection stays taken until the pool's own timeout.
-  const loan: Loan<RunSql> = {
+  // Other layers hide their connections, so statements run on the pool itself. A connection that does not respond then
+  // stays in use until the pool's own timeout.
+  const wholePool: Loan<RunSql> = {
     on: (sql, values) => layer.run(pool as never, sql, values),
     isPool: true,
     end() {},
   };
-  return () => Promise.resolve(loan);
+  return () => Promise.resolve(wholePool);
 }
 
-async function fromPg(pool: PgPool): Promise<Loan<RunSql>> {
+async function borrowFromPg(pool: PgPool): Promise<Loan<RunSql>> {
   const client = await pool.connect();
-  // The statement gets the error, too. Without a listener, it would end the process.
+  // Ignore the client's `error` event: the running statement fails with the same error. Without a listener, the event
+  // would crash the process.
   const ignore = (): void => {};
   client.on("error", ignore);
   return {
     on: async (sql, values) => (await client.query(sql, values)).rows,
-    end(how) {
+    end(outcome) {
       // As in `pool.query`, the connection is closed after any error.
-      client.release(how !== "done");
+      client.release(outcome !== "done");
       client.removeListener("error", ignore);
     },
   };
 }
 
-async function fromPostgres4(pool: Postgres4Pool): Promise<Loan<RunSql>> {
+async function borrowFromPostgres4(pool: Postgres4Pool): Promise<Loan<RunSql>> {
   const reserved = await pool.reserve();
-  let running: (PromiseLike<object[]> & { cancel(): Promise<unknown> }) | undefined;
+  let runningQuery: (PromiseLike<object[]> & { cancel(): Promise<unknown> }) | undefined;
   return {
-    on: (sql, values) => running = reserved.unsafe(sql, values as never[]) as NonNullable<typeof running>,
-    end(how) {
-      if (how !== "silent") return reserved.release();
-      // The package closes a connection whose statement does not end after a request to cancel it.
-      running?.cancel().catch(() => {});
-      void Promise.allSettled([running]).then(() => reserved.release());
+    on: (sql, values) =>
+      runningQuery = reserved.unsafe(sql, values as never[]) as NonNullable<typeof runningQuery>,
+    end(outcome) {
+      if (outcome !== "silent") return reserved.release();
+      // Cancel the statement. If it does not end after that request, the package `postgres` closes the connection.
+      runningQuery?.cancel().catch(() => {});
+      void Promise.allSettled([runningQuery]).then(() => reserved.release());
     },
   };
 }

@@ -1,5 +1,5 @@
 /**
- * An outbox in PostgreSQL, as its relay uses it.
+ * The storage of an outbox in PostgreSQL, with the operations that its relay needs.
  *
  * @module
  */
@@ -43,12 +43,15 @@ import { findStranded } from "./strays.ts";
 import { addIndexes, advanceSequence, ensureTables, locate, type Tables } from "./tables.ts";
 import { CHANNEL, HANDLED_TIME, PostgresWriter, type PostgresWriterHost } from "./writer.ts";
 
-/** How long no event must have been written or found before the relay polls less often, in ms. */
-const QUIET = 10_000;
-/** How long the first transaction waits for the relay to find the tables, and a stop for the end of `LISTEN`, in ms. */
-const PATIENCE = 1_000;
-/** Number of characters at the start of a statement that tell its kind. */
-const KIND = 120;
+/** The relay polls less often once no event has been written or found for this long, in ms. */
+const QUIET_AFTER = 10_000;
+/**
+ * The timeout of two optional waits, in ms: the first transaction waits for the relay to find the tables, and a
+ * shutdown waits for `LISTEN` to end.
+ */
+const BRIEF_WAIT_TIMEOUT = 1_000;
+/** How many leading characters of a statement identify its kind. The pool adapts its timeout for each kind. */
+const STATEMENT_KIND_LENGTH = 120;
 
 const EXPRESSIONS: Expressions = {
   mark: MARK,
@@ -58,7 +61,8 @@ const EXPRESSIONS: Expressions = {
   indexOf: "strpos",
   handledTime: "to_timestamp($1::float8 / 1000)",
   notes: notesInHandled(`to_timestamp(${NOTE_TIME / 1_000})`),
-  // The statistics of a queue are always outdated. If a known limit exceeded them, the plan would sort the whole backlog.
+  // Hide the limit from the planner in a subquery. The statistics of a queue table are always outdated, and if a
+  // visible limit exceeded the estimated row count, the plan would sort the whole backlog.
   limit: (count) => `(SELECT ${count})`,
   keyIn: (table) => `${table}.key`,
   isOneOf(column, texts, parameter) {
@@ -67,21 +71,27 @@ const EXPRESSIONS: Expressions = {
   },
 };
 
-/** Earlier releases hold the lock with the name $2 while they publish. */
-const adoption = (where: string): string =>
+/**
+ * Returns the statement that sets the mark (the column `refused`) of a page of unmarked rows. It changes nothing while
+ * an earlier release is publishing, which that release shows by holding the advisory lock named $2.
+ */
+const markUnmarkedSql = (where: string): string =>
   `UPDATE muon_outbox SET refused = coalesce(substring(header FROM '"${MARK_HEADER}":"([^"]*)"'), $1)
   WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${PAGE})
     AND refused IS NULL AND (SELECT pg_try_advisory_xact_lock(${LOCKS.relay}, hashtext($2)))
   RETURNING position`;
 
-/** A locked row is being canceled. */
-const TAKE_DUE = `DELETE FROM muon_outbox WHERE position IN (
+/** Deletes and returns a batch of due timers. Locked rows are skipped, because they are being canceled. */
+const TAKE_DUE_TIMERS = `DELETE FROM muon_outbox WHERE position IN (
   SELECT position FROM muon_outbox WHERE ${MARK} > $1 AND ${MARK} <= $2
   ORDER BY ${MARK}, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED) RETURNING *`;
-const ADMIT = `INSERT INTO muon_outbox (id, topic, key, header, body, refused)
+const INSERT_DUE_TIMERS = `INSERT INTO muon_outbox (id, topic, key, header, body, refused)
   SELECT id, topic, key, header, body, $3 FROM due ORDER BY ${MARK}, position RETURNING position`;
 
-/** $1: an array of positions. $2: an object of JSON with the id for each position. */
+/**
+ * Deletes published rows. $1 is an array of their positions, and $2 is a JSON object that maps each position to the
+ * expected event id.
+ */
 const DELETE_PUBLISHED =
   "DELETE FROM muon_outbox WHERE position = ANY($1::bigint[]) AND id = (SELECT $2::jsonb) ->> position::text";
 
@@ -89,42 +99,46 @@ const INSERT_NOTHING = "INSERT INTO muon_outbox (id, topic, header, body) SELECT
 
 /** Options of {@link PostgresOutbox}. */
 export interface PostgresOutboxOptions extends SqlOutboxOptions {
-  /** Runs statements on the pool. */
+  /** The database layer (client library or ORM) that runs statements on the pool. */
   readonly layer: PostgresLayer<never>;
-  /** Whether the program has given that layer. Then it also gets all transactions. */
+  /** Whether the program supplied `layer` itself. A custom layer also runs the statements of all transactions. */
   readonly isCustom: boolean;
 }
 
-/** Keeps the events of an outbox in PostgreSQL. */
+/** Stores the events of an outbox in PostgreSQL. */
 export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   tables: Tables | undefined;
   readonly listens: boolean;
   readonly order: CallOrder = new CallOrder();
   readonly #client: unknown;
   readonly #options: PostgresOutboxOptions;
-  readonly #borrowed: BorrowedPool<RunSql>;
-  /** Once the tables are found, its statements name their schemas. */
+  readonly #borrowedPool: BorrowedPool<RunSql>;
+  /** Runs statements on the pool. Once the tables are found, the statements qualify each table with its schema. */
   #pool: PostgresConnection;
-  readonly #polls: CommitPolls;
-  readonly #check: WriteCheck;
+  readonly #commitPolls: CommitPolls;
+  readonly #writeCheck: WriteCheck;
   #listening: Promise<{ unlisten(): Promise<void> } | undefined> | undefined;
   /** When an event was last written or found, on the steady clock. */
-  #lastEvent: number;
+  #lastEventAt: number;
 
   constructor(pool: unknown, options: PostgresOutboxOptions) {
     super(EXPRESSIONS, options);
     const { clock, layer, log } = options;
-    // Only the package `postgres` listens without taking a connection from the program's pool.
+    // Use `LISTEN` only with the package `postgres`. No other client can listen without occupying a connection of the
+    // program's pool.
     this.listens = hasMethods(pool, "unsafe", "listen");
     this.#client = pool;
     this.#options = options;
-    this.#borrowed = new BorrowedPool(clock, lenderOf(pool, layer));
+    this.#borrowedPool = new BorrowedPool(clock, lenderOf(pool, layer));
     this.#pool = new PostgresConnection((sql, values) =>
-      this.#borrowed.use(sql.slice(0, KIND), (run) => repeatConflicts(() => run(sql, values)))
+      this.#borrowedPool.use(
+        sql.slice(0, STATEMENT_KIND_LENGTH),
+        (run) => repeatConflicts(() => run(sql, values)),
+      )
     );
-    this.#polls = new CommitPolls(clock, () => this.changed());
-    this.#check = new WriteCheck(this.#borrowed, { clock, write: () => this.#writeNothing() });
-    this.#lastEvent = clock.now();
+    this.#commitPolls = new CommitPolls(clock, () => this.changed());
+    this.#writeCheck = new WriteCheck(this.#borrowedPool, { clock, write: () => this.#writeNothing() });
+    this.#lastEventAt = clock.now();
     if (isPostgres3(pool)) {
       trackTransactions(pool, options.platform);
       log.warn(
@@ -135,46 +149,51 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   get wait(): number {
-    return this.#borrowed.wait;
+    return this.#borrowedPool.wait;
   }
 
-  writerIn(given: unknown): Writer {
-    const { isCustom } = this.#options;
-    const transaction = isCustom ? given : clientOf(given);
-    const layer = isCustom ? this.#options.layer : layerOfTransaction(transaction);
-    if (layer !== undefined) return new PostgresWriter(directly(layer, transaction), this);
+  writerIn(transactionOrOrm: unknown): Writer {
+    const { isCustom: isCustomLayer } = this.#options;
+    const transaction = isCustomLayer ? transactionOrOrm : clientOf(transactionOrOrm);
+    const layer = isCustomLayer ? this.#options.layer : layerOfTransaction(transaction);
+    if (layer !== undefined) return new PostgresWriter(directConnectionOf(layer, transaction), this);
     throw new TypeError(
       "This is no transaction: pass the argument that sql.begin passes to your function, a client of pg after BEGIN, " +
         "or an open transaction of Drizzle, Kysely, Prisma or TypeORM",
     );
   }
 
-  /** Tables that a transaction has created are gone after its rollback, so only the relay may report that all exist. */
-  async ensureTables(on: PostgresConnection): Promise<Tables> {
-    const location = this.tables ?? await locate(on, this.#options.log);
-    // This may be the path of one tenant, and the relay's connection may have the usual path.
-    const mayDiffer = this.tables === undefined && location.isOfSession;
-    // The pool may have no other connection, and a virtual clock would never end the wait.
-    if (mayDiffer && !this.#options.clock.virtual) await this.#briefly(this.prepare());
-    return await ensureTables(on, this.tables ?? location, this.losses.beforeQuery());
+  /**
+   * Finds or creates the tables within a transaction of the program. The result is not cached in `tables`, because a
+   * rollback would remove the tables that the transaction has created. Only the relay may record that all tables exist.
+   */
+  async ensureTables(connection: PostgresConnection): Promise<Tables> {
+    const location = this.tables ?? await locate(connection, this.#options.log);
+    // A search path that was set for this session may belong to one tenant, while the relay's connection may have the
+    // default path.
+    const mayDifferFromRelay = this.tables === undefined && location.isOfSession;
+    // Wait only briefly for the relay to find the tables, because the pool may have no other connection. Do not wait on
+    // a virtual clock, where the timeout would never fire.
+    if (mayDifferFromRelay && !this.#options.clock.virtual) await this.#waitBriefly(this.prepare());
+    return await ensureTables(connection, this.tables ?? location, this.losses.beforeQuery());
   }
 
   added(events: readonly NewEvent[]): void {
-    this.#lastEvent = this.#options.clock.now();
-    this.#borrowed.answered();
+    this.#lastEventAt = this.#options.clock.now();
+    this.#borrowedPool.answered();
     this.expect(events);
-    this.#polls.restart();
+    this.#commitPolls.restart();
   }
 
   ready(): Promise<void> {
-    return this.#check.run();
+    return this.#writeCheck.run();
   }
 
   override async look(broker: string): Promise<Found> {
     const found = await super.look(broker);
     const now = this.#options.clock.now();
-    if (found.lanes.length > 0) this.#lastEvent = now;
-    return { ...found, isQuiet: now - this.#lastEvent >= QUIET };
+    if (found.lanes.length > 0) this.#lastEventAt = now;
+    return { ...found, isQuiet: now - this.#lastEventAt >= QUIET_AFTER };
   }
 
   override async backlog(): Promise<Backlog> {
@@ -189,7 +208,8 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
-    // A role without that privilege leaves no note, so any timer may have been canceled at any time.
+    // A role that may not lock rows of `muon_handled` does not record changes of timers. Return the current time then,
+    // so that any timer counts as possibly canceled.
     const [row] = await this.read(
       this.tables?.mayLockRows
         ? [HANDLED_TIME, id, timersOf(topic, this.namespace)]
@@ -210,8 +230,8 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     ]);
   }
 
-  override watch(changed: () => void): void {
-    super.watch(changed);
+  override watch(onChange: () => void): void {
+    super.watch(onChange);
     if (!this.listens) return;
     this.#listening = (this.#client as PostgresPool).listen(CHANNEL, () => this.changed()).catch((error) => {
       this.#options.log.debug("no notifications of the outbox; it is polled", { error });
@@ -219,7 +239,10 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     });
   }
 
-  /** A locked row is the lock of a timer. Waiting for it while other rows are held could deadlock with the program. */
+  /**
+   * Deletes old records, but skips locked rows, which are the locks of timers. Waiting for such a row while holding
+   * other rows could deadlock with the program.
+   */
   async forget(before: number): Promise<void> {
     await this.#pool.change([
       `DELETE FROM muon_handled WHERE (event, handler) IN (SELECT event, handler FROM muon_handled
@@ -229,8 +252,8 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   override async [Symbol.asyncDispose](): Promise<void> {
-    this.#polls[Symbol.dispose]();
-    await this.#briefly(Promise.resolve(this.#listening).then((listening) => listening?.unlisten()));
+    this.#commitPolls[Symbol.dispose]();
+    await this.#waitBriefly(Promise.resolve(this.#listening).then((listening) => listening?.unlisten()));
     await super[Symbol.asyncDispose]();
   }
 
@@ -243,7 +266,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return (await this.read(pageUpdateOf(update, EXPRESSIONS))).length;
   }
 
-  /** Each statement waits for the server. */
+  /** Does nothing: each statement waits for the server, so other work already gets to run between pages. */
   pause(): void {}
 
   protected async remove({ published, refused }: Relayed): Promise<void> {
@@ -272,19 +295,26 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
       .catch((error) => isOddRows(error) ? undefined : Promise.reject(error));
   }
 
-  /** The search path counts only until the tables were found once. The pool's connections may get any other path later. */
+  /**
+   * Finds, creates and repairs the tables. The search path is consulted only until the tables have been found once,
+   * because the pool's connections may get any other path later.
+   */
   protected async repair(): Promise<void> {
     const { log, layer } = this.#options;
-    const isFirst = this.tables === undefined;
+    const isFirstRepair = this.tables === undefined;
     const location = this.tables ?? await locate(this.#pool, log);
     const tables = await ensureTables(this.#pool, location, this.losses.beforeQuery());
     this.#pool = this.#pool.in(tables);
     await advanceSequence(this.#pool, tables, log);
     this.tables = tables;
-    if (isFirst && !tables.indexed) {
-      await addIndexes(this.#pool, { tables, patient: directly(layer, this.#client).in(tables), log });
+    if (isFirstRepair && !tables.indexed) {
+      await addIndexes(this.#pool, {
+        tables,
+        patient: directConnectionOf(layer, this.#client).in(tables),
+        log,
+      });
     }
-    if (isFirst && !tables.mayLockRows) {
+    if (isFirstRepair && !tables.mayLockRows) {
       log.warn(
         "grant UPDATE on muon_handled to this role; without it, transactions above READ COMMITTED that move the same timer may leave two",
       );
@@ -292,11 +322,11 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   protected async adopt(where: string): Promise<number> {
-    return (await this.read([adoption(where), markOf(ANY_BROKER), this.tables!.lockName])).length;
+    return (await this.read([markUnmarkedSql(where), markOf(ANY_BROKER), this.tables!.lockName])).length;
   }
 
   protected async admit({ lane, after, due }: AdmittedMarks): Promise<number> {
-    return (await this.#pool.query([ADMIT, after, due, lane], { due: TAKE_DUE })).length;
+    return (await this.#pool.query([INSERT_DUE_TIMERS, after, due, lane], { due: TAKE_DUE_TIMERS })).length;
   }
 
   async #writeNothing(): Promise<void> {
@@ -306,16 +336,21 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     });
   }
 
-  /** Waits for work that may need a connection which is not free, or has fallen silent. Ignores its failure. */
-  async #briefly(work: Promise<unknown>): Promise<void> {
+  /**
+   * Waits a short time for `work`, and ignores its failure. The wait is limited because the work may need a connection
+   * that is not free, or that no longer responds.
+   */
+  async #waitBriefly(work: Promise<unknown>): Promise<void> {
     const { clock } = this.#options;
-    const over = new AbortController();
-    await Promise.race([work, sleep(clock, PATIENCE, { signal: over.signal })]).catch(() => {});
-    over.abort();
+    const stopTimer = new AbortController();
+    await Promise.race([work, sleep(clock, BRIEF_WAIT_TIMEOUT, { signal: stopTimer.signal })]).catch(
+      () => {},
+    );
+    stopTimer.abort();
   }
 }
 
-/** Runs statements on a transaction or a pool, without a deadline. */
-function directly(layer: PostgresLayer<never>, on: unknown): PostgresConnection {
-  return new PostgresConnection((sql, values) => layer.run(on as never, sql, values));
+/** Returns a connection that runs statements directly on a transaction or a pool, without a timeout. */
+function directConnectionOf(layer: PostgresLayer<never>, target: unknown): PostgresConnection {
+  return new PostgresConnection((sql, values) => layer.run(target as never, sql, values));
 }

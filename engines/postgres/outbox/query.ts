@@ -1,8 +1,9 @@
 /**
  * Runs statements of PostgreSQL through any database layer.
  *
- * Layers differ in how they encode values and decode rows, and programs change that with their settings. So all values
- * travel as text, and each row comes back as one text of JSON. A prefix keeps plugins from parsing that text.
+ * Layers (client libraries and ORMs) differ in how they encode values and decode rows, and a program's settings can
+ * change that. So all values are sent as text, and each row comes back as one JSON string. That string has a prefix,
+ * which keeps plugins from parsing it.
  *
  * @module
  */
@@ -10,7 +11,10 @@
 import { oddRows, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
 import type { RunSql } from "./loans.ts";
 
-/** First keys of the advisory locks. Any numbers that nobody else uses. */
+/**
+ * The first of the two keys of each advisory lock. The numbers are arbitrary; they only must not be used by other
+ * software.
+ */
 export const LOCKS = {
   tables: 1_836_412_001,
   relay: 1_836_412_002,
@@ -21,48 +25,52 @@ export const LOCKS = {
 /** The quoted schema of each table. */
 export type Place = Readonly<Record<"muon_outbox" | "muon_handled", string>>;
 
-/** A table in a statement. Statements have no other text of this form, as all values are parameters. */
-const TABLE = /(?<=\b(?:FROM|INTO|UPDATE|ON|TABLE) )muon_(?:outbox|handled)\b/g;
+/**
+ * Matches the name of an outbox table in a statement. It cannot match inside a value, because all values are
+ * parameters.
+ */
+const TABLE_NAME_PATTERN = /(?<=\b(?:FROM|INTO|UPDATE|ON|TABLE) )muon_(?:outbox|handled)\b/g;
 
 /** Returns the name of a table with its schema. */
-export function qualified(place: Place, table: keyof Place): string {
-  return `${place[table]}.${table}`;
+export function qualified(schemas: Place, table: keyof Place): string {
+  return `${schemas[table]}.${table}`;
 }
 
-/** A pool or a transaction. */
+/** Runs the outbox's statements on a pool or in a transaction. */
 export class PostgresConnection {
   readonly #run: RunSql;
-  readonly #place: Place | undefined;
+  readonly #schemas: Place | undefined;
 
-  /** @param place Where statements find the tables. @default {where the connection's search path leads} */
-  constructor(run: RunSql, place?: Place) {
+  /** @param schemas The schema of each table. @default {the connection's search path finds the tables} */
+  constructor(run: RunSql, schemas?: Place) {
     this.#run = run;
-    this.#place = place;
+    this.#schemas = schemas;
   }
 
-  /** Returns the same connection, whose statements name the schema of each table. */
-  in(place: Place): PostgresConnection {
-    return new PostgresConnection(this.#run, place);
+  /** Returns a copy of this connection whose statements qualify each table with its schema. */
+  in(schemas: Place): PostgresConnection {
+    return new PostgresConnection(this.#run, schemas);
   }
 
   /**
    * Runs a query, or a change with `RETURNING`, and returns its rows.
    *
-   * @param before The statement's common table expressions, by name. PostgreSQL allows changes only in the outermost.
+   * @param commonTables The statement's common table expressions, by name. They are passed separately, because
+   *   PostgreSQL allows data changes only in the outermost `WITH`.
    */
   async query(
     [sql, ...values]: Statement,
-    before: Readonly<Record<string, string>> = {},
+    commonTables: Readonly<Record<string, string>> = {},
   ): Promise<readonly Row[]> {
-    const expressions = Object.entries({ ...before, outcome: sql }).map(([name, text]) =>
+    const expressions = Object.entries({ ...commonTables, outcome: sql }).map(([name, text]) =>
       `${name} AS (${text})`
     );
-    const texts: string[] = [];
+    const parameters: string[] = [];
     const statement = `WITH ${
       expressions.join(", ")
     } SELECT '=' || to_json(outcome)::text AS result FROM outcome`
-      .replaceAll(/\$(\d+)/g, (_, number) => `$${texts.push(String(values[number - 1]))}::text`);
-    const rows = await this.#run(this.#withSchemas(statement), texts);
+      .replaceAll(/\$(\d+)/g, (_, number) => `$${parameters.push(String(values[number - 1]))}::text`);
+    const rows = await this.#run(this.#withSchemas(statement), parameters);
     try {
       return [...rows].map((row) => JSON.parse(Object.values(row)[0].slice(1)));
     } catch {
@@ -75,31 +83,37 @@ export class PostgresConnection {
     await this.query(["SELECT", ...values], { changed: sql });
   }
 
-  /** Runs a statement as it is, outside of any other statement or block. */
+  /** Runs a statement unchanged, without wrapping it in another statement or block. */
   async alone(sql: string): Promise<void> {
     await this.#run(this.#withSchemas(sql), []);
   }
 
-  /** Runs statements of PL/pgSQL, all or none. Some layers take each `$` for a parameter, so the block is in plain quotes. */
+  /**
+   * Runs PL/pgSQL statements atomically in one `DO` block. The block uses single quotes instead of dollar quotes,
+   * because some layers treat every `$` as a parameter.
+   */
   async block(statements: readonly string[]): Promise<void> {
     const body = this.#withSchemas(statements.join("; "));
     await this.#run(`DO 'BEGIN ${body.replaceAll("'", "''")}; END'`, []);
   }
 
   #withSchemas(sql: string): string {
-    const place = this.#place;
-    if (place === undefined) return sql;
-    return sql.replaceAll(TABLE, (table) => `${withoutPlaceholders(place[table as keyof Place])}.${table}`);
+    const schemas = this.#schemas;
+    if (schemas === undefined) return sql;
+    return sql.replaceAll(
+      TABLE_NAME_PATTERN,
+      (table) => `${escapePlaceholders(schemas[table as keyof Place])}.${table}`,
+    );
   }
 }
 
-/** Escapes the characters of a quoted name that a layer could take for a parameter. */
-function withoutPlaceholders(name: string): string {
+/** Escapes the characters `$` and `?` in a quoted identifier, because a layer could mistake them for parameters. */
+function escapePlaceholders(name: string): string {
   if (!/[$?]/.test(name)) return name;
   return `U&${name.replaceAll(/[$?\\]/g, (character) => `\\00${character.charCodeAt(0).toString(16)}`)}`;
 }
 
-/** Whether an error has an SQLSTATE, at the place where one of the layers keeps it. */
+/** Whether an error has the given SQLSTATE. Each database layer stores that code in a different property. */
 export function hasState(error: unknown, state: string): boolean {
   const { code, sqlState, meta, cause } = Object(error);
   return [code, sqlState, meta?.code, meta?.driverAdapterError?.cause?.originalCode, cause?.code].includes(

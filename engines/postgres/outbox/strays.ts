@@ -1,5 +1,6 @@
 /**
- * Finds events in the outbox tables of other schemas. Earlier releases wrote there when a connection's search path changed.
+ * Finds unpublished events in the outbox tables of other schemas. Earlier releases wrote events there when a
+ * connection's search path changed.
  *
  * @module
  */
@@ -9,20 +10,23 @@ import { markOf } from "../../../os/outbox/sql/rows.ts";
 import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
 import type { Place, PostgresConnection } from "./query.ts";
 
-/** The schemas other than $1 that have an outbox which this role may read. */
+/** Selects the schemas other than $1 that have an outbox table which this role may read. */
 const OTHER_SCHEMAS = `SELECT relnamespace::regnamespace::text AS schema FROM pg_class
   WHERE relname = 'muon_outbox' AND relkind = 'r' AND relnamespace <> to_regnamespace($1)
     AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT') ORDER BY 1`;
 
 /**
- * Counts the events that are due for the broker $1, or for any. Another schema may also be the outbox of another program.
- * Its relay would have published events of this age, or would have a lease.
+ * Counts the events that are due for the broker $1, or for any broker. The table may be the working outbox of another
+ * program, so events count only if they are older than 5 s and no relay holds a lease there.
  */
 const COUNT_DUE = `SELECT count(*) FROM muon_outbox
   WHERE (refused IS NULL OR ${MARK} = $1 OR ${MARK} BETWEEN $1 || ' until ' AND $2) AND time < now() - interval '5 s'
     AND NOT EXISTS (SELECT FROM muon_outbox WHERE position < 0 AND time > now())`;
 
-/** Returns the other outbox tables that have events for a broker, which nobody publishes. `now` is in ms since the epoch. */
+/**
+ * Returns the outbox tables in other schemas that hold events for `broker` which no relay publishes. `now` is in ms
+ * since the epoch.
+ */
 export async function findStranded(
   pool: PostgresConnection,
   { place, broker, now }: { readonly place: Place; readonly broker: string; readonly now: number },
@@ -30,8 +34,12 @@ export async function findStranded(
   const stranded: StrandedEvents[] = [];
   for (const row of await pool.query([OTHER_SCHEMAS, place.muon_outbox])) {
     const schema = String(row.schema);
-    const other = pool.in({ muon_outbox: schema, muon_handled: schema });
-    const [{ count } = {}] = await other.query([COUNT_DUE, markOf(broker), markOf(broker, now - 5_000)]);
+    const otherOutbox = pool.in({ muon_outbox: schema, muon_handled: schema });
+    const [{ count } = {}] = await otherOutbox.query([
+      COUNT_DUE,
+      markOf(broker),
+      markOf(broker, now - 5_000),
+    ]);
     if (Number(count) > 0) stranded.push({ table: `${schema}.muon_outbox`, events: Number(count) });
   }
   return stranded;

@@ -21,10 +21,11 @@ const schemaOf = (table: string): string =>
   `(pg_identify_object('pg_class'::regclass, to_regclass('${table}'), 0)).schema`;
 
 /**
- * Where the search path leads. `shared`: the tables are in a later schema of the path, which may belong to another
- * environment. That does not hold for a role's own schema, which is first by default, or for a path that the program has set.
+ * Selects the schemas in which the search path finds the tables. The column `shared` is set if the tables are in a
+ * later schema of the path, which may belong to another environment. `shared` is not set if the path begins with the
+ * role's own schema, as it does by default, or if the program has set the path.
  */
-const LOCATION = `SELECT current_database() AS database, current_schema() AS "lockName",
+const SELECT_LOCATION = `SELECT current_database() AS database, current_schema() AS "lockName",
   quote_ident(current_schema()) AS first, ${schemaOf("muon_outbox")} AS outbox, ${
   schemaOf("muon_handled")
 } AS handled,
@@ -35,18 +36,24 @@ const LOCATION = `SELECT current_database() AS database, current_schema() AS "lo
       AND has_schema_privilege(current_schema(), 'CREATE')) AS shared
   FROM pg_settings WHERE name = 'search_path'`;
 
-/** The indexes of the table $1. */
+/** A `FROM` clause for the outbox's two indexes on the table $1. */
 const OWN_INDEXES = `pg_index JOIN pg_class ON oid = indexrelid
   WHERE indrelid = to_regclass($1) AND relname IN ('muon_outbox_marks', 'muon_outbox_scheduled')`;
-/** Size of `muon_outbox` up to which its indexes are built at once, while writers wait, in bytes. */
-const SMALL = 2 ** 19;
-/** `invalid`: what an interrupted build has left. `busy`: another process builds an index. */
-const INDEX_STATE = `SELECT pg_relation_size(to_regclass($1)) < ${SMALL} AS small,
+/** Below this size of `muon_outbox`, in bytes, its indexes are built with a plain `CREATE INDEX`, which blocks writers. */
+const SMALL_TABLE_BYTES = 2 ** 19;
+/**
+ * Selects the state of the indexes. `invalid` lists the indexes that an interrupted build left behind. `busy` says
+ * whether another process is building an index.
+ */
+const SELECT_INDEX_STATE = `SELECT pg_relation_size(to_regclass($1)) < ${SMALL_TABLE_BYTES} AS small,
   ARRAY(SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM ${OWN_INDEXES} AND NOT indisvalid) AS invalid,
   EXISTS (SELECT FROM pg_stat_progress_create_index WHERE relid = to_regclass($1)) AS busy`;
 
-/** $1 and $2 are the tables, and $3 is their schema. Unlike a statement that uses a missing table, it ends no transaction. */
-const SURVEY =
+/**
+ * Selects whether the tables $1 and $2 exist, and what the role may do in their schema $3. Unlike a statement that uses
+ * a missing table, this query never aborts the transaction.
+ */
+const SELECT_TABLE_STATE =
   `SELECT to_regclass($1) IS NOT NULL AS muon_outbox, to_regclass($2) IS NOT NULL AS muon_handled,
   obj_description(to_regclass($1), 'pg_class') AS comment,
   (SELECT count(*) = 2 FROM ${OWN_INDEXES} AND indisvalid) AS indexed,
@@ -54,27 +61,33 @@ const SURVEY =
   has_table_privilege(to_regclass($2), 'UPDATE') AS "mayLockRows"`;
 
 const SEQUENCE = "pg_get_serial_sequence($1, 'position')";
-/** The margin keeps the sequence from going back if other transactions draw from it meanwhile. */
-const ADVANCE = `SELECT setval(${SEQUENCE}, max(position) + 100000) FROM muon_outbox`;
-const ADVANCE_IF_BEHIND = `${ADVANCE} HAVING CASE
+/**
+ * Moves the sequence past the highest position. The margin keeps the sequence from moving backwards if other
+ * transactions draw values from it at the same time.
+ */
+const ADVANCE_SEQUENCE = `SELECT setval(${SEQUENCE}, max(position) + 100000) FROM muon_outbox`;
+const ADVANCE_IF_BEHIND = `${ADVANCE_SEQUENCE} HAVING CASE
   WHEN has_sequence_privilege(${SEQUENCE}, 'UPDATE') AND has_sequence_privilege(${SEQUENCE}, 'SELECT, USAGE')
   THEN max(position) > coalesce(pg_sequence_last_value(${SEQUENCE}), 0) END`;
 
-/** Where a connection's search path leads. */
+/** Where a connection's search path finds the outbox tables, or would create them. */
 export interface Location extends Place {
   /** The name of the database. */
   readonly database: string;
-  /** The first schema of the path, by which earlier releases name their advisory locks. */
+  /** The first schema of the search path. Earlier releases use it as the name of their advisory locks. */
   readonly lockName: string;
-  /** Whether the program has set the path with `SET`. Other connections may then have another path. */
+  /** Whether the program has set the search path with `SET`. Other connections may then have a different path. */
   readonly isOfSession: boolean;
 }
 
-/** The tables, and what the role may do with them. */
+/** The location of the outbox tables, and what the database role may do with them. */
 export interface Tables extends Location {
   /** Whether `muon_outbox` has its indexes. */
   readonly indexed: boolean;
-  /** Whether the role may lock rows of `muon_handled`, which earlier releases did not need. */
+  /**
+   * Whether the role may lock rows of `muon_handled`. That needs the `UPDATE` privilege, which earlier releases did not
+   * require.
+   */
   readonly mayLockRows: boolean;
 }
 
@@ -83,8 +96,8 @@ export interface Tables extends Location {
  *
  * @throws {MuonError} If the search path has no schema.
  */
-export async function locate(on: PostgresConnection, log: Logger): Promise<Location> {
-  const [row] = await on.query([LOCATION]);
+export async function locate(connection: PostgresConnection, log: Logger): Promise<Location> {
+  const [row] = await connection.query([SELECT_LOCATION]);
   if (typeof row?.database !== "string") throw oddRows();
   const { first, outbox, handled, shared } = row as Readonly<Record<string, string | null>>;
   if (first === null) throw mayNotCreate("postgres", tableNames("postgres"));
@@ -104,39 +117,43 @@ export async function locate(on: PostgresConnection, log: Logger): Promise<Locat
 }
 
 /**
- * Creates the tables that are missing in a location, and returns their state after that.
+ * Creates the tables that are missing in `location`, and returns the state of the tables afterwards.
  *
- * @param onMissing Gets the names of the missing tables before they are created.
- * @throws {MuonError} If the tables have a later format, or the role may not create them.
+ * @param onMissing Called with the names of the missing tables before they are created.
+ * @throws {MuonError} If the tables have a newer format, or the role may not create them.
  */
 export async function ensureTables(
-  on: PostgresConnection,
+  connection: PostgresConnection,
   location: Location,
   onMissing: (missing: readonly string[]) => void,
 ): Promise<Tables> {
-  const before = await survey(on, location);
-  const { missing, mayCreate } = before;
-  if (missing.length === 0) return before.tables;
+  const initialState = await readTableState(connection, location);
+  const { missing, mayCreate } = initialState;
+  if (missing.length === 0) return initialState.tables;
   onMissing(missing);
   if (!mayCreate) throw mayNotCreate("postgres", missing, location.muon_outbox);
-  await on.in(location).block([
-    `PERFORM pg_advisory_xact_lock(${LOCKS.tables}, ${before.lock})`,
-    ...missing.map(creationOf),
+  await connection.in(location).block([
+    `PERFORM pg_advisory_xact_lock(${LOCKS.tables}, ${initialState.lock})`,
+    ...missing.map(createTableSql),
   ]);
-  return (await survey(on, location)).tables;
+  return (await readTableState(connection, location)).tables;
 }
 
-/** Skips the indexes if another process was faster. Even with `IF NOT EXISTS`, they would wait for writers, and block others. */
-function creationOf(table: string): string {
+/**
+ * Returns the PL/pgSQL that creates a table with its indexes. If another process has just created the table, the
+ * indexes are skipped too: even with `IF NOT EXISTS`, they would wait for running writers and block new writers.
+ */
+function createTableSql(table: string): string {
   const statements = outboxTables("postgres", [table]).join("; ").replace("TABLE IF NOT EXISTS", "TABLE");
   return `BEGIN ${statements}; EXCEPTION WHEN duplicate_table THEN NULL; END`;
 }
 
 /**
- * Adds the indexes to a table of an earlier release. Only its owner may. If the table is large or in use, the build goes on
- * after this function has returned, and so do writers.
+ * Adds the indexes to a table that an earlier release created. Only the table's owner may do that. If the table is
+ * large or in use, the indexes are built concurrently: the build continues after this function returns, and does not
+ * block writers.
  *
- * @param patient The same pool, without a deadline.
+ * @param patient The same pool as `pool`, but without a statement timeout.
  */
 export async function addIndexes(
   pool: PostgresConnection,
@@ -146,35 +163,38 @@ export async function addIndexes(
     readonly log: Logger;
   },
 ): Promise<void> {
-  const [state] = await pool.query([INDEX_STATE, qualified(tables, "muon_outbox")]);
+  const [state] = await pool.query([SELECT_INDEX_STATE, qualified(tables, "muon_outbox")]);
   if (state!.busy) return;
-  const invalid = state!.invalid as readonly string[];
-  const inBackground = (): void => {
-    buildConcurrently(patient, invalid).catch((error) =>
+  const invalidIndexes = state!.invalid as readonly string[];
+  const buildInBackground = (): void => {
+    buildConcurrently(patient, invalidIndexes).catch((error) =>
       log.debug("the outbox has no indexes yet", { error })
     );
   };
-  if (!state!.small || invalid.length > 0) return inBackground();
-  await pool.block(["SET LOCAL lock_timeout = 50", ...INDEXES.postgres]).catch(inBackground);
+  if (!state!.small || invalidIndexes.length > 0) return buildInBackground();
+  await pool.block(["SET LOCAL lock_timeout = 50", ...INDEXES.postgres]).catch(buildInBackground);
 }
 
-async function buildConcurrently(pool: PostgresConnection, invalid: readonly string[]): Promise<void> {
-  for (const name of invalid) await pool.alone(`DROP INDEX CONCURRENTLY IF EXISTS ${name}`);
+async function buildConcurrently(pool: PostgresConnection, invalidIndexes: readonly string[]): Promise<void> {
+  for (const name of invalidIndexes) await pool.alone(`DROP INDEX CONCURRENTLY IF EXISTS ${name}`);
   for (const statement of postgresIndexes("CREATE INDEX CONCURRENTLY")) await pool.alone(statement);
 }
 
-/** Moves the sequence of positions past the rows, if the role may. Logical replication copies rows, but no sequences. */
-export async function advanceSequence(pool: PostgresConnection, place: Place, log: Logger): Promise<void> {
-  if ((await pool.query([ADVANCE_IF_BEHIND, qualified(place, "muon_outbox")])).length === 0) return;
+/**
+ * Advances the sequence of `position` past the existing rows, if it is behind and the role may change it. The sequence
+ * can be behind because logical replication copies rows, but not sequences.
+ */
+export async function advanceSequence(pool: PostgresConnection, schemas: Place, log: Logger): Promise<void> {
+  if ((await pool.query([ADVANCE_IF_BEHIND, qualified(schemas, "muon_outbox")])).length === 0) return;
   log.warn(
     "the sequence of muon_outbox was behind its rows, as after logical replication, and was moved past them",
   );
 }
 
-/** Returns the error for a new event whose position another event has. */
-export function sequenceIsBehind(place: Place): MuonError {
-  const table = qualified(place, "muon_outbox");
-  const statement = ADVANCE.replace("muon_outbox", () => table).replace("$1", () => `'${table}'`);
+/** Returns the error for a new event that was given the position of an existing event, because the sequence is behind. */
+export function sequenceIsBehind(schemas: Place): MuonError {
+  const table = qualified(schemas, "muon_outbox");
+  const statement = ADVANCE_SEQUENCE.replace("muon_outbox", () => table).replace("$1", () => `'${table}'`);
   return new MuonError(
     "failed_precondition",
     `The sequence of muon_outbox is behind its rows, as after logical replication. Run as the table's owner: ${statement}`,
@@ -182,23 +202,23 @@ export function sequenceIsBehind(place: Place): MuonError {
   );
 }
 
-/** What {@link SURVEY} finds. */
-interface Survey {
+/** The result of {@link SELECT_TABLE_STATE}. */
+interface TableState {
   readonly tables: Tables;
   readonly missing: readonly string[];
   readonly mayCreate: boolean;
-  /** The second key of the lock under which tables are created. */
+  /** The second key of the advisory lock that is held while tables are created. */
   readonly lock: number;
 }
 
-async function survey(on: PostgresConnection, location: Location): Promise<Survey> {
-  const [row] = await on.query([
-    `${SURVEY}, hashtext($4) AS lock`,
+async function readTableState(connection: PostgresConnection, location: Location): Promise<TableState> {
+  const [row] = await connection.query([
+    `${SELECT_TABLE_STATE}, hashtext($4) AS lock`,
     ...[qualified(location, "muon_outbox"), qualified(location, "muon_handled")],
     ...[location.muon_outbox, location.lockName],
   ]);
   if (typeof row?.indexed !== "boolean") throw oddRows();
-  // The marker is a comment, which every role may read.
+  // The format version is stored in the table's comment, which every role may read.
   checkFormat("the table muon_outbox", markerIn(String(row.comment)));
   return {
     tables: { ...location, indexed: row.indexed, mayLockRows: row.mayLockRows === true },
