@@ -13,7 +13,7 @@ export interface Field {
   readonly expected: string;
   /** The field's JSON Schema, for `muon get`, `muon call` and the dashboard. */
   readonly json: Readonly<Record<string, unknown>>;
-  /** @default Whether the field may be left out. @default {false} */
+  /** Whether the field may be left out. @default {false} */
   readonly optional?: boolean;
   /** Whether a value is valid. */
   accepts(value: unknown): boolean;
