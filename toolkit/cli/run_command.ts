@@ -88,7 +88,8 @@ export async function run(
       serviceFlags,
       ownVariables,
       timeoutFlag,
-      // Retry calls to a Worker only for `muon store`. The other commands report at once that the Worker is down.
+      // Retry a failed first request to a Worker only for `muon store`. The other commands report at once that the
+      // Worker is down.
       repeats: name === "store",
       signal: io.signal,
       ...options,
