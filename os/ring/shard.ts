@@ -86,7 +86,7 @@ export class Shard {
     return revision;
   }
 
-  /** Deletes the entries whose keys match. @param matches @default {all} */
+  /** Deletes the entries whose keys match. Without `matches`, deletes all entries. */
   drop(matches: (key: string) => boolean = () => true): void {
     for (const key of this.#entries.keys()) if (matches(key)) this.#remove(key);
   }

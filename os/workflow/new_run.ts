@@ -18,7 +18,7 @@ export interface CheckedInput {
   readonly value: Uint8Array;
   /** The digest of the input as it was sent, for {@link Head.input}. */
   readonly digest: string;
-  /** @default The name of the limiter state for the run's key. @default {no limit applies to the run} */
+  /** The name of the limiter state for the run's key. @default {no limit applies to the run} */
   readonly gate: string | undefined;
 }
 

@@ -23,7 +23,7 @@ interface KeyUser {
    * names.
    */
   readonly store: "default" | "chosen" | undefined;
-  /** @default The node of the process. @default {none: the process is this command} */
+  /** The node of the process. @default {none: the process is this command} */
   readonly node?: Node;
 }
 

@@ -22,7 +22,7 @@ export interface NamedRun
   extends
     Pick<OperatorRequest<"retry" | "resume">, "action" | "noEffect">,
     Readonly<Record<"service" | "workflow" | "id", string>> {
-  /** @default The account that the run belongs to. @default {the run belongs to no account} */
+  /** The account that the run belongs to. @default {the run belongs to no account} */
   readonly account: string | undefined;
 }
 

@@ -24,7 +24,7 @@ export interface Plan {
   readonly engine: RetryingEngine;
   /** The run, which has ended. */
   readonly stored: StoredHead;
-  /** @default The name of the limiter state for the run's key. @default {no limit applies to the run} */
+  /** The name of the limiter state for the run's key. @default {no limit applies to the run} */
   readonly gate: string | undefined;
   /** The journal batches to replace first, while the run still counts as ended. There may be too many for one commit. */
   readonly first: readonly Entry[];
