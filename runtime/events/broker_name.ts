@@ -1,5 +1,5 @@
 /**
- * Names a broker, so that processes can tell whether they use the same one.
+ * Builds a normalized name for a broker, so that processes can tell whether they use the same broker.
  *
  * @module
  */
@@ -8,15 +8,15 @@ import type { Broker } from "../broker/broker.ts";
 import { externalBrokerOf } from "../broker/routes.ts";
 import { rankOf } from "../selector/rendezvous.ts";
 
-/** Most characters of a name. It is a part of keys. */
-const LONGEST = 160;
+/** The maximum length of a broker's name, in characters. It is limited because the name becomes part of store keys. */
+const MAX_NAME_LENGTH = 160;
 
-/** The ports that an address may leave out. */
-const PORTS: Readonly<Record<string, number>> = { redis: 6379, nats: 4222, jetstream: 4222 };
+/** The default port of each kind of broker, which an address may leave out. */
+const DEFAULT_PORTS: Readonly<Record<string, number>> = { redis: 6379, nats: 4222, jetstream: 4222 };
 
 /**
- * Returns the name and address of a broker without credentials, options, spaces and quotes. Usual ways to write the same
- * servers have the same result. A namespace follows after `#`.
+ * Returns the name and address of a broker as one string, without credentials, options, spaces and quotes. The usual
+ * ways to write the same servers give the same result. A namespace is appended after `#`.
  *
  * @example
  * ```ts
@@ -26,16 +26,18 @@ const PORTS: Readonly<Record<string, number>> = { redis: 6379, nats: 4222, jetst
  */
 export function placeName(name: string, address: string | undefined, namespace?: string): string {
   const isFile = name === "sqlite" || name === "file";
-  const servers = isFile || !(address ?? PORTS[name])
+  const servers = isFile || !(address ?? DEFAULT_PORTS[name])
     ? undefined
-    : serversIn(address ?? "127.0.0.1", PORTS[name]);
-  const whole = servers !== undefined ? `${name}://${servers}` : address ? `${name}:${address}` : name;
-  const plain = whole.toWellFormed().replaceAll(/[^!$-[\]-~]/gu, encodeURIComponent);
-  // Outboxes find the events of a namespace by this ending.
-  const end = namespace === undefined ? "" : `#${namespace}`;
-  const room = LONGEST - end.length;
-  return (plain.length <= room ? plain : `${plain.slice(0, room - 9)}~${rankOf(0, plain).toString(16)}`) +
-    end;
+    : normalizeServers(address ?? "127.0.0.1", DEFAULT_PORTS[name]);
+  const fullName = servers !== undefined ? `${name}://${servers}` : address ? `${name}:${address}` : name;
+  const escapedName = fullName.toWellFormed().replaceAll(/[^!$-[\]-~]/gu, encodeURIComponent);
+  // Never shorten the namespace suffix, because outboxes find the events of a namespace by it.
+  const namespaceSuffix = namespace === undefined ? "" : `#${namespace}`;
+  const maxLength = MAX_NAME_LENGTH - namespaceSuffix.length;
+  return (escapedName.length <= maxLength
+    ? escapedName
+    : `${escapedName.slice(0, maxLength - 9)}~${rankOf(0, escapedName).toString(16)}`) +
+    namespaceSuffix;
 }
 
 /** Returns the name of the broker that carries a topic. Only the process's own broker has a namespace. */
@@ -47,8 +49,9 @@ export function brokerNameOf(
   return external === undefined ? brokerName?.() ?? broker.name : placeName(external.name, external.address);
 }
 
-function serversIn(address: string, port: number | undefined): string {
-  // A password may have any character, and stand in the query, too. So the list is split only after a port.
+function normalizeServers(address: string, port: number | undefined): string {
+  // Split the list of servers only before a scheme or after a port, because a password may contain any character, and
+  // may also be in the query.
   const servers = address.split(/,(?=[a-z+]+:\/\/)|(?<=@[^@,]+:\d+),/i).flatMap((url) =>
     url.replace(/^(?:[a-z+]+:)+\/\//i, "").replace(
       /^((?:[^@]*@)?[\w.-]+(?::\d+)?(?:\/[\w/-]*)?)\?\w+=.*/s,
@@ -60,7 +63,7 @@ function serversIn(address: string, port: number | undefined): string {
     const host = server.split("/", 1)[0]!.trim().toLowerCase().replace(/^localhost(?=:|$)/, "127.0.0.1");
     return port === undefined || /:\d+$/.test(host) ? host : `${host}:${port}`;
   });
-  // A database of Redis, or a virtual host.
+  // The path selects a Redis database or a virtual host, so it is part of the name.
   const path = /\/.*/s.exec(servers.at(-1)!)?.[0].replace(/^\/0?$/, "") ?? "";
   return [...new Set(hosts)].sort().join(",") + path;
 }

@@ -1,5 +1,5 @@
 /**
- * Lists dead letters for people, delivers them again, and deletes them: `muon events`, and the endpoints that it calls.
+ * Lists, redelivers and deletes dead letters. This implements `muon events`, and the endpoints that the command calls.
  *
  * @module
  */
@@ -13,131 +13,155 @@ import { redact } from "../system/redact.ts";
 import { text, utf8 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
 
-/** Most characters of an event, and of a reason. */
-const LONGEST = 2_000;
-/** Most skipped letters that are named. */
-const NAMED = 100;
+/** The maximum number of characters of an event or a reason that are shown. */
+const MAX_EXCERPT_LENGTH = 2_000;
+/** The maximum number of skipped dead letters that the result of a redelivery lists. */
+const MAX_LISTED_SKIPPED = 100;
 
-/** Some of the dead letters of a store. */
+/** A filter that selects dead letters from a store. */
 export interface LetterChoice extends LetterQuery {
-  /** Keeps the ids of the letters in one process's memory apart from those in another's. @default {all processes share the store} */
+  /**
+   * Identifies the process whose memory holds the dead letters, so that their ids differ from the ids in other
+   * processes. @default {all processes share the store}
+   */
   readonly keeper?: string | undefined;
-  /** Is asked last, and leaves out the letters for which it returns `false`. @default {none is left out} */
-  readonly admits?: ((letter: DeadLetter) => boolean) | undefined;
+  /**
+   * An additional predicate, which is applied last. Dead letters for which it returns `false` are left out.
+   * @default {nothing more is left out}
+   */
+  readonly admits?: ((deadLetter: DeadLetter) => boolean) | undefined;
 }
 
 /**
- * Counts the chosen dead letters, and describes the latest. Secrets are redacted as in the log.
+ * Counts the dead letters that match a filter, and describes the latest of them. Secrets are redacted as in the log.
  *
- * @param most How many are described.
+ * @param limit The maximum number of dead letters to describe.
  */
 export async function listLetters(
   deadLetters: DeadLetters | undefined,
-  most = 100,
-  choice: LetterChoice = {},
+  limit = 100,
+  filter: LetterChoice = {},
 ): Promise<LetterList> {
   const latest: ListedLetter[] = [];
   const counts = new Map<string, number>();
-  for await (const letter of deadLetters ?? []) {
-    if (!isChosen(letter, choice)) continue;
-    const { message, topic, queue = "", reason, attempts, time } = letter;
+  for await (const deadLetter of deadLetters ?? []) {
+    if (!matchesFilter(deadLetter, filter)) continue;
+    const { message, topic, queue = "", reason, attempts, time } = deadLetter;
     counts.set(topic, (counts.get(topic) ?? 0) + 1);
     const { id, body } = message;
     latest.push({
       id,
       uniqueId: uniqueIdOf(topic, message),
-      letterId: letterIdOf(letter, choice),
+      letterId: deadLetterIdOf(deadLetter, filter),
       topic,
       queue,
-      reason: shortened(reason),
+      reason: redactAndShorten(reason),
       attempts,
       time,
       event: excerptOf(body),
     });
-    if (latest.length > most) latest.shift();
+    if (latest.length > limit) latest.shift();
   }
   return { latest, topics: [...counts].map(([topic, count]) => ({ topic, count })) };
 }
 
 /**
- * Delivers dead letters again. One that cannot be delivered stays, and the others go on.
+ * Redelivers the dead letters that match a filter. A dead letter that cannot be redelivered stays in the store, and the
+ * remaining dead letters are still tried.
  *
  * @throws {MuonError} If the broker cannot be reached.
  */
 export async function redriveLetters(
   deadLetters: DeadLetters | undefined,
-  choice: LetterChoice,
+  filter: LetterChoice,
 ): Promise<Redriven> {
-  let [again, skipped] = [0, 0];
-  const letters: NonNullable<Redriven["letters"]>[number][] = [];
+  let [redeliveredCount, skipped] = [0, 0];
+  const skippedLetters: NonNullable<Redriven["letters"]>[number][] = [];
   const notRemoved: NonNullable<Redriven["notRemoved"]>[number][] = [];
-  for (const letter of await chosen(deadLetters, choice)) {
+  for (const deadLetter of await collectMatching(deadLetters, filter)) {
     try {
-      await deadLetters!.redrive(letter);
-      again++;
+      await deadLetters!.redrive(deadLetter);
+      redeliveredCount++;
     } catch (thrown) {
       const { status, detail } = MuonError.from(thrown);
       if (status === "unavailable" || status === "deadline_exceeded") throw thrown;
-      const { message, topic, queue = "" } = letter;
-      const about = {
+      const { message, topic, queue = "" } = deadLetter;
+      const summary = {
         id: message.id,
-        ...LETTER_KEYS.has(letter) && { letterId: letterIdOf(letter, choice) },
-        reason: shortened(detail),
+        ...LETTER_KEYS.has(deadLetter) && { letterId: deadLetterIdOf(deadLetter, filter) },
+        reason: redactAndShorten(detail),
       };
       if (thrown instanceof LetterNotRemoved) {
-        again++;
-        notRemoved.push(about);
-      } else if (skipped++ < NAMED) letters.push({ ...about, topic, queue });
+        redeliveredCount++;
+        notRemoved.push(summary);
+      } else if (skipped++ < MAX_LISTED_SKIPPED) skippedLetters.push({ ...summary, topic, queue });
     }
   }
-  return { again, ...skipped > 0 && { skipped, letters }, ...notRemoved.length > 0 && { notRemoved } };
+  return {
+    again: redeliveredCount,
+    ...skipped > 0 && { skipped, letters: skippedLetters },
+    ...notRemoved.length > 0 && { notRemoved },
+  };
 }
 
-/** Deletes dead letters, and returns their number. */
+/** Deletes the dead letters that match a filter, and returns their number. */
 export async function removeLetters(
   deadLetters: DeadLetters | undefined,
-  choice: LetterChoice,
+  filter: LetterChoice,
 ): Promise<number> {
   let removed = 0;
-  for (const letter of await chosen(deadLetters, choice)) if (await deadLetters!.remove(letter)) removed++;
+  for (const deadLetter of await collectMatching(deadLetters, filter)) {
+    if (await deadLetters!.remove(deadLetter)) removed++;
+  }
   return removed;
 }
 
-/** Chooses first: an event that fails again becomes a new dead letter. */
-async function chosen(
+/**
+ * Returns all dead letters that match a filter. They are collected before any is redelivered, because an event that
+ * fails again becomes a new dead letter, which the iteration would find.
+ */
+async function collectMatching(
   deadLetters: DeadLetters | undefined,
-  choice: LetterChoice,
+  filter: LetterChoice,
 ): Promise<readonly DeadLetter[]> {
-  const letters: DeadLetter[] = [];
-  for await (const letter of deadLetters ?? []) if (isChosen(letter, choice)) letters.push(letter);
-  return letters;
+  const matching: DeadLetter[] = [];
+  for await (const deadLetter of deadLetters ?? []) {
+    if (matchesFilter(deadLetter, filter)) matching.push(deadLetter);
+  }
+  return matching;
 }
 
-function isChosen(letter: DeadLetter, choice: LetterChoice): boolean {
-  const { topic, queue = "", message } = letter;
-  const { id = "all" } = choice;
-  if ((choice.topic ?? topic) !== topic || (choice.queue ?? queue) !== queue) return false;
-  const hasId = id === "all" || id === message.id || id === letterIdOf(letter, choice) ||
+function matchesFilter(deadLetter: DeadLetter, filter: LetterChoice): boolean {
+  const { topic, queue = "", message } = deadLetter;
+  const { id = "all" } = filter;
+  if ((filter.topic ?? topic) !== topic || (filter.queue ?? queue) !== queue) return false;
+  const hasId = id === "all" || id === message.id || id === deadLetterIdOf(deadLetter, filter) ||
     id === uniqueIdOf(topic, message);
-  return hasId && (choice.admits?.(letter) ?? true);
+  return hasId && (filter.admits?.(deadLetter) ?? true);
 }
 
-/** A store may give the key of a deleted letter to a later letter, and a program's own store tells no key. */
-function letterIdOf(letter: DeadLetter, { keeper }: LetterChoice): string {
-  const { topic, queue, message, time } = letter;
-  const parts = [keeper, LETTER_KEYS.get(letter), topic, queue, uniqueIdOf(topic, message), time];
-  return fnv1a64(utf8(JSON.stringify(parts)));
+/**
+ * Returns a unique id for a dead letter, as a hash of several fields. The store's key alone is not enough: a store may
+ * reuse the key of a deleted dead letter, and a custom store provides no key.
+ */
+function deadLetterIdOf(deadLetter: DeadLetter, { keeper }: LetterChoice): string {
+  const { topic, queue, message, time } = deadLetter;
+  const idFields = [keeper, LETTER_KEYS.get(deadLetter), topic, queue, uniqueIdOf(topic, message), time];
+  return fnv1a64(utf8(JSON.stringify(idFields)));
 }
 
-/** Returns the beginning of an event as text without its secrets, or its size. */
+/**
+ * Returns the beginning of an event's body as text, with secrets redacted. If the body is not text, returns its size
+ * instead.
+ */
 export function excerptOf(body: Uint8Array): string {
   try {
-    return shortened(text(body));
+    return redactAndShorten(text(body));
   } catch {
     return `${body.length} bytes`;
   }
 }
 
-function shortened(whole: string): string {
-  return redact(whole).slice(0, LONGEST).toWellFormed();
+function redactAndShorten(fullText: string): string {
+  return redact(fullText).slice(0, MAX_EXCERPT_LENGTH).toWellFormed();
 }

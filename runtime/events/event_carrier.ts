@@ -17,78 +17,85 @@ import { headersOf } from "./event_codec.ts";
 /** Default timeout of event handlers, in ms. */
 export const EVENT_TIMEOUT = 300_000;
 
-const BROKER = { address: "broker" };
+const BROKER_PEER = { address: "broker" };
 
 /** Options of {@link RunningEvents}. */
 export interface RunningEventsOptions {
-  /** Clock. */
+  /** The clock that measures the timeout. */
   readonly clock: Clock;
-  /** Timeout of each handler in ms; `Infinity`: no limit. */
+  /** The timeout of each handler, in ms. `Infinity` means no limit. */
   readonly timeout: number;
-  /** Called when a handler ends after its timeout. */
+  /** Called when a handler finishes after its timeout has expired. */
   readonly onLate: (delivery: Delivery) => void;
 }
 
-/** What the handlers of one subscription share: a timer, and a listener for the end of the subscription. */
+/**
+ * The state that the running handlers of one subscription share: a timer wheel for their timeouts, and one listener for
+ * the closing of the subscription.
+ */
 export class RunningEvents {
   readonly options: RunningEventsOptions;
   readonly wheel: TimerWheel;
   /**
-   * Deliveries whose handler uses the signal. They share one listener: with a listener for each, some versions of Node
-   * warn of a memory leak.
+   * The deliveries whose handler has read its abort signal. They share one listener, because with a listener for each
+   * delivery, some versions of Node warn of a memory leak.
    */
-  readonly #listening = new Set<EventCarrier>();
-  #closing: AbortSignal | undefined;
+  readonly #listeningCarriers = new Set<EventCarrier>();
+  #closeSignal: AbortSignal | undefined;
 
   constructor(options: RunningEventsOptions) {
     this.options = options;
     this.wheel = new TimerWheel(options.clock);
   }
 
-  /** Aborts a carrier's signal when its subscription is closed. */
+  /** Arranges for a carrier's signal to be aborted when its subscription is closed. */
   listen(carrier: EventCarrier): void {
-    const closing = carrier.delivery.signal;
-    if (closing.aborted) return carrier.abort(closing.reason);
-    // A custom broker may use a new signal for each delivery.
-    if (closing !== this.#closing) {
-      closing.addEventListener("abort", () => this.#abort(closing), { once: true });
-      this.#closing = closing;
+    const closeSignal = carrier.delivery.signal;
+    if (closeSignal.aborted) return carrier.abort(closeSignal.reason);
+    // Add a listener whenever the signal differs from the last signal, because a custom broker may use a new signal for
+    // each delivery.
+    if (closeSignal !== this.#closeSignal) {
+      closeSignal.addEventListener("abort", () => this.#abort(closeSignal), { once: true });
+      this.#closeSignal = closeSignal;
     }
-    this.#listening.add(carrier);
+    this.#listeningCarriers.add(carrier);
   }
 
-  /** Forgets a carrier whose handler has ended. */
+  /** Stops tracking a carrier whose handler has finished. */
   forget(carrier: EventCarrier): void {
-    this.#listening.delete(carrier);
+    this.#listeningCarriers.delete(carrier);
   }
 
-  #abort(closing: AbortSignal): void {
-    for (const carrier of [...this.#listening]) {
-      if (carrier.delivery.signal === closing) carrier.abort(closing.reason);
+  #abort(closeSignal: AbortSignal): void {
+    for (const carrier of [...this.#listeningCarriers]) {
+      if (carrier.delivery.signal === closeSignal) carrier.abort(closeSignal.reason);
     }
   }
 }
 
-/** What a handler's context knows about a delivery. The signal is created when it is first read. */
+/**
+ * Provides a handler's context with the details, the deadline and the abort signal of one delivery. The signal is
+ * created when it is first read.
+ */
 export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
-  readonly peer = BROKER;
+  readonly peer = BROKER_PEER;
   readonly deadline: number | undefined;
   readonly delivery: Delivery;
-  readonly #events: RunningEvents;
+  readonly #runningEvents: RunningEvents;
   #controller: AbortController | undefined = undefined;
   #aborted: { readonly reason: unknown } | undefined = undefined;
   #ended = false;
   #uniqueId: string | undefined = undefined;
-  /** The error of the delivery, once its timeout has expired. */
+  /** The error with which the delivery fails. It is set when the timeout expires. */
   #failure: MuonError | undefined = undefined;
-  #fail: ((error: MuonError) => void) | undefined = undefined;
+  #reject: ((error: MuonError) => void) | undefined = undefined;
 
   constructor(delivery: Delivery, events: RunningEvents) {
     super();
     const { clock, timeout } = events.options;
     this.delivery = delivery;
     this.deadline = timeout === Infinity ? undefined : clock.now() + timeout;
-    this.#events = events;
+    this.#runningEvents = events;
   }
 
   get event(): EventIdentity {
@@ -132,7 +139,7 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
       if (this.#aborted !== undefined) this.#controller.abort(this.#aborted.reason);
-      else if (!this.#ended) this.#events.listen(this);
+      else if (!this.#ended) this.#runningEvents.listen(this);
     }
     return this.#controller.signal;
   }
@@ -142,15 +149,15 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
     this.#controller?.abort(reason);
   }
 
-  /** Called when the delivery is over. After that, closing the subscription does not abort the signal. */
+  /** Marks the delivery as finished. After that, closing the subscription no longer aborts the signal. */
   end(): void {
     this.#ended = true;
-    this.#events.forget(this);
+    this.#runningEvents.forget(this);
   }
 
   /**
-   * Returns the handler's result if the handler ends before its timeout. Otherwise the signal is aborted and the
-   * delivery fails, whatever the handler does then.
+   * Returns the handler's result if the handler finishes before its timeout. Otherwise the signal is aborted and the
+   * delivery fails, whatever the handler does afterwards.
    *
    * The failure is reported when the handler ends, or after a second timeout. If it were reported at once, the broker
    * could deliver the event again while the first handler is still running.
@@ -161,34 +168,40 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
     const { deadline } = this;
     if (deadline === undefined) return result;
     return new Promise((resolve, reject) => {
-      this.#fail = reject;
-      this.#events.wheel.set(this, deadline);
+      this.#reject = reject;
+      this.#runningEvents.wheel.set(this, deadline);
       result.then(
-        (value) => this.#inTime() && resolve(value),
-        (error) => this.#inTime() && reject(error),
+        (value) => this.#finishedInTime() && resolve(value),
+        (error) => this.#finishedInTime() && reject(error),
       );
     });
   }
 
-  /** The timeout has expired. The first time, the signal is aborted; the second time, the delivery fails. */
+  /**
+   * Called by the timer wheel when the timeout expires. The first expiry aborts the signal and starts a second timeout.
+   * The second expiry fails the delivery.
+   */
   fire(): void {
-    const { clock, timeout } = this.#events.options;
-    if (this.#failure !== undefined) return this.#fail!(this.#failure);
+    const { clock, timeout } = this.#runningEvents.options;
+    if (this.#failure !== undefined) return this.#reject!(this.#failure);
     this.#failure = new MuonError(
       "deadline_exceeded",
       `the handler did not finish within ${timeout} ms, the subscription's timeout`,
       { id: "muon.service" },
     );
-    this.#events.wheel.set(this, clock.now() + timeout);
+    this.#runningEvents.wheel.set(this, clock.now() + timeout);
     this.abort(this.#failure);
   }
 
-  /** Returns whether the handler ended before its timeout. If not, the delivery fails now. */
-  #inTime(): boolean {
-    this.#events.wheel.cancel(this);
+  /**
+   * Cancels the timeout, and returns whether the handler finished before it expired. If the handler finished too late,
+   * the delivery fails now.
+   */
+  #finishedInTime(): boolean {
+    this.#runningEvents.wheel.cancel(this);
     if (this.#failure === undefined) return true;
-    this.#fail!(this.#failure);
-    this.#events.options.onLate(this.delivery);
+    this.#reject!(this.#failure);
+    this.#runningEvents.options.onLate(this.delivery);
     return false;
   }
 }

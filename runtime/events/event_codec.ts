@@ -23,30 +23,32 @@ import { isJsonValue } from "../util/json.ts";
 import { checkFormat } from "../model/stored_format.ts";
 import { isSameAsJson } from "./same_json.ts";
 
-/** Default content type of events. Go Micro reads it, too. */
+/** The default content type of events. Go Micro can read it, too. */
 export const EVENT_CONTENT_TYPE = "application/json";
 
 /**
- * Header that contains the event as CBOR in base64, if JSON would change it. muon's subscribers read it instead of the
- * body, unless another program has changed the body.
+ * The header that contains the event as CBOR in base64, if JSON would change the event. muon's subscribers read this
+ * header instead of the body, unless another program has changed the body.
  */
-const EXACT = "Muon-Event";
+const EXACT_EVENT_HEADER = "Muon-Event";
 /**
- * Header with the hash of the body that the publisher wrote beside `Muon-Event`. The two forms may differ from the start,
- * for example if a `toJSON` adds the time. Earlier releases do not take a name that begins with `Micro-` for metadata.
+ * The header with the hash of the body that the publisher sent together with `Muon-Event`. The hash shows whether the
+ * body was changed later. Comparing the two encodings is not enough, because they may differ from the start, for
+ * example if a `toJSON` adds the time. The name begins with `Micro-`, so that earlier releases do not treat the header
+ * as metadata.
  */
-const BODY_HASH = "Micro-Body-Hash";
-/** Maximum size of the CBOR in that header, in bytes. A larger event is sent as CBOR only, without JSON. */
-const MAX_EXACT = 24_576;
-/** Header with the version of this encoding, from version 2 on. */
+const BODY_HASH_HEADER = "Micro-Body-Hash";
+/** The maximum size of the CBOR in the header `Muon-Event`, in bytes. A larger event is sent as CBOR only, without JSON. */
+const MAX_EXACT_EVENT_BYTES = 24_576;
+/** The header with the version of the event encoding. It is sent only from version 2 on. */
 export const FORMAT_HEADER = "Muon-Event-Format";
 
-/** The media type in a content type that has the suffix `+json` (RFC 6839). */
+/** Matches the media type in a content type that has the suffix `+json` (RFC 6839). */
 const JSON_SUFFIX = /^[^;]+\+json(?=\s*(;|$))/i;
 
 /** The topic of an event, with its schema if it has one. */
 export type EventTopic = Pick<Topic, "name"> & Partial<Pick<Topic, "schema">> & {
-  /** Gets the keys that the encoder of a protobuf message drops. @default {none} */
+  /** Called with each key that the encoder of a protobuf message drops. @default {none} */
   readonly report?: OnDroppedKey | undefined;
 };
 
@@ -61,18 +63,23 @@ export type EncodedEvent = Pick<Message, "header" | "body">;
 export function encodeEvent(event: unknown, codecs: Codecs, topic: EventTopic): EncodedEvent {
   if (typeOf(topic.schema) !== undefined) return encodeAs(PROTOBUF, event, codecs, topic);
   const { maxDepth } = LIMITS;
-  const exact = codecs.find("application/cbor");
-  if (exact === undefined || isJsonValue(event, maxDepth)) {
+  const cborCodec = codecs.find("application/cbor");
+  if (cborCodec === undefined || isJsonValue(event, maxDepth)) {
     return encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
   }
-  const bytes = encode(() => exact.encode(event), topic);
-  if (isJsonValue(exact.decode(bytes), maxDepth)) return encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
-  if (bytes.length <= MAX_EXACT) {
+  const bytes = runEncoder(() => cborCodec.encode(event), topic);
+  if (isJsonValue(cborCodec.decode(bytes), maxDepth)) {
+    return encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
+  }
+  if (bytes.length <= MAX_EXACT_EVENT_BYTES) {
     try {
       const { header, body } = encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
-      return { header: { ...header, [EXACT]: toBase64(bytes), [BODY_HASH]: fnv1a64(body) }, body };
+      return {
+        header: { ...header, [EXACT_EVENT_HEADER]: toBase64(bytes), [BODY_HASH_HEADER]: fnv1a64(body) },
+        body,
+      };
     } catch {
-      // JSON cannot encode the event at all.
+      // JSON cannot encode the event at all, so send it as CBOR only.
     }
   }
   return { header: { "Content-Type": "application/cbor" }, body: bytes };
@@ -90,10 +97,10 @@ export function encodeAs(
   topic: EventTopic,
 ): EncodedEvent {
   const marshal = marshalOf(contentType, codecs, topic);
-  return { header: { "Content-Type": contentType }, body: encode(() => marshal.encode(event), topic) };
+  return { header: { "Content-Type": contentType }, body: runEncoder(() => marshal.encode(event), topic) };
 }
 
-/** Returns the codec of a content type. A type with the suffix `+json` is JSON, unless it has a codec of its own. */
+/** Returns the codec for a content type. A type with the suffix `+json` is treated as JSON, unless it has its own codec. */
 function marshalOf(
   contentType: string,
   codecs: Codecs,
@@ -105,8 +112,11 @@ function marshalOf(
   return marshal;
 }
 
-/** Returns a copy: brokers keep bodies, and codecs may reuse their buffers. */
-function encode(write: () => Uint8Array, topic: EventTopic): Uint8Array {
+/**
+ * Runs an encoder, and returns a copy of its bytes. The copy is needed because brokers retain bodies, and codecs may
+ * reuse their buffers.
+ */
+function runEncoder(write: () => Uint8Array, topic: EventTopic): Uint8Array {
   try {
     return write().slice();
   } catch (cause) {
@@ -119,15 +129,16 @@ function encode(write: () => Uint8Array, topic: EventTopic): Uint8Array {
   }
 }
 
-/** Whether a message says that its key was deleted. */
+/** Whether a message is a tombstone: an empty record which says that its key was deleted. */
 function isTombstone({ header, body }: Message): boolean {
   return body.length === 0 && header[TOMBSTONE_HEADER] !== undefined;
 }
 
 /**
- * Returns the event in the form that a subscription or a read has asked for.
+ * Returns the event of a message in the format that a subscription or a read has requested: decoded, as raw bytes, or
+ * as `null` for a tombstone.
  *
- * @throws {MuonError} If the message cannot be read so. The error names the option that would help.
+ * @throws {MuonError} If the message cannot be read in that format. The error names the option that would help.
  */
 export function readEvent(
   message: Message,
@@ -136,43 +147,50 @@ export function readEvent(
 ): unknown {
   if (isTombstone(message)) {
     if (tombstones) return null;
-    throw unreadable("the record has no value: it is a tombstone. With tombstones: true, it arrives as null");
+    throw unreadableEventError(
+      "the record has no value: it is a tombstone. With tombstones: true, it arrives as null",
+    );
   }
-  // A copy, as retries and other methods get the same message.
+  // Return a copy, because retries and other methods get the same message.
   if (raw) return new Uint8Array(message.body);
-  const isForeign = message.header["Micro-Id"] === undefined;
+  const isFromOtherProgram = message.header["Micro-Id"] === undefined;
   try {
     return decodeEvent(message, codecs, input);
   } catch (cause) {
-    if (!isForeign) throw cause;
+    if (!isFromOtherProgram) throw cause;
     const hint = message.body[0] === 0
       ? ". The record begins with a zero byte, as Avro or Protobuf of a schema registry does"
       : "";
     const detail = cause instanceof MuonError ? cause.detail : messageOf(cause);
-    throw unreadable(`${detail}${hint}. With raw: true, the body arrives as bytes`);
+    throw unreadableEventError(`${detail}${hint}. With raw: true, the body arrives as bytes`);
   }
 }
 
-function unreadable(detail: string): MuonError {
+function unreadableEventError(detail: string): MuonError {
   return new MuonError("invalid_argument", detail, { id: "muon.codec" });
 }
 
-/** Decodes the event in a message: the exact one, if the message has it and its body is unchanged, otherwise the body. */
+/**
+ * Decodes the event in a message. It uses the lossless CBOR in the header `Muon-Event` if the message has that header
+ * and its body is unchanged. Otherwise it decodes the body.
+ */
 export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema): unknown {
   checkFormat("the event", message.header[FORMAT_HEADER]);
-  const exact = message.header[EXACT];
-  const cbor = exact === undefined ? undefined : codecs.find("application/cbor");
+  const exactBase64 = message.header[EXACT_EVENT_HEADER];
+  const cbor = exactBase64 === undefined ? undefined : codecs.find("application/cbor");
   if (cbor === undefined) return decodeBody(message, codecs, schema);
-  const event = cbor.decode(fromBase64(exact!));
-  // A schema that asks for the text of a date or a bigint gets what the publisher's own `toJSON` has written.
-  const isExactWanted = message.header[BODY_HASH] === fnv1a64(message.body) &&
+  const event = cbor.decode(fromBase64(exactBase64!));
+  // If the schema expects a date or a bigint as a string, do not trust the hash: the schema should get what the
+  // publisher's own `toJSON` wrote to the body.
+  const isExactWanted = message.header[BODY_HASH_HEADER] === fnv1a64(message.body) &&
     (schema === undefined || !asksForText(inputShapeOf(schema), event));
-  // Another program may have written the same value in another way, and earlier releases send no hash.
+  // Even without a matching hash, use the CBOR if the body has the same value. Another program may have written that
+  // value differently, and earlier releases send no hash.
   if (!isExactWanted && !isSameAsJson(event, decodeBody(message, codecs))) {
     return decodeBody(message, codecs, schema);
   }
-  const typed = codecs.find("application/cbor", schema)!;
-  return typed === cbor ? event : typed.decode(fromBase64(exact!));
+  const schemaCodec = codecs.find("application/cbor", schema)!;
+  return schemaCodec === cbor ? event : schemaCodec.decode(fromBase64(exactBase64!));
 }
 
 function decodeBody(message: Message, codecs: Codecs, schema?: AnySchema): unknown {
@@ -181,15 +199,15 @@ function decodeBody(message: Message, codecs: Codecs, schema?: AnySchema): unkno
     return marshal.decode(message.body);
   } catch (error) {
     if (!(error instanceof InvalidJson)) throw error;
-    // The reason goes into the log, and a body may hold secrets.
+    // Do not quote the body or the parser's message, because this error is logged and a body may contain secrets.
     const { length } = message.body;
-    throw unreadable(
+    throw unreadableEventError(
       `cannot read JSON: the body of ${length} ${length === 1 ? "byte" : "bytes"} is not valid JSON`,
     );
   }
 }
 
-/** Whether a header belongs to the protocol and not to the metadata. Its name must be in lower case. */
+/** Whether a header belongs to the protocol and not to the metadata. `name` must be in lower case. */
 export function isReservedHeader(name: string): boolean {
   return name === "content-type" || name.startsWith("micro-") || name.startsWith("x-micro-") ||
     name === "muon-attempt" || name === "muon-tried" || name === "muon-event" ||
@@ -206,7 +224,7 @@ export function headersOf({ header }: Message): Readonly<Record<string, string>>
 export function metadataOf(header: Readonly<Record<string, string>>): Metadata {
   let entries: Map<string, string> | undefined;
   for (const name of Object.keys(header)) {
-    // Each event has these.
+    // Fast path: skip the reserved headers that every event has.
     if (name === "Content-Type" || name === "Micro-Topic" || name === "Micro-Id") continue;
     const key = name.toLowerCase();
     if (isReservedHeader(key)) continue;

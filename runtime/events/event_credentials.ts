@@ -1,6 +1,6 @@
 /**
- * Keeps credentials out of events, which brokers store and many can read. An event carries the verified account instead
- * of its token.
+ * Keeps credentials out of events, because brokers store events and many parties can read them. An event carries the
+ * caller's verified account instead of the caller's token.
  *
  * @module
  */
@@ -16,58 +16,79 @@ import { OWNER_PROOF } from "../system/owner_proof.ts";
 import { isPromise } from "../util/async.ts";
 
 /**
- * The header with the account, as JSON. Names that begin with `micro-` cannot be metadata of an event, in any version of
- * muon, so no caller can supply it.
+ * The header that holds the verified account, as JSON. No caller can forge it, because in every version of muon, names
+ * that begin with `micro-` cannot be metadata of an event.
  */
 export const ACCOUNT_HEADER = "Micro-Verified-Account";
 
 export { ACCOUNT, type VerifiedAccount };
 
-/** Whether a guard ignores the caller's token. Forwarding that token then gives an event no account, and no error. */
+/**
+ * The key of a call value that says whether a guard has ignored the caller's token. If that token is forwarded to an
+ * event, the event gets no account, and no error is raised.
+ */
 export const IS_TOKEN_IGNORED: ValueKey<boolean> = valueKey("token ignored", false);
 
-/** The {@link ACCOUNT_HEADER} of the event that is handled, and whether the handler's events get it, too. */
+/**
+ * The key of a call value with the {@link ACCOUNT_HEADER} of the event that is being handled. `forwards` says whether
+ * the events that the handler publishes inherit that account.
+ */
 export const CARRIED: ValueKey<{ readonly account: string; readonly forwards: boolean } | undefined> =
   valueKey(
     "carried account",
     undefined,
   );
 
-/** Key of an option of `publish` for muon's own parts, whose value is a {@link Vouched}. */
+/** The key of an internal option of `publish`, which only muon's own code sets. Its value is a {@link Vouched}. */
 export const VOUCHED: unique symbol = Symbol("vouched");
 
-/** What is already decided about an event. */
+/**
+ * Properties of an event that trusted code of muon, such as an outbox, has already determined before it calls
+ * `publish`.
+ */
 export interface Vouched {
-  /** Its {@link ACCOUNT_HEADER}. */
+  /** The value of the event's {@link ACCOUNT_HEADER}. */
   readonly account: string | undefined;
-  /** Whether its credentials stay, because an outbox has stored it with them. @default {false} */
+  /** Whether the event keeps its credentials, because an outbox has stored the event with them. @default {false} */
   readonly keep?: boolean;
-  /** The occurrence with which an outbox has stored it. @default {only an event for later gets an occurrence} */
+  /**
+   * The occurrence id with which an outbox has stored the event. It distinguishes timers that have the same event id.
+   * @default {only a delayed event gets an occurrence id}
+   */
   readonly occurrence?: string | undefined;
-  /** Whether it comes from an outbox, to which any process may have written it. @default {false} */
+  /** Whether the event comes from an outbox, so that any process may have written it. @default {false} */
   readonly relayed?: boolean;
-  /** Its place among the events that an outbox publishes together. @default {it is published alone} */
+  /**
+   * The sequence of events that an outbox publishes together, and in which this event must keep its order.
+   * @default {the event is published alone}
+   */
   readonly inSequence?: InSequence;
 }
 
-/** The metadata of an event, and its {@link ACCOUNT_HEADER}. */
+/** The metadata of an event after its credentials were processed, and the {@link ACCOUNT_HEADER} that replaces them. */
 export interface Sealed extends Pick<Vouched, "account"> {
   /** The metadata to send. */
   readonly metadata: Metadata;
 }
 
-/** Signatures, the shared secrets of webhooks, and tokens for pages or idempotency are no credentials: subscribers need them. */
-const CREDENTIAL =
+/**
+ * Matches the names of credentials. It does not match signatures, the shared secrets of webhooks, or tokens for
+ * pagination or idempotency, because subscribers need these values.
+ */
+const CREDENTIAL_NAME_PATTERN =
   /(?:^|[-_])(?:authorization|cookie|(?:access|api|auth|functions|private|secret|subscription)[-_]?key|password|secret|jwt|jwt[-_]assertion|oidc[-_]data|(?:access|api|auth|bearer|id|identity|oauth|owner|private|refresh|security|session|user|vault)[-_]?token)$|^(?:x-)?token$/i;
 
-/** Whether a header, a key of metadata or a claim lets its reader act as the sender. */
+/**
+ * Whether the name of a header, a metadata key or a claim denotes a credential: a value that lets its reader act as the
+ * sender.
+ */
 export function isCredential(name: string): boolean {
-  return CREDENTIAL.test(name);
+  return CREDENTIAL_NAME_PATTERN.test(name);
 }
 
-/** Whether metadata has a credential. */
+/** Whether metadata contains a credential. */
 export function hasCredentials({ bare: { pairs } }: Metadata): boolean {
-  return pairs.some((key, at) => at % 2 === 0 && isCredential(key));
+  return pairs.some((key, index) => index % 2 === 0 && isCredential(key));
 }
 
 /** Returns metadata without its credentials. */
@@ -75,14 +96,17 @@ export function withoutCredentials(metadata: Metadata): Metadata {
   return Metadata.trusted(new Map([...metadata].filter(([key]) => !isCredential(key))));
 }
 
-/** Returns the {@link ACCOUNT_HEADER} for an account. It is ASCII, which each broker can carry. */
+/**
+ * Returns the value of the {@link ACCOUNT_HEADER} for an account. The value is ASCII, so that every broker can carry
+ * it.
+ */
 export function encodeAccount({ id, scopes, claims }: VerifiedAccount): string {
-  const harmless = Object.entries(claims ?? {}).filter(([name]) => !isCredential(name));
-  return JSON.stringify({ id, scopes, claims: Object.fromEntries(harmless) })
+  const nonSecretClaims = Object.entries(claims ?? {}).filter(([name]) => !isCredential(name));
+  return JSON.stringify({ id, scopes, claims: Object.fromEntries(nonSecretClaims) })
     .replaceAll(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
-/** Reads an {@link ACCOUNT_HEADER}; `undefined` if it is damaged. */
+/** Parses the value of an {@link ACCOUNT_HEADER}. Returns `undefined` if the value is damaged. */
 export function decodeAccount(header: string): VerifiedAccount | undefined {
   try {
     const { id, scopes, claims } = JSON.parse(header);
@@ -94,86 +118,100 @@ export function decodeAccount(header: string): VerifiedAccount | undefined {
   }
 }
 
-/** Returns the {@link ACCOUNT_HEADER} that the events of a subscriber inherit. */
+/**
+ * Returns the {@link ACCOUNT_HEADER} that an event inherits from the event whose handler publishes it, or `undefined`
+ * if it inherits none.
+ */
 export function inheritedAccount(parent: Invocation | undefined): string | undefined {
   const carried = parent?.kind === "event" ? parent.values.get(CARRIED) : undefined;
   return carried?.forwards ? carried.account : undefined;
 }
 
-/** Replaces the credentials of the events that a process publishes. */
+/** Replaces the credentials in the events that a process publishes with the verified account. */
 export class EventCredentials {
-  /** Whether credentials stay in events, for subscribers that do not know accounts yet: `--event_credentials keep`. */
+  /**
+   * Whether credentials stay in events (`--event_credentials keep`). This is meant for subscribers that do not support
+   * the account header yet.
+   */
   readonly keep: boolean;
-  /** Returns the account for a value of `authorization`. Set when the process begins to verify tokens. */
+  /** Verifies a value of `authorization`, and returns its account. It is set when the process begins to verify tokens. */
   verify: ((authorization: string) => VerifiedAccount | Promise<VerifiedAccount>) | undefined;
   readonly #log: ResourceContext["log"];
-  #warned = false;
-  #warnedOfHeaders = false;
+  #hasWarnedOfMetadata = false;
+  #hasWarnedOfHeaders = false;
 
-  /** @throws {TypeError} If the setting is wrong. */
+  /** @throws {TypeError} If the setting `event_credentials` is neither `drop` nor `keep`. */
   constructor({ setting, log }: Pick<ResourceContext, "setting" | "log">) {
-    const chosen = setting("--event_credentials", "drop");
-    if (chosen !== "drop" && chosen !== "keep") {
-      throw new TypeError(`The setting event_credentials must be drop or keep: current value is "${chosen}"`);
+    const mode = setting("--event_credentials", "drop");
+    if (mode !== "drop" && mode !== "keep") {
+      throw new TypeError(`The setting event_credentials must be drop or keep: current value is "${mode}"`);
     }
-    this.keep = chosen === "keep";
+    this.keep = mode === "keep";
     this.#log = log;
   }
 
   /**
-   * Returns what to send for metadata with credentials.
+   * Returns the metadata and the account to send for an event whose metadata contains credentials.
    *
-   * @param parent The call or event whose handler publishes.
+   * @param parent The call or event whose handler publishes the event.
    * @throws {MuonError} `unavailable` if the token cannot be checked now.
    */
   async seal(metadata: Metadata, parent: Invocation | undefined): Promise<Sealed> {
     const account = await Promise.resolve(this.#accountOf(metadata, parent)).catch((error): undefined => {
-      // With its token, the event can still be checked later.
+      // Publish without an account if the token is invalid. Also do so if credentials stay in the event, because its
+      // token can then still be verified later.
       if (error?.status !== "unauthenticated" && !this.keep) throw error;
     });
-    return this.#sealed(metadata, account);
+    return this.#replaceCredentials(metadata, account);
   }
 
-  /** The same within a transaction, which cannot wait for a token that this process has not verified yet. */
+  /**
+   * The synchronous variant of {@link EventCredentials.seal}, for use within a transaction. It cannot wait, so the
+   * event gets no account if this process has not verified the token yet.
+   */
   sealNow(metadata: Metadata, parent: Invocation | undefined): Sealed {
     const account = this.#accountOf(metadata, parent);
-    if (!isPromise(account)) return this.#sealed(metadata, account);
+    if (!isPromise(account)) return this.#replaceCredentials(metadata, account);
     account.catch(() => {});
-    return this.#sealed(metadata, undefined);
+    return this.#replaceCredentials(metadata, undefined);
   }
 
-  /** Returns the headers of `publish`, or the metadata of an external event, without credentials. No account replaces them. */
+  /**
+   * Removes the credentials from the option `headers` of `publish`, or from the metadata of an external event. No
+   * account replaces them.
+   */
   strip(
     headers: Readonly<Record<string, string>>,
     { isExternal }: { readonly isExternal: boolean },
   ): Readonly<Record<string, string>> {
     const keys = Object.keys(headers).filter(isCredential);
     if (keys.length === 0 || this.keep && !isExternal) return headers;
-    if (!this.#warnedOfHeaders) {
+    if (!this.#hasWarnedOfHeaders) {
       this.#log.warn("credentials are left out of an event's headers", { keys: keys.join(", ") });
     }
-    this.#warnedOfHeaders = true;
+    this.#hasWarnedOfHeaders = true;
     return withoutHeaders(headers, isCredential);
   }
 
   #accountOf(metadata: Metadata, parent: Invocation | undefined): string | Promise<string> | undefined {
     const authorization = metadata.get("authorization");
     if (!hasToken(authorization)) return inheritedAccount(parent);
-    // A guard does not look at the token of the owner.
-    const isCallers = authorization === parent?.metadata.get("authorization") &&
+    // If the call has an owner's proof, its `authorization` does not count as the caller's verified token, because a
+    // guard does not check the token of the owner.
+    const isCallersToken = authorization === parent?.metadata.get("authorization") &&
       !parent.metadata.has(OWNER_PROOF);
-    const inherited = isCallers ? inheritedAccount(parent) : undefined;
+    const inherited = isCallersToken ? inheritedAccount(parent) : undefined;
     if (inherited !== undefined) return inherited;
-    const verified = isCallers ? parent.values.get(ACCOUNT) : undefined;
-    if (verified === undefined && isCallers && parent.values.get(IS_TOKEN_IGNORED)) return undefined;
+    const verified = isCallersToken ? parent.values.get(ACCOUNT) : undefined;
+    if (verified === undefined && isCallersToken && parent.values.get(IS_TOKEN_IGNORED)) return undefined;
     const account = verified ?? this.verify?.(authorization);
     return isPromise(account) ? account.then(encodeAccount) : account && encodeAccount(account);
   }
 
-  #sealed(metadata: Metadata, account: string | undefined): Sealed {
+  #replaceCredentials(metadata: Metadata, account: string | undefined): Sealed {
     if (this.keep) return { metadata, account };
-    if (account === undefined && !this.#warned) {
-      this.#warned = true;
+    if (account === undefined && !this.#hasWarnedOfMetadata) {
+      this.#hasWarnedOfMetadata = true;
       this.#log.warn(
         "credentials are left out of an event, and it has no verified account instead; if subscribers need one, guard the publisher with allow(…)",
         { keys: [...metadata].map(([key]) => key).filter(isCredential).join(", ") },
@@ -183,7 +221,10 @@ export class EventCredentials {
   }
 }
 
-/** As {@link EventCredentials.strip}. It opens that resource only for headers that have credentials. */
+/**
+ * Calls {@link EventCredentials.strip}, but opens the resource {@link eventCredentials} only if the headers contain
+ * credentials.
+ */
 export function stripCredentials(
   headers: Readonly<Record<string, string>>,
   { use, isExternal }: { readonly use: Invocation["use"]; readonly isExternal: boolean },

@@ -30,51 +30,55 @@ import { ACCOUNT_HEADER, CARRIED } from "./event_credentials.ts";
 export interface EventHandlerOptions {
   /** The service that subscribes. */
   readonly definition: ServiceDefinition;
-  /** Its subscription. */
+  /** The subscription whose deliveries are handled. */
   readonly subscription: SubscriptionDefinition;
   /** The object that has the handler method. */
   readonly implementation: object;
-  /** Decode events. */
+  /** The codecs that decode events. */
   readonly codecs: Codecs;
-  /** What the handler's context needs. */
+  /** The dependencies of the handler's context. */
   readonly host: ServerCallHost;
   /** Records the events of sampled traces, and those that fail. @default {nothing is recorded} */
   readonly recorder?: SpanRecorder | undefined;
-  /** Whether another node may read an event that this one cannot. @default {none can} */
+  /**
+   * Returns whether another node, such as another version of the service, may be able to read an event that this node
+   * cannot read. @default {no other node can}
+   */
   readonly othersMayRead?: (() => Promise<boolean>) | undefined;
-  /** Counts the results. */
+  /** Counts the results of the deliveries. */
   readonly stats: SubscriptionStats;
-  /** Run around the handler, outermost first. The subscription's own interceptors run inside them. */
+  /** The interceptors that run around the handler, outermost first. The subscription's own interceptors run inside them. */
   readonly interceptors: readonly Interceptor[];
 }
 
 /**
  * Creates the function that handles the deliveries of a subscription.
  *
- * An event that cannot be decoded or does not fit the schema becomes a dead letter at once, unless another node may
- * read it. Then, or if the handler throws or exceeds the subscription's timeout, the broker's retry rules apply.
+ * An event that cannot be decoded or does not match the schema becomes a dead letter at once, unless another node may
+ * be able to read it. In that case, the broker's retry rules apply. They also apply if the handler throws or exceeds
+ * the subscription's timeout.
  *
- * @throws {TypeError} If the member is missing, or the subscription's timeout or interceptors are invalid.
+ * @throws {TypeError} If the handler method is missing, or the subscription's timeout or interceptors are invalid.
  */
 export function eventHandler(options: EventHandlerOptions): (delivery: Delivery) => Promise<DeliveryResult> {
   const { definition, subscription, codecs, host, stats, recorder } = options;
   const method = memberOf(definition, options.implementation, subscription.member);
-  const what = `event on ${subscription.topic}`;
+  const eventLabel = `event on ${subscription.topic}`;
   const problem = timeoutProblem(subscription.timeout) ?? interceptorsProblem(subscription);
   if (problem !== undefined) {
     throw new TypeError(`Cannot subscribe "${definition.name}" to "${subscription.topic}": ${problem}`);
   }
   const { timeout = EVENT_TIMEOUT } = subscription;
-  // Errors of the validation below. The handler may throw an error with the same status, from a call that it made: then
-  // a retry may help.
-  const unfit = new WeakSet<object>();
+  // The errors from validating an event against the schema. They are tracked by identity, because a call that the
+  // handler makes can fail with the same status, and then a retry may help.
+  const validationErrors = new WeakSet<object>();
   const { input } = subscription;
-  const checked = async (event: unknown, schema: AnySchema): Promise<unknown> => {
+  const validateInput = async (event: unknown, schema: AnySchema): Promise<unknown> => {
     if (event === null && subscription.tombstones) return null;
     try {
-      return await validateDelivered(schema, event, what);
+      return await validateDelivered(schema, event, eventLabel);
     } catch (error) {
-      if (error instanceof MuonError) unfit.add(error);
+      if (error instanceof MuonError) validationErrors.add(error);
       throw error;
     }
   };
@@ -86,15 +90,15 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     interceptors,
     input === undefined
       ? (invocation) => method(invocation.input, invocation.context!)
-      : async (invocation) => await method(await checked(invocation.input, input), invocation.context!),
+      : async (invocation) => await method(await validateInput(invocation.input, input), invocation.context!),
   );
-  for (const one of interceptors) one.joinSubscription?.(subscription, definition.name);
+  for (const interceptor of interceptors) interceptor.joinSubscription?.(subscription, definition.name);
   const handle: Handler = (call) => {
-    const before = BEFORE_INTERCEPTORS.get(subscription);
-    return before === undefined ? intercepted(call) : before.handle(call, intercepted);
+    const preInterceptor = BEFORE_INTERCEPTORS.get(subscription);
+    return preInterceptor === undefined ? intercepted(call) : preInterceptor.handle(call, intercepted);
   };
   const log = host.log.with({ service: definition.name, topic: subscription.topic });
-  const running = new RunningEvents({
+  const runningEvents = new RunningEvents({
     clock: host.clock,
     timeout,
     onLate: ({ message, attempt }) =>
@@ -105,25 +109,25 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
         trace: traceOfEvent(message),
       }),
   });
-  const forwards = definition.forward.some((key) => key.toLowerCase() === "authorization");
-  const verbose = mayWrite(log, "debug");
+  const forwardsAccount = definition.forward.some((key) => key.toLowerCase() === "authorization");
+  const mayLogDebug = mayWrite(log, "debug");
 
   return async (delivery) => {
-    const carrier = new EventCarrier(delivery, running);
+    const carrier = new EventCarrier(delivery, runningEvents);
     const { message: { id }, attempt } = delivery;
-    const began = host.clock.now();
+    const startedAt = host.clock.now();
     const metadata = metadataOf(delivery.message.header);
-    const published = validTraceparent(metadata.get(TRACEPARENT));
-    const traceparent = published ?? carrier.traceparent;
-    const what = { kind: "consumer", service: definition.name, endpoint: delivery.topic } as const;
+    const publisherTraceparent = validTraceparent(metadata.get(TRACEPARENT));
+    const traceparent = publisherTraceparent ?? carrier.traceparent;
+    const spanStart = { kind: "consumer", service: definition.name, endpoint: delivery.topic } as const;
     let span: OpenSpan | undefined;
-    const over = (result: EventResult, why?: SpanEnd, thrown?: unknown): number => {
-      const ms = host.clock.now() - began;
+    const recordOutcome = (result: EventResult, spanEnd?: SpanEnd, thrown?: unknown): number => {
+      const ms = host.clock.now() - startedAt;
       stats.count(result, { attempt, ms });
-      if (result !== "postponed") stats.recent.add(began + ms, result === "ok" ? "ok" : "internal");
-      if (span !== undefined) span.end(why, thrown);
-      else if (recorder !== undefined && (why !== undefined || ms > recorder.slow)) {
-        recorder.keep({ ...what, ...why, ms }, traceparent);
+      if (result !== "postponed") stats.recent.add(startedAt + ms, result === "ok" ? "ok" : "internal");
+      if (span !== undefined) span.end(spanEnd, thrown);
+      else if (recorder !== undefined && (spanEnd !== undefined || ms > recorder.slow)) {
+        recorder.keep({ ...spanStart, ...spanEnd, ms }, traceparent);
       }
       return roundMs(ms);
     };
@@ -131,11 +135,11 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       const end = failureOf(error);
       const fields = { id, reason: end.detail, trace: traceOfEvent(delivery.message) };
       if (await options.othersMayRead?.()) {
-        over("error", end, error);
+        recordOutcome("error", end, error);
         log.warn("event left to another version of the service", { ...fields, attempt });
         throw error;
       }
-      over("dead_letter", end, error);
+      recordOutcome("dead_letter", end, error);
       log.error("event refused", fields);
       return { deadLetter: end.detail };
     };
@@ -154,41 +158,48 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       return await refuse(error);
     }
     const account = delivery.message.header[ACCOUNT_HEADER];
-    if (account !== undefined) call.values.set(CARRIED, { account, forwards });
+    if (account !== undefined) call.values.set(CARRIED, { account, forwards: forwardsAccount });
     if (recorder !== undefined) {
-      // A publisher that sends no trace has not decided.
-      const isRecorded = recorder.samples(published === undefined ? undefined : isSampled(published));
-      if (isRecorded) joinSpan(call, span = recorder.open(what, traceparent, metadata));
+      // If the publisher sent no trace context, it has made no sampling decision, so the recorder decides.
+      const isRecorded = recorder.samples(
+        publisherTraceparent === undefined ? undefined : isSampled(publisherTraceparent),
+      );
+      if (isRecorded) joinSpan(call, span = recorder.open(spanStart, traceparent, metadata));
       if (span !== undefined) recorder.payloads?.add(span, "input", call.input);
     }
     try {
       const output = span?.within === undefined ? handle(call) : span.within(() => handle(call));
       const verdict = verdictOf(isPromise(output) ? await carrier.inTime(output) : output);
       const ms = verdict === undefined
-        ? over("ok")
+        ? recordOutcome("ok")
         : isPostponement(verdict)
-        ? over("postponed")
+        ? recordOutcome("postponed")
         : "retry" in verdict
-        ? over("retry", { status: "aborted", detail: "The handler asked for another delivery" })
-        : over("dead_letter", { status: "aborted", detail: verdict.deadLetter });
-      if (verbose && writes(log, "debug")) {
+        ? recordOutcome("retry", { status: "aborted", detail: "The handler asked for another delivery" })
+        : recordOutcome("dead_letter", { status: "aborted", detail: verdict.deadLetter });
+      if (mayLogDebug && writes(log, "debug")) {
         log.debug("event handled", { id, attempt, ms, trace: call.traceId, ...verdict });
       }
       return verdict;
     } catch (error) {
-      if (typeof error === "object" && error !== null && unfit.has(error)) return await refuse(error);
+      if (typeof error === "object" && error !== null && validationErrors.has(error)) {
+        return await refuse(error);
+      }
       const { status, detail } = failureOf(error);
-      const ms = over("error", { status, detail: withCauses(detail, error) }, error);
+      const ms = recordOutcome("error", { status, detail: withCauses(detail, error) }, error);
       log.warn("event handler failed", { id, attempt, ms, trace: call.traceId, error });
-      throw forBroker(error);
+      throw withCausesInMessage(error);
     } finally {
       carrier.end();
     }
   };
 }
 
-/** A broker keeps only the message of the last error as the reason of a dead letter, so the message gets the causes. */
-function forBroker(error: unknown): unknown {
+/**
+ * Returns the error to throw to the broker, with the messages of its causes appended to its own message. A broker
+ * stores only the message of the last error as the reason for a dead letter.
+ */
+function withCausesInMessage(error: unknown): unknown {
   const message = messageOf(error);
   const reason = withCauses(message, error);
   return reason === message ? error : new Error(reason, { cause: error });

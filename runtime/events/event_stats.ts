@@ -14,7 +14,7 @@ import { byStatus, counter, gauge, histogram } from "../util/metrics_text.ts";
 /** Result of an event handler: success, an error, a request for another delivery, a postponement, or a dead letter. */
 export type EventResult = "ok" | "error" | "retry" | "postponed" | "dead_letter";
 
-/** Counts of a subscription. */
+/** The delivery statistics of one subscription. */
 export class SubscriptionStats {
   /** The subscribed service, the topic and the queue. */
   readonly labels: Readonly<Record<"service" | "topic" | "queue", string>>;
@@ -35,7 +35,7 @@ export class SubscriptionStats {
     this.labels = { service, topic, queue };
   }
 
-  /** The counts, for `Debug.Stats`. */
+  /** The counts as one row of the response of `Debug.Stats`. */
   get row(): Traffic["handled"][number] {
     const { ok, ...failed } = this.results;
     const errors = failed.error + failed.retry + failed.dead_letter;
@@ -45,19 +45,20 @@ export class SubscriptionStats {
   /** Counts a finished delivery. */
   count(result: EventResult, { attempt, ms }: { readonly attempt: number; readonly ms: number }): void {
     this.results[result]++;
-    // Most postponed events have not reached their method, whose figures they would distort.
+    // Leave postponed events out of the latency and the redeliveries. Most of them never reached the handler method, so
+    // they would distort its figures.
     if (result === "postponed") return;
     if (attempt > 1) this.redeliveries++;
     this.latency.observe(ms);
   }
 }
 
-/** Returns the metrics of subscriptions, and of the broker's dead letters if it keeps any. */
+/** Returns the metrics of subscriptions, and of the broker's dead letters if the broker stores dead letters. */
 export function subscriptionMetrics(
   subscriptions: readonly SubscriptionStats[],
   deadLetters: DeadLetters | undefined,
 ): string {
-  const kept = deadLetters === undefined || subscriptions.length === 0 ? [] : [deadLetters];
+  const deadLetterStores = deadLetters === undefined || subscriptions.length === 0 ? [] : [deadLetters];
   return [
     counter(
       { name: "muon_events_handled_total", help: "Deliveries of events that are over, by their result." },
@@ -75,11 +76,11 @@ export function subscriptionMetrics(
     ),
     counter(
       { name: "muon_dead_letters_total", help: "Events that became dead letters." },
-      kept.map(({ total }) => ({ labels: {}, value: total })),
+      deadLetterStores.map(({ total }) => ({ labels: {}, value: total })),
     ),
     gauge(
       { name: "muon_dead_letters", help: "Dead letters that are kept." },
-      kept.map(({ size }) => ({ labels: {}, value: size })),
+      deadLetterStores.map(({ size }) => ({ labels: {}, value: size })),
     ),
   ].join("");
 }

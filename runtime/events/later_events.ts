@@ -1,5 +1,6 @@
 /**
- * Lists events for later for people, and delivers one now: `muon events`, and the endpoints that it calls.
+ * Lists delayed events, and delivers a delayed event early. This implements `muon events`, and the endpoints that the
+ * command calls.
  *
  * @module
  */
@@ -11,37 +12,48 @@ import type { LaterList, ScheduledQuery } from "../model/event.ts";
 import { redact } from "../system/redact.ts";
 import { excerptOf } from "./dead_letters.ts";
 
-/** A broker or an outbox. */
+/** A broker or an outbox that stores delayed events. */
 export interface Keeper {
-  /** Its name for people. */
+  /** The name of the broker or outbox, as shown to users. */
   readonly name: string;
-  /** Its events for later. A broker of a plugin may lack the methods. */
+  /** Access to its delayed events. A broker from a plugin may lack these methods. */
   readonly messages: Partial<ScheduledMessages>;
 }
 
-/** How many events a list has by default, and at most. */
+/** The default (`usual`) and the maximum (`most`) number of events in a list of delayed events. */
 export const LISTED = { usual: 20, most: 1_000 } as const;
 
-/** How many bytes of events a list reads from each keeper. A service that serves requests holds them in its memory. */
-const LISTED_BYTES = 16 * 2 ** 20;
+/**
+ * The maximum number of bytes of events that a list reads from each broker or outbox. It is limited because a service
+ * that is serving requests must hold these events in memory.
+ */
+const MAX_LISTED_BYTES = 16 * 2 ** 20;
 
-/** @throws {MuonError} `invalid_argument`, if the input is no query. */
+/** @throws {MuonError} `invalid_argument`, if the input is not a valid query for delayed events. */
 export function scheduledQueryOf(input: unknown): ScheduledQuery {
   const { topic, id, limit = LISTED.usual } = Object(input);
-  if (![topic, id].every((name) => name === undefined || isName(name))) throw wrongName();
+  if (![topic, id].every((name) => name === undefined || isName(name))) throw invalidNameError();
   if (Number.isInteger(limit) && limit >= 1 && limit <= LISTED.most) return { topic, id, limit };
   throw ownError("invalid_argument", `A list of events for later has from 1 to ${LISTED.most} events`);
 }
 
-/** Lists the events of several keepers. One that fails does not hide the others. Secrets are redacted as in the log. */
-export async function listLater(keepers: readonly Keeper[], query: ScheduledQuery): Promise<LaterList> {
-  return mergeLists(await Promise.all(keepers.map((keeper) => listOf(keeper, query))), query.limit);
+/**
+ * Lists the delayed events of several brokers and outboxes. If one source fails, the events of the other sources are
+ * still listed. Secrets are redacted as in the log.
+ */
+export async function listLater(sources: readonly Keeper[], query: ScheduledQuery): Promise<LaterList> {
+  return mergeLists(await Promise.all(sources.map((source) => listFromSource(source, query))), query.limit);
 }
 
-/** Joins lists. The nodes that share an outbox all report its events, which appear once. */
+/**
+ * Merges lists of delayed events, and removes duplicates. Duplicates occur because all nodes that share an outbox
+ * report its events.
+ */
 export function mergeLists(lists: readonly LaterList[], limit: number): LaterList {
-  const all = lists.flatMap(({ events }) => events);
-  const distinct = new Map(all.map((one) => [JSON.stringify([one.topic, one.id, one.at, one.event]), one]));
+  const allEvents = lists.flatMap(({ events }) => events);
+  const distinct = new Map(
+    allEvents.map((item) => [JSON.stringify([item.topic, item.id, item.at, item.event]), item]),
+  );
   return {
     events: [...distinct.values()].sort((a, b) => a.at - b.at).slice(0, limit),
     problems: [...new Set(lists.flatMap(({ problems }) => problems))],
@@ -49,27 +61,28 @@ export function mergeLists(lists: readonly LaterList[], limit: number): LaterLis
 }
 
 /**
- * Makes an event due now, in the first keeper that has it. Returns whether there was one.
+ * Makes a delayed event due now, in the first broker or outbox that has it. Returns whether the event was found.
  *
- * @throws {MuonError} `invalid_argument`, if the input lacks `topic` or `id`; the error of a keeper, if no other had the event.
+ * @throws {MuonError} `invalid_argument`, if the input lacks `topic` or `id`. If a source fails and no other source has
+ *   the event, the error of that source.
  */
-export async function deliverNow(keepers: readonly Keeper[], input: unknown): Promise<boolean> {
+export async function deliverNow(sources: readonly Keeper[], input: unknown): Promise<boolean> {
   const { topic, id } = Object(input);
-  if (!isName(topic) || !isName(id)) throw wrongName();
+  if (!isName(topic) || !isName(id)) throw invalidNameError();
   const failures: unknown[] = [];
-  for (const { messages } of keepers) {
+  for (const { messages } of sources) {
     if (await messages.deliverNow?.(topic, id).catch((error): void => void failures.push(error))) return true;
   }
   if (failures.length > 0) throw failures[0];
   return false;
 }
 
-async function listOf({ name, messages }: Keeper, query: ScheduledQuery): Promise<LaterList> {
+async function listFromSource({ name, messages }: Keeper, query: ScheduledQuery): Promise<LaterList> {
   if (messages.findScheduled === undefined) {
     return { events: [], problems: [`The ${name} cannot list its events for later`] };
   }
   try {
-    const found = await messages.findScheduled({ ...query, bytes: LISTED_BYTES });
+    const found = await messages.findScheduled({ ...query, bytes: MAX_LISTED_BYTES });
     const events = found.map(({ topic, at, message }) => ({
       id: message.id,
       topic,
@@ -78,7 +91,7 @@ async function listOf({ name, messages }: Keeper, query: ScheduledQuery): Promis
       event: excerptOf(message.body),
     }));
     const bytes = found.reduce((sum, { message }) => sum + message.body.length, 0);
-    if (bytes < LISTED_BYTES || found.length >= query.limit) return { events, problems: [] };
+    if (bytes < MAX_LISTED_BYTES || found.length >= query.limit) return { events, problems: [] };
     return {
       events,
       problems: [
@@ -94,7 +107,7 @@ function isName(value: unknown): value is string {
   return typeof value === "string" && /^\P{Cc}{1,255}$/u.test(value);
 }
 
-function wrongName(): MuonError {
+function invalidNameError(): MuonError {
   return ownError(
     "invalid_argument",
     "The topic and the id of an event have 1 to 255 printable characters",

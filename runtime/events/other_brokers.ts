@@ -1,6 +1,6 @@
 /**
- * Finds the durable subscribers that an event cannot reach, because they use another broker. The registry changes the default
- * broker, so one process without `--broker` is enough for that.
+ * Finds the durable subscribers that an event cannot reach, because they use another broker. That happens easily: the
+ * default broker depends on the registry, so it is enough to start one process without `--broker`.
  *
  * @module
  */
@@ -11,58 +11,65 @@ import type { Registry } from "../registry/registry.ts";
 import { abortAfter, type Clock } from "../system/clock.ts";
 import { untilAborted } from "../util/async.ts";
 
-/** The key in the metadata of a subscription's record that names the broker which keeps its events. */
+/** The metadata key, in a subscription's registry record, that names the broker which stores the subscription's events. */
 export const DURABLE_ON = "durable_on";
 
-/** How long the registry may take, in ms. */
-const PATIENCE = 1_000;
+/** The timeout for reading the registry, in ms. */
+const REGISTRY_TIMEOUT = 1_000;
 
 /** A durable subscriber. */
 export interface DurableSubscriber {
-  /** The name of its service. */
+  /** The name of the subscriber's service. */
   readonly service: string;
-  /** Its broker, as an outbox names it. */
+  /** The subscriber's broker, under the normalized name that an outbox uses. */
   readonly broker: string;
 }
 
 /**
- * Returns a durable subscriber of a topic, if all of those use other brokers than this process. Never rejects.
+ * Returns a durable subscriber of a topic if all its durable subscribers use another broker than this process.
+ * Otherwise returns `undefined`. Never rejects.
  *
- * @param maxAge How old the records may be, in ms.
+ * @param maxAge The maximum age of the cached registry records, in ms.
  */
 export type FindElsewhere = (topic: string, maxAge: number) => Promise<DurableSubscriber | undefined>;
 
-/** Creates the {@link FindElsewhere} of a process. It reads the registry only when it is called. */
+/** Creates the {@link FindElsewhere} function of a process. That function reads the registry only when it is called. */
 export function finderOfOthers(
   registry: Registry,
   { clock, brokerName }: { readonly clock: Clock; readonly brokerName: () => string },
 ): FindElsewhere {
   let subscribers: Promise<readonly (DurableSubscriber & { readonly topic: string })[]> = Promise.resolve([]);
   let readAt = -Infinity;
-  const read = async (before: typeof subscribers): typeof subscribers => {
-    using late = abortAfter(clock, PATIENCE);
+  const read = async (previous: typeof subscribers): typeof subscribers => {
+    using timeout = abortAfter(clock, REGISTRY_TIMEOUT);
     try {
-      const records = await untilAborted(servicesOf(registry, late.signal), late.signal);
-      // A durable subscriber also gets the events from while it restarts.
-      const away = (await before).filter(({ service }) => records.every(({ name }) => name !== service));
+      const records = await untilAborted(servicesOf(registry, timeout.signal), timeout.signal);
+      // Keep the subscribers of services that have disappeared from the registry, because a durable subscriber also
+      // gets the events that are published while it restarts.
+      const absentSubscribers = (await previous).filter(({ service }) =>
+        records.every(({ name }) => name !== service)
+      );
       return records.flatMap(({ name: service, endpoints }) =>
         endpoints.flatMap(({ metadata: { topic = "", [DURABLE_ON]: broker } }) =>
           broker === undefined ? [] : [{ service, broker, topic }]
         )
-      ).concat(away);
+      ).concat(absentSubscribers);
     } catch {
-      // The parts that need the registry log its failure.
-      return await before;
+      // Keep the previous result, and log nothing. The components that depend on the registry log its failure.
+      return await previous;
     }
   };
   return async (topic, maxAge) => {
     if (clock.now() - readAt > maxAge) [readAt, subscribers] = [clock.now(), read(subscribers)];
-    const found = (await subscribers).filter((subscriber) => covers(subscriber.topic, topic));
-    return found.some(({ broker }) => broker === brokerName()) ? undefined : found[0];
+    const topicSubscribers = (await subscribers).filter((subscriber) => covers(subscriber.topic, topic));
+    return topicSubscribers.some(({ broker }) => broker === brokerName()) ? undefined : topicSubscribers[0];
   };
 }
 
-/** Returns all services with their nodes, from the first event of a watch. A registry of a plugin may return anything. */
+/**
+ * Returns all services with their nodes, from the first event of a watch. Malformed records are dropped, because a
+ * registry from a plugin may return anything.
+ */
 export async function servicesOf(registry: Registry, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
   for await (const event of registry.watch({ signal })) {
     const services = event.type === "sync" ? event.services : [];

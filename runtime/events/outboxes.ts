@@ -1,5 +1,5 @@
 /**
- * The outboxes that a process has open, for its metrics, its log and tools.
+ * Tracks the outboxes that a process has open, for its metrics, its log and command-line tools.
  *
  * @module
  */
@@ -12,52 +12,63 @@ import type { Resource, ResourceContext } from "../model/resource.ts";
 import type { Timer } from "../system/clock.ts";
 import type { Keeper } from "./later_events.ts";
 
-/** When to look for events that no process publishes, in ms: after the first outbox was opened, and from then on. */
-const ORPHANS = { first: 10_000, every: 300_000 };
+/**
+ * When to check for events that no process publishes, in ms: `first` is the delay after the first outbox was opened,
+ * and `every` is the interval from then on.
+ */
+const ORPHAN_CHECK_DELAYS = { first: 10_000, every: 300_000 };
 
 /** An open outbox. */
 export interface OpenOutbox extends Pick<OutboxState, "name" | "store">, ScheduledMessages {
-  /** Returns why its relay has made no progress for a while; `undefined` if it does. */
+  /**
+   * Returns the reason why the outbox's relay has made no progress for a while, or `undefined` if the relay is not
+   * stalled.
+   */
   stalled(): string | undefined;
-  /** Counts its events. */
+  /** Counts the events in the outbox. */
   backlog(): Promise<Pick<OutboxState, "lanes" | "refused" | "stranded">>;
   /** Moves the events of one broker to another, and returns their number. */
   reassign(from: string, to: string): Promise<number>;
 }
 
-/** The open outboxes. */
+/** The registry of a process's open outboxes. */
 export class Outboxes implements Disposable {
   readonly #context: ResourceContext;
-  readonly #open = new Set<OpenOutbox>();
+  readonly #openOutboxes = new Set<OpenOutbox>();
   #timer: Timer | undefined;
 
   constructor(context: ResourceContext) {
     this.#context = context;
   }
 
-  /** Adds an outbox until the result is disposed. */
+  /** Registers an outbox. Disposing the result removes the outbox again. */
   add(outbox: OpenOutbox): Disposable {
-    this.#open.add(outbox);
-    // On the edge, each long request would read the whole outbox.
-    if (this.#context.isolate === undefined) this.#timer ??= this.#lookIn(ORPHANS.first);
-    return { [Symbol.dispose]: () => void this.#open.delete(outbox) };
+    this.#openOutboxes.add(outbox);
+    // Do not check for unpublished events on the edge, where each long request would read the whole outbox.
+    if (this.#context.isolate === undefined) {
+      this.#timer ??= this.#scheduleOrphanCheck(ORPHAN_CHECK_DELAYS.first);
+    }
+    return { [Symbol.dispose]: () => void this.#openOutboxes.delete(outbox) };
   }
 
-  /** The outboxes, as the places of events for later. */
+  /** The open outboxes, as sources of delayed events. */
   get keepers(): readonly Keeper[] {
-    return Array.from(this.#open, (outbox) => ({ name: `outbox ${outbox.name}`, messages: outbox }));
+    return Array.from(this.#openOutboxes, (outbox) => ({ name: `outbox ${outbox.name}`, messages: outbox }));
   }
 
-  /** Why the relay of each outbox has made no progress for a while, by the outbox's name; `undefined` if it does. */
+  /**
+   * For each outbox name, the reason why its relay has made no progress for a while, or `undefined` if the relay is not
+   * stalled.
+   */
   get relays(): ReadonlyMap<string, string | undefined> {
     const reasons = new Map<string, string | undefined>();
-    for (const { name, stalled } of this.#open) reasons.set(name, reasons.get(name) ?? stalled());
+    for (const { name, stalled } of this.#openOutboxes) reasons.set(name, reasons.get(name) ?? stalled());
     return reasons;
   }
 
-  /** Counts the events of each. One that cannot be read has a `problem`. */
+  /** Counts the events of each outbox. The state of an outbox that cannot be read has a `problem`. */
   states(): Promise<readonly OutboxState[]> {
-    return Promise.all(Array.from(this.#open, async ({ name, store, backlog }) => ({
+    return Promise.all(Array.from(this.#openOutboxes, async ({ name, store, backlog }) => ({
       name,
       ...store === undefined ? {} : { store },
       ...await backlog().catch((error): Omit<OutboxState, "name"> => ({
@@ -76,7 +87,7 @@ export class Outboxes implements Disposable {
       throw ownError("invalid_argument", "Name two different brokers, as muon events lists them");
     }
     let moved = 0;
-    for (const outbox of this.#open) moved += await outbox.reassign(from, to);
+    for (const outbox of this.#openOutboxes) moved += await outbox.reassign(from, to);
     return moved;
   }
 
@@ -84,9 +95,9 @@ export class Outboxes implements Disposable {
     this.#timer?.cancel();
   }
 
-  #lookIn(ms: number): Timer {
+  #scheduleOrphanCheck(ms: number): Timer {
     return this.#context.system.clock.after(ms, () => {
-      this.#timer = this.#lookIn(ORPHANS.every);
+      this.#timer = this.#scheduleOrphanCheck(ORPHAN_CHECK_DELAYS.every);
       this.#warnOfOrphans().catch((error) =>
         this.#context.log.debug("the outboxes cannot be read", { error })
       );

@@ -1,5 +1,5 @@
 /**
- * An event, from the moment when it is passed until it is encoded for the broker or an outbox.
+ * Holds an event from the moment when the program passes it to muon until it is encoded for the broker or an outbox.
  *
  * @module
  */
@@ -25,63 +25,74 @@ import {
 import type { RecordForm } from "./record_options.ts";
 import { warnOfUndeclaredKeys } from "./undeclared_keys.ts";
 
-const BYTES = "application/octet-stream";
+const BYTES_CONTENT_TYPE = "application/octet-stream";
 
-/** How an event is encoded. */
+/** The settings with which an event is encoded. */
 export interface EventEncoding {
-  /** Its topic. */
+  /** The event's topic. */
   readonly topic: EventTopic;
-  /** The codecs. */
+  /** The codecs that are available for encoding. */
   readonly codecs: Codecs;
   /** @default {as `encodeEvent` chooses} */
   readonly contentType?: string | undefined;
-  /** Gets the keys that the encoder of a protobuf message drops. @default {none} */
+  /** Called with each key that the encoder of a protobuf message drops. @default {none} */
   readonly report?: OnDroppedKey | undefined;
-  /** The options for the records of other programs. @default {none is set} */
+  /**
+   * The options `headers`, `raw` and `tombstone`, which write a record as other programs expect it.
+   * @default {none is set}
+   */
   readonly form?: RecordForm | undefined;
-  /** Whether the topic is external, so that the body is the only form of the event. @default {false} */
+  /**
+   * Whether the topic is external. The event is then sent only in the body, without a lossless copy in a header.
+   * @default {false}
+   */
   readonly isExternal?: boolean;
-  /** Gets the warning about keys that the topic's schema lacks. @default {no warning} */
+  /** Logs a warning if the event has keys that the topic's schema does not declare. @default {no warning} */
   readonly log?: Logger | undefined;
 }
 
-/** Checks and encodes an event as it was passed. */
+/** Validates and encodes an event in the state in which it was passed, even if the caller changes the object later. */
 export class PassedEvent extends PassedValue<EncodedEvent> {
-  readonly #how: EventEncoding;
+  readonly #encoding: EventEncoding;
 
-  constructor(event: unknown, how: EventEncoding) {
+  constructor(event: unknown, encoding: EventEncoding) {
     super(event);
-    this.#how = how;
+    this.#encoding = encoding;
   }
 
-  /** Whether subscribers get the event as it is: JSON carries it unchanged, or it is not encoded. */
+  /**
+   * Whether subscribers receive exactly the value that was passed: either JSON can represent it without loss, or it is
+   * not encoded at all.
+   */
   get isCarriedUnchanged(): boolean {
-    const { raw, tombstone } = this.#how.form ?? {};
+    const { raw, tombstone } = this.#encoding.form ?? {};
     return raw || tombstone || isJsonValue(this.value, LIMITS.maxDepth);
   }
 
   /**
    * Checks the event against the schema of its topic. Returns a promise only if the schema is asynchronous.
    *
-   * @throws {MuonError} `invalid_argument`, if it does not fit.
+   * @throws {MuonError} `invalid_argument`, if the event does not match the schema.
    */
   check(): Promise<unknown> | undefined {
-    const { name, schema } = this.#how.topic;
-    if (schema === undefined || this.#how.form?.tombstone) return undefined;
+    const { name, schema } = this.#encoding.topic;
+    if (schema === undefined || this.#encoding.form?.tombstone) return undefined;
     const event = this.current();
-    // The encoder checks the fields of a message. Its schema would also check keys that are not sent.
+    // Skip the schema for a protobuf message, whose fields the encoder checks. The schema would also check keys that
+    // are not sent.
     if (typeOf(schema) !== undefined && typeof event === "object" && event !== null) return undefined;
-    const checking = validate(schema, event, `event for ${name}`);
-    if (!isPromise(checking)) return this.#warnOfUndeclaredKeys(event, checking);
+    const validation = validate(schema, event, `event for ${name}`);
+    if (!isPromise(validation)) return this.#warnOfUndeclaredKeys(event, validation);
     this.keep();
-    // If the caller has changed the object meanwhile, the verdict may be about another value.
-    const checkCopy = (otherwise: () => unknown): unknown => {
-      const taken = this.current();
-      return taken === event ? otherwise() : validate(schema, taken, `event for ${name}`);
+    // If the caller has changed the object during the asynchronous validation, the result may describe another value.
+    // Validate the snapshot in that case.
+    const revalidateIfChanged = (ifUnchanged: () => unknown): unknown => {
+      const snapshot = this.current();
+      return snapshot === event ? ifUnchanged() : validate(schema, snapshot, `event for ${name}`);
     };
-    return checking.then(
-      (parsed) => checkCopy(() => this.#warnOfUndeclaredKeys(event, parsed)),
-      () => checkCopy(() => checking),
+    return validation.then(
+      (parsed) => revalidateIfChanged(() => this.#warnOfUndeclaredKeys(event, parsed)),
+      () => revalidateIfChanged(() => validation),
     );
   }
 
@@ -91,13 +102,13 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   protected encode(): EncodedEvent {
-    const { topic: { name, schema }, codecs, report, form, isExternal } = this.#how;
+    const { topic: { name, schema }, codecs, report, form, isExternal } = this.#encoding;
     const topic = { name, schema, report };
-    const contentType = this.#how.contentType ?? (form?.headers && contentTypeOf(form.headers));
+    const contentType = this.#encoding.contentType ?? (form?.headers && contentTypeOf(form.headers));
     if (form?.tombstone) return { header: { [TOMBSTONE_HEADER]: "true" }, body: new Uint8Array(0) };
     if (form?.raw) {
-      const { body } = encodeAs(BYTES, this.value, codecs, { name });
-      return { header: { "Content-Type": contentType ?? BYTES }, body };
+      const { body } = encodeAs(BYTES_CONTENT_TYPE, this.value, codecs, { name });
+      return { header: { "Content-Type": contentType ?? BYTES_CONTENT_TYPE }, body };
     }
     if (contentType !== undefined) return encodeAs(contentType, this.value, codecs, topic);
     return isExternal && typeOf(schema) === undefined
@@ -106,13 +117,13 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   protected decode({ header, body }: EncodedEvent): unknown {
-    const { topic, codecs, form } = this.#how;
+    const { topic, codecs, form } = this.#encoding;
     if (form?.raw) return body.slice();
     return decodeEvent({ id: "", header, body: body.slice() }, codecs, topic.schema);
   }
 
   #warnOfUndeclaredKeys(event: unknown, parsed: unknown): undefined {
-    const { topic, log } = this.#how;
+    const { topic, log } = this.#encoding;
     if (log !== undefined && parsed !== event) {
       warnOfUndeclaredKeys({ topic: topic.name, event, parsed }, log);
     }

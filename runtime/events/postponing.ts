@@ -1,5 +1,5 @@
 /**
- * Postponed events on a broker that cannot postpone.
+ * Handles a handler's request to postpone an event on a broker that does not support postponing.
  *
  * @module
  */
@@ -8,7 +8,7 @@ import { isPostponement } from "../broker/broker.ts";
 import type { Logger } from "../system/log.ts";
 import type { HandleDelivery } from "./queue_handlers.ts";
 
-/** Returns a handler whose postponements are logged, and become ordinary retries. */
+/** Wraps a handler so that each request to postpone an event is logged, and becomes an ordinary retry. */
 export function withoutPostponing(handle: HandleDelivery, log: Logger): HandleDelivery {
   return async (delivery) => {
     const verdict = await handle(delivery);

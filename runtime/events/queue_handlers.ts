@@ -1,5 +1,6 @@
 /**
- * Several methods of a service on one topic and queue. They are one member of the queue, and each gets every event.
+ * Combines several methods of a service that subscribe to the same topic and queue. Together they are one consumer of
+ * the queue, and each method gets every event.
  *
  * @module
  */
@@ -24,121 +25,136 @@ export type HandleDelivery = (delivery: Delivery) => Promise<DeliveryResult>;
 /** A method that handles events. */
 export type Method = Handled & { readonly subscription: SubscriptionDefinition };
 
-/** What each method has made of one delivery. */
-type Results = readonly PromiseSettledResult<DeliveryResult>[];
+/** The result of each method for one delivery. */
+type MethodResults = readonly PromiseSettledResult<DeliveryResult>[];
 
-/** Most events for which a process remembers the methods that are done. */
-const REMEMBERED = 10_000;
+/** The maximum number of unfinished events for which a process remembers which methods have already completed. */
+const MAX_REMEMBERED_EVENTS = 10_000;
 
-/** The subscriptions that share their queue with an earlier one of their service. */
+/** The subscriptions that have the same queue as an earlier subscription of the same service. */
 export const FURTHER_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
 
 /**
- * Returns a handler that runs several at the same time, each in a context of its own. If one fails, the delivery
- * fails. The next delivery to this process leaves out those that are done; in another process, all run again.
+ * Returns a handler that runs several handlers concurrently, each with its own context. If any handler fails, the
+ * delivery fails. A redelivery to this process skips the handlers that have already completed. In another process, all
+ * handlers run again.
  *
- * @param run Runs a handler in a copy of the async context that the delivery has. Without it, they share that context.
+ * @param run Runs a handler in a copy of the delivery's async context. Without it, all handlers share that context.
  */
 export function allOf(handlers: readonly HandleDelivery[], run?: RunInContext): HandleDelivery {
   if (handlers.length === 1) return handlers[0]!;
-  /** The results of unfinished events, by unique id. */
-  const earlier = new Map<string, Results>();
-  const takeEarlier = ({ topic, message }: Delivery): Results | undefined => {
-    const id = earlier.size === 0 ? undefined : uniqueIdOf(topic, message);
+  /** The previous results of the events that some handler has not completed, by unique event id. */
+  const previousResultsById = new Map<string, MethodResults>();
+  const takePreviousResults = ({ topic, message }: Delivery): MethodResults | undefined => {
+    const id = previousResultsById.size === 0 ? undefined : uniqueIdOf(topic, message);
     if (id === undefined) return undefined;
-    const results = earlier.get(id);
-    earlier.delete(id);
+    const results = previousResultsById.get(id);
+    previousResultsById.delete(id);
     return results;
   };
   return async (delivery) => {
-    const remembered = takeEarlier(delivery);
-    const before = delivery.attempt > 1 || (remembered && isOnlyPostponed(remembered))
+    const remembered = takePreviousResults(delivery);
+    const previousResults = delivery.attempt > 1 || (remembered && isOnlyPostponed(remembered))
       ? remembered
       : undefined;
-    const results = await Promise.allSettled(handlers.map((handle, at) => {
-      const last = before?.[at];
-      if (last?.status === "fulfilled" && retryOf(last) === undefined) return last.value;
-      // The final handler takes the delivery's own context, as a single handler does. That saves a switch.
-      return run === undefined || at === handlers.length - 1 ? handle(delivery) : run(handle, delivery);
+    const results = await Promise.allSettled(handlers.map((handle, index) => {
+      const previousResult = previousResults?.[index];
+      if (previousResult?.status === "fulfilled" && retryDelayOf(previousResult) === undefined) {
+        return previousResult.value;
+      }
+      // The last handler runs in the delivery's own async context, as a single handler does. That saves one context
+      // switch.
+      return run === undefined || index === handlers.length - 1 ? handle(delivery) : run(handle, delivery);
     }));
     const failure = results.find((result) => result.status === "rejected");
-    const delays = results.flatMap((result): number | number[] => retryOf(result) ?? []);
+    const delays = results.flatMap((result): number | number[] => retryDelayOf(result) ?? []);
     if (failure === undefined && delays.length === 0) {
       return results.map((result) => (result as PromiseFulfilledResult<DeliveryResult>).value).find(Boolean);
     }
     const id = uniqueIdOf(delivery.topic, delivery.message);
-    if (id !== undefined) earlier.set(id, results);
-    if (earlier.size > REMEMBERED) earlier.delete(earlier.keys().next().value!);
+    if (id !== undefined) previousResultsById.set(id, results);
+    if (previousResultsById.size > MAX_REMEMBERED_EVENTS) {
+      previousResultsById.delete(previousResultsById.keys().next().value!);
+    }
     if (isOnlyPostponed(results)) return { retry: Math.max(...delays), counted: false };
     if (delays.length > 0) return { retry: Math.max(...delays) };
     throw failure!.reason;
   };
 }
 
-/** Whether each method that is not done has postponed the event. */
-function isOnlyPostponed(results: Results): boolean {
+/** Whether every method has either completed or postponed the event. */
+function isOnlyPostponed(results: MethodResults): boolean {
   return results.every((result) =>
-    result.status === "fulfilled" && (retryOf(result) === undefined || isPostponement(result.value))
+    result.status === "fulfilled" && (retryDelayOf(result) === undefined || isPostponement(result.value))
   );
 }
 
-function retryOf(result: PromiseSettledResult<DeliveryResult>): number | undefined {
+function retryDelayOf(result: PromiseSettledResult<DeliveryResult>): number | undefined {
   return result.status === "fulfilled" && result.value && "retry" in result.value
     ? result.value.retry
     : undefined;
 }
 
-/** Returns the options that satisfy all methods: the lowest concurrency, the most patient retries, the first `from`. */
+/**
+ * Merges the options of several methods so that they satisfy all methods: the lowest concurrency, the highest retry
+ * limits, and the first `from` that is not `"new"`.
+ */
 export function sharedOptions(methods: readonly SubscriptionDefinition[]): SubscriptionDefinition {
-  return methods.reduce((all, { durable, concurrency, retry, from }) => ({
-    ...all,
-    durable: all.durable || (durable ?? all.durable),
-    concurrency: pick(Math.min, all.concurrency, concurrency),
-    from: all.from === undefined || all.from === "new" ? from ?? all.from : all.from,
+  return methods.reduce((merged, { durable, concurrency, retry, from }) => ({
+    ...merged,
+    durable: merged.durable || (durable ?? merged.durable),
+    concurrency: combineOptional(Math.min, merged.concurrency, concurrency),
+    from: merged.from === undefined || merged.from === "new" ? from ?? merged.from : merged.from,
     ...retry && {
       retry: Object.fromEntries(
         (["attempts", "backoff", "maxBackoff"] satisfies (keyof RetryPolicy)[])
-          .map((name) => [name, pick(Math.max, all.retry?.[name], retry[name])])
+          .map((name) => [name, combineOptional(Math.max, merged.retry?.[name], retry[name])])
           .filter(([, value]) => value !== undefined),
       ),
     },
   }));
 }
 
-function pick(
-  best: (a: number, b: number) => number,
+function combineOptional(
+  choose: (a: number, b: number) => number,
   a: number | undefined,
   b: number | undefined,
 ): number | undefined {
-  return a === undefined || b === undefined ? a ?? b : best(a, b);
+  return a === undefined || b === undefined ? a ?? b : choose(a, b);
 }
 
-/** Returns a subscription with the defaults of its service's edition. */
+/** Returns a subscription with the defaults of its service's edition applied. */
 export function withDefaults(
   subscription: SubscriptionDefinition,
   service: HasEdition,
 ): SubscriptionDefinition {
-  const isOpen = subscription.queue !== undefined && subscription.durable === undefined;
-  return isOpen && applies("durableQueue", service) ? { ...subscription, durable: true } : subscription;
+  const isDurabilityUnset = subscription.queue !== undefined && subscription.durable === undefined;
+  return isDurabilityUnset && applies("durableQueue", service)
+    ? { ...subscription, durable: true }
+    : subscription;
 }
 
-/** Returns the methods of each subscription at the broker: those of a service with the same topic and queue share one. */
+/**
+ * Groups the handler methods by their subscription at the broker. Methods of one service with the same topic and queue
+ * form one group.
+ */
 export function membersOf(handled: readonly Handled[]): Iterable<readonly Method[]> {
-  const methods = handled.flatMap((one) =>
-    one.definition.subscriptions.map((written) => ({
-      ...one,
-      subscription: withDefaults(written, one.definition),
+  const methods = handled.flatMap((service) =>
+    service.definition.subscriptions.map((declared) => ({
+      ...service,
+      subscription: withDefaults(declared, service.definition),
     }))
   );
   return Map.groupBy(
     methods,
-    ({ definition: { name }, subscription: { topic, queue } }, at) =>
-      queue === undefined ? at : `${name} ${topic} ${queue}`,
+    ({ definition: { name }, subscription: { topic, queue } }, index) =>
+      queue === undefined ? index : `${name} ${topic} ${queue}`,
   ).values();
 }
 
 /**
- * Options for the broker. Those that the subscription does not set are left out, so that the broker's defaults apply.
+ * Returns a subscription's options for the broker. Options that the subscription does not set are left out, so that the
+ * broker's defaults apply.
  */
 export function deliveryOptionsOf(
   { queue, durable, concurrency, retry, from }: SubscriptionDefinition,
@@ -153,20 +169,23 @@ export function deliveryOptionsOf(
   };
 }
 
-/** Returns a function that takes note of deliveries, and warns once for each queue that has keys on several topics. */
+/**
+ * Returns a function to call with each delivery. It warns once for each queue that receives events with keys on more
+ * than one topic, because a key preserves order only within a topic.
+ */
 export function keyedTopicsWatcher(log: Logger): (queue: string, delivery: Delivery) => void {
-  /** The topic of each queue's first event with a key; `null` after the warning. */
+  /** For each queue, the topic of its first event with a key; `null` once the warning has been logged. */
   const topics = new Map<string, string | null>();
   return (queue, { topic, message }) => {
     if (message.key === undefined) return;
-    const first = topics.get(queue);
-    if (first === undefined) topics.set(queue, topic);
-    else if (first !== null && first !== topic) {
+    const firstTopic = topics.get(queue);
+    if (firstTopic === undefined) topics.set(queue, topic);
+    else if (firstTopic !== null && firstTopic !== topic) {
       topics.set(queue, null);
       log.warn(
         "a queue gets events with keys on several topics, but a key keeps the order only within one topic: " +
           "if their order matters, publish them on one topic",
-        { queue, topics: `${first}, ${topic}` },
+        { queue, topics: `${firstTopic}, ${topic}` },
       );
     }
   };

@@ -9,13 +9,15 @@ import type { PublishOptions } from "../model/call.ts";
 import { valueText } from "../model/errors.ts";
 import { isBytes } from "../util/bytes.ts";
 
-/** The options. */
+/** The options of `publish` that control the format of the record: `headers`, `raw` and `tombstone`. */
 export type RecordForm = Pick<PublishOptions, "headers" | "raw" | "tombstone">;
 
 /**
- * Checks the options, and returns a copy of those that are set; `undefined` if none is.
+ * Validates the options `headers`, `raw` and `tombstone`, and returns a copy of the options that are set. Returns
+ * `undefined` if none of them is set.
  *
- * @throws {TypeError} If an option is invalid, or does not fit the event. The message has no header's value.
+ * @throws {TypeError} If an option is invalid, or does not suit the event. The error message never contains the value
+ *   of a header.
  */
 export function recordFormOf(
   event: unknown,
@@ -23,9 +25,9 @@ export function recordFormOf(
   contentType?: string,
 ): RecordForm | undefined {
   if (options.headers == null && options.raw == null && options.tombstone == null) return undefined;
-  const headers = optionIn(options, "headers", isTextsByName);
-  const raw = optionIn(options, "raw", isBoolean);
-  const tombstone = optionIn(options, "tombstone", isBoolean);
+  const headers = readOption(options, "headers", isStringRecord);
+  const raw = readOption(options, "raw", isBoolean);
+  const tombstone = readOption(options, "tombstone", isBoolean);
   for (const [name, value] of Object.entries({ raw, tombstone })) {
     if (value == null || typeof value === "boolean") continue;
     throw new TypeError(`Option "${name}" must be a boolean: current value is ${valueText(value)}`);
@@ -39,18 +41,18 @@ export function recordFormOf(
   if (contentType != null && headers != null && (contentTypeOf(headers) ?? contentType) !== contentType) {
     throw new TypeError('The options "contentType" and "headers" name different content types');
   }
-  const form = {
+  const recordFormat = {
     ...headers != null && { headers: checkedHeaders(headers) },
     ...tombstone ? { tombstone } : raw && { raw },
   };
-  return Object.keys(form).length === 0 ? undefined : form;
+  return Object.keys(recordFormat).length === 0 ? undefined : recordFormat;
 }
 
 /**
- * Returns an option, unless it is inherited and has another type. Such a member means something else, as do the `headers`
- * of a `Request` that a program passes for its signal.
+ * Returns the value of an option, but ignores an inherited property of the wrong type. Such a property has another
+ * meaning: for example, a program may pass a `Request` as options for its `signal`, and a `Request` has `headers`.
  */
-function optionIn<K extends keyof RecordForm>(
+function readOption<K extends keyof RecordForm>(
   options: RecordForm,
   name: K,
   hasType: (value: unknown) => boolean,
@@ -63,13 +65,13 @@ function isBoolean(value: unknown): boolean {
   return typeof value === "boolean";
 }
 
-function isTextsByName(value: unknown): boolean {
+function isStringRecord(value: unknown): boolean {
   return typeof value === "object" && value !== null && !(Symbol.iterator in value) &&
     Object.values(value).every((text) => text === undefined || typeof text === "string");
 }
 
 function checkedHeaders(headers: unknown): Record<string, string> {
-  // A Map, or Headers, would seem empty.
+  // Reject iterables, because a `Map` or a `Headers` object would silently look empty.
   if (typeof headers !== "object" || Symbol.iterator in headers!) {
     throw new TypeError('Option "headers" must be an object of texts by name');
   }
@@ -85,12 +87,15 @@ function checkedHeaders(headers: unknown): Record<string, string> {
   return Object.fromEntries(entries);
 }
 
-/** Returns the headers of a message with the publisher's own. These replace headers of the same name in any case. */
+/**
+ * Merges the publisher's custom headers into the headers of a message. A custom header replaces a header with the same
+ * name, regardless of upper or lower case.
+ */
 export function withOwnHeaders(
   header: Readonly<Record<string, string>>,
-  own: Readonly<Record<string, string>>,
+  customHeaders: Readonly<Record<string, string>>,
 ): Record<string, string> {
-  const names = new Set(Object.keys(own).map((name) => name.toLowerCase()));
-  const others = Object.entries(header).filter(([name]) => !names.has(name.toLowerCase()));
-  return { ...Object.fromEntries(others), ...own };
+  const names = new Set(Object.keys(customHeaders).map((name) => name.toLowerCase()));
+  const remainingHeaders = Object.entries(header).filter(([name]) => !names.has(name.toLowerCase()));
+  return { ...Object.fromEntries(remainingHeaders), ...customHeaders };
 }

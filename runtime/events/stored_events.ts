@@ -1,5 +1,5 @@
 /**
- * Reads the events that a broker keeps.
+ * Reads the events that a broker has stored.
  *
  * @module
  */
@@ -20,37 +20,40 @@ import { warnOfNames } from "../util/unknown_options.ts";
 import { withoutNull } from "../util/without_null.ts";
 import { metadataOf, readEvent } from "./event_codec.ts";
 
-/** What is read, and how. */
-interface Reading {
+/** The topic, the options and the dependencies of one read. */
+interface ReadContext {
   readonly broker: Broker;
   readonly codecs: Codecs;
   readonly name: string;
   readonly schema: AnySchema | undefined;
   readonly options: RecordOptions & { readonly until: number };
-  /** Whether a person only looks, and gets each record. */
+  /**
+   * Whether the read only inspects the topic for a person. Such a read also returns records that cannot be decoded,
+   * instead of failing.
+   */
   readonly looks: boolean;
 }
 
-/** The event of a record, or what stands for it. */
-type Content = { readonly event: unknown; readonly tombstone?: true; readonly raw?: true };
+/** The decoded event of a record, or a substitute if the record is a tombstone or cannot be decoded. */
+type RecordContent = { readonly event: unknown; readonly tombstone?: true; readonly raw?: true };
 
 /**
  * Reads the events of a topic.
  *
  * @throws {TypeError} If the topic or an option is invalid.
- * @throws {MuonError} `unimplemented`, if the broker does not keep events; `data_loss`, if an event cannot be decoded
- * or does not fit the topic's schema.
+ * @throws {MuonError} `unimplemented`, if the broker does not store events; `data_loss`, if an event cannot be decoded
+ *   or does not match the topic's schema.
  */
 export function readEvents(
   topic: string | Topic,
-  given: ReadOptions & RecordOptions,
-  parts: Pick<Reading, "broker" | "codecs">,
+  rawOptions: ReadOptions & RecordOptions,
+  dependencies: Pick<ReadContext, "broker" | "codecs">,
 ): AsyncIterable<StoredEvent<never>> {
-  warnOfNames(given, { names: ["from", "until", "follow", "signal", "tombstones", "raw"], of: "read" });
-  const options = withoutNull(given);
+  warnOfNames(rawOptions, { names: ["from", "until", "follow", "signal", "tombstones", "raw"], of: "read" });
+  const options = withoutNull(rawOptions);
   const name = typeof topic === "string" ? topic : topic?.name;
   checkTopicName(name);
-  const broker = brokerOf(parts.broker, name);
+  const broker = brokerOf(dependencies.broker, name);
   const { from, until = Infinity, tombstones, raw } = options;
   const problem = deliveryProblem({ from, tombstones, raw }) ??
     (typeof until === "number" && !Number.isNaN(until)
@@ -70,7 +73,7 @@ export function readEvents(
   const schema = typeof topic === "string" ? undefined : topic.schema;
   return decodeAll(broker.read(name, options), {
     broker,
-    codecs: parts.codecs,
+    codecs: dependencies.codecs,
     name,
     schema,
     options: { until, tombstones, raw },
@@ -80,7 +83,7 @@ export function readEvents(
 
 async function* decodeAll(
   stored: AsyncIterable<StoredMessage>,
-  { broker, codecs, name, schema, options: { until, tombstones, raw }, looks }: Reading,
+  { broker, codecs, name, schema, options: { until, tombstones, raw }, looks: isInspection }: ReadContext,
 ): AsyncGenerator<StoredEvent<never>, void> {
   for await (const { position, time, message } of stored) {
     if (time >= until) {
@@ -88,17 +91,17 @@ async function* decodeAll(
       return;
     }
     const { id, key, header } = message;
-    let content: Content;
+    let content: RecordContent;
     try {
-      const again = (): unknown => readEvent(message, codecs, { input: schema, tombstones, raw });
-      let event = again();
+      const decode = (): unknown => readEvent(message, codecs, { input: schema, tombstones, raw });
+      let event = decode();
       const isDeletion = tombstones && event === null;
       if (schema !== undefined && !isDeletion) {
-        event = await validateEvent(schema, { value: event, again }, `event on ${name}`);
+        event = await validateEvent(schema, { value: event, again: decode }, `event on ${name}`);
       }
       content = { event };
     } catch (cause) {
-      if (!looks) {
+      if (!isInspection) {
         throw new MuonError(
           "data_loss",
           `Cannot read the event ${id} at position ${position} of "${name}": ${
@@ -108,15 +111,18 @@ async function* decodeAll(
           { id: "muon.client", cause },
         );
       }
-      content = undecoded(message);
+      content = fallbackContentOf(message);
     }
     const uniqueId = uniqueIdOf(name, message);
     yield { position, time, id, uniqueId, key, metadata: metadataOf(header), ...content as { event: never } };
   }
 }
 
-/** Returns what a person sees of a record that is no event: `null` for a tombstone, and otherwise the body as text. */
-function undecoded({ header, body }: Message): Content {
+/**
+ * Returns what an inspection shows for a record that cannot be decoded as an event: `null` for a tombstone, and
+ * otherwise the body as text.
+ */
+function fallbackContentOf({ header, body }: Message): RecordContent {
   return body.length === 0 && TOMBSTONE_HEADER in header
     ? { event: null, tombstone: true }
     : { event: textOfBytes(body), raw: true };

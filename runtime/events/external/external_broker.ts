@@ -1,5 +1,6 @@
 /**
- * The broker of some external topics. It connects at its first use, and lets no header through that muon trusts.
+ * The broker that carries some external topics. It connects at its first use, and removes the headers that muon trusts
+ * from all messages, in both directions.
  *
  * @module
  */
@@ -24,36 +25,42 @@ import { isTrustedHeader, TIME_HEADER, withoutHeaders } from "../../broker/heade
 import type { ExternalQueueState } from "../../broker/routes.ts";
 import type { Destination } from "./table.ts";
 
-/** A broker that is connected. */
+/** A connected broker, and the means to close it. */
 export interface Connected {
-  /** The broker. */
+  /** The connected broker. */
   readonly part: Broker;
-  /** Closes it. @default {it is the process's own broker} */
+  /** Closes the broker. @default {nothing is closed, because the broker is the process's own broker} */
   readonly closing?: AsyncDisposable;
 }
 
 /** Options of {@link ExternalBroker}. */
 export interface ExternalBrokerOptions extends Destination {
-  /** What such a broker supports. */
+  /** The abilities of this kind of broker. */
   readonly can: BrokerAbilities;
-  /** Connects. `signal` ends the wait. */
+  /** Connects to the broker. `signal` aborts the wait. */
   readonly connect: (signal: AbortSignal) => Promise<Connected>;
-  /** Whether a topic is one of this broker. The server also has the queues of other topics. */
+  /**
+   * Whether a topic is routed to this broker. It is needed to filter queues, because the server also has the queues of
+   * other topics.
+   */
   readonly carries: (topic: string) => boolean;
-  /** Whether the process's own broker is on the same server, and so has some of the queues that the driver lists. */
+  /**
+   * Whether the process's own broker uses the same server. Some of the queues that the driver lists then belong to the
+   * process's own broker.
+   */
   readonly sharesServer: boolean;
-  /** Names this broker in errors. */
+  /** The first topic that is routed to this broker. Error messages use it to identify the broker. */
   readonly firstTopic: string;
-  /** Gives each message its time, for a broker in memory. @default {the server has the times} */
+  /** The clock that timestamps each message, for a broker in memory. @default {the server sets the timestamps} */
   readonly clock?: Pick<Clock, "wall"> | undefined;
 }
 
-/** A {@link Broker} for external topics. A server that is away fails only their operations. */
+/** A {@link Broker} for external topics. If its server is unreachable, only the operations on these topics fail. */
 export class ExternalBroker implements Broker {
   readonly name: string;
   readonly address: string | undefined;
   readonly can: BrokerAbilities;
-  // Users of a broker look whether this exists.
+  // This method is defined only for a durable broker, because users of a broker check whether it exists.
   declare readonly queues?: () => Promise<readonly QueueState[]>;
   /** The driver's broker, once it is connected. */
   connected: Broker | undefined;
@@ -65,7 +72,8 @@ export class ExternalBroker implements Broker {
     const { name, address, can, sharesServer } = this.#options = options;
     this.name = name;
     this.address = address;
-    // Events for later would need another place on the server, which the processes of all teams publish from.
+    // Delayed events are not supported. They would need additional storage on the shared server, from which the
+    // processes of all teams would publish.
     this.can = { ...can, schedule: false };
     if (!can.durable) return;
     this.queues = async () =>
@@ -74,7 +82,10 @@ export class ExternalBroker implements Broker {
       );
   }
 
-  /** Returns the queues that the driver lists for these topics if the process's own broker may list them too. */
+  /**
+   * Returns the queues that the driver lists for these topics, but only if the process's own broker is on the same
+   * server and so may list them too.
+   */
   async sharedQueues(): Promise<readonly ExternalQueueState[]> {
     return this.#options.sharesServer && this.can.durable ? await this.#listQueues() : [];
   }
@@ -85,14 +96,14 @@ export class ExternalBroker implements Broker {
     );
   }
 
-  /** Returns the driver's broker. After a failure, the next call tries again. */
+  /** Connects if necessary, and returns the driver's broker. After a failure, the next call tries again. */
   async connect(): Promise<Broker> {
     const { signal } = this.#closed;
     signal.throwIfAborted();
     this.#connecting ??= this.#options.connect(signal).catch((cause) => {
       this.#connecting = undefined;
       if (signal.aborted) throw cause;
-      // An outbox must keep its event also after a mistake in the address.
+      // Report every failure as `unavailable`, so that an outbox retains its event even if the address is wrong.
       const detail = `Check the URL of the external topic "${this.#options.firstTopic}". ${
         MuonError.from(cause).detail
       }`;
@@ -124,14 +135,14 @@ export class ExternalBroker implements Broker {
   ): Promise<Subscription> {
     return await (await this.connect()).subscribe(
       topic,
-      (delivery) => handle({ ...delivery, message: untrusted(delivery.message) }),
+      (delivery) => handle({ ...delivery, message: withoutTrustedHeaders(delivery.message) }),
       options,
     );
   }
 
   async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     for await (const stored of (await this.connect()).read!(topic, options)) {
-      yield { ...stored, message: untrusted(stored.message) };
+      yield { ...stored, message: withoutTrustedHeaders(stored.message) };
     }
   }
 
@@ -148,8 +159,11 @@ export class ExternalBroker implements Broker {
   }
 }
 
-/** The driver has set the header with the time. */
-function untrusted(message: Message): Message {
+/**
+ * Removes the headers that muon trusts from a received message. The time header stays, because the driver itself has
+ * set it.
+ */
+function withoutTrustedHeaders(message: Message): Message {
   const header = withoutHeaders(message.header, (name) => name !== TIME_HEADER && isTrustedHeader(name));
   return { ...message, header };
 }

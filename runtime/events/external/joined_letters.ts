@@ -1,5 +1,5 @@
 /**
- * The dead letters of several brokers as one list.
+ * Presents the dead letters of several brokers as one collection.
  *
  * @module
  */
@@ -10,14 +10,15 @@ import type { Broker, DeadLetter, DeadLetters, QueueState } from "../../broker/b
 import { ExternalBroker } from "./external_broker.ts";
 
 /**
- * Each external broker contributes the letters of its own topics and queues. A company's server also has the letters of
- * other teams, and several brokers of a process may be on one server.
+ * The combined dead letters of several brokers. Each external broker contributes only the dead letters of its own
+ * topics and queues. The filter is needed because a company's server also holds dead letters of other teams, and
+ * several brokers of one process may use the same server.
  */
 export class JoinedLetters implements DeadLetters {
   readonly #brokers: readonly Broker[];
   readonly #brokerOf: (topic: string) => Broker;
-  /** Where the letters are that are not on the broker of their topic. */
-  readonly #strays = new WeakMap<DeadLetter, Broker>();
+  /** For each dead letter that is not on the broker of its topic, the broker that actually holds it. */
+  readonly #actualBrokers = new WeakMap<DeadLetter, Broker>();
 
   constructor(brokers: readonly Broker[], brokerOf: (topic: string) => Broker) {
     this.#brokers = brokers;
@@ -30,67 +31,69 @@ export class JoinedLetters implements DeadLetters {
 
   get total(): number {
     return sum(
-      [...new Set(this.#brokers.map((broker) => connected(broker)?.deadLetters))].map((one) =>
-        one?.total ?? 0
+      [...new Set(this.#brokers.map((broker) => connectedBrokerOf(broker)?.deadLetters))].map((item) =>
+        item?.total ?? 0
       ),
     );
   }
 
   async refreshSize(): Promise<void> {
-    await Promise.all(this.#stores.map((letters) => letters.refreshSize?.()));
+    await Promise.all(this.#stores.map((store) => store.refreshSize?.()));
   }
 
-  async remove(letter: DeadLetter): Promise<boolean> {
-    return await this.#keeperOf(letter)?.remove(letter) ?? false;
+  async remove(deadLetter: DeadLetter): Promise<boolean> {
+    return await this.#storeOf(deadLetter)?.remove(deadLetter) ?? false;
   }
 
-  async redrive(letter: DeadLetter): Promise<void> {
-    const stray = this.#strays.get(letter);
-    if (stray !== undefined && !(stray instanceof ExternalBroker)) {
+  async redrive(deadLetter: DeadLetter): Promise<void> {
+    const actualBroker = this.#actualBrokers.get(deadLetter);
+    if (actualBroker !== undefined && !(actualBroker instanceof ExternalBroker)) {
       throw new MuonError(
         "failed_precondition",
         "it is older than its external topic, so nobody reads its queue: handle it in a process without that external topic",
         { id: "muon.broker" },
       );
     }
-    const keeper = this.#keeperOf(letter);
-    if (keeper !== undefined) return await keeper.redrive(letter);
-    throw new MuonError("not_found", `the dead letter "${letter.message.id}" is not kept`, {
+    const store = this.#storeOf(deadLetter);
+    if (store !== undefined) return await store.redrive(deadLetter);
+    throw new MuonError("not_found", `the dead letter "${deadLetter.message.id}" is not kept`, {
       id: "muon.broker",
     });
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<DeadLetter, void> {
     await Promise.all(
-      this.#brokers.map((one) => one instanceof ExternalBroker && one.can.durable && one.connect()),
+      this.#brokers.map((item) => item instanceof ExternalBroker && item.can.durable && item.connect()),
     );
     for (const broker of this.#brokers) {
       let queues: readonly QueueState[] | undefined;
-      for await (const letter of connected(broker)?.deadLetters ?? []) {
-        const owner = this.#brokerOf(letter.topic);
-        if (owner !== broker) {
-          if (placeOf(owner) === placeOf(broker)) continue;
-          // The process's own broker has letters from before a topic was external. A queue of RabbitMQ can get any topic.
+      for await (const deadLetter of connectedBrokerOf(broker)?.deadLetters ?? []) {
+        const topicBroker = this.#brokerOf(deadLetter.topic);
+        if (topicBroker !== broker) {
+          if (serverNameOf(topicBroker) === serverNameOf(broker)) continue;
+          // A dead letter can be on another broker than its topic for two reasons. The process's own broker may hold it
+          // from before the topic became external, and a RabbitMQ queue can receive any topic.
           if (broker instanceof ExternalBroker) {
             queues ??= await broker.queues?.() ?? [];
-            if (!queues.some(({ queue }) => queue === letter.queue)) continue;
+            if (!queues.some(({ queue }) => queue === deadLetter.queue)) continue;
           }
-          this.#strays.set(letter, broker);
+          this.#actualBrokers.set(deadLetter, broker);
         }
-        yield letter;
+        yield deadLetter;
       }
     }
   }
 
-  #keeperOf(letter: DeadLetter): DeadLetters | undefined {
-    return connected(this.#strays.get(letter) ?? this.#brokerOf(letter.topic))?.deadLetters;
+  #storeOf(deadLetter: DeadLetter): DeadLetters | undefined {
+    return connectedBrokerOf(this.#actualBrokers.get(deadLetter) ?? this.#brokerOf(deadLetter.topic))
+      ?.deadLetters;
   }
 
-  /** The places of letters that this process is connected to, each once. */
+  /** The dead letter stores that this process is connected to, without duplicates. */
   get #stores(): readonly DeadLetters[] {
     const stores = new Map<unknown, DeadLetters>();
     for (const broker of this.#brokers) {
-      const { name = "", address, can, deadLetters } = connected(broker) ?? {};
+      const { name = "", address, can, deadLetters } = connectedBrokerOf(broker) ?? {};
       if (deadLetters !== undefined) {
         stores.set(can?.durable ? placeName(name, address) : deadLetters, deadLetters);
       }
@@ -99,13 +102,16 @@ export class JoinedLetters implements DeadLetters {
   }
 }
 
-function connected(broker: Broker): Broker | undefined {
+function connectedBrokerOf(broker: Broker): Broker | undefined {
   return broker instanceof ExternalBroker ? broker.connected : broker;
 }
 
-/** Only a driver knows the default port, so the place is exact once the broker is connected. */
-function placeOf(broker: Broker): string {
-  const { name, address } = connected(broker) ?? broker;
+/**
+ * Returns the normalized name of a broker's server. The name is exact only once the broker is connected, because only
+ * the driver knows the default port.
+ */
+function serverNameOf(broker: Broker): string {
+  const { name, address } = connectedBrokerOf(broker) ?? broker;
   return placeName(name, address);
 }
 

@@ -1,6 +1,6 @@
 /**
- * Finds the events that topics have left on the process's own broker when they became external. No process that lists
- * those topics handles them.
+ * Finds the events that remained on the process's own broker when their topics became external. No process that lists
+ * these topics as external handles those events.
  *
  * @module
  */
@@ -13,65 +13,75 @@ import type { Platform } from "../../system/platform.ts";
 import type { ExternalBroker } from "./external_broker.ts";
 
 /** Returns the broker of an external topic. */
-type Find = (topic: string) => ExternalBroker | undefined;
+type FindExternalBroker = (topic: string) => ExternalBroker | undefined;
 
 /** The default ports of Kafka and RabbitMQ, which only their drivers add to an address. */
 const DEFAULT_PORT = /:(9092|567[12])(?=[,/]|$)/g;
 
-/** Returns what waits on `own` for the topics that `find` has a broker for. */
-export async function findLeftEvents(own: Broker, find: Find): Promise<LeftEvents> {
-  if (!own.can?.durable) return { queues: [], scheduled: [] };
-  const [all = [], scheduled = []] = await Promise.all([own.queues?.(), own.scheduled?.()]);
+/**
+ * Returns the non-empty queues and the delayed events on `ownBroker` whose topics are external, which means that `find`
+ * returns a broker for them.
+ */
+export async function findLeftEvents(ownBroker: Broker, find: FindExternalBroker): Promise<LeftEvents> {
+  if (!ownBroker.can?.durable) return { queues: [], scheduled: [] };
+  const [allQueues = [], scheduled = []] = await Promise.all([ownBroker.queues?.(), ownBroker.scheduled?.()]);
   const queues: QueueState[] = [];
-  for (const [external, some] of Map.groupBy(all, ({ topic }) => find(topic))) {
-    const filled = some.filter(({ waiting }) => waiting > 0);
-    if (external === undefined || filled.length === 0) continue;
-    // On one server, each broker may also list the queues of the other broker.
-    const shared = await external.sharedQueues();
-    const marked = shared.flatMap(({ hasDefaultName, ...state }): QueueState | QueueState[] =>
-      hasDefaultName ? state : []
-    );
-    queues.push(...marked.filter(({ waiting }) => waiting > 0));
-    queues.push(...filled.filter((state) => {
-      const isNamesake = ({ topic, queue }: QueueState): boolean =>
+  for (const [external, brokerQueues] of Map.groupBy(allQueues, ({ topic }) => find(topic))) {
+    const nonEmptyQueues = brokerQueues.filter(({ waiting }) => waiting > 0);
+    if (external === undefined || nonEmptyQueues.length === 0) continue;
+    // If both brokers use the same server, each broker may also list the queues of the other broker.
+    const sharedQueues = await external.sharedQueues();
+    const defaultNamedQueues = sharedQueues.flatMap((
+      { hasDefaultName, ...state },
+    ): QueueState | QueueState[] => hasDefaultName ? state : []);
+    queues.push(...defaultNamedQueues.filter(({ waiting }) => waiting > 0));
+    queues.push(...nonEmptyQueues.filter((state) => {
+      const hasSameName = ({ topic, queue }: QueueState): boolean =>
         topic === state.topic && queue === state.queue;
-      if (marked.some(isNamesake)) return false;
-      // If an old and a new queue have one name, the subscribers are members of the new queue.
-      const isReplaced = state.members === 0 && some.some((other) => isNamesake(other) && other.members > 0);
-      return isReplaced || !shared.some(isNamesake);
+      if (defaultNamedQueues.some(hasSameName)) return false;
+      // If an old and a new queue have the same name, the queue with consumers is the new queue. So the queue without
+      // consumers is the leftover.
+      const isReplaced = state.members === 0 &&
+        brokerQueues.some((other) => hasSameName(other) && other.members > 0);
+      return isReplaced || !sharedQueues.some(hasSameName);
     }));
   }
   return { queues, scheduled: scheduled.filter(({ topic }) => find(topic) !== undefined) };
 }
 
-/** Logs a warning for each queue, and for the timers of each topic, that {@link findLeftEvents} finds. It never throws. */
+/**
+ * Logs a warning for each queue, and for the delayed events of each topic, that {@link findLeftEvents} finds. It never
+ * throws.
+ */
 export async function warnOfLeftEvents(
-  own: Broker,
-  find: Find,
+  ownBroker: Broker,
+  find: FindExternalBroker,
   { log, files }: { readonly log: Logger; readonly files: Platform["files"] },
 ): Promise<void> {
   try {
-    // The question would create the file, which a process that has only external topics does not need.
-    if (own.name === "sqlite" && await files?.stat(own.address!) === undefined) return;
-    const { queues, scheduled } = await findLeftEvents(own, find);
-    const left = [
+    // Do not query an SQLite broker whose file does not exist. The query would create the file, which a process with
+    // only external topics does not need.
+    if (ownBroker.name === "sqlite" && await files?.stat(ownBroker.address!) === undefined) return;
+    const { queues, scheduled } = await findLeftEvents(ownBroker, find);
+    const leftovers = [
       ...queues.map(({ topic, queue, waiting }) => ({ topic, queue, events: waiting })),
       ...scheduled.map(({ topic, count }) => ({ topic, eventsForLater: count })),
     ];
-    for (const fields of left) {
+    for (const fields of leftovers) {
       log.warn(
         "events of an external topic wait on muon's own broker, and this process does not handle them; " +
           "run their subscriber without that external topic until they are handled",
-        { ...fields, broker: own.name },
+        { ...fields, broker: ownBroker.name },
       );
     }
   } catch (error) {
-    // The account may lack the right to list queues, or the process stops.
+    // This is no reason for a warning: the account may lack the permission to list queues, or the process may be
+    // stopping.
     log.debug("the own broker cannot be asked for events of external topics", { error });
   }
 }
 
-/** Returns a text that is equal for brokers on one server. */
+/** Returns a string that is the same for all brokers on one server. */
 export function serverOf({ name, address }: Pick<Broker, "name" | "address">): string {
   return placeName(name, address).replace(DEFAULT_PORT, "");
 }

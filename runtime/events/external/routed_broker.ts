@@ -18,35 +18,36 @@ import { type Destination, TopicTable } from "./table.ts";
 export interface RouteOptions {
   /** The URLs of brokers, by topic or pattern. */
   readonly urls: Readonly<Record<string, string | undefined>>;
-  /** Connects to a broker. `undefined`: the process's own broker carries all topics, as in a test. */
+  /** Connects to an external broker. If it is `undefined`, the process's own broker carries all topics, as in a test. */
   readonly connect: ((destination: Destination, signal: AbortSignal) => Promise<Connected>) | undefined;
-  /** Loads the packages that `connect` needs. @default {it needs none} */
+  /** Loads the packages that `connect` needs. @default {no package is needed} */
   readonly loadClient?: ((destination: Destination) => Promise<unknown>) | undefined;
-  /** Clock. */
+  /** The clock that timestamps the messages of external topics if the process's own broker carries them. */
   readonly clock: Pick<Clock, "wall">;
 }
 
 /**
- * Returns a broker that has the name and the abilities of `own`. Disposing it closes only the external brokers.
+ * Returns a broker that routes each topic to its external broker, and all other topics to `ownBroker`. It has the name
+ * and the abilities of `ownBroker`. Disposing it closes only the external brokers.
  *
  * @throws {TypeError} If a topic or a URL is invalid.
  */
-export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: RouteOptions): Broker {
+export function routeTopics(ownBroker: Broker, { urls, connect, loadClient, clock }: RouteOptions): Broker {
   const table = new TopicTable(urls);
-  const external = new Map(
+  const externalBrokers = new Map(
     table.destinations.map((destination): [Destination | undefined, ExternalBroker] => [
       destination,
       new ExternalBroker({
         carries: (topic) => table.find(topic) === destination,
-        sharesServer: connect === undefined || serverOf(destination) === serverOf(own),
+        sharesServer: connect === undefined || serverOf(destination) === serverOf(ownBroker),
         firstTopic: Object.keys(urls).find((topic) => table.find(topic) === destination)!,
         ...connect === undefined
           ? {
-            name: own.name,
-            address: own.address,
-            can: own.can,
+            name: ownBroker.name,
+            address: ownBroker.address,
+            can: ownBroker.can,
             clock,
-            connect: () => Promise.resolve({ part: own }),
+            connect: () => Promise.resolve({ part: ownBroker }),
           }
           : {
             ...destination,
@@ -56,13 +57,13 @@ export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: R
       }),
     ]),
   );
-  const find = (topic: string): ExternalBroker | undefined => external.get(table.find(topic));
-  const rest = withoutTopics(own, (topic) => find(topic) !== undefined);
-  const brokerOf = (topic: string): Broker => find(topic) ?? rest;
-  const all = [rest, ...external.values()];
+  const find = (topic: string): ExternalBroker | undefined => externalBrokers.get(table.find(topic));
+  const defaultBroker = withoutTopics(ownBroker, (topic) => find(topic) !== undefined);
+  const brokerOf = (topic: string): Broker => find(topic) ?? defaultBroker;
+  const allBrokers = [defaultBroker, ...externalBrokers.values()];
   const routes: Routes = {
-    own: rest,
-    external: all.slice(1),
+    own: defaultBroker,
+    external: allBrokers.slice(1),
     find,
     topicsOf: (broker) =>
       Object.keys(urls).filter((topic) => urls[topic] !== undefined && find(topic) === broker),
@@ -70,7 +71,7 @@ export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: R
       for (const topic of topics) {
         const destination = table.find(topic);
         if (destination === undefined) continue;
-        // The status is that of a failed connection to this broker.
+        // Use the same status as for a failed connection to this broker.
         await loadClient?.(destination).catch((cause) => {
           const detail = `${messageOf(cause)}. The external topic "${topic}" needs it`;
           throw new MuonError("unavailable", detail, { id: "muon.broker", cause, notProcessed: true });
@@ -78,13 +79,13 @@ export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: R
       }
     },
     lettersOf: (brokers) => new JoinedLetters(brokers, brokerOf),
-    findLeftEvents: () => findLeftEvents(own, find),
-    warnOfLeftEvents: (process) => warnOfLeftEvents(own, find, process),
+    findLeftEvents: () => findLeftEvents(ownBroker, find),
+    warnOfLeftEvents: (process) => warnOfLeftEvents(ownBroker, find, process),
   };
   return {
-    ...rest,
+    ...defaultBroker,
     ...{ [ROUTES]: routes },
-    deadLetters: routes.lettersOf(all),
+    deadLetters: routes.lettersOf(allBrokers),
     publish: (topic, message, options) => brokerOf(topic).publish(topic, message, options),
     async subscribe(topic, handle, options) {
       table.checkUndivided(topic);
@@ -95,15 +96,16 @@ export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: R
       if (broker.read !== undefined && broker.can.replay) return broker.read(topic, options);
       throw new TypeError(`Cannot read "${topic}": the ${broker.name} broker does not keep events`);
     },
-    queues: async () => (await Promise.all(all.map(async (broker) => await broker.queues?.() ?? []))).flat(),
+    queues: async () =>
+      (await Promise.all(allBrokers.map(async (broker) => await broker.queues?.() ?? []))).flat(),
     deleteQueue: async (topic, queue) => await brokerOf(topic).deleteQueue?.(topic, queue) ?? false,
     [Symbol.asyncDispose]: async () =>
       void await Promise.all(routes.external.map((broker) => broker[Symbol.asyncDispose]())),
   };
 }
 
-/** The members that a broker may have, and that do not depend on the routes. */
-const MEMBERS = [
+/** The properties and methods of a broker that the filtered view of {@link withoutTopics} passes through unchanged. */
+const PASSED_THROUGH_MEMBERS = [
   "name",
   "namespace",
   "address",
@@ -122,12 +124,17 @@ const MEMBERS = [
   Symbol.asyncDispose,
 ] as const satisfies readonly (keyof Broker)[];
 
-/** Returns a view of a broker that lists no queue of some topics. Their broker may be on the same server. */
+/**
+ * Returns a view of a broker that omits the queues of some topics. It is needed because the external broker of those
+ * topics may be on the same server.
+ */
 function withoutTopics(broker: Broker, isLeftOut: (topic: string) => boolean): Broker {
-  const members = MEMBERS.filter((name) => broker[name] !== undefined).map((name): [PropertyKey, unknown] => {
-    const member = broker[name];
-    return [name, typeof member === "function" ? member.bind(broker) : member];
-  });
+  const members = PASSED_THROUGH_MEMBERS.filter((name) => broker[name] !== undefined).map(
+    (name): [PropertyKey, unknown] => {
+      const member = broker[name];
+      return [name, typeof member === "function" ? member.bind(broker) : member];
+    },
+  );
   const view = Object.fromEntries(members) as unknown as Broker;
   if (broker.queues === undefined) return view;
   return { ...view, queues: async () => (await broker.queues!()).filter(({ topic }) => !isLeftOut(topic)) };

@@ -8,13 +8,13 @@ import { checkTopicName, isPattern } from "../../model/definition.ts";
 import { splitUrl } from "../../plugin/plugin.ts";
 import { covers, overlap } from "../../broker/patterns.ts";
 
-/** The brokers that can carry external topics. */
-const BROKERS: readonly string[] = ["kafka", "rabbitmq", "jetstream", "nats"];
+/** The kinds of broker that can carry external topics. */
+const SUPPORTED_BROKERS: readonly string[] = ["kafka", "rabbitmq", "jetstream", "nats"];
 
-/** What the names of muon's own topics begin with. */
-const OWN = "muon.";
+/** The prefix of muon's own topics. */
+const MUON_TOPIC_PREFIX = "muon.";
 
-/** Where the events of an external topic are. */
+/** The broker that carries the events of an external topic. */
 export interface Destination {
   /** The name of the broker's plugin. */
   readonly name: string;
@@ -22,17 +22,18 @@ export interface Destination {
   readonly address: string | undefined;
 }
 
-/** Finds the destination of a topic. */
+/** Maps each external topic to its broker. */
 export class TopicTable {
-  /** Each destination once. */
+  /** All destinations, without duplicates. */
   readonly destinations: readonly Destination[];
-  /** By topic or pattern. */
+  /** The destinations, by topic or pattern. */
   readonly #entries = new Map<string, Destination>();
   readonly #patterns: readonly string[];
 
   /**
    * @param urls The URLs of brokers, by topic or pattern.
-   * @throws {TypeError} If a name or a URL is invalid, or a topic has two brokers. The message has no URL.
+   * @throws {TypeError} If a name or a URL is invalid, or a topic has two brokers. The error message never contains a
+   *   URL.
    */
   constructor(urls: Readonly<Record<string, string | undefined>>) {
     const byUrl = new Map<string, Destination>();
@@ -40,11 +41,13 @@ export class TopicTable {
       if (url === undefined) continue;
       checkName(topic);
       const destination = byUrl.get(url) ?? destinationOf(topic, url);
-      const rival = this.#entries.keys().find((other) =>
+      const conflictingTopic = this.#entries.keys().find((other) =>
         this.#entries.get(other) !== destination && overlap(other, topic)
       );
-      if (rival !== undefined) {
-        throw new TypeError(`The external topics "${rival}" and "${topic}" overlap, and have different URLs`);
+      if (conflictingTopic !== undefined) {
+        throw new TypeError(
+          `The external topics "${conflictingTopic}" and "${topic}" overlap, and have different URLs`,
+        );
       }
       byUrl.set(url, destination);
       this.#entries.set(topic, destination);
@@ -53,17 +56,23 @@ export class TopicTable {
     this.#patterns = [...this.#entries.keys()].filter(isPattern);
   }
 
-  /** Returns the destination of a topic, or of all topics of a pattern; `undefined` if there is none. */
+  /**
+   * Returns the destination of a topic, or the common destination of all topics that a pattern matches. Returns
+   * `undefined` if there is no such destination.
+   */
   find(topic: string): Destination | undefined {
     const exact = this.#entries.get(topic);
-    if (exact !== undefined || typeof topic !== "string" || topic.startsWith(OWN)) return exact;
+    if (exact !== undefined || typeof topic !== "string" || topic.startsWith(MUON_TOPIC_PREFIX)) return exact;
     const pattern = this.#patterns.find((pattern) => covers(pattern, topic));
     return pattern === undefined ? undefined : this.#entries.get(pattern);
   }
 
-  /** @throws {TypeError} If only some topics of a pattern are external. A subscription has one broker, and would miss events. */
+  /**
+   * @throws {TypeError} If only some of the topics that a pattern matches are external. A subscription uses a single
+   *   broker, so it would miss the events of the other topics.
+   */
   checkUndivided(topic: string): void {
-    if (this.find(topic) !== undefined || topic.startsWith(OWN)) return;
+    if (this.find(topic) !== undefined || topic.startsWith(MUON_TOPIC_PREFIX)) return;
     const external = this.#entries.keys().find((other) => overlap(other, topic));
     if (external === undefined) return;
     throw new TypeError(
@@ -76,9 +85,9 @@ export class TopicTable {
 function checkName(topic: string): void {
   checkTopicName(topic);
   const parts = topic.split(".");
-  const isValid = (part: string, at: number): boolean =>
-    !isPattern(part) || part === "*" || part === ">" && at === parts.length - 1;
-  if (topic.startsWith(OWN)) {
+  const isValid = (part: string, index: number): boolean =>
+    !isPattern(part) || part === "*" || part === ">" && index === parts.length - 1;
+  if (topic.startsWith(MUON_TOPIC_PREFIX)) {
     throw new TypeError(`The topic "${topic}" is muon's own, and cannot be external`);
   }
   if (parts.every(isValid)) return;
@@ -89,9 +98,9 @@ function checkName(topic: string): void {
 
 function destinationOf(topic: string, url: string): Destination {
   const { name, address } = splitUrl(url);
-  if (!BROKERS.includes(name)) {
+  if (!SUPPORTED_BROKERS.includes(name)) {
     throw new TypeError(
-      `The URL of the external topic "${topic}" must begin with one of ${BROKERS.join("://, ")}://`,
+      `The URL of the external topic "${topic}" must begin with one of ${SUPPORTED_BROKERS.join("://, ")}://`,
     );
   }
   if (/[?&](format=micro|envelope=)/.test(address ?? "")) {
