@@ -1,5 +1,5 @@
 /**
- * Creates the registry, selector, transports, broker and codecs that the options choose.
+ * Creates the registry, selector, transports, broker and codecs that the options select.
  *
  * @module
  */
@@ -41,10 +41,10 @@ import { hasUnsharedFiles, spansHosts, UnsharedFiles } from "../system/unshared_
 const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
 
 /**
- * Creates all parts of a mesh or a service.
+ * Creates all components of a mesh or a service.
  *
- * @param options Options with settled choices, as `readSettings` returns them.
- * @throws {TypeError} If an address is given to something without a server, or a plugin creates the wrong object.
+ * @param options The options as `readSettings` returns them, with all choices of plugins resolved.
+ * @throws {TypeError} If an address is given for a component that has no server, or a plugin creates an invalid object.
  * @throws {StartError} If a plugin fails.
  */
 export async function assemble(
@@ -52,30 +52,31 @@ export async function assemble(
   context: PartOptions & { readonly builtIn: BuiltIn },
 ): Promise<Components> {
   const { system, builtIn, withScope } = context;
-  // Any other value is no error, as a program may have a setting of that name.
+  // Treat any value other than `true` or `1` as off and not as an error, because a program may have its own setting
+  // with this name.
   const hasPayloads = /^(?:true|1)$/i.test(system.platform.env(TRACE_PAYLOADS) ?? "");
   const recorder = new Recorder(system, hasPayloads ? new Payloads() : undefined);
-  const parts = new PartFactory(options, { ...context, record: (line) => recorder.line(line) });
-  const { log, limits } = parts;
+  const factory = new PartFactory(options, { ...context, record: (line) => recorder.line(line) });
+  const { log, limits } = factory;
   try {
     await recorder.useTelemetry(log, { hasScopes: withScope !== undefined });
-    const registry = await parts.create("registry", options.registry);
+    const registry = await factory.create("registry", options.registry);
     const codecs: Codec[] = [];
     for (const codec of options.codecs ?? []) {
       codecs.push(
-        await parts.create("codec", typeof codec === "string" ? await loadCodec(codec, limits) : codec),
+        await factory.create("codec", typeof codec === "string" ? await loadCodec(codec, limits) : codec),
       );
     }
     const balancing = {
       system,
       strategy: typeof options.selector === "string"
         ? createStrategy(options.selector, system.random)
-        : await parts.create("selector", options.selector),
+        : await factory.create("selector", options.selector),
       log,
       ...(options.ejection === undefined ? {} : { ejection: options.ejection }),
       ...(options.subset === undefined ? {} : { subset: options.subset }),
     };
-    const selector = parts.own(createSelector({
+    const selector = factory.own(createSelector({
       ...balancing,
       registry,
       filters: options.filters ?? [],
@@ -83,14 +84,16 @@ export async function assemble(
         ? [...new Set([byOwnWeight(), ...options.weights ?? []])]
         : options.weights ?? [],
     }));
-    const run = captureContext(system.platform);
-    const balanced = system.platform.lookUpHost && parts.own(
+    const runInMeshContext = captureContext(system.platform);
+    const balanced = system.platform.lookUpHost && factory.own(
       new BalancedAddresses(async () => {
         const { createNameSelector } = await importApart(loadResolvedName, system.clock);
-        // A strategy keeps its state by service, and several addresses may have the same service.
+        // Pass the strategy's name, so that each address gets its own instance. A strategy keeps its state by service,
+        // and several addresses may have the same service.
         const strategy = typeof options.selector === "string" ? options.selector : balancing.strategy;
-        // A selector outlives the call that needs it first, and must not inherit its async context.
-        return (named) => run(createNameSelector, named, { ...balancing, strategy });
+        // Create the selector in the mesh's async context. It outlives the call that first needs it, and must not
+        // inherit that call's context.
+        return (namedNode) => runInMeshContext(createNameSelector, namedNode, { ...balancing, strategy });
       }),
     );
     const broker = options.broker ?? {
@@ -101,24 +104,28 @@ export async function assemble(
       plugin: await loadPlugin(builtIn.plugins.transport[builtIn.defaults.transport]!),
       settings: { address: options.transportAddress },
     };
-    const transports = await createTransports(transport, { parts, builtIn });
-    const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
-    const routed = await withExternalTopics(made, { options, parts, context });
+    const transports = await createTransports(transport, { parts: factory, builtIn });
+    const ownBroker = await factory.create("broker", broker, { chosen: options.broker !== undefined });
+    const routedBroker = await withExternalTopics(ownBroker, { options, parts: factory, context });
     const isUnshared = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn });
     const unsharedFiles = isUnshared || spansHosts(registry)
       ? new UnsharedFiles(isUnshared ? log : undefined, system.platform)
       : undefined;
-    for (const part of [registry, made, routed, ...brokersIn(routed)]) unsharedFiles?.attachTo(part);
-    // Earlier releases in the same process keep objects with other members under other names.
+    for (const part of [registry, ownBroker, routedBroker, ...brokersIn(routedBroker)]) {
+      unsharedFiles?.attachTo(part);
+    }
+    // The key has a version, because earlier releases in the same process store objects with different members under
+    // other keys.
     const neighbours = sharedBy(
       system.clock,
       nameIn(options.namespace, "neighbours.v3"),
       () => new Neighbours(),
     );
-    let place: string | undefined;
+    let cachedBrokerName: string | undefined;
     const brokerName = (): string =>
-      place ??= made.name === "http"
-        // Its subscribers are those in the registry. Each node of a gossip names other peers.
+      cachedBrokerName ??= ownBroker.name === "http"
+        // The `http` broker is named after the registry, because its subscribers are those in the registry. A gossip
+        // registry's address is left out, because each node lists different peers.
         ? `http+${
           placeName(
             registry.name,
@@ -126,7 +133,7 @@ export async function assemble(
             options.namespace,
           )
         }`
-        : placeName(made.name, made.address ?? addressOf(broker), options.namespace);
+        : placeName(ownBroker.name, ownBroker.address ?? addressOf(broker), options.namespace);
     return {
       system,
       log,
@@ -136,11 +143,12 @@ export async function assemble(
       selector,
       balanced,
       transports,
-      broker: routed,
+      broker: routedBroker,
       brokerName,
       unsharedFiles,
-      // A program's own registry is not read for a publication.
-      findElsewhere: made.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
+      // Do not search a custom registry for subscribers on other brokers: publishing an event must not read a program's
+      // own registry.
+      findElsewhere: ownBroker.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
         ? undefined
         : finderOfOthers(registry, { clock: system.clock, brokerName }),
       codecs: createCodecs(codecs, limits, createPacker),
@@ -151,43 +159,43 @@ export async function assemble(
           (await import("../transport/memory/memory.ts")).createMemoryTransport({ system, limits }),
       },
       compatibility: (from) => new Compatibility(from),
-      owned: parts.owned,
+      owned: factory.owned,
     };
   } catch (error) {
-    for (const further of await closeAll(parts.owned.toReversed())) {
-      log.warn("failed while closing", { error: further });
+    for (const closeError of await closeAll(factory.owned.toReversed())) {
+      log.warn("failed while closing", { error: closeError });
     }
     throw error;
   }
 }
 
-/** Returns the broker for all topics: `own` itself, unless the options list external topics. */
+/** Returns the broker for all topics. That is `ownBroker` itself, unless the options list external topics. */
 async function withExternalTopics(
-  own: Broker,
-  { options: { externalTopics: urls = {}, sandbox }, parts, context }: {
+  ownBroker: Broker,
+  { options: { externalTopics: urls = {}, sandbox }, parts: factory, context }: {
     readonly options: MeshOptions;
     readonly parts: PartFactory;
     readonly context: PartOptions & { readonly builtIn: BuiltIn };
   },
 ): Promise<Broker> {
-  if (Object.keys(urls).length === 0) return own;
+  if (Object.keys(urls).length === 0) return ownBroker;
   const { system: { clock, platform }, builtIn, origins = new Origins() } = context;
   const { routeTopics } = await importApart(() => import("../events/external/routed_broker.ts"), clock);
   const external: External = {};
-  // A connection outlives the call that needs it first.
-  const run = captureContext(platform);
+  // Connect in the mesh's async context, because a connection outlives the call that first needs it.
+  const runInMeshContext = captureContext(platform);
   const connect: RouteOptions["connect"] = ({ name, address }, signal) =>
-    run(async () => {
+    runInMeshContext(async () => {
       const plugin = await loadPlugin(builtIn.plugins.broker[name]!);
       const settings = { address, [EXTERNAL]: external };
-      return await parts.open({ plugin, settings } as ConfiguredPlugin<"broker">, { chosen: true, signal });
+      return await factory.open({ plugin, settings } as ConfiguredPlugin<"broker">, { chosen: true, signal });
     });
   const loadClient: RouteOptions["loadClient"] = ({ name, address }) =>
     importApart(async () => await builtIn.clientLoaders?.[name]?.({ address, platform }), clock);
   const isTest = sandbox !== undefined || platform.runtime === "virtual";
   try {
-    return parts.own(
-      routeTopics(own, { urls, clock, ...isTest ? { connect: undefined } : { connect, loadClient } }),
+    return factory.own(
+      routeTopics(ownBroker, { urls, clock, ...isTest ? { connect: undefined } : { connect, loadClient } }),
     );
   } catch (error) {
     throw origins.wrong(["externalTopics"], messageOf(error));
@@ -198,17 +206,23 @@ function addressOf(choice: unknown): string | undefined {
   return isConfigured(choice) ? choice.settings.address as string | undefined : undefined;
 }
 
-/** Creates the chosen transport. If it can share the service's port, the others that can are created as well. */
+/**
+ * Creates the selected transport. If that transport can share the service's port, all other transports that can share
+ * the port are created as well.
+ */
 async function createTransports(
   choice: unknown,
-  { parts, builtIn: { plugins, sharedPort } }: { readonly parts: PartFactory; readonly builtIn: BuiltIn },
+  { parts: factory, builtIn: { plugins, sharedPort } }: {
+    readonly parts: PartFactory;
+    readonly builtIn: BuiltIn;
+  },
 ): Promise<readonly Transport[]> {
-  const first = parts.create("transport", choice);
+  const selected = factory.create("transport", choice);
   const name = isConfigured(choice) ? choice.plugin.name : "";
-  if (!sharedPort.includes(name)) return [await first];
-  const others = sharedPort.filter((other) => other !== name).map(async (other) => {
+  if (!sharedPort.includes(name)) return [await selected];
+  const otherTransports = sharedPort.filter((other) => other !== name).map(async (other) => {
     const plugin = await loadPlugin(plugins.transport[other]!);
-    return await parts.create("transport", { plugin, settings: {} }, { chosen: false });
+    return await factory.create("transport", { plugin, settings: {} }, { chosen: false });
   });
-  return await Promise.all([first, ...others]);
+  return await Promise.all([selected, ...otherTransports]);
 }

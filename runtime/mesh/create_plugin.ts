@@ -1,5 +1,5 @@
 /**
- * Creates the implementation of a plugin, and checks it, because plugins may be third-party code.
+ * Creates the implementation of a plugin, and validates it, because plugins may be third-party code.
  *
  * @module
  */
@@ -24,12 +24,12 @@ import { type Deadline, deadlineAfterLoads, deadlineIn, until } from "./phases.t
 /** How long a plugin may take to create its implementation, in ms. */
 const CREATE_TIMEOUT = 30_000;
 /** How long to wait before a warning says that the plugin is still starting, in ms. */
-const CREATE_SILENCE = 3_000;
+const SLOW_START_WARNING_DELAY = 3_000;
 /** How long a plugin's implementation may take to close, in ms. */
 const CLOSE_TIMEOUT = 5_000;
 
 /** Properties that an implementation of each kind must have, in addition to its methods. */
-const MEMBERS: Readonly<Record<PluginKind, readonly string[]>> = {
+const REQUIRED_PROPERTIES: Readonly<Record<PluginKind, readonly string[]>> = {
   registry: ["name"],
   broker: ["name", "can"],
   transport: ["name"],
@@ -40,13 +40,16 @@ const MEMBERS: Readonly<Record<PluginKind, readonly string[]>> = {
   auth: [],
 };
 
-/** The kinds that hold what a namespace separates. */
-const SEPARATED: readonly PluginKind[] = ["registry", "broker", "kv", "db"];
+/** The kinds of plugin whose data must be separated by namespace. */
+const NAMESPACED_KINDS: readonly PluginKind[] = ["registry", "broker", "kv", "db"];
 
-/** For a process that only makes calls. */
-const UNREACHABLE: Advertised = { address: () => undefined, secure: false, cors: [] };
+/** The `advertised` value for a process that only makes calls, and so has no address at which it can be reached. */
+const NOT_ADVERTISED: Advertised = { address: () => undefined, secure: false, cors: [] };
 
-/** What plugins are created with, in addition to their own options. `signal` ends the wait for them. */
+/**
+ * The dependencies that plugins are created with, in addition to their own options. `signal` aborts the wait for a
+ * plugin.
+ */
 export type PartContext =
   & Pick<PluginContext, "system" | "log" | "tls" | "limits">
   & Partial<
@@ -65,7 +68,7 @@ export type PartContext =
   >
   & {
     readonly signal?: AbortSignal | undefined;
-    /** Methods that the implementation must have. @default {those of its kind} */
+    /** The methods that the implementation must have. @default {the methods that its kind of plugin requires} */
     readonly methods?: readonly string[];
   };
 
@@ -73,7 +76,7 @@ export type PartContext =
 export interface Created<K extends PluginKind> {
   /** The implementation. */
   readonly part: PluginKinds[K];
-  /** Closes it. Waits for 5 seconds at most. */
+  /** Closes the implementation when it is disposed. Waits for 5 seconds at most. */
   readonly closing: AsyncDisposable;
 }
 
@@ -81,20 +84,24 @@ export interface Created<K extends PluginKind> {
  * Creates a plugin's implementation.
  *
  * @param configured The plugin and its options.
- * @param using What plugins are created with. `signal` ends the wait.
- * @throws {StartError} If the plugin throws, takes longer than 30 seconds, or cannot keep the namespace apart.
- * @throws {TypeError} That names the members that the implementation lacks.
+ * @param partContext The dependencies that the plugin is created with. Its `signal` aborts the wait.
+ * @throws {StartError} If the plugin throws, takes longer than 30 seconds, or does not support namespaces although a
+ *   namespace is set.
+ * @throws {TypeError} If the implementation lacks required members. The message names them.
  */
 export async function createPart<K extends PluginKind>(
   { plugin, settings }: ConfiguredPlugin<K>,
-  using: PartContext,
+  partContext: PartContext,
 ): Promise<Created<K>> {
-  const { signal, methods = METHODS[plugin.kind], ...given } = using;
-  const { log, system: { clock } } = given;
-  const what = `The ${plugin.kind} plugin "${plugin.name}"`;
-  if (given.namespace !== undefined && plugin.namespaces !== true && SEPARATED.includes(plugin.kind)) {
+  const { signal, methods = METHODS[plugin.kind], ...dependencies } = partContext;
+  const { log, system: { clock } } = dependencies;
+  const pluginLabel = `The ${plugin.kind} plugin "${plugin.name}"`;
+  if (
+    dependencies.namespace !== undefined && plugin.namespaces !== true &&
+    NAMESPACED_KINDS.includes(plugin.kind)
+  ) {
     throw new StartError(
-      `${what} does not keep namespaces apart, and the namespace is "${given.namespace}": choose another, or leave ` +
+      `${pluginLabel} does not keep namespaces apart, and the namespace is "${dependencies.namespace}": choose another, or leave ` +
         "out the namespace. A plugin that does says namespaces: true",
     );
   }
@@ -102,105 +109,118 @@ export async function createPart<K extends PluginKind>(
   const context = {
     registry: undefined,
     caller: undefined,
-    advertised: UNREACHABLE,
+    advertised: NOT_ADVERTISED,
     codecs: [],
     chosen: true,
-    ...given,
+    ...dependencies,
     address,
     options,
   } as PluginContext;
-  const close = (part: unknown) => closerOf(part, { what, using })[Symbol.asyncDispose]();
+  const close = (implementation: unknown) =>
+    closerOf(implementation, { what: pluginLabel, using: partContext })[Symbol.asyncDispose]();
   let deadline: Deadline | undefined;
-  let silence: Timer | undefined;
-  let part: PluginKinds[K];
+  let warningTimer: Timer | undefined;
+  let implementation: PluginKinds[K];
   try {
     signal?.throwIfAborted();
     const creating = plugin.create(context as never);
-    // On the edge, each request creates its parts, and most of them need no timers.
-    if (!isPromise(creating)) part = creating as PluginKinds[K];
+    // Start no timers if the plugin is created synchronously, as most plugins are. That matters on the edge, where each
+    // request creates its components.
+    if (!isPromise(creating)) implementation = creating as PluginKinds[K];
     else {
       deadline = deadlineAfterLoads(clock, CREATE_TIMEOUT);
-      silence = clock.after(
-        CREATE_SILENCE,
-        () => log.warn(`still waiting for ${what.replace("The", "the")} to start`),
+      warningTimer = clock.after(
+        SLOW_START_WARNING_DELAY,
+        () => log.warn(`still waiting for ${pluginLabel.replace("The", "the")} to start`),
       );
-      const ended = signal === undefined ? deadline.signal : AbortSignal.any([signal, deadline.signal]);
-      part = await until(ended, Promise.resolve(creating), close) as PluginKinds[K];
+      const abortSignal = signal === undefined ? deadline.signal : AbortSignal.any([signal, deadline.signal]);
+      implementation = await until(abortSignal, Promise.resolve(creating), close) as PluginKinds[K];
     }
   } catch (cause) {
     if (signal?.aborted) throw signal.reason;
     if (deadline?.signal.aborted) {
-      throw new StartError(`${what} did not start within ${CREATE_TIMEOUT / 1_000} seconds`);
+      throw new StartError(`${pluginLabel} did not start within ${CREATE_TIMEOUT / 1_000} seconds`);
     }
     log.debug("plugin failed to start", { plugin: plugin.name, error: cause });
-    // Deno KV's error begins with its cure.
+    // Rethrow this error of the Deno KV registry without a prefix, because its message already begins with the fix.
     if (cause instanceof MuonError && cause.cause instanceof PackageError && plugin.kind === "registry") {
       throw cause;
     }
-    throw new StartError(`${what} failed to start: ${messageOf(cause)}`, { cause });
+    throw new StartError(`${pluginLabel} failed to start: ${messageOf(cause)}`, { cause });
   } finally {
     deadline?.[Symbol.dispose]();
-    silence?.cancel();
+    warningTimer?.cancel();
   }
-  const missing = missingOf(plugin.kind, part, methods);
+  const missing = missingMembersOf(plugin.kind, implementation, methods);
   if (missing.length > 0) {
-    await close(part);
-    throw new TypeError(`${what} created an object without ${missing.join(", ")}`);
+    await close(implementation);
+    throw new TypeError(`${pluginLabel} created an object without ${missing.join(", ")}`);
   }
-  if (given.namespace !== undefined && (plugin.kind === "registry" || plugin.kind === "broker")) {
-    // For messages, and so that it can be passed to another service in code.
-    Reflect.set(part, "namespace", given.namespace);
+  if (dependencies.namespace !== undefined && (plugin.kind === "registry" || plugin.kind === "broker")) {
+    // Record the namespace on the object. Error messages use it, and it allows the object to be passed to another
+    // service in code.
+    Reflect.set(implementation, "namespace", dependencies.namespace);
   }
-  return { part, closing: closerOf(part, { what, using }) };
+  return {
+    part: implementation,
+    closing: closerOf(implementation, { what: pluginLabel, using: partContext }),
+  };
 }
 
 /**
- * Checks a registry or broker that was passed in code. It exists already, so it cannot be told the namespace.
+ * Checks that a registry or broker that was passed in code is in the right namespace. The object already exists, so
+ * muon cannot configure its namespace.
  *
- * @throws {StartError} If a namespace is set, and the object does not say that it is in it.
+ * @throws {StartError} If a namespace is set, and the object's property `namespace` has a different value.
  */
 export function checkNamespaceOf(
-  part: { readonly name: string; readonly namespace?: string | undefined },
+  implementation: { readonly name: string; readonly namespace?: string | undefined },
   namespace: string | undefined,
 ): void {
-  if (namespace === undefined || part.namespace === namespace) return;
+  if (namespace === undefined || implementation.namespace === namespace) return;
   throw new StartError(
-    `The object "${part.name}" that is passed in code is not in the namespace "${namespace}": pass a name or a ` +
+    `The object "${implementation.name}" that is passed in code is not in the namespace "${namespace}": pass a name or a ` +
       "plugin, or an object that keeps to that namespace and has it as its property namespace",
   );
 }
 
-function missingOf(kind: PluginKind, part: unknown, methods: readonly string[]): readonly string[] {
-  const has = Object(part) as Readonly<Record<string | symbol, unknown>>;
+function missingMembersOf(
+  kind: PluginKind,
+  implementation: unknown,
+  methods: readonly string[],
+): readonly string[] {
+  const members = Object(implementation) as Readonly<Record<string | symbol, unknown>>;
   const missing = [
-    ...MEMBERS[kind].filter((name) => has[name] === undefined),
-    ...methods.filter((name) => typeof has[name] !== "function"),
+    ...REQUIRED_PROPERTIES[kind].filter((name) => members[name] === undefined),
+    ...methods.filter((name) => typeof members[name] !== "function"),
   ];
-  const closes = kind === "registry" || kind === "broker";
-  if (closes && typeof has[Symbol.asyncDispose] !== "function") missing.push("[Symbol.asyncDispose]");
+  const mustBeDisposable = kind === "registry" || kind === "broker";
+  if (mustBeDisposable && typeof members[Symbol.asyncDispose] !== "function") {
+    missing.push("[Symbol.asyncDispose]");
+  }
   return missing;
 }
 
 function closerOf(
-  part: unknown,
-  { what, using }: {
+  implementation: unknown,
+  { what: pluginLabel, using: partContext }: {
     readonly what: string;
     readonly using: { readonly system: System; readonly log: Logger };
   },
 ): AsyncDisposable {
   return {
     async [Symbol.asyncDispose]() {
-      using deadline = deadlineIn(using.system.clock, CLOSE_TIMEOUT);
+      using deadline = deadlineIn(partContext.system.clock, CLOSE_TIMEOUT);
       const closing = Promise.resolve().then(() =>
-        (part as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
+        (implementation as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
       );
       try {
         await until(deadline.signal, closing);
       } catch (error) {
-        const failed = deadline.signal.aborted
+        const closeError = deadline.signal.aborted
           ? new MuonError("deadline_exceeded", `it took longer than ${CLOSE_TIMEOUT / 1_000} seconds`)
           : error;
-        using.log.warn(`${what} failed to close`, { error: failed });
+        partContext.log.warn(`${pluginLabel} failed to close`, { error: closeError });
       }
     },
   };

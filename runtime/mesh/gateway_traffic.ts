@@ -1,6 +1,6 @@
 /**
- * The calls of the gateways in this process. The mesh of a gateway has no node that tools could ask, so a service with
- * routes of its own, which can mount the gateway, reports these calls.
+ * Collects the call statistics of the gateways in this process. A gateway's mesh has no node that tools could query. So
+ * these calls are reported by a service that has its own routes, because such a service can mount the gateway.
  *
  * @module
  */
@@ -8,23 +8,29 @@
 import type { Traffic } from "../server/debug.ts";
 import type { Mesh } from "./mesh.ts";
 
-type Outgoing = Pick<Traffic, "calls" | "published">;
+type OutgoingTraffic = Pick<Traffic, "calls" | "published">;
 
-/** Only a mesh of `connect` has `traffic`. A service that is used as a mesh reports its calls already. */
-type CountingMesh = Mesh & { readonly traffic?: Outgoing };
+/**
+ * A mesh that may count its traffic. Only a mesh from `connect` has `traffic`. A service that is used as a mesh already
+ * reports its own calls.
+ */
+type CountingMesh = Mesh & { readonly traffic?: OutgoingTraffic };
 
 const gateways = new Set<{ readonly mesh: CountingMesh }>();
 
-/** Reports the calls and events of a gateway's mesh, until the result is disposed. */
+/** Includes the calls and events of a gateway's mesh in the reports of this process, until the result is disposed. */
 export function reportGateway(mesh: Mesh): Disposable {
   const gateway = { mesh };
   gateways.add(gateway);
   return { [Symbol.dispose]: () => void gateways.delete(gateway) };
 }
 
-/** Returns the calls and events of a service's mesh, followed by those of the gateways. */
-export function trafficWithGateways(own: CountingMesh): Outgoing {
-  const meshes = new Set([own, ...Array.from(gateways, ({ mesh }) => mesh)]);
-  const all = Array.from(meshes, ({ traffic }) => traffic).filter((traffic) => traffic !== undefined);
-  return { calls: all.flatMap(({ calls }) => calls), published: all.flatMap(({ published }) => published) };
+/** Returns the call and event statistics of a service's mesh, followed by the statistics of all gateways. */
+export function trafficWithGateways(serviceMesh: CountingMesh): OutgoingTraffic {
+  const meshes = new Set([serviceMesh, ...Array.from(gateways, ({ mesh }) => mesh)]);
+  const traffics = Array.from(meshes, ({ traffic }) => traffic).filter((traffic) => traffic !== undefined);
+  return {
+    calls: traffics.flatMap(({ calls }) => calls),
+    published: traffics.flatMap(({ published }) => published),
+  };
 }

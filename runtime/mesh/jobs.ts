@@ -1,5 +1,5 @@
 /**
- * Runs the jobs of a service, each run with a context and a trace of its own.
+ * Runs the jobs of a service. Each run has its own context and its own trace.
  *
  * @module
  */
@@ -27,31 +27,34 @@ import { scoped } from "../system/scopes.ts";
 export interface JobsOptions {
   /** Clock, random numbers and platform. */
   readonly system: System;
-  /** The parts of the mesh. */
+  /** The components of the mesh. */
   readonly components: Components;
-  /** Definitions and the objects that implement them. */
+  /** The service definitions, with the objects that implement them. */
   readonly handled: readonly Handled[];
   /** Makes the calls of the jobs, and opens their resources. */
   readonly mesh: MeshCore;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
-  /** Gets the counts of each job. */
+  /** The list to which the statistics of each job are appended. */
   readonly stats: JobStats[];
-  /** As {@link Job.isLeftToOthers}. */
+  /** Implements {@link Job.isLeftToOthers} for a job of a service. */
   readonly isLeftToOthers: (service: ServiceDefinition, job: JobDefinition) => Promise<boolean>;
 }
 
 /** Counts the runs of a job on this node. */
 export interface JobStats {
-  /** Its service and method. */
+  /** The job's service and method. */
   readonly labels: Readonly<Record<"service" | "method", string>>;
-  /** As {@link Job.name}. */
+  /** The job's name, the same as {@link Job.name}. */
   readonly name: string;
-  /** Its runs by status. */
+  /** The number of the job's runs, by status. */
   readonly runs: CallStats;
-  /** Its last run: when it ended, in ms since the epoch, and `ok` or the status of its error. @default {none} */
+  /**
+   * The job's last run: when it ended, in ms since the epoch, and `ok` or the status of its error.
+   * @default {the job has not run}
+   */
   last?: { readonly time: number; readonly status: string };
-  /** When its last successful run ended, in ms since the epoch. @default {none has succeeded} */
+  /** When the job's last successful run ended, in ms since the epoch. @default {no run has succeeded} */
   lastSuccess?: number;
 }
 
@@ -74,13 +77,13 @@ export function jobMetrics(jobs: readonly JobStats[]): string {
 export async function runJobs(options: JobsOptions): Promise<void> {
   const { handled, mesh, components: { log } } = options;
   await Promise.all(
-    handled.flatMap((one) =>
-      (one.definition.jobs ?? []).map(async (job) => {
-        const name = `${one.definition.name}/${storedNameOf(job)}`;
+    handled.flatMap((service) =>
+      (service.definition.jobs ?? []).map(async (job) => {
+        const name = `${service.definition.name}/${storedNameOf(job)}`;
         try {
           await mesh.use(job.scheduler).schedule({
-            ...hostedJob(one, job, options),
-            isLeftToOthers: () => options.isLeftToOthers(one.definition, job),
+            ...hostedJob(service, job, options),
+            isLeftToOthers: () => options.isLeftToOthers(service.definition, job),
           });
         } catch (error) {
           log.error("a job is no longer scheduled on this node", { job: name, error });
@@ -90,40 +93,40 @@ export async function runJobs(options: JobsOptions): Promise<void> {
   );
 }
 
-/** What a run of a job needs. */
+/** The dependencies for running a job. */
 export interface RunnerOptions extends Pick<JobsOptions, "system" | "stopping" | "stats"> {
-  /** Makes its calls, and opens its resources. */
+  /** Makes the job's calls, and opens its resources. */
   readonly mesh: Outgoing;
-  /** Log it, record it, and open its scope. */
+  /** The components that log a run, record its span, and open its scope. */
   readonly components: Pick<Components, "log" | "recorder" | "inScope">;
 }
 
-/** What a scheduler needs to create contexts itself, as a workflow does for each step. */
+/** What a scheduler needs in order to create handler contexts itself, as a workflow does for each step. */
 export interface JobHost {
   /** The service that has the job. */
   readonly service: ServiceDefinition;
-  /** The method of the job. */
+  /** The handler method that implements the job. */
   readonly method: (input: unknown, context: Context) => unknown;
-  /** What a context needs. */
+  /** The dependencies of a handler's context. */
   readonly server: ServerCallHost;
   /** Records spans. */
   readonly recorder: Recorder | undefined;
-  /** As {@link Components.inScope}. */
+  /** Runs a function in the scope of the service's option `withScope`. See {@link Components.inScope}. */
   readonly inScope?: RunInContext | undefined;
 }
 
 /** A job as muon passes it to its scheduler. */
 export interface HostedJob extends Job {
-  /** For schedulers that do not use `run`. */
+  /** The internals of the job, for schedulers that create contexts themselves instead of calling `run`. */
   readonly host: JobHost;
-  /** As {@link Job.run}. `ended` gets the whole result. */
+  /** Runs the job once, like {@link Job.run}. The callback `ended` receives the full result, and not only the status. */
   run(
     input: unknown,
     options: Parameters<Job["run"]>[1] & { readonly ended?: (result: JobResult) => void },
   ): Promise<string>;
 }
 
-/** Returns a job of a running service. */
+/** Creates the object through which a scheduler runs one job of a running service. */
 export function hostedJob(
   { definition, implementation }: Handled,
   job: JobDefinition,
@@ -150,12 +153,12 @@ export function hostedJob(
     name,
     stopping,
     host,
-    run: scoped(inScope, runner(host, member, stats)),
+    run: scoped(inScope, createRunner(host, member, stats)),
   };
 }
 
 /** Returns the function that runs a job. */
-function runner(
+function createRunner(
   { service: definition, method, server, recorder }: JobHost,
   member: string,
   stats: JobStats,
@@ -170,11 +173,11 @@ function runner(
       metadata: Metadata.EMPTY,
       carrier: { peer: { address: "scheduler" }, signal, deadline },
     });
-    const what = { kind: "server", service: definition.name, endpoint: member } as const;
-    const span = call.span = recorder?.samples() ? recorder.open(what, undefined) : undefined;
+    const spanStart = { kind: "server", service: definition.name, endpoint: member } as const;
+    const span = call.span = recorder?.samples() ? recorder.open(spanStart, undefined) : undefined;
     const began = clock.now();
     const work = async () => await method(input, call);
-    let end: SpanEnd = {};
+    let spanEnd: SpanEnd = {};
     let thrown: unknown;
     try {
       await untilAborted(span?.within?.(work) ?? work(), signal);
@@ -184,18 +187,20 @@ function runner(
     } catch (error) {
       const { status, detail } = MuonError.from(error);
       stats.runs.fail(status);
-      end = { status, detail };
+      spanEnd = { status, detail };
       thrown = error;
       call.log.error("job failed", { error });
-      if (span === undefined) recorder?.keep({ ...what, ...end, ms: clock.now() - began }, call.traceparent);
+      if (span === undefined) {
+        recorder?.keep({ ...spanStart, ...spanEnd, ms: clock.now() - began }, call.traceparent);
+      }
     }
-    stats.last = { time: clock.wall(), status: end.status ?? "ok" };
-    span?.end(end, thrown);
+    stats.last = { time: clock.wall(), status: spanEnd.status ?? "ok" };
+    span?.end(spanEnd, thrown);
     ended?.({
-      status: end.status ?? "ok",
-      detail: end.detail && redactError(end.detail),
+      status: spanEnd.status ?? "ok",
+      detail: spanEnd.detail && redactError(spanEnd.detail),
       trace: call.traceId,
     });
-    return end.status ?? "ok";
+    return spanEnd.status ?? "ok";
   };
 }

@@ -9,7 +9,7 @@ import type { Caller } from "../model/context.ts";
 import type { Registry } from "../registry/registry.ts";
 
 /**
- * Calls services and publishes events. Disposing it ends calls in progress and closes its connections.
+ * Calls services and publishes events. Disposing the mesh ends the calls in progress and closes its connections.
  *
  * @example
  * ```ts
@@ -21,10 +21,11 @@ export interface Mesh extends Caller, AsyncDisposable {
   /** The registry in use. */
   readonly registry: Registry;
   /**
-   * Events that no handler could process. You can read them, delete them, and deliver them again. The broker `sqlite`
-   * keeps those of all processes, `http` and `memory` only those of this process.
+   * The events that no handler could process. You can read them, delete them, and deliver them again. With the broker
+   * `sqlite`, these are the dead letters of all processes. With `http` and `memory`, they are only the dead letters of
+   * this process.
    *
-   * @throws {MuonError} `unimplemented`, if the broker does not keep them.
+   * @throws {MuonError} `unimplemented`, if the broker does not store dead letters.
    *
    * @example
    * ```ts

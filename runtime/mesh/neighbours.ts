@@ -1,6 +1,7 @@
 /**
- * Calls between services of one process, without the network. Other processes cannot reach services that are stopping, but
- * one may need another to finish its work. Started services are called in this way if the registry does not know them.
+ * Calls between services of the same process ("neighbours"), without the network. They are used in two cases. A
+ * stopping service can no longer be reached through the network, but another stopping service may need it to finish its
+ * work. And a started service is called in this way if the registry does not list it.
  *
  * @module
  */
@@ -15,15 +16,18 @@ import type { System } from "../system/platform.ts";
 import type { CallHandler, Connection, Listener, Transport } from "../transport/transport.ts";
 import { until } from "./phases.ts";
 
-/** Work for other processes. When a process stops, it finishes calls first, then events. */
+/**
+ * The kinds of work that a process does for other processes. When a process stops, it finishes calls first, and then
+ * events.
+ */
 export type Work = "calls" | "events";
 
-/** A handler may publish an event whose handler publishes the next. A stop waits for at most this many in a row. */
-const CHAIN = 3;
+/** The longest chain of events that a shutdown waits for, where the handler of each event publishes the next event. */
+const MAX_EVENT_CHAIN = 3;
 
-/** The services of a process. */
+/** All services of a process, grouped into started and stopping services. */
 export class Neighbours {
-  /** The services that listen or are about to, and have not begun to stop. */
+  /** The services that are listening or about to listen, and have not begun to stop. */
   readonly started: Set<Neighbour> = new Set();
   readonly #stopping = new Set<Neighbour>();
 
@@ -32,7 +36,7 @@ export class Neighbours {
     return this.#stopping;
   }
 
-  /** Notes that a service has begun to stop. */
+  /** Records that a service has begun to stop. */
   add(neighbour: Neighbour): void {
     this.started.delete(neighbour);
     this.#stopping.add(neighbour);
@@ -48,26 +52,29 @@ export class Neighbours {
 export interface NeighbourOptions {
   /** All services of the process. */
   readonly neighbours: Neighbours;
-  /** The parts of its own mesh. */
+  /** The components of this service's own mesh. */
   readonly components: { readonly system: System; readonly registry: Registry; readonly selector: Selector };
   /** Returns the transport for calls within the process. */
   readonly transport: () => Promise<Transport>;
-  /** Handles the calls. */
+  /** Handles the calls that arrive from other services of the process. */
   readonly accept: CallHandler;
-  /** Returns the records of the services. */
+  /** Returns the registry records of the services that this neighbour serves. */
   readonly records: () => readonly ServiceRecord[];
-  /** Filters of the mesh. They also apply to its calls to neighbours. */
+  /** The node filters of this service's mesh. They also apply to the mesh's calls to neighbours. */
   readonly filters: readonly Filter[];
-  /** Event handlers in progress. */
+  /** The promises of this service's event handlers that are in progress. */
   readonly handling: ReadonlySet<Promise<unknown>>;
 }
 
-/** The services of one `createService`, as the others in its process call them. Those may be of another copy of muon, so they read no private field. */
+/**
+ * The services of one `createService` call, as seen by the other services in the same process. Those services may use
+ * another copy of muon, so they must not read private fields of this class.
+ */
 export class Neighbour implements AsyncDisposable {
   readonly #options: NeighbourOptions;
-  /** Until the end of its start, only its own mesh may call it. */
+  /** Whether the service is still starting. Until its start has finished, only its own mesh may call it. */
   isStarting = true;
-  /** Resolves for each kind of work when that is finished. */
+  /** For each kind of work, a promise that resolves when this service has finished that work during its shutdown. */
   readonly progress: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
     calls: Promise.withResolvers(),
     events: Promise.withResolvers(),
@@ -80,22 +87,25 @@ export class Neighbour implements AsyncDisposable {
     this.#options = options;
   }
 
-  /** The parts of its own mesh. */
+  /** The components of this service's own mesh. */
   get components(): NeighbourOptions["components"] {
     return this.#options.components;
   }
 
-  /** Its event handlers in progress. */
+  /** The promises of this service's event handlers that are in progress. */
   get handling(): NeighbourOptions["handling"] {
     return this.#options.handling;
   }
 
-  /** Whether it has a service of this name. */
+  /** Whether this neighbour serves a service with this name. */
   serves(service: string): boolean {
     return this.#options.records().some(({ name }) => name === service);
   }
 
-  /** Finds a stopping service of this process for a call; `undefined`: the call is load balanced as usual. */
+  /**
+   * Finds a stopping service of this process that can take a call. Returns `undefined` if there is none, and the call
+   * is then load balanced as usual.
+   */
   pick(call: PickContext): NearPick | undefined {
     for (const neighbour of this.#options.neighbours.stopping) {
       const pick = neighbour.offer(call, this.#options.filters);
@@ -105,9 +115,9 @@ export class Neighbour implements AsyncDisposable {
   }
 
   /**
-   * Returns its node, if that can take a call.
+   * Returns this neighbour's node if it can take a call, and otherwise `undefined`.
    *
-   * @param filters Those of the caller's mesh.
+   * @param filters The node filters of the caller's mesh.
    */
   offer(call: PickContext, filters: readonly Filter[]): NearPick | undefined {
     const service = this.#options.records().find(({ name }) => name === call.service);
@@ -119,28 +129,34 @@ export class Neighbour implements AsyncDisposable {
     return { candidate, done() {}, connection: () => this.#connect() };
   }
 
-  /** Reports finished work. Resolves when all stopping services have finished theirs, or the signal is aborted. */
+  /**
+   * Reports that this service has finished one kind of work. Resolves when all stopping services have finished that
+   * kind of work, or when the signal is aborted.
+   */
   async finished(work: Work, signal: AbortSignal): Promise<void> {
     this.progress[work].resolve();
-    const all = [...this.#options.neighbours.stopping].map((neighbour) => neighbour.progress[work].promise);
-    await until(signal, Promise.all(all)).catch(() => {});
+    const pending = [...this.#options.neighbours.stopping].map((neighbour) =>
+      neighbour.progress[work].promise
+    );
+    await until(signal, Promise.all(pending)).catch(() => {});
   }
 
   /**
-   * Resolves when the event handlers in progress in all stopping services are done, and those of the events they
-   * published, or when the signal is aborted. Does not wait for events that other processes publish meanwhile.
+   * Waits for the running event handlers of all stopping services, and for the handlers of the events that they
+   * publish. Also resolves when the signal is aborted. It does not wait for events that other processes publish in the
+   * meantime.
    */
   async handled(signal: AbortSignal): Promise<void> {
-    for (let i = 0; i < CHAIN && !signal.aborted; i++) {
-      const all = [...this.#options.neighbours.stopping].flatMap((
+    for (let i = 0; i < MAX_EVENT_CHAIN && !signal.aborted; i++) {
+      const pending = [...this.#options.neighbours.stopping].flatMap((
         neighbour,
       ) => [...neighbour.handling]);
-      if (all.length === 0) return;
-      await until(signal, Promise.allSettled(all)).catch(() => {});
+      if (pending.length === 0) return;
+      await until(signal, Promise.allSettled(pending)).catch(() => {});
     }
   }
 
-  /** Waits until the calls of neighbours are finished, or the signal is aborted. */
+  /** Waits until the calls from other services of this process have finished, or the signal is aborted. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#options.neighbours.delete(this);
     await (await this.#listener)?.drain(signal);
@@ -153,7 +169,10 @@ export class Neighbour implements AsyncDisposable {
     await (await this.#listener)?.[Symbol.asyncDispose]();
   }
 
-  /** Opens the connection at the first call, as most services need none, and again if it has ended. */
+  /**
+   * Returns the in-process connection to this service. It is opened only at the first call, because most services never
+   * need it, and is opened again if it has ended.
+   */
   async #connect(): Promise<Connection> {
     const opening = this.#connection ??= this.#dial();
     const connection = await opening;

@@ -1,5 +1,5 @@
 /**
- * What muon's own resources see of their mesh, beyond a `ResourceContext`.
+ * The internals of a mesh that muon's built-in resources can access, in addition to the public `ResourceContext`.
  *
  * @module
  */
@@ -11,30 +11,36 @@ import type { Outgoing } from "../server/server_call.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import type { Components } from "./components.ts";
 
-/** The key of the parts in a context. */
+/** The key under which a `ResourceContext` holds the {@link OwnParts}. */
 export const OWN_PARTS: unique symbol = Symbol.for("muon.parts");
 
-/** The parts. */
+/** The components and functions of a mesh that only muon's built-in resources use. */
 export type OwnParts = Pick<Components, "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles"> & {
   readonly tls: DialTlsOptions | undefined;
   /** Makes the calls of handlers. */
   readonly outgoing: Outgoing;
-  /** The services that the mesh belongs to. A mesh from `connect` has none. */
+  /** The services that the mesh belongs to. A mesh from `connect` has no services. */
   readonly services?: readonly ServiceDefinition[] | undefined;
-  /** Counts an event that this process writes to an outbox. `writer` is the service whose handler writes it. */
+  /**
+   * Counts an event that this process writes to an outbox, for the metrics. `writer` is the service whose handler
+   * writes the event.
+   */
   readonly countWritten: (topic: string, writer: string | undefined) => void;
-  /** Whether the resources are checked for the start of a service, and not for `/readyz`. */
+  /** Whether the resources are currently being checked for the start of a service, and not for `/readyz`. */
   readonly isStarting?: () => boolean;
   /** Whether a service or the process lists a resource in `uses`. */
   readonly isListed?: (resource: AnyResource) => boolean;
 };
 
-/** Returns the parts of the mesh that opens a resource. */
+/** Returns the internals of the mesh that opens a resource. The result is empty if the context has no internals. */
 export function partsOf(context: Partial<ResourceContext>): Partial<OwnParts> {
   return (context as { readonly [OWN_PARTS]?: OwnParts })[OWN_PARTS] ?? {};
 }
 
-/** The process of a mesh or a service, for the routes of its site. */
+/**
+ * A resource that provides the HTTP routes of a site with their process: its outgoing calls, recorder, services, system
+ * and log.
+ */
 export const routeProcess: Resource<RouteProcess> = {
   name: "routes",
   open(context) {
@@ -43,7 +49,7 @@ export const routeProcess: Resource<RouteProcess> = {
   },
 };
 
-/** Returns a service of the mesh that opens a resource, by its name. */
+/** Returns the service with this name, among the services of the mesh that opens a resource. */
 export function serviceIn(context: Partial<ResourceContext>, name: string): ServiceDefinition | undefined {
   return partsOf(context).services?.find((service) => service.name === name);
 }

@@ -1,6 +1,6 @@
 /**
- * Calls to the services that the process serves itself, while the registry knows no node of them. A read-only registry
- * lists only what the platform has published.
+ * Routes calls to the services that this process serves itself, while the registry lists no node for them. That happens
+ * with a read-only registry, which lists only what the platform has published.
  *
  * @module
  */
@@ -12,39 +12,42 @@ import { waitAtMost } from "../system/clock.ts";
 import type { Components } from "./components.ts";
 import type { Neighbour, Neighbours } from "./neighbours.ts";
 
-/** Longest wait for the registry, in ms. A DNS server that is silent takes longer than most calls have. */
+/**
+ * The longest wait for a registry lookup, in ms. It is needed because a DNS server that does not respond takes longer
+ * than the deadline of most calls.
+ */
 const LOOKUP_WAIT = 1_000;
-/** Shortest time between two lookups of a service that the registry has not known, in ms. */
+/** The shortest time between two lookups of a service that was missing from the registry, in ms. */
 const LOOKUP_INTERVAL = 5_000;
 
-/** Options of {@link OwnServices}: the parts of a mesh. */
+/** Options of {@link OwnServices}: components of the mesh. */
 export interface OwnServicesOptions extends Pick<Components, "system" | "registry" | "selector"> {
-  /** The services of this process in the namespace of the mesh. */
+  /** The services of this process that are in the mesh's namespace. */
   readonly neighbours: Neighbours;
-  /** Filters of the mesh. */
+  /** The node filters of the mesh. */
   readonly filters: readonly Filter[];
 }
 
 /** Finds the started services of this process for one mesh. */
 export class OwnServices implements OwnNodes {
   readonly #options: OwnServicesOptions;
-  /** The services that the registry has not known, and when to ask it again, in ms on the steady clock. */
-  readonly #missing = new Map<string, number>();
+  /** The services that were missing from the registry, each with the time of its next lookup, in ms on the steady clock. */
+  readonly #nextLookupByService = new Map<string, number>();
 
   constructor(options: OwnServicesOptions) {
     this.#options = options;
   }
 
   isMissing(service: string): boolean {
-    const next = this.#missing.get(service);
-    if (next === undefined) return false;
+    const nextLookupAt = this.#nextLookupByService.get(service);
+    if (nextLookupAt === undefined) return false;
     const { selector, system: { clock } } = this.#options;
     if (selector.candidates(service).length > 0) {
-      this.#missing.delete(service);
+      this.#nextLookupByService.delete(service);
       return false;
     }
-    if (clock.now() >= next) {
-      this.#missing.set(service, clock.now() + LOOKUP_INTERVAL);
+    if (clock.now() >= nextLookupAt) {
+      this.#nextLookupByService.set(service, clock.now() + LOOKUP_INTERVAL);
       selector.ready(service)?.catch(() => {});
     }
     return true;
@@ -53,24 +56,26 @@ export class OwnServices implements OwnNodes {
   async awaitLookup(service: string, lookup: Promise<void>): Promise<void> {
     const { selector, system: { clock } } = this.#options;
     await waitAtMost(clock, LOOKUP_WAIT, lookup.catch(() => {}));
-    if (selector.candidates(service).length === 0) this.#missing.set(service, clock.now() + LOOKUP_INTERVAL);
+    if (selector.candidates(service).length === 0) {
+      this.#nextLookupByService.set(service, clock.now() + LOOKUP_INTERVAL);
+    }
   }
 
   serves(service: string): boolean {
-    return this.#started().some((neighbour) => neighbour.serves(service));
+    return this.#callableNeighbours().some((neighbour) => neighbour.serves(service));
   }
 
   pick(call: PickContext): NearPick | undefined {
-    for (const neighbour of this.#started()) {
+    for (const neighbour of this.#callableNeighbours()) {
       const pick = neighbour.offer(call, this.#options.filters);
       if (pick === undefined) continue;
-      call.explain?.(this.#decision(call, pick));
+      call.explain?.(this.#describeDecision(call, pick));
       return pick;
     }
     return undefined;
   }
 
-  #decision({ service, endpoint }: PickContext, { candidate }: NearPick): Decision {
+  #describeDecision({ service, endpoint }: PickContext, { candidate }: NearPick): Decision {
     const { registry, selector } = this.#options;
     const { id, address } = candidate.node;
     return {
@@ -86,18 +91,24 @@ export class OwnServices implements OwnNodes {
     };
   }
 
-  /** The `createService` of this mesh, and those that could not register in the same registry. */
-  #started(): Neighbour[] {
-    const own = this.#options;
-    return [...own.neighbours.started].filter(({ components, isStarting }) =>
-      components.selector === own.selector ||
-      (!isStarting && components.system.platform === own.system.platform &&
-        isSameReadOnly(components.registry, own.registry))
+  /**
+   * Returns the started services that this mesh may call in-process: the mesh's own services, and other services that
+   * use the same read-only registry and so could not register.
+   */
+  #callableNeighbours(): Neighbour[] {
+    const options = this.#options;
+    return [...options.neighbours.started].filter(({ components, isStarting }) =>
+      components.selector === options.selector ||
+      (!isStarting && components.system.platform === options.system.platform &&
+        isSameReadOnly(components.registry, options.registry))
     );
   }
 }
 
-/** Services with different registries are kept apart on purpose, as those of tests are. */
+/**
+ * Whether two registries are the same read-only registry. Services with different registries are kept apart on purpose,
+ * for example in tests.
+ */
 function isSameReadOnly(a: Registry, b: Registry): boolean {
   return a.readOnly === true && (a === b || (a.name === b.name && a.address === b.address));
 }

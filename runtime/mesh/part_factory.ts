@@ -1,5 +1,5 @@
 /**
- * Creates the implementations that the options choose: a registry, a broker, a transport.
+ * Creates the implementations that the options select, such as a registry, a broker and a transport.
  *
  * @module
  */
@@ -24,35 +24,41 @@ import { checkNamespaceOf, type Created, createPart } from "./create_plugin.ts";
 import { ErrorReports } from "../system/error_reports.ts";
 import type { WithScope } from "../system/scopes.ts";
 
-/** Context in which implementations are created. */
+/** The context in which plugin implementations are created. */
 export interface PartOptions {
-  /** Clock, random numbers and the machine. */
+  /** The clock, the random numbers and the platform. */
   readonly system: System;
-  /** The name of the service that they are for. @default {there is no service} */
+  /** The name of the service for which the implementations are created. @default {there is no service} */
   readonly service?: string | undefined;
-  /** How other processes reach this one. @default {they cannot} */
+  /** How other processes can reach this process. @default {other processes cannot reach it} */
   readonly advertised?: Advertised | undefined;
   /** The host on which the service listens. @default {there is no service} */
   readonly listensOn?: string | undefined;
-  /** Says which flag or variable chose what, for errors. @default {code chose everything} */
+  /**
+   * Records which flag or environment variable set each option, for error messages.
+   * @default {all options were set in code}
+   */
   readonly origins?: Origins | undefined;
   /** Cancels the wait for plugins. */
   readonly signal?: AbortSignal | undefined;
   /** The option `withScope` of the service. @default {none} */
   readonly withScope?: WithScope | undefined;
-  /** The registry that the options choose, if it is open already. Its owner closes it. @default {it is opened} */
+  /**
+   * The registry that the options select, if it is already open. The code that opened it must close it.
+   * @default {the factory opens the registry}
+   */
   readonly openedRegistry?: Registry | undefined;
-  /** Gets each log line. @default {nothing does} */
+  /** Called with each log line. @default {nothing is called} */
   readonly record?: ((line: LogLine) => void) | undefined;
 }
 
-/** Creates implementations one after the other. Later ones can use earlier ones. */
+/** Creates plugin implementations in sequence, so that a later implementation can use the earlier implementations. */
 export class PartFactory {
   readonly log: Logger;
   readonly limits: Limits;
   /**
-   * The created implementations, the last one first. They close in this order, because a later one may use earlier
-   * ones.
+   * The created implementations, newest first. They are closed in this order, because a newer implementation may use
+   * older implementations.
    */
   readonly owned: AsyncDisposable[] = [];
   readonly #options: MeshOptions;
@@ -71,9 +77,9 @@ export class PartFactory {
     this.#context = context;
   }
 
-  own<T extends AsyncDisposable>(part: T): T {
-    this.owned.unshift(part);
-    return part;
+  own<T extends AsyncDisposable>(implementation: T): T {
+    this.owned.unshift(implementation);
+    return implementation;
   }
 
   /** Creates the implementation of a plugin. An implementation passed in code is returned unchanged. */
@@ -83,31 +89,31 @@ export class PartFactory {
     { chosen = true }: { readonly chosen?: boolean } = {},
   ): Promise<PluginKinds[K]> {
     this.#refuseAddress(kind, choice);
-    let part: PluginKinds[K];
+    let implementation: PluginKinds[K];
     if (kind === "registry" && this.#context.openedRegistry !== undefined) {
-      part = this.#context.openedRegistry as PluginKinds[K];
+      implementation = this.#context.openedRegistry as PluginKinds[K];
     } else if (isConfigured(choice)) {
       const created = await this.open(choice as ConfiguredPlugin<K>, {
         chosen,
         signal: this.#context.signal,
       });
       this.own(created.closing);
-      part = created.part;
+      implementation = created.part;
     } else {
-      part = choice as PluginKinds[K];
+      implementation = choice as PluginKinds[K];
       if (kind === "registry" || kind === "broker") {
-        checkNamespaceOf(part as Registry, this.#options.namespace);
+        checkNamespaceOf(implementation as Registry, this.#options.namespace);
       }
     }
-    if (kind === "registry") this.#registry = part as Registry;
-    if (kind === "codec") this.#codecs.push(part as Codec);
-    return part;
+    if (kind === "registry") this.#registry = implementation as Registry;
+    if (kind === "codec") this.#codecs.push(implementation as Codec);
+    return implementation;
   }
 
-  /** Creates the implementation of a plugin, which the caller must close. `signal` ends the wait. */
+  /** Creates the implementation of a plugin, which the caller must close. `signal` aborts the wait. */
   open<K extends PluginKind>(
     plugin: ConfiguredPlugin<K>,
-    how: { readonly chosen: boolean; readonly signal: AbortSignal | undefined },
+    openOptions: { readonly chosen: boolean; readonly signal: AbortSignal | undefined },
   ): Promise<Created<K>> {
     const { system, service, advertised } = this.#context;
     return createPart(plugin, {
@@ -121,11 +127,11 @@ export class PartFactory {
       registry: this.#registry,
       ...(advertised === undefined ? {} : { advertised }),
       codecs: this.#codecs,
-      ...how,
+      ...openOptions,
     });
   }
 
-  /** Throws if an address is set that the implementation does not use. */
+  /** Throws if an address is configured for an implementation that takes no address. */
   #refuseAddress(kind: PluginKind, choice: unknown): void {
     if (kind !== "registry" && kind !== "broker" && kind !== "transport") return;
     const setting = `${kind}Address` as const;
@@ -146,14 +152,15 @@ export class PartFactory {
 /**
  * Creates only the registry, for tools that read it and need no mesh.
  *
- * @returns The registry, and what closes it; `undefined` for a registry passed in code.
- * @throws {StartError} If its plugin fails.
+ * @returns The registry, and a disposable that closes it. The disposable is `undefined` for a registry that was passed
+ *   in code.
+ * @throws {StartError} If the registry's plugin fails.
  */
 export async function openRegistry(
   options: MeshOptions,
   context: PartOptions,
 ): Promise<{ readonly registry: Registry; readonly closing: AsyncDisposable | undefined }> {
-  const parts = new PartFactory(options, context);
-  const registry = await parts.create("registry", options.registry);
-  return { registry, closing: parts.owned[0] };
+  const factory = new PartFactory(options, context);
+  const registry = await factory.create("registry", options.registry);
+  return { registry, closing: factory.owned[0] };
 }

@@ -1,5 +1,5 @@
 /**
- * The nodes behind an address such as `dns+grpc://payments:50051`: all IP addresses of its name.
+ * Resolves an address such as `dns+grpc://payments:50051` to nodes: one node for each IP address of its host name.
  *
  * @module
  */
@@ -13,8 +13,8 @@ import { createFollowedRegistry } from "../registry/followed.ts";
 import { createSelector, type SelectorOptions } from "../selector/registry_selector.ts";
 import type { System } from "../system/platform.ts";
 
-/** Time between two lookups of a name that is in use, in ms, as in the `dns` registry. */
-const INTERVAL = 5_000;
+/** The time between two DNS lookups of a name that is in use, in ms. It is the same as in the `dns` registry. */
+const LOOKUP_INTERVAL = 5_000;
 
 /** Options of {@link createNameSelector}. The platform must have `lookUpHost`. */
 export type NameSelectorOptions =
@@ -22,16 +22,17 @@ export type NameSelectorOptions =
   & { readonly system: System };
 
 /**
- * Creates a selector over the addresses of a name. While lookups fail, it keeps the addresses that it knows.
+ * Creates a selector that balances calls over the IP addresses of a host name. While lookups fail, the selector keeps
+ * the addresses that it last found.
  *
- * @param named The node at `name:port`. Each address becomes a node with the same metadata.
+ * @param namedNode The node with the address `name:port`. Each IP address becomes a node with the same metadata.
  */
-export function createNameSelector(named: Node, options: NameSelectorOptions): NameSelector {
+export function createNameSelector(namedNode: Node, options: NameSelectorOptions): NameSelector {
   const { system: { clock, platform }, log } = options;
-  const colon = named.address.lastIndexOf(":");
-  const name = named.address.slice(0, colon).replace(/^\[|\]$/g, "");
-  const port = Number(named.address.slice(colon + 1));
-  const metadata = { [AUTHORITY]: named.address, ...named.metadata };
+  const colon = namedNode.address.lastIndexOf(":");
+  const name = namedNode.address.slice(0, colon).replace(/^\[|\]$/g, "");
+  const port = Number(namedNode.address.slice(colon + 1));
+  const metadata = { [AUTHORITY]: namedNode.address, ...namedNode.metadata };
 
   async function read(service: string | undefined): Promise<readonly ServiceRecord[]> {
     if (service === undefined) return [];
@@ -47,8 +48,8 @@ export function createNameSelector(named: Node, options: NameSelectorOptions): N
   }
 
   const registry = createFollowedRegistry(
-    { name: "dns", address: named.address, writer: "add and remove addresses at the DNS server", read },
-    { clock, log, poll: INTERVAL },
+    { name: "dns", address: namedNode.address, writer: "add and remove addresses at the DNS server", read },
+    { clock, log, poll: LOOKUP_INTERVAL },
   );
   const selector = createSelector({ ...options, registry });
   return {

@@ -29,33 +29,36 @@ import { outsideOfTime } from "../system/clock.ts";
 
 /** How long a start waits for a resource before the service starts without it, in ms. */
 const READY_TIMEOUT = 5_000;
-/** How long a stop waits for all resources to close, in ms. */
+/** How long a shutdown waits for all resources to close, in ms. */
 const CLOSE_TIMEOUT = 5_000;
 
-const UNASKED_READY =
+const UNCHECKED_READY_WARNING =
   "the ready of a resource is never asked, because uses lists only another resource that has no ready; list this resource, too";
 
 /** Options of {@link Resources}. */
 export interface ResourcesOptions {
-  /** Settings and plugins. */
+  /** Provides the settings and plugins that resources request. */
   readonly settings: ResourceSettings;
-  /** The listed resources, of which some may replace others. The last replacement wins. @default {none} */
+  /**
+   * The resources that are listed in `uses`. Some of them may replace other resources, and the last replacement wins.
+   * @default {none}
+   */
   readonly uses?: readonly AnyResource[];
-  /** Makes the calls of resources. */
+  /** Makes the calls that resources send to services. */
   readonly caller: Caller;
-  /** Names the broker. */
+  /** Returns the normalized name of the process's broker. */
   readonly brokerName: ResourceContext["brokerName"];
-  /** Returns the address of this node in the registry. @default {it has none} */
+  /** Returns the address of this node in the registry. @default {the node has no address} */
   readonly address?: ResourceContext["address"] | undefined;
-  /** What muon's own resources see of the mesh. @default {nothing} */
+  /** The internals of the mesh that muon's built-in resources can access. @default {nothing} */
   readonly parts?: OwnParts;
-  /** What the plugins of resources are created with. */
+  /** The dependencies with which the plugins of resources are created. */
   readonly plugins: PartContext;
-  /** On the edge, what outlives these resources. It keeps those that are `lasting`. */
+  /** On the edge, the isolate, which outlives the resources of one request. It stores the resources that are `lasting`. */
   readonly isolate?: ResourceContext["isolate"];
 }
 
-/** Implements `use`. */
+/** Opens each resource at its first use and caches it. This implements `use` for a mesh or a service. */
 export class Resources implements AsyncDisposable {
   readonly #options: ResourcesOptions;
   readonly #context: ResourceContext;
@@ -63,11 +66,14 @@ export class Resources implements AsyncDisposable {
   readonly #replacements = new Map<unknown, AnyResource>();
   /** Resources whose `open` has not returned yet, the outermost first. */
   readonly #opening: AnyResource[] = [];
-  /** Checks that have not ended yet: a slow resource is not asked again meanwhile. */
-  readonly #checking: RunningChecks<AnyResource, void>;
-  /** A resource outlives the call that first uses it, so it must not keep that call's async context, such as its trace. */
-  readonly #run: RunInContext;
-  /** For each resource without `ready` that the start has opened, the resources that it has used. */
+  /** The readiness checks that are still running. A slow resource is not checked again while its check runs. */
+  readonly #runningChecks: RunningChecks<AnyResource, void>;
+  /**
+   * Runs `open` in the mesh's async context. A resource outlives the call that first uses it, so it must not retain
+   * that call's async context, such as its trace.
+   */
+  readonly #runInMeshContext: RunInContext;
+  /** For each resource without `ready` that was opened during the start, the other resources that it has used. */
   readonly #dependencies = new Map<AnyResource, Set<AnyResource>>();
   #closed = false;
   #isStarting = false;
@@ -78,16 +84,17 @@ export class Resources implements AsyncDisposable {
       if (REPLACES in listed) this.#replacements.set(listed[REPLACES], listed);
     }
     const { settings, caller, plugins: { system, log } } = options;
-    // muon's resources ask for `--NAME`, so that they never read a program's own flag of that name.
-    const find = (name: string) => {
+    // muon's built-in resources request a setting as `--NAME`. That form is ignored if the program has its own flag
+    // with that name, so that they never read the program's flag.
+    const findSetting = (name: string) => {
       if (!name.startsWith("--")) return settings.setting(name);
       return settings.isReplaced?.(name.slice(2)) ? undefined : settings.setting(name.slice(2));
     };
-    this.#checking = new RunningChecks(system.clock);
-    this.#run = captureContext(system.platform);
+    this.#runningChecks = new RunningChecks(system.clock);
+    this.#runInMeshContext = captureContext(system.platform);
     this.#context = {
       setting: (name: string, ...[fallback]: readonly unknown[]) =>
-        find(name)?.value ?? (fallback === undefined ? missing(name) : fallback) as never,
+        findSetting(name)?.value ?? (fallback === undefined ? throwMissingSetting(name) : fallback) as never,
       variables: (prefix) => settings.variables?.(prefix) ?? {},
       use: (resource) => this.use(resource),
       caller,
@@ -98,7 +105,7 @@ export class Resources implements AsyncDisposable {
       system,
       address: () => options.address?.(),
       isolate: options.isolate,
-      plugin: (kind, choice) => this.#plugin(kind, choice),
+      plugin: (kind, choice) => this.#createPlugin(kind, choice),
       ...{
         [OWN_PARTS]: {
           ...options.parts,
@@ -109,9 +116,12 @@ export class Resources implements AsyncDisposable {
     };
   }
 
-  /** Returns a resource as `open` returned it, or as `bind` makes it for a handler. */
-  use<T>(asked: Resource<T>, context?: Context): T {
-    const resource = this.actual(asked);
+  /**
+   * Returns the value that the resource's `open` returned. With a handler's `context`, returns what the resource's
+   * `bind` makes of that value.
+   */
+  use<T>(requested: Resource<T>, context?: Context): T {
+    const resource = this.actual(requested);
     const isOpen = this.#opened.has(resource) || context !== undefined && isOnlyBound(resource);
     const opened = isOpen ? this.#opened.get(resource) as T : this.#open(resource);
     return context === undefined || resource.bind === undefined ? opened : resource.bind(opened, context);
@@ -123,9 +133,10 @@ export class Resources implements AsyncDisposable {
   }
 
   /**
-   * Opens resources before a service listens. One that cannot be reached is logged, and `/readyz` reports it.
+   * Opens resources before a service listens. A resource that is unreachable does not fail the start: it is logged, and
+   * `/readyz` reports it.
    *
-   * @throws {StartError} If one cannot be opened, or has a wrong setting.
+   * @throws {StartError} If a resource cannot be opened, or has a wrong setting.
    * @throws The signal's reason, if it is aborted.
    */
   async start(resources: readonly AnyResource[], signal: AbortSignal): Promise<void> {
@@ -137,10 +148,10 @@ export class Resources implements AsyncDisposable {
         await until(AbortSignal.any([signal, deadline.signal]), this.check(resource));
       } catch (error) {
         signal.throwIfAborted();
-        const late = deadline.signal.aborted;
-        if (!late && isMistake(error)) {
+        const hasTimedOut = deadline.signal.aborted;
+        if (!hasTimedOut && isConfigOrProgramError(error)) {
           log.debug("resource failed to open", { resource: resource.name, error });
-          // muon's own advice may show the form of a query.
+          // Hide the values of URL queries, except in muon's own errors, whose advice may show an example of a query.
           const reason = error instanceof StartError ? reasonOf(error) : hideQueryValues(reasonOf(error));
           throw new StartError(`The resource "${resource.name}" cannot be used: ${reason}`, {
             cause: error,
@@ -148,20 +159,23 @@ export class Resources implements AsyncDisposable {
         }
         log.warn("a resource is not ready; the service starts without it", {
           resource: resource.name,
-          error: late ? `no response within ${READY_TIMEOUT / 1_000} seconds` : error,
+          error: hasTimedOut ? `no response within ${READY_TIMEOUT / 1_000} seconds` : error,
         });
       }
     })).finally(() => this.#isStarting = false);
-    this.#warnOfUnaskedReady(resources);
+    this.#warnOfUncheckedReady(resources);
   }
 
-  /** Returns readiness checks for `/readyz`, by the names of the resources. Several may have the same name. */
+  /**
+   * Returns the readiness checks for `/readyz`, by resource name. Resources with the same name share one combined
+   * check.
+   */
   checks(resources: readonly AnyResource[]): Record<string, () => Promise<void>> {
     const checks: Record<string, () => Promise<void>> = {};
     for (const resource of resources) {
-      const other = checks[resource.name];
+      const previousCheck = checks[resource.name];
       checks[resource.name] = async () => {
-        await other?.();
+        await previousCheck?.();
         await this.check(resource).catch((cause) => {
           throw new Error(reasonOf(cause), { cause });
         });
@@ -175,7 +189,7 @@ export class Resources implements AsyncDisposable {
     return [...this.#opened.keys()];
   }
 
-  /** The open configs, each with the number of its sources whose last change is ignored. */
+  /** The open configurations, each with the number of its sources whose last change was ignored. */
   get ignoredChanges(): readonly { readonly config: string; readonly count: number }[] {
     return [...this.#opened].flatMap(([resource, opened]) =>
       Object(resource)[IGNORED_CHANGES]?.(opened) ?? []
@@ -184,23 +198,24 @@ export class Resources implements AsyncDisposable {
 
   /** Resolves if a resource is open and ready. */
   check(resource: AnyResource): Promise<void> {
-    return this.#checking.run(resource, () => this.#ready(this.actual(resource)));
+    return this.#runningChecks.run(resource, () => this.#checkReady(this.actual(resource)));
   }
 
-  /** Closes all resources, the last one first. Waits for 5 seconds at most, and logs what fails. */
+  /** Closes all resources in the reverse order of opening. Waits for 5 seconds at most, and logs failures. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;
     const opened = [...this.#opened].reverse();
     this.#opened.clear();
     if (opened.length === 0) return;
     const { system: { clock }, log } = this.#options.plugins;
-    // Without a signal, whose listeners would cost each request on the edge.
-    const late = Promise.withResolvers<never>();
+    // Use a plain promise for the timeout instead of an abort signal, whose listeners would slow down each request on
+    // the edge.
+    const timeout = Promise.withResolvers<never>();
     const reason = `it is not closed after ${CLOSE_TIMEOUT / 1_000} seconds`;
-    const timer = clock.after(CLOSE_TIMEOUT, () => late.reject(reason), { background: false });
+    const timer = clock.after(CLOSE_TIMEOUT, () => timeout.reject(reason), { background: false });
     for (const [resource, value] of opened) {
       try {
-        await Promise.race([close(resource, value), late.promise]);
+        await Promise.race([close(resource, value), timeout.promise]);
       } catch (error) {
         log.warn("a resource failed to close", { resource: resource.name, error });
       }
@@ -218,30 +233,33 @@ export class Resources implements AsyncDisposable {
       });
     }
     if (this.#opening.includes(resource)) {
-      const names = [...this.#opening, resource].map((one) => one.name).join(" → ");
+      const names = [...this.#opening, resource].map((openingResource) => openingResource.name).join(" → ");
       throw new TypeError(`Resources cannot use each other: ${names}`);
     }
-    const kept = resource.lasting ? this.#options.isolate?.memory : undefined;
-    if (kept?.has(resource)) return kept.get(resource) as T;
+    const isolateMemory = resource.lasting ? this.#options.isolate?.memory : undefined;
+    if (isolateMemory?.has(resource)) return isolateMemory.get(resource) as T;
     this.#opening.push(resource);
     let opened: T;
     try {
-      opened = this.#run(() => resource.open(this.#contextFor(resource)));
+      opened = this.#runInMeshContext(() => resource.open(this.#contextFor(resource)));
     } catch (error) {
       throw new OpenError(name, error);
     } finally {
       this.#opening.pop();
     }
-    const owner = kept ?? this.#opened;
-    owner.set(resource, opened);
+    const cache = isolateMemory ?? this.#opened;
+    cache.set(resource, opened);
     if (isPromise(opened)) {
-      // The next use tries again.
-      opened.then(undefined, () => owner.get(resource) === opened && owner.delete(resource));
+      // Forget a resource that failed to open, so that its next use tries again.
+      opened.then(undefined, () => cache.get(resource) === opened && cache.delete(resource));
     }
     return opened;
   }
 
-  /** During the start, a resource without `ready` gets a `use` that records its dependencies, also after an `await`. */
+  /**
+   * Returns the context for opening a resource. During the start, a resource without `ready` gets a `use` that records
+   * its dependencies, even when it is called after an `await`.
+   */
   #contextFor(resource: AnyResource): ResourceContext {
     if (!this.#isStarting || resource.ready !== undefined) return this.#context;
     const dependencies = new Set<AnyResource>();
@@ -254,8 +272,11 @@ export class Resources implements AsyncDisposable {
     return { ...this.#context, use };
   }
 
-  /** `/readyz` checks only the listed resources. So a listed ORM without `ready` hides the `ready` of its pool. */
-  #warnOfUnaskedReady(resources: readonly AnyResource[]): void {
+  /**
+   * Warns about resources whose `ready` is never called. `/readyz` checks only the listed resources, so a listed ORM
+   * without `ready` hides the `ready` of the pool that it uses.
+   */
+  #warnOfUncheckedReady(resources: readonly AnyResource[]): void {
     const listed = resources.map((resource) => this.actual(resource));
     const seen = new Set(listed);
     const visit = (resource: AnyResource, root: AnyResource): void => {
@@ -264,20 +285,26 @@ export class Resources implements AsyncDisposable {
         seen.add(dependency);
         if (dependency.ready === undefined) visit(dependency, root);
         else if (!("isBuiltIn" in dependency)) {
-          this.#options.plugins.log.warn(UNASKED_READY, { resource: dependency.name, usedBy: root.name });
+          this.#options.plugins.log.warn(UNCHECKED_READY_WARNING, {
+            resource: dependency.name,
+            usedBy: root.name,
+          });
         }
       }
     };
     for (const resource of listed) visit(resource, resource);
   }
 
-  async #ready(resource: AnyResource): Promise<void> {
+  async #checkReady(resource: AnyResource): Promise<void> {
     if (isOnlyBound(resource)) return;
     const opened = await this.use(resource);
     await resource.ready?.(opened);
   }
 
-  async #plugin<T>(kind: ResourcePluginKind, { url, builtIn, methods, namespace }: PluginChoice): Promise<T> {
+  async #createPlugin<T>(
+    kind: ResourcePluginKind,
+    { url, builtIn, methods, namespace }: PluginChoice,
+  ): Promise<T> {
     const { settings, plugins } = this.#options;
     const tables = builtIn as Readonly<Record<string, PluginLoader>>;
     const { part, closing } = await createPart(
@@ -298,7 +325,7 @@ export class Resources implements AsyncDisposable {
   }
 }
 
-/** Thrown when `open` of a resource throws: it is a wrong setting, or a mistake in the program. */
+/** Thrown when a resource's `open` throws. The cause is a wrong setting, or a mistake in the program. */
 class OpenError extends MuonError {
   constructor(name: string, cause: unknown) {
     super(
@@ -314,20 +341,20 @@ async function close(resource: AnyResource, value: unknown): Promise<void> {
   try {
     opened = await value;
   } catch {
-    return; // It was never open.
+    return; // The resource never opened, so there is nothing to close.
   }
   if (resource.close !== undefined) {
     await resource.close(opened);
     return;
   }
-  const { [Symbol.asyncDispose]: later, [Symbol.dispose]: now } = Object(opened) as Partial<
+  const { [Symbol.asyncDispose]: asyncDispose, [Symbol.dispose]: syncDispose } = Object(opened) as Partial<
     AsyncDisposable & Disposable
   >;
-  if (typeof later === "function") await later.call(opened);
-  else if (typeof now === "function") now.call(opened);
+  if (typeof asyncDispose === "function") await asyncDispose.call(opened);
+  else if (typeof syncDispose === "function") syncDispose.call(opened);
 }
 
-function missing(name: string): never {
+function throwMissingSetting(name: string): never {
   const variable = `MUON_${name.toUpperCase().replaceAll("-", "_")}`;
   throw new TypeError(
     `the setting "${name}" is missing. Set the variable ${variable}, or write --setting ${name}=VALUE`,
@@ -335,22 +362,22 @@ function missing(name: string): never {
 }
 
 /** Whether an error shows a wrong setting or a mistake in the program, so that waiting would not help. */
-function isMistake(error: unknown): boolean {
-  if (isAway(error)) return false;
+function isConfigOrProgramError(error: unknown): boolean {
+  if (isUnreachable(error)) return false;
   return error instanceof OpenError || error instanceof TypeError || error instanceof RangeError ||
     error instanceof SyntaxError ||
     error instanceof ReferenceError || error instanceof StartError || error instanceof MuonError;
 }
 
-function isAway(error: unknown): boolean {
+function isUnreachable(error: unknown): boolean {
   return neverConnected(error) ||
     (error instanceof MuonError && (error.status === "unavailable" || error.status === "deadline_exceeded"));
 }
 
-/** Returns the message of an error, without the parts that the caller adds itself. */
+/** Returns the message of an error, without the prefixes that the caller adds itself, such as the resource's name. */
 export function reasonOf(error: unknown): string {
   if (error instanceof OpenError) return reasonOf(error.cause);
-  // Node tries all addresses of a host, and collects the errors in one without a message.
+  // Node tries all addresses of a host, and collects the errors in an `AggregateError` that has no message.
   if (error instanceof AggregateError && error.message === "") return reasonOf(error.errors[0]);
   return error instanceof MuonError ? error.detail : messageOf(error);
 }

@@ -6,10 +6,13 @@
 
 import type { Clock } from "../system/clock.ts";
 
-/** Time after which a check that has not ended is started again, in ms. Its connection may never respond. */
-const ABANDON = 30_000;
+/**
+ * The time after which an unfinished check is abandoned and a new check is started, in ms. The connection of the old
+ * check may never respond.
+ */
+const ABANDON_AFTER = 30_000;
 
-/** The checks that have not ended yet. */
+/** Tracks the unfinished checks by key, so that concurrent callers share one check. */
 export class RunningChecks<Key, Result> {
   readonly #clock: Clock;
   readonly #running = new Map<Key, { readonly began: number; readonly result: Promise<Result> }>();
@@ -22,7 +25,7 @@ export class RunningChecks<Key, Result> {
   run(key: Key, check: () => Promise<Result>): Promise<Result> {
     const now = this.#clock.now();
     const running = this.#running.get(key);
-    if (running !== undefined && now - running.began < ABANDON) return running.result;
+    if (running !== undefined && now - running.began < ABANDON_AFTER) return running.result;
     const result: Promise<Result> = check().finally(() => {
       if (this.#running.get(key)?.result === result) this.#running.delete(key);
     });
