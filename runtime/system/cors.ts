@@ -193,8 +193,8 @@ export class Cors {
     const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "unknown";
     const hint = headers.get("sec-fetch-site") === "same-origin"
       ? ". If it is your own page, name its host, and let your proxy pass on the header Host"
-      : headers.get("origin") === null
-      ? ". To let any site embed the response, for example as an image, give the method the option crossSite"
+      : headers.get("sec-fetch-dest") === "image"
+      ? ". To let any site show this image, give the method the option crossSite"
       : "";
     const quotedPage = JSON.stringify(page.slice(0, 200));
     return new MuonError(

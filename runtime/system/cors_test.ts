@@ -101,7 +101,7 @@ test("the refusal of an image on another site names crossSite, and that of a scr
   const detailOf = (given) =>
     new Cors({ origins: [] }).refusal(headers({ "sec-fetch-site": "cross-site", ...given }), "test").detail;
   assert.match(
-    detailOf({ referer: "https://blog.example/post" }),
+    detailOf({ referer: "https://blog.example/post", "sec-fetch-dest": "image" }),
     /"https:\/\/blog.example".*the option crossSite/,
   );
   assert.doesNotMatch(detailOf({ origin: "https://blog.example" }), /crossSite/);
