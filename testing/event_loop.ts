@@ -1,21 +1,22 @@
 /**
- * The event loop of a simulated process. Its timers and its I/O go through it, so that a test can block or crash it.
+ * The event loop of a simulated process. All timers and I/O of the process go through this loop, so that a test can
+ * block or crash the process.
  *
  * @module
  */
 
 import { type Clock, outsideOfTime, sleep, type Timer } from "../runtime/system/clock.ts";
 
-/** One run of a process, from its start to its crash. It is also the clock of that process. */
+/** The event loop for one run of a simulated process, from its start to its crash. It is also the clock of that process. */
 export class EventLoop implements Clock {
   /** Name of the process. */
   readonly name: string;
-  /** Name of its machine. */
+  /** The name of the machine on which the process runs. */
   readonly machine: string;
   readonly #clock: Clock;
-  readonly #resources = new Set<() => void>();
-  readonly #lateTimers: (() => void)[] = [];
-  readonly #lateEvents: (() => void)[] = [];
+  readonly #crashHandlers = new Set<() => void>();
+  readonly #delayedTimers: (() => void)[] = [];
+  readonly #delayedEvents: (() => void)[] = [];
   #blockedUntil: number | undefined;
   #crashed = false;
 
@@ -31,7 +32,7 @@ export class EventLoop implements Clock {
     return this.#crashed;
   }
 
-  /** The steady time, in ms. */
+  /** The time on the steady (monotonic) clock, in ms. */
   now(): number {
     return this.#clock.now();
   }
@@ -41,13 +42,16 @@ export class EventLoop implements Clock {
     return this.#clock.wall();
   }
 
-  /** Calls back after `ms`: later if the process is blocked, never if it has crashed. */
+  /**
+   * Calls `callback` after `ms`. The call is delayed while the process is blocked, and never happens if the process has
+   * crashed.
+   */
   after(ms: number, callback: () => void): Timer {
     let cancelled = false;
     const timer = this.#clock.after(ms, () => {
       if (this.#crashed) return;
       if (this.#blockedUntil === undefined) callback();
-      else this.#lateTimers.push(() => cancelled || callback());
+      else this.#delayedTimers.push(() => cancelled || callback());
     });
     return {
       cancel() {
@@ -57,53 +61,62 @@ export class EventLoop implements Clock {
     };
   }
 
-  /** Stops the time of all processes until real work has ended. */
+  /** Stops the virtual time of all processes until work that takes real time has finished. */
   async outside<T>(work: Promise<T>): Promise<T> {
     await outsideOfTime(this.#clock, work.catch(() => {}));
     await sleep(this, 0);
     return await work;
   }
 
-  /** Handles an I/O event: now, later if the process is blocked, never if it has crashed. */
+  /**
+   * Runs the handler of an I/O event. The handler is delayed while the process is blocked, and never runs if the
+   * process has crashed.
+   */
   handle(event: () => void): void {
     if (this.#crashed) return;
     if (this.#blockedUntil === undefined) event();
-    else this.#lateEvents.push(event);
+    else this.#delayedEvents.push(event);
   }
 
-  /** Runs nothing for `ms`. Afterwards, late timers run before waiting I/O, as on the real runtimes. */
+  /**
+   * Blocks the process, so that it runs nothing for `ms`. Afterwards, overdue timers run before waiting I/O, as on the
+   * real runtimes.
+   */
   block(ms: number): void {
     if (this.#blockedUntil === undefined) this.#clock.after(ms, () => this.#catchUp());
     this.#blockedUntil = Math.max(this.#blockedUntil ?? 0, this.now() + ms);
   }
 
-  /** Runs one callback at a time, so that its microtasks run before the next one. */
+  /**
+   * Runs the callbacks that were delayed by a block. It runs one callback at a time, so that each callback's microtasks
+   * run before the next callback.
+   */
   #catchUp(): void {
     if (this.#crashed) return;
-    const left = this.#blockedUntil! - this.now();
-    if (left > 0) return void this.#clock.after(left, () => this.#catchUp());
-    const next = this.#lateTimers.shift() ?? this.#lateEvents.shift();
+    const timeLeft = this.#blockedUntil! - this.now();
+    if (timeLeft > 0) return void this.#clock.after(timeLeft, () => this.#catchUp());
+    const next = this.#delayedTimers.shift() ?? this.#delayedEvents.shift();
     if (next === undefined) return this.#blockedUntil = undefined;
     this.#clock.after(0, () => this.#catchUp());
     next();
   }
 
   /**
-   * Registers what the operating system does when the process ends, such as closing a socket.
+   * Registers a clean-up that the operating system would perform when the process ends, such as closing a socket.
    *
-   * @returns A function that removes it.
+   * @returns A function that removes the clean-up again.
    */
   onCrash(release: () => void): () => void {
     if (this.#crashed) release();
-    else this.#resources.add(release);
-    return () => void this.#resources.delete(release);
+    else this.#crashHandlers.add(release);
+    return () => void this.#crashHandlers.delete(release);
   }
 
   /** Ends the process, as `kill -9` does. */
   crash(): void {
     this.#crashed = true;
-    this.#lateTimers.length = this.#lateEvents.length = 0;
-    for (const release of [...this.#resources]) release();
-    this.#resources.clear();
+    this.#delayedTimers.length = this.#delayedEvents.length = 0;
+    for (const release of [...this.#crashHandlers]) release();
+    this.#crashHandlers.clear();
   }
 }

@@ -17,7 +17,7 @@ import { SILENT } from "../runtime/system/logger.ts";
 import { warnOfNames } from "../runtime/util/unknown_options.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
-/** Options of {@link fakeContext}. Each member of a context replaces the fake's own. */
+/** Options of {@link fakeContext}. Any member of a `Context` that you pass replaces the fake's default for that member. */
 export interface FakeContextOptions extends Partial<Omit<Context, "metadata">> {
   /** Metadata of the caller. @default {only a `traceparent`} */
   readonly metadata?: MetadataInit;
@@ -27,7 +27,10 @@ export interface FakeContextOptions extends Partial<Omit<Context, "metadata">> {
 
 /** A context that records what its handler does. */
 export interface FakeContext extends Context {
-  /** The events of `publish`, oldest first, without those that were canceled or replaced. */
+  /**
+   * The events that the handler has passed to `publish`, oldest first. Events that were canceled or replaced are left
+   * out.
+   */
   readonly published: readonly FakeEvent[];
   /** What the handler has set with `setHeader`, `setTrailer` and `setHttpStatus`. */
   readonly response: { readonly header: Metadata; readonly trailer: Metadata; readonly httpStatus?: number };
@@ -35,12 +38,13 @@ export interface FakeContext extends Context {
   readonly background: readonly PromiseLike<unknown>[];
 }
 
-/** Handlers can rely on a trace in their metadata. */
-const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
+/** The default metadata. It contains a trace, because handlers may rely on having a trace in their metadata. */
+const DEFAULT_TRACE_METADATA = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
 
 /**
- * Creates a context without a service. It has no deadline, is never aborted, and logs nothing. `client`, `call`, `read`
- * and `use` throw a `TypeError`, unless the options provide them. A resource of `bind` is built from this context.
+ * Creates a handler context without a service. It has no deadline, is never aborted, and logs nothing. `client`,
+ * `call`, `read` and `use` throw a `TypeError`, unless the options provide them. A resource that was created with
+ * `bind` is built from this context.
  *
  * @example
  * ```ts
@@ -110,7 +114,7 @@ export function fakeContext(
     stopping: neverAborted,
     deadline: undefined,
     remaining: () => Infinity,
-    metadata: Metadata.from(TRACE).with(metadata),
+    metadata: Metadata.from(DEFAULT_TRACE_METADATA).with(metadata),
     peer: { address: "memory" },
     values: new Values(),
     log: SILENT,
@@ -124,36 +128,39 @@ export function fakeContext(
     publish: (topic: TopicOrName, event: unknown, options?: PublishOptions) =>
       Promise.resolve({ id: events.add(topic, event, options), accepted: 1 }),
     cancelEvent: (topic, id) => Promise.resolve(events.cancel(topic, id)),
-    // The fake knows no declaration, and so no status.
+    // Use the status `unknown`, because the fake does not know the error's declaration, which would give its status.
     error: (type, data) =>
       new MuonError("unknown", type, { details: [{ type: DECLARED, value: { type, data } }] }),
-    client: () => missing("ctx.client", "client"),
-    call: () => missing("ctx.call", "call"),
-    read: () => missing("ctx.read", "read"),
+    client: () => throwMissingFake("ctx.client", "client"),
+    call: () => throwMissingFake("ctx.call", "call"),
+    read: () => throwMissingFake("ctx.read", "read"),
     use<T>(resource: Resource<T>): T {
       if (opened.has(resource)) return opened.get(resource) as T;
       if (isOnlyBound(resource)) return resource.bind!(undefined as T, context);
-      return missing(`the resource "${resource.name}"`, "resources");
+      return throwMissingFake(`the resource "${resource.name}"`, "resources");
     },
     ...members,
   };
   for (const name of inheritedNames(options)) {
     if (!["constructor", "metadata", "resources"].includes(name)) {
-      forward(name, { from: context, to: options });
+      delegateMember(name, { from: context, to: options });
     }
   }
   return context;
 }
 
-/** Returns the names of the methods and getters of an object's classes, which a spread leaves out. */
+/** Returns the names of the methods and getters that an object inherits from its classes. A spread would leave them out. */
 function inheritedNames(object: object): readonly string[] {
   const prototype = Object.getPrototypeOf(object);
   if (prototype === null || Object.getPrototypeOf(prototype) === null) return [];
   return [...Object.getOwnPropertyNames(prototype), ...inheritedNames(prototype)];
 }
 
-/** The member runs on its own instance, which has the private fields and the state that a test looks at. */
-function forward(name: string, { from, to }: { readonly from: object; readonly to: object }): void {
+/**
+ * Defines a property on `from` that delegates to the object `to`. The member must run on its original instance, which
+ * has the private fields and the state that a test inspects.
+ */
+function delegateMember(name: string, { from, to }: { readonly from: object; readonly to: object }): void {
   Object.defineProperty(from, name, {
     configurable: true,
     enumerable: true,
@@ -165,7 +172,11 @@ function forward(name: string, { from, to }: { readonly from: object; readonly t
   });
 }
 
-function missing(what: string, option: keyof FakeContextOptions): never {
-  const exception = option === "resources" ? ". A transaction takes no fakes, and needs inMemory()" : "";
-  throw new TypeError(`The handler uses ${what}: provide it with fakeContext({ ${option} })${exception}`);
+function throwMissingFake(usedMember: string, option: keyof FakeContextOptions): never {
+  const transactionHint = option === "resources"
+    ? ". A transaction takes no fakes, and needs inMemory()"
+    : "";
+  throw new TypeError(
+    `The handler uses ${usedMember}: provide it with fakeContext({ ${option} })${transactionHint}`,
+  );
 }

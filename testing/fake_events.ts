@@ -1,5 +1,5 @@
 /**
- * The events that a fake has been asked to publish.
+ * Records the events that a test publishes through a fake context or a fake outbox.
  *
  * @module
  */
@@ -12,15 +12,15 @@ export type TopicOrName = Pick<Topic, "name"> | string;
 
 /** An event that a fake has recorded, with the options that it was published with. */
 export interface FakeEvent extends PublishOptions {
-  /** The name of its topic. */
+  /** The name of the event's topic. */
   readonly topic: string;
   /** The event, as it was passed. */
   readonly event: unknown;
-  /** The option `id`, or else `event-1`, `event-2` and so on. */
+  /** The value of the option `id`, or else a generated id: `event-1`, `event-2` and so on. */
   readonly id: string;
 }
 
-/** Records events. Those with `delay` or `at` never become due, so they can always be replaced or canceled. */
+/** Records events. Events with `delay` or `at` never become due, so they can always be replaced or canceled. */
 export class FakeEvents {
   readonly published: FakeEvent[] = [];
   #count = 0;
@@ -28,18 +28,18 @@ export class FakeEvents {
   /** Records an event, and returns its id. */
   add(topic: TopicOrName, event: unknown, options: PublishOptions = {}): string {
     const { id = `event-${++this.#count}` } = options;
-    if (isForLater(options)) this.cancel(topic, id);
+    if (isDelayed(options)) this.cancel(topic, id);
     this.published.push({ ...options, topic: nameOf(topic), event, id });
     return id;
   }
 
-  /** Removes an event for later. Returns whether there was one. */
+  /** Removes a delayed event. Returns whether there was such an event. */
   cancel(topic: TopicOrName, id: string): boolean {
-    const at = this.published.findIndex((one) =>
-      one.topic === nameOf(topic) && one.id === id && isForLater(one)
+    const index = this.published.findIndex((recorded) =>
+      recorded.topic === nameOf(topic) && recorded.id === id && isDelayed(recorded)
     );
-    if (at >= 0) this.published.splice(at, 1);
-    return at >= 0;
+    if (index >= 0) this.published.splice(index, 1);
+    return index >= 0;
   }
 }
 
@@ -47,6 +47,6 @@ function nameOf(topic: TopicOrName): string {
   return typeof topic === "string" ? topic : topic.name;
 }
 
-function isForLater({ delay, at }: PublishOptions): boolean {
+function isDelayed({ delay, at }: PublishOptions): boolean {
   return delay !== undefined || at !== undefined;
 }

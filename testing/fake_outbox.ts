@@ -1,5 +1,6 @@
 /**
- * An outbox for tests without a database. This floor may not import `Outbox`, so fakes_test.ts checks that the types fit.
+ * An outbox for tests without a database. This layer of muon may not import the type `Outbox`, so fakes_test.ts checks
+ * that the two types are compatible.
  *
  * @module
  */
@@ -13,7 +14,7 @@ type Result<T, Sync extends boolean> = Sync extends true ? T : Promise<T>;
 
 /** An `Outbox` that records its events. It ignores transactions, so a rollback undoes nothing. */
 export interface FakeOutbox<Sync extends boolean = false> {
-  /** The events, oldest first, without those that were canceled or replaced. */
+  /** The recorded events, oldest first. Events that were canceled or replaced are left out. */
   readonly published: readonly FakeEvent[];
   /** Records an event, and returns its id. */
   publish(
@@ -22,7 +23,7 @@ export interface FakeOutbox<Sync extends boolean = false> {
     event: unknown,
     options?: PublishOptions,
   ): Result<string, Sync>;
-  /** Calls `publish` for each event, also if a test has replaced `publish`. */
+  /** Calls `publish` for each event, even if a test has replaced `publish`. */
   publishAll(
     transaction: unknown,
     events: readonly {
@@ -31,9 +32,12 @@ export interface FakeOutbox<Sync extends boolean = false> {
       readonly options?: PublishOptions;
     }[],
   ): Result<string[], Sync>;
-  /** Removes an event with `delay` or `at`. Returns whether there was one. */
+  /** Removes an event that has `delay` or `at`. Returns whether there was such an event. */
   cancelEvent(transaction: unknown, topic: TopicOrName, id: string): Result<boolean, Sync>;
-  /** Returns `true` once for each key of a scope. All calls without a key count as deliveries of one event. */
+  /**
+   * Returns `true` only the first time for each key of a scope. All calls without a key count as deliveries of the same
+   * event.
+   */
   first(
     transaction: unknown,
     id?: string | {
@@ -47,7 +51,8 @@ export interface FakeOutbox<Sync extends boolean = false> {
 /**
  * Creates an outbox that records its events.
  *
- * @param options `sync`: its methods return their results without a promise, as on SQLite; `false` by default.
+ * @param options With `sync: true`, the methods return their results without a promise, as on SQLite. The default is
+ *   `false`.
  * @throws {TypeError} If an option is unknown.
  *
  * @example
@@ -62,28 +67,33 @@ export function fakeOutbox<Sync extends boolean = false>(
 ): FakeOutbox<NoInfer<Sync>>;
 export function fakeOutbox(options: { readonly sync?: boolean } = {}): FakeOutbox<boolean> {
   checkNames(options, { names: ["sync"], of: "fakeOutbox" });
-  const result = <T>(value: T): T | Promise<T> => options.sync ? value : Promise.resolve(value);
+  const toResult = <T>(value: T): T | Promise<T> => options.sync ? value : Promise.resolve(value);
   const events = new FakeEvents();
   const handled = new Set<string>();
   return {
     published: events.published,
-    publish: (_, topic, event, how) => result(events.add(topic, event, how)),
-    publishAll(transaction, all) {
-      const ids = all.map(({ topic, event, options: how }) => this.publish(transaction, topic, event, how));
+    publish: (_, topic, event, publishOptions) => toResult(events.add(topic, event, publishOptions)),
+    publishAll(transaction, eventsToPublish) {
+      const ids = eventsToPublish.map(({ topic, event, options: publishOptions }) =>
+        this.publish(transaction, topic, event, publishOptions)
+      );
       return options.sync ? ids as string[] : Promise.all(ids);
     },
-    cancelEvent: (_, topic, id) => result(events.cancel(topic, id)),
-    first(_, ...given) {
-      const record = given.length === 0 ? "the event" : recordOf(given[0]);
-      const isFirst = !handled.has(record);
-      handled.add(record);
-      return result(isFirst);
+    cancelEvent: (_, topic, id) => toResult(events.cancel(topic, id)),
+    first(_, ...args) {
+      const recordKey = args.length === 0 ? "the event" : recordKeyOf(args[0]);
+      const isFirst = !handled.has(recordKey);
+      handled.add(recordKey);
+      return toResult(isFirst);
     },
   };
 }
 
-/** Without the check, all keys that are `undefined` by mistake would count as repeats of each other. */
-function recordOf(id: Parameters<FakeOutbox["first"]>[1]): string {
+/**
+ * Returns the string under which a key and its scope are recorded. It rejects an invalid key, because otherwise all
+ * keys that are `undefined` by mistake would count as repeats of each other.
+ */
+function recordKeyOf(id: Parameters<FakeOutbox["first"]>[1]): string {
   const [scope, key] = typeof id === "object" ? [id?.scope, id?.key] : [undefined, id];
   if (typeof key === "string" && key !== "") return JSON.stringify([scope, key]);
   throw new TypeError(`first: key must be a text that is not empty: current value is ${valueText(key)}`);

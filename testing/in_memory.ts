@@ -16,18 +16,19 @@ import { sharedBy } from "../runtime/util/shared.ts";
 /** Options of {@link inMemory}. */
 export interface InMemoryOptions {
   /**
-   * Whether only the services and meshes that get this result find each other and share data.
+   * Whether the services and meshes that get these options are isolated: they find, and share data with, only each
+   * other.
    *
-   * @default {false: all in this process do, if they have the same clock}
+   * @default {false: all in-memory services and meshes of this process that have the same clock find each other}
    */
   readonly isolated?: boolean;
 }
 
 /**
- * Returns options with which a service or a mesh runs in memory: registry, transport, broker, and the stores of resources.
- * No flag, variable or config file changes that, and the user's own store, events, registry and key file are out of
- * reach. A server or a file is used only if an option after these names it. The broker keeps events for `durable`,
- * `from` and `read`.
+ * Returns options that make a service or a mesh run in memory: its registry, transport and broker, and the stores of
+ * its resources. No flag, environment variable or config file changes that, and the user's own store, events, registry
+ * and key file cannot be reached. A server or a file is used only if an option that comes after these options names it.
+ * The broker stores events, so `durable`, `from` and `read` work.
  *
  * @throws {TypeError} If an option is unknown, or has the wrong type.
  *
@@ -63,7 +64,10 @@ function sharedSandbox(system: System): System {
   return Object.assign(withOwnDirectory(system, sharedSandbox), { eventKeeping });
 }
 
-/** What is in memory belongs to a clock. So a test gets a clock of its own, which shows the same time. */
+/**
+ * Returns a sandbox that gives an isolated test its own clock object, which shows the same time. That isolates the
+ * test, because all in-memory state is keyed by the clock.
+ */
 function isolatedSandbox(): (system: System) => System {
   const clocks = new Map<Clock, Clock>();
   return (system) => {
@@ -73,10 +77,13 @@ function isolatedSandbox(): (system: System) => System {
   };
 }
 
-/** Moves the default place of every file to a temporary directory, one for each owner and user. The first write creates it. */
+/**
+ * Returns a system whose default location for all files is a temporary directory. There is one directory for each owner
+ * and user, and the first write creates it.
+ */
 function withOwnDirectory({ clock, random, entropy, platform }: System, owner: object): System {
   if (platform.runtime === "virtual") return { clock, random, entropy, platform };
-  // Not before it is needed: on Deno, the lookup needs a permission.
+  // Look up the directory only when it is needed, because on Deno the lookup needs a permission.
   const directory = (): string =>
     sharedBy(
       owner,
@@ -87,7 +94,7 @@ function withOwnDirectory({ clock, random, entropy, platform }: System, owner: o
         return path;
       },
     );
-  const own = overlay<Platform>(platform, {
+  const sandboxedPlatform = overlay<Platform>(platform, {
     get runtimeDirectory() {
       return directory();
     },
@@ -102,10 +109,13 @@ function withOwnDirectory({ clock, random, entropy, platform }: System, owner: o
       },
     },
   });
-  return { clock, random, entropy, platform: own };
+  return { clock, random, entropy, platform: sandboxedPlatform };
 }
 
-/** Like a spread, but it runs no getter, and keeps the methods of a class. */
+/**
+ * Returns a view of `base` with some properties replaced. Unlike a spread, it does not evaluate getters, and it keeps
+ * the methods of a class.
+ */
 function overlay<T extends object>(base: T, changes: Partial<T>): T {
   return new Proxy(base, {
     get(_, name) {

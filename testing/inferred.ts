@@ -1,5 +1,6 @@
 /**
- * Types that the signatures of `testing` yield. The compiler names them in your declaration files, so you need not import them.
+ * Types that appear in the signatures of `testing`. They are exported so that the compiler can name them in your
+ * declaration files. You do not need to import them.
  *
  * @module
  */

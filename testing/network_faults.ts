@@ -12,17 +12,20 @@ import type { EventLoop } from "./event_loop.ts";
 export interface NetworkConditions {
   /** Shortest and longest time that a packet takes, in ms. @default {[0.1, 1]} */
   readonly latency?: readonly [min: number, max: number];
-  /** Share of packets that are lost, from 0 to 1. Connections send them again, as TCP does. @default {0} */
+  /** The fraction of packets that are lost, from 0 to 1. Connections send lost packets again, as TCP does. @default {0} */
   readonly loss?: number;
-  /** Share of datagrams that arrive twice, from 0 to 1. @default {0} */
+  /** The fraction of datagrams that arrive twice, from 0 to 1. @default {0} */
   readonly duplication?: number;
 }
 
-/** One direction of a connection. It keeps the order, and loses nothing. */
+/** One direction of a connection. It preserves the order of packets, and loses none. */
 export interface Channel {
-  /** Runs `arrive` in the receiving process. `data` is what was sent, for the fingerprint of the run. */
+  /**
+   * Sends a packet: `arrive` runs in the receiving process when the packet arrives. `data` is the packet's content,
+   * which is added to the fingerprint of the run.
+   */
   post(arrive: () => void, data?: Uint8Array | string): void;
-  /** Like `post`, but the operating system sends it, also for a process that has crashed. */
+  /** Like `post`, but the packet is sent by the operating system, so it is also sent for a process that has crashed. */
   reset(arrive: () => void): void;
 }
 
@@ -30,21 +33,21 @@ export interface Channel {
 export interface NetworkFaultsOptions {
   /** The clock that all processes share. */
   readonly clock: Clock;
-  /** Decides what happens to each packet. */
+  /** The random numbers that decide what happens to each packet. */
   readonly random: Random;
   /** Called for each packet that arrives. */
   readonly arrived: (from: EventLoop, to: EventLoop, data: Uint8Array | string) => void;
 }
 
-/** TCP's first and longest wait before it sends a packet again, in ms, as on Linux. */
-const RETRANSMIT = { min: 200, max: 120_000 };
+/** The first and the longest wait before TCP retransmits a packet, in ms, as on Linux. */
+const RETRANSMIT_DELAY = { min: 200, max: 120_000 };
 
 /** Delays, loses and duplicates packets. */
 export class NetworkFaults {
   readonly #options: NetworkFaultsOptions;
   readonly #partitions = new Set<ReadonlySet<string>>();
-  /** The processes and machines whose connections were forgotten, each time. */
-  readonly #forgotten: ReadonlySet<string>[] = [];
+  /** For each call of {@link NetworkFaults.forget}, the processes and machines whose connections were dropped. */
+  readonly #droppedConnectionGroups: ReadonlySet<string>[] = [];
   #conditions: Required<NetworkConditions> = { latency: [0.1, 1], loss: 0, duplication: 0 };
 
   /** Creates a fast network that loses nothing. */
@@ -58,57 +61,62 @@ export class NetworkFaults {
    * @throws {RangeError} If a value is out of range.
    */
   set(conditions: NetworkConditions): void {
-    const next = { ...this.#conditions, ...conditions };
+    const merged = { ...this.#conditions, ...conditions };
     for (const name of ["loss", "duplication"] as const) {
-      if (next[name] >= 0 && next[name] <= 1) continue;
-      throw new RangeError(`${name} must be from 0 to 1: current value is ${next[name]}`);
+      if (merged[name] >= 0 && merged[name] <= 1) continue;
+      throw new RangeError(`${name} must be from 0 to 1: current value is ${merged[name]}`);
     }
-    const { 0: min, 1: max } = next.latency;
+    const { 0: min, 1: max } = merged.latency;
     if (!(min >= 0 && max >= min && Number.isFinite(max))) {
       throw new RangeError(
-        `latency must be [min, max] in ms: current value is ${JSON.stringify(next.latency)}`,
+        `latency must be [min, max] in ms: current value is ${JSON.stringify(merged.latency)}`,
       );
     }
-    this.#conditions = next;
+    this.#conditions = merged;
   }
 
-  /** Separates these processes or machines from all others. Returns a function that ends the partition. */
+  /** Separates these processes or machines from all other processes. Returns a function that ends the partition. */
   partition(names: readonly string[]): () => void {
     const side = new Set(names);
     this.#partitions.add(side);
     return () => void this.#partitions.delete(side);
   }
 
-  /** Loses all further packets of the connections that these processes or machines have with others now. */
+  /**
+   * Silently drops all further packets on the currently open connections between these processes or machines and all
+   * other processes.
+   */
   forget(names: readonly string[]): void {
-    this.#forgotten.push(new Set(names));
+    this.#droppedConnectionGroups.push(new Set(names));
   }
 
-  /** Sends a datagram. It may be lost, arrive twice, or overtake another one. */
+  /** Sends a datagram. It may be lost, arrive twice, or overtake another datagram. */
   datagram(from: EventLoop, to: EventLoop, data: Uint8Array, arrive: () => void): void {
     const { clock, random, arrived } = this.#options;
     if (from.crashed) return;
     for (let copies = random.next() < this.#conditions.duplication ? 2 : 1; copies > 0; copies--) {
       clock.after(this.#latency(), () => {
-        if (this.#loses(from, to)) return;
+        if (this.#isPacketLost(from, to)) return;
         arrived(from, to, data);
         to.handle(arrive);
       });
     }
   }
 
-  /** Opens one direction of a connection. A lost packet delays all that follow it. */
+  /** Opens one direction of a connection. A lost packet delays all packets that follow it. */
   channel(from: EventLoop, to: EventLoop): Channel {
     const { clock, arrived } = this.#options;
     const queue: { readonly due: number; readonly data: Uint8Array | string; arrive(): void }[] = [];
-    const opened = this.#forgotten.length;
+    const dropCountAtOpen = this.#droppedConnectionGroups.length;
     const schedule = () =>
-      clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attempt(RETRANSMIT.min));
+      clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attempt(RETRANSMIT_DELAY.min));
     const attempt = (wait: number) => {
-      const isForgotten = this.#forgotten.slice(opened).some((side) => separates(side, from, to));
+      const isForgotten = this.#droppedConnectionGroups.slice(dropCountAtOpen).some((side) =>
+        separates(side, from, to)
+      );
       if (to.crashed || isForgotten) return void queue.splice(0);
-      if (this.#loses(from, to)) {
-        return void clock.after(wait, () => attempt(Math.min(2 * wait, RETRANSMIT.max)));
+      if (this.#isPacketLost(from, to)) {
+        return void clock.after(wait, () => attempt(Math.min(2 * wait, RETRANSMIT_DELAY.max)));
       }
       const { data, arrive } = queue.shift()!;
       if (queue.length > 0) schedule();
@@ -126,13 +134,13 @@ export class NetworkFaults {
     return min + (max - min) * this.#options.random.next();
   }
 
-  #loses(from: EventLoop, to: EventLoop): boolean {
+  #isPacketLost(from: EventLoop, to: EventLoop): boolean {
     for (const side of this.#partitions) if (separates(side, from, to)) return true;
     return this.#options.random.next() < this.#conditions.loss;
   }
 }
 
-/** Whether exactly one of two processes is among these processes and machines. */
+/** Whether a partition separates two processes: exactly one of them is among the processes and machines in `side`. */
 function separates(side: ReadonlySet<string>, from: EventLoop, to: EventLoop): boolean {
   return (side.has(from.name) || side.has(from.machine)) !== (side.has(to.name) || side.has(to.machine));
 }

@@ -1,51 +1,54 @@
 /**
- * Work that takes real time, which a virtual clock must not overtake.
+ * Tracks work that takes real time, so that a virtual clock does not advance while that work is running.
  *
  * @module
  */
 
 import { MAX_DELAY } from "../runtime/system/clock.ts";
 
-// Read at the import, as a test may replace the timers later.
+// Capture the real timer functions at import time, because a test may replace them later.
 // deno-lint-ignore muon/globals
 const { setTimeout: setRealTimer, clearTimeout: clearRealTimer } = globalThis;
 
-/** Counts promises until they settle. */
+/** Counts promises of work that takes real time, until they settle. */
 export class RealWork {
-  #running = 0;
-  readonly #waiting = new Set<() => void>();
+  #runningCount = 0;
+  readonly #waiters = new Set<() => void>();
 
-  /** Whether some work has not ended. */
+  /** Whether any tracked work is still running. */
   get isRunning(): boolean {
-    return this.#running > 0;
+    return this.#runningCount > 0;
   }
 
-  /** Counts work until it succeeds or fails. */
+  /** Tracks a promise until it resolves or rejects. */
   add(work: Promise<unknown>): void {
-    const ended = (): void => {
-      this.#running--;
+    const onSettled = (): void => {
+      this.#runningCount--;
       this.interrupt();
     };
-    this.#running++;
-    work.then(ended, ended);
+    this.#runningCount++;
+    work.then(onSettled, onSettled);
   }
 
-  /** Ends each {@link wait}. */
+  /** Ends all pending calls of {@link wait}. */
   interrupt(): void {
-    for (const interrupted of this.#waiting) interrupted();
+    for (const onInterrupt of this.#waiters) onInterrupt();
   }
 
-  /** Waits until some work ends, for an {@link interrupt}, or for `ms` of real time. Returns whether that time is over. */
+  /**
+   * Waits until some work finishes, {@link interrupt} is called, or `ms` of real time have passed. Returns `true` if
+   * the time ran out.
+   */
   wait(ms: number = Infinity): Promise<boolean> {
     return new Promise((resolve) => {
-      const end = (isOver: boolean): void => {
+      const end = (hasTimedOut: boolean): void => {
         clearRealTimer(timer);
-        this.#waiting.delete(interrupted);
-        resolve(isOver);
+        this.#waiters.delete(onInterrupt);
+        resolve(hasTimedOut);
       };
-      const interrupted = (): void => end(false);
+      const onInterrupt = (): void => end(false);
       const timer = setRealTimer(() => end(true), Math.min(ms, MAX_DELAY));
-      this.#waiting.add(interrupted);
+      this.#waiters.add(onInterrupt);
     });
   }
 }

@@ -6,16 +6,16 @@
 
 import { REPLACES, type Resource, resourceProblem } from "../runtime/model/resource.ts";
 
-/** What can stand for a `T`: an object with some of its public members. */
+/** The type of a fake for a `T`: an object with some of the public members of `T`. */
 export type Fake<T> = T extends Promise<infer Opened> ? Promise<Fake<Opened>>
   : T extends (...parameters: never) => unknown ? T
   : Partial<T>;
 
 /**
- * Returns an entry for the option `uses`. Each `use` of the resource then returns the fake, also in other resources. The
- * real resource is not opened or checked, and the fake is not closed.
+ * Returns an entry for the option `uses` that replaces a resource with a fake. Each `use` of the resource then returns
+ * the fake, even within other resources. The real resource is not opened or checked, and the fake is not closed.
  *
- * @throws {TypeError} If the first argument is no resource.
+ * @throws {TypeError} If the first argument is not a resource.
  *
  * @example
  * ```ts

@@ -1,5 +1,5 @@
 /**
- * Checks that new code can continue the runs of a workflow.
+ * Checks that new code can continue the existing runs of a workflow.
  *
  * @module
  */
@@ -11,11 +11,11 @@ import { memberOf } from "../runtime/server/table.ts";
 import { realTurn } from "./turns.ts";
 
 /**
- * Replays a journal from `muon workflows export` on a service class, or on an instance. No step runs.
+ * Replays a journal from `muon workflows export` on a service class, or on an instance. No step is executed.
  *
- * @returns The names of the steps, sleeps and waits with which the run would go on.
+ * @returns The names of the steps, sleeps and waits with which the run would continue.
  * @throws {MuonError} `failed_precondition`, if this code would block the run. The message says why.
- * @throws {TypeError} If the journal is none, or the class does not have its workflow.
+ * @throws {TypeError} If `journal` is not an exported journal, or the class does not have the journal's workflow.
  *
  * @example
  * ```ts
@@ -27,7 +27,7 @@ export async function replay(service: object, journal: ExportedJournal): Promise
     throw new TypeError("replay needs the parsed JSON that muon workflows export has written");
   }
   const { definition, implementation } = scan(service);
-  const job = definition.jobs?.find((one) => storedNameOf(one) === journal.workflow);
+  const job = definition.jobs?.find((candidate) => storedNameOf(candidate) === journal.workflow);
   if (job?.workflow === undefined) {
     throw new TypeError(`The service "${definition.name}" has no workflow "${journal.workflow}"`);
   }

@@ -12,38 +12,46 @@ import { Simulation, type SimulationResult, type World } from "./simulation.ts";
 
 /** Options of {@link simulate}. */
 export interface SimulateOptions {
-  /** How many seeds to run, from 1, or a list of them. The variable `MUON_SEED` replaces it. @default {20} */
+  /**
+   * The number of seeds to run, counting from 1, or a list of seeds. The environment variable `MUON_SEED` overrides
+   * this option. @default {20}
+   */
   readonly seeds?: number | readonly number[];
   /** Virtual time after which a run fails, in ms. @default {3_600_000} */
   readonly timeout?: number;
-  /** Returns the command that repeats a seed, for the error. @default {the error names `MUON_SEED`} */
+  /** Returns the command that repeats a seed, to show in the error message. @default {the message names `MUON_SEED`} */
   readonly command?: (seed: number) => string;
-  /** Whether the first seed, and a seed that fails, run twice to check that they can be repeated. @default {true} */
+  /** Whether the first seed, and any seed that fails, are run twice to check that they are reproducible. @default {true} */
   readonly verify?: boolean;
 }
 
-/** Lines of the history that an error shows. */
-const SHOWN = 20;
-/** Real time between two runs of a seed that differ, in ms. A module that the first one imports loads meanwhile. */
-const PAUSES = [20, 100, 400, 1_000];
+/** The number of history lines that an error message shows. */
+const SHOWN_HISTORY_LINES = 20;
+/**
+ * The pauses before each repetition of a seed whose runs differ, in ms of real time. They give a module that the
+ * earlier run imported time to load.
+ */
+const REPEAT_PAUSES = [20, 100, 400, 1_000];
 
-/** A seed has failed. `cause` is what the world threw. */
+/** Thrown when the run of a seed fails. `cause` is the error that the {@link World} function threw. */
 export class SimulationError extends Error {
   /** Name of the class. */
   override readonly name = "SimulationError";
-  /** The seed. */
+  /** The seed that failed. */
   readonly seed: number;
   readonly #history: readonly string[];
 
   /** @param advice The last line of the message. */
   constructor({ seed, history, failure }: SimulationResult, advice: string) {
-    const what = failure === undefined ? "cannot be repeated" : `failed: ${messageOf(failure.error)}`;
-    super([`Seed ${seed} ${what}`, ...history.slice(-SHOWN), advice].join("\n"), { cause: failure?.error });
+    const problem = failure === undefined ? "cannot be repeated" : `failed: ${messageOf(failure.error)}`;
+    super([`Seed ${seed} ${problem}`, ...history.slice(-SHOWN_HISTORY_LINES), advice].join("\n"), {
+      cause: failure?.error,
+    });
     this.seed = seed;
     this.#history = history;
   }
 
-  /** All faults and notes of the run. */
+  /** All faults of the run, and all lines added with `note`. */
   get history(): readonly string[] {
     return this.#history;
   }
@@ -54,8 +62,8 @@ export class SimulationError extends Error {
  * and id. The same seed gives the same run on Deno, Bun and Node.
  *
  * @returns The result of each seed.
- * @throws {SimulationError} For the first seed that fails or cannot be repeated.
- * @throws {RangeError} If there is no seed, or one is not an integer.
+ * @throws {SimulationError} For the first seed that fails or is not reproducible.
+ * @throws {RangeError} If there is no seed, or a seed is not an integer.
  *
  * @example
  * ```ts
@@ -71,36 +79,41 @@ export class SimulationError extends Error {
 export async function simulate(world: World, options: SimulateOptions = {}): Promise<SimulationResult[]> {
   warnOfNames(options, { names: ["seeds", "timeout", "command", "verify"], of: "simulate", takesMore: true });
   const { timeout = 3_600_000, verify = true, command } = options;
-  const real = await system();
-  const run = (seed: number) => new Simulation(seed, real).run(world, timeout);
-  const repeat = async (last: SimulationResult) => {
-    for (const pause of PAUSES) {
-      await sleep(real.clock, last.failure === undefined ? pause : Math.max(pause, 400));
-      const next = await run(last.seed);
-      if (next.fingerprint === last.fingerprint) return last.failure === undefined ? next : last;
-      last = next;
+  const realSystem = await system();
+  const run = (seed: number) => new Simulation(seed, realSystem).run(world, timeout);
+  const repeat = async (lastResult: SimulationResult) => {
+    for (const pause of REPEAT_PAUSES) {
+      await sleep(realSystem.clock, lastResult.failure === undefined ? pause : Math.max(pause, 400));
+      const next = await run(lastResult.seed);
+      if (next.fingerprint === lastResult.fingerprint) {
+        return lastResult.failure === undefined ? next : lastResult;
+      }
+      lastResult = next;
     }
     throw new SimulationError(
-      last,
+      lastResult,
       "Each run of this seed is different. Take time and random numbers from `system`, create all state inside the " +
         "world, and pass real I/O to `outside`.",
     );
   };
   const results: SimulationResult[] = [];
-  for (const seed of seedsOf(real.platform.env("MUON_SEED") || (options.seeds ?? 20))) {
-    const first = await run(seed);
-    let result = first;
-    if (verify && (results.length === 0 || first.failure !== undefined)) result = await repeat(first);
+  for (const seed of seedsOf(realSystem.platform.env("MUON_SEED") || (options.seeds ?? 20))) {
+    const firstResult = await run(seed);
+    let result = firstResult;
+    if (verify && (results.length === 0 || firstResult.failure !== undefined)) {
+      result = await repeat(firstResult);
+    }
     if (result.failure !== undefined) {
       throw new SimulationError(
         result,
         `Repeat it: ${command?.(seed) ?? `run the same command with MUON_SEED=${seed}`}`,
       );
     }
-    // Only the first seed may fail because modules were still loading.
-    if (results.length > 0 && first.failure !== undefined) {
+    // Report a seed that failed at first but passed when it was repeated. That is tolerated only for the first seed,
+    // which may fail because modules were still loading.
+    if (results.length > 0 && firstResult.failure !== undefined) {
       throw new SimulationError(
-        first,
+        firstResult,
         "It passed when it ran again: the world uses real time, I/O or `import()`.",
       );
     }
@@ -109,16 +122,16 @@ export async function simulate(world: World, options: SimulateOptions = {}): Pro
   return results;
 }
 
-function seedsOf(given: string | number | readonly number[]): readonly number[] {
-  const seeds = typeof given === "number"
-    ? Array.from({ length: Number.isInteger(given) ? given : 0 }, (_, index) => index + 1)
-    : typeof given === "string"
-    ? [Number(given)]
-    : given;
+function seedsOf(seedOption: string | number | readonly number[]): readonly number[] {
+  const seeds = typeof seedOption === "number"
+    ? Array.from({ length: Number.isInteger(seedOption) ? seedOption : 0 }, (_, index) => index + 1)
+    : typeof seedOption === "string"
+    ? [Number(seedOption)]
+    : seedOption;
   if (seeds.length > 0 && seeds.every(Number.isInteger)) return seeds;
   throw new RangeError(
-    typeof given === "string"
-      ? `MUON_SEED must be an integer: current value is "${given}"`
-      : `seeds must be a count above 0 or a list of integers: current value is ${given}`,
+    typeof seedOption === "string"
+      ? `MUON_SEED must be an integer: current value is "${seedOption}"`
+      : `seeds must be a count above 0 or a list of integers: current value is ${seedOption}`,
   );
 }

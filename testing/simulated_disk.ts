@@ -16,18 +16,21 @@ import { VirtualFiles } from "./virtual_platform.ts";
 export interface SimulatedDiskOptions {
   /** The clock that all processes share. */
   readonly clock: Clock;
-  /** Decides how long each operation takes. */
+  /** The random numbers that decide how long each operation takes. */
   readonly random: Random;
-  /** The real machine, for SQLite. */
+  /** The real system, which opens the SQLite files. */
   readonly real: System;
   /** Stops the virtual time while real work runs. */
   readonly outside: <T>(work: Promise<T>) => Promise<T>;
 }
 
-/** Longest time that an operation takes, in ms. */
-const LATENCY = 2;
+/** The longest time that a disk operation takes, in ms. */
+const MAX_LATENCY = 2;
 
-/** Files in memory, and SQLite databases in temporary files. Disposing it deletes those. */
+/**
+ * A simulated disk that keeps files in memory, and SQLite databases in temporary files. Disposing the disk deletes the
+ * temporary files.
+ */
 export class SimulatedDisk implements AsyncDisposable {
   readonly #options: SimulatedDiskOptions;
   readonly #files: VirtualFiles;
@@ -43,27 +46,28 @@ export class SimulatedDisk implements AsyncDisposable {
   filesOf(loop: EventLoop): Files {
     const files = this.#files;
     return {
-      read: (path) => this.#slowly(loop, () => files.read(path)),
-      writeAtomic: (path, data, options) => this.#slowly(loop, () => files.writeAtomic(path, data, options)),
-      list: (path) => this.#slowly(loop, () => files.list(path)),
-      stat: (path) => this.#slowly(loop, () => files.stat(path)),
-      makeDirectory: (path, options) => this.#slowly(loop, () => files.makeDirectory(path, options)),
-      remove: (path) => this.#slowly(loop, () => files.remove(path)),
-      watch: (path, changed) => this.#watch(loop, changed, (notify) => files.watch(path, notify)),
+      read: (path) => this.#withLatency(loop, () => files.read(path)),
+      writeAtomic: (path, data, options) =>
+        this.#withLatency(loop, () => files.writeAtomic(path, data, options)),
+      list: (path) => this.#withLatency(loop, () => files.list(path)),
+      stat: (path) => this.#withLatency(loop, () => files.stat(path)),
+      makeDirectory: (path, options) => this.#withLatency(loop, () => files.makeDirectory(path, options)),
+      remove: (path) => this.#withLatency(loop, () => files.remove(path)),
+      watch: (path, onChange) => this.#watch(loop, onChange, (notify) => files.watch(path, notify)),
     };
   }
 
-  /** Opens a database for a process. A crash closes it without a commit. */
+  /** Opens a database for a process. If the process crashes, the database is closed without a commit. */
   async openDatabase(loop: EventLoop, name: string): Promise<SqlDatabase> {
     const { real: { platform, entropy }, outside } = this.#options;
     const directory = `${platform.runtimeDirectory}/simulations`;
     const file = this.#databases.get(name) ??
       { path: `${directory}/${uuid(entropy)}.db`, watchers: new Set() };
     this.#databases.set(name, file);
-    const { database, forget } = await outside((async () => {
+    const { database, forget: removeCrashHandler } = await outside((async () => {
       await platform.files!.makeDirectory(directory, { mode: 0o700 });
       const database = await platform.openDatabase!(file.path);
-      return { database, forget: loop.onCrash(() => abandon(database)) };
+      return { database, forget: loop.onCrash(() => closeWithoutCommit(database)) };
     })());
     await this.#wait(loop);
     return {
@@ -71,14 +75,14 @@ export class SimulatedDisk implements AsyncDisposable {
       prepare: (sql) => database.prepare(sql),
       sync: () => this.#wait(loop),
       notify: () => file.watchers.forEach((notify) => notify()),
-      watch: (changed) =>
-        this.#watch(loop, changed, (notify) => {
+      watch: (onChange) =>
+        this.#watch(loop, onChange, (notify) => {
           file.watchers.add(notify);
           return { [Symbol.dispose]: () => void file.watchers.delete(notify) };
         }),
       replaced: () => false,
       close() {
-        forget();
+        removeCrashHandler();
         database.close();
       },
     };
@@ -93,25 +97,28 @@ export class SimulatedDisk implements AsyncDisposable {
     }
   }
 
-  /** Waits before and after: a result may be out of date when the process gets it. */
-  async #slowly<T>(loop: EventLoop, operation: () => Promise<T>): Promise<T> {
+  /**
+   * Runs an operation with a delay before and after it. The second delay means that a result may be out of date when
+   * the process gets it.
+   */
+  async #withLatency<T>(loop: EventLoop, operation: () => Promise<T>): Promise<T> {
     await this.#wait(loop);
     return await operation().finally(() => this.#wait(loop));
   }
 
   #wait(loop: EventLoop): Promise<void> {
-    return sleep(loop, LATENCY / 2 * this.#options.random.next());
+    return sleep(loop, MAX_LATENCY / 2 * this.#options.random.next());
   }
 
   #watch(
     loop: EventLoop,
-    changed: (name?: string) => void,
+    onChange: (name?: string) => void,
     start: (notify: (name?: string) => void) => Disposable,
   ): Disposable {
-    let open = true;
-    const watch = start((name) => void loop.after(LATENCY / 2, () => open && changed(name)));
+    let isWatching = true;
+    const watch = start((name) => void loop.after(MAX_LATENCY / 2, () => isWatching && onChange(name)));
     const stop = () => {
-      open = false;
+      isWatching = false;
       watch[Symbol.dispose]();
     };
     loop.onCrash(stop);
@@ -119,8 +126,11 @@ export class SimulatedDisk implements AsyncDisposable {
   }
 }
 
-/** SQLite keeps a closed connection and its locks while prepared statements exist, so roll back first. */
-function abandon(database: SqlDatabase): void {
+/**
+ * Closes a database as a crash would. It rolls back first, because SQLite keeps a closed connection and its locks alive
+ * while prepared statements exist.
+ */
+function closeWithoutCommit(database: SqlDatabase): void {
   database.exec("SAVEPOINT crash; ROLLBACK");
   database.close();
 }

@@ -17,7 +17,10 @@ import { createVirtualSystem, type VirtualSystem } from "./virtual_platform.ts";
 
 /** Options of {@link Simulation.spawn}. */
 export interface SpawnOptions {
-  /** Its machine. Processes on one machine share a disk, an IP address and loopback. @default {"virtual"} */
+  /**
+   * The machine on which the process runs. Processes on one machine share a disk, an IP address and loopback.
+   * @default {"virtual"}
+   */
   readonly machine?: string;
   /** Environment variables. @default {none} */
   readonly env?: Readonly<Record<string, string>>;
@@ -27,59 +30,65 @@ export interface SpawnOptions {
 
 /** A process in a simulation. */
 export interface SimulatedProcess<T = unknown> {
-  /** Its name. */
+  /** The name of the process. */
   readonly name: string;
-  /** What its main function returns, since the last start. It never resolves if the process crashes before. */
+  /**
+   * The result of the process's main function in its latest start. It never resolves if the process crashes before that
+   * function returns.
+   */
   readonly result: Promise<T>;
-  /** `false` after a crash or an exit, until it is restarted. */
+  /** Whether the process is running. It is `false` after a crash or an exit, until the process is restarted. */
   readonly running: boolean;
-  /** What it has logged since its last start. */
+  /** What the process has logged since its last start. */
   readonly stderr: string;
-  /** Ends it, as `kill -9` does: timers stop, sockets are reset, and open transactions roll back. */
+  /** Ends the process, as `kill -9` does: timers stop, sockets are reset, and open transactions roll back. */
   crash(): void;
-  /** Crashes it if it is running, and runs its main function again. Files and databases stay. */
+  /** Crashes the process if it is running, and runs its main function again. Files and databases are preserved. */
   restart(): void;
-  /** Blocks its event loop for `ms`, as a long computation or `SIGSTOP` does. */
+  /** Blocks the process's event loop for `ms`, as a long computation or `SIGSTOP` does. */
   block(ms: number): void;
-  /** Sends it a signal. A process that has no listener for it ends. */
+  /** Sends a signal to the process. A process that has no listener for the signal ends. */
   signal(signal: StopSignal): void;
 }
 
-/** How a run ended. */
+/** The result of one run of a simulation. */
 export interface SimulationResult {
-  /** Its seed. */
+  /** The seed of the run. */
   readonly seed: number;
-  /** A hash of all packets, faults and notes, with their times. Equal runs have equal fingerprints. */
+  /** A hash of all packets, faults and lines added with `note`, with their times. Equal runs have equal fingerprints. */
   readonly fingerprint: string;
-  /** Its faults and notes, each with its time. */
+  /** The run's faults and the lines added with `note`, each with its time. */
   readonly history: readonly string[];
-  /** What was thrown; `undefined` if the run passed. */
+  /** The error that was thrown; `undefined` if the run passed. */
   readonly failure: { readonly error: unknown } | undefined;
 }
 
-/** Starts processes, causes faults, and throws if the system misbehaves. */
+/** The scenario of a simulation: a function that starts processes, causes faults, and throws if the system misbehaves. */
 export type World = (simulation: Simulation) => unknown;
 
-/** Timers at one point in time that count as an endless loop. */
+/** If more timers than this fire without the time advancing, the run counts as an endless loop. */
 const MAX_STEPS_AT_ONCE = 1_000_000;
 
-/** What a {@link World} works with. `simulate` creates one for each seed. */
+/**
+ * The object through which a {@link World} starts processes and causes faults. `simulate` creates a simulation for each
+ * seed.
+ */
 export class Simulation {
   /** The seed of this run. */
   readonly seed: number;
-  /** Random numbers for the world's own decisions. */
+  /** Seeded random numbers for the decisions of the {@link World} function itself. */
   readonly random: Random;
   readonly #clock = new VirtualClock();
-  readonly #start = this.#clock.now();
-  readonly #real: System;
+  readonly #startTime = this.#clock.now();
+  readonly #realSystem: System;
   readonly #faults: NetworkFaults;
   readonly #network: VirtualNetwork;
   readonly #peers: VirtualPeers;
   readonly #disks = new Map<string, SimulatedDisk>();
-  readonly #names = new Set<string>();
+  readonly #processNames = new Set<string>();
   readonly #loops: EventLoop[] = [];
   readonly #history: string[] = [];
-  readonly #outside: Promise<unknown>[] = [];
+  readonly #pendingRealWork: Promise<unknown>[] = [];
   readonly #clockOfProcesses: Clock = {
     now: () => this.#clock.now(),
     wall: () => this.#clock.wall(),
@@ -89,28 +98,31 @@ export class Simulation {
   #hash = 0x811c9dc5;
   #failure: SimulationResult["failure"];
 
-  /** @param real The real machine, for its event loop and SQLite. */
+  /** @param real The real system, which provides the event loop and SQLite. */
   constructor(seed: number, real: System) {
     this.seed = seed;
     this.random = seeded(seed);
-    this.#real = real;
+    this.#realSystem = real;
     this.#faults = new NetworkFaults({
       clock: this.#clock,
       random: seeded(this.#nextSeed()),
-      arrived: (from, to, data) => this.#record(from.name, to.name, data),
+      arrived: (from, to, data) => this.#addToFingerprint(from.name, to.name, data),
     });
     this.#network = new VirtualNetwork(this.#faults);
     this.#peers = new VirtualPeers(this.#network.link);
   }
 
-  /** The world's clock. Code in a process uses the clock of its `system`, which stops when the process does. */
+  /**
+   * The clock for the {@link World} function. Code in a process uses the clock of its `system` instead, which stops
+   * when the process does.
+   */
   get clock(): Clock {
     return this.#clock;
   }
 
   /** Virtual time since the start, in ms. */
   get elapsed(): number {
-    return this.#clock.now() - this.#start;
+    return this.#clock.now() - this.#startTime;
   }
 
   /** Waits for `ms` of virtual time. */
@@ -123,16 +135,16 @@ export class Simulation {
     return min + (max - min) * this.random.next();
   }
 
-  /** Returns a random item. @throws {RangeError} If there is none. */
+  /** Returns a random item. @throws {RangeError} If the list is empty. */
   pick<T>(items: readonly T[]): T {
     if (items.length === 0) throw new RangeError("Cannot pick from an empty list");
     return items[below(this.random, items.length)]!;
   }
 
-  /** Adds a line to the history, which a failure shows, and to the fingerprint. */
+  /** Adds a line to the history of the run, which is shown if the run fails. The line is also part of the fingerprint. */
   note(text: string): void {
     this.#history.push(`${this.elapsed.toFixed(1).padStart(9)} ms  ${text}`);
-    this.#record(text);
+    this.#addToFingerprint(text);
   }
 
   /** Returns the IP address of a machine. */
@@ -147,7 +159,8 @@ export class Simulation {
   }
 
   /**
-   * Separates processes or machines from all others. Their connections stall, and their datagrams are lost.
+   * Separates processes or machines from all other processes. Connections across the partition stall, and datagrams
+   * across it are lost.
    *
    * @returns A function that ends the partition.
    * @throws {RangeError} If no process or machine has one of the names.
@@ -163,8 +176,8 @@ export class Simulation {
   }
 
   /**
-   * Silences the open connections between processes or machines and all others for good, as a NAT does that loses its
-   * table. New connections work.
+   * Permanently drops all packets on the open connections between these processes or machines and all other processes,
+   * as a NAT does when it loses its table. New connections work.
    *
    * @throws {RangeError} If no process or machine has one of the names.
    */
@@ -175,13 +188,16 @@ export class Simulation {
   }
 
   #checkNames(names: readonly string[]): void {
-    const unknown = names.find((name) => !this.#names.has(name) && !this.#disks.has(name));
+    const unknown = names.find((name) => !this.#processNames.has(name) && !this.#disks.has(name));
     if (unknown !== undefined) throw new RangeError(`No process or machine is called "${unknown}"`);
   }
 
-  /** Stops the virtual time until real work has ended, such as an `import()` or a call of `crypto.subtle`. */
+  /**
+   * Stops the virtual time until work that takes real time has finished, such as an `import()` or a call of
+   * `crypto.subtle`.
+   */
   async outside<T>(work: Promise<T>): Promise<T> {
-    this.#outside.push(work.catch(() => {}));
+    this.#pendingRealWork.push(work.catch(() => {}));
     await this.sleep(0);
     return await work;
   }
@@ -189,7 +205,7 @@ export class Simulation {
   /**
    * Starts a process. It continues to run after `main` has returned. If `main` throws, the run fails.
    *
-   * @param main Pass its `system` to `createService` or `connect`.
+   * @param main The main function of the process. Pass its argument `system` to `createService` or `connect`.
    * @throws {RangeError} If the name is in use.
    */
   spawn<T>(
@@ -197,8 +213,8 @@ export class Simulation {
     main: (system: System) => T | Promise<T>,
     options: SpawnOptions = {},
   ): SimulatedProcess<T> {
-    if (this.#names.has(name)) throw new RangeError(`A process is already called "${name}"`);
-    this.#names.add(name);
+    if (this.#processNames.has(name)) throw new RangeError(`A process is already called "${name}"`);
+    this.#processNames.add(name);
     const start = () => {
       const loop = new EventLoop(this.#clockOfProcesses, { name, machine: options.machine ?? "virtual" });
       const system = this.#systemOf(loop, options);
@@ -240,7 +256,7 @@ export class Simulation {
   }
 
   /**
-   * Runs a world to its end, then ends all processes. `simulate` calls this.
+   * Runs a {@link World} function to its end, and then ends all processes. `simulate` calls this.
    *
    * @param timeout Virtual time after which the run fails, in ms.
    */
@@ -249,25 +265,25 @@ export class Simulation {
     this.sleep(0).then(() => world(this)).then(() => done = true, (error) => this.#failure ??= { error });
     try {
       for (let steps = 0; !done && this.#failure === undefined;) {
-        const before = this.elapsed;
+        const elapsedBefore = this.elapsed;
         if (!this.#clock.step()) {
           throw new Error("The world waits, but no timer or packet is left to wake it");
         }
         if (this.elapsed > timeout) {
           throw new Error(`The world did not end within ${timeout} ms of virtual time`);
         }
-        steps = this.elapsed === before ? steps + 1 : 0;
+        steps = this.elapsed === elapsedBefore ? steps + 1 : 0;
         if (steps > MAX_STEPS_AT_ONCE) {
           throw new Error("The time stands still: timers of 0 ms set each other");
         }
-        // A real turn of the event loop runs all microtasks, however many each runtime needs.
-        await new Promise<void>((resolve) => this.#real.platform.endOfTurn(resolve));
-        while (this.#outside.length > 0) await this.#outside.pop();
+        // Wait for a real tick of the event loop. That runs all pending microtasks, however many each runtime needs.
+        await new Promise<void>((resolve) => this.#realSystem.platform.endOfTurn(resolve));
+        while (this.#pendingRealWork.length > 0) await this.#pendingRealWork.pop();
       }
     } catch (error) {
       this.#failure ??= { error };
     }
-    this.#record("end");
+    this.#addToFingerprint("end");
     for (const loop of this.#loops) loop.crash();
     for (const disk of this.#disks.values()) await disk[Symbol.asyncDispose]();
     const fingerprint = (this.#hash >>> 0).toString(16).padStart(8, "0");
@@ -279,7 +295,7 @@ export class Simulation {
     const disk = this.#disks.get(machine) ?? new SimulatedDisk({
       clock: this.#clock,
       random: seeded(this.#nextSeed()),
-      real: this.#real,
+      real: this.#realSystem,
       outside: (work) => this.outside(work),
     });
     this.#disks.set(machine, disk);
@@ -298,7 +314,8 @@ export class Simulation {
     Object.assign(
       system.platform,
       {
-        peers: async () => this.#peers.of(loop, (await this.outside(this.#real.platform.peers!())).cipher),
+        peers: async () =>
+          this.#peers.of(loop, (await this.outside(this.#realSystem.platform.peers!())).cipher),
         ownAddress: () => address,
         openDatabase: (path) => disk.openDatabase(loop, path),
         processes: { own: `${pid}`, hasEnded: (id) => this.#loops[Number(id) - 1]?.crashed === true },
@@ -311,8 +328,8 @@ export class Simulation {
     return below(this.random, 2 ** 32);
   }
 
-  /** Adds the time and the parts to the fingerprint, with FNV-1a. */
-  #record(...parts: readonly (Uint8Array | string)[]): void {
+  /** Adds the current time and the given data to the fingerprint, with the hash function FNV-1a. */
+  #addToFingerprint(...parts: readonly (Uint8Array | string)[]): void {
     let hash = Math.imul(this.#hash ^ (this.elapsed * 1000), 0x01000193);
     for (const part of parts) {
       for (let i = 0; i < part.length; i++) {

@@ -1,18 +1,18 @@
 /**
- * Turns of a virtual event loop.
+ * The ticks ("turns") of a virtual event loop.
  *
  * @module
  */
 
 /** Runs work in the order in which it was posted. */
 export interface Turns {
-  /** Runs `work` after the work that was posted before. */
+  /** Runs `work` after all work that was posted earlier. */
   post(work: () => void): void;
 }
 
 /**
- * Turns made of microtasks. Each turn begins after {@link MICROTASKS} rounds of microtasks. Nothing waits for the
- * machine, so the order is the same in every run.
+ * Simulates ticks of the event loop with microtasks. Each tick begins after {@link MICROTASK_ROUNDS} rounds of
+ * microtasks. Nothing waits for real timers or I/O, so the order is the same in every run.
  */
 export class MicrotaskTurns implements Turns {
   #queue: (() => void)[] = [];
@@ -26,7 +26,7 @@ export class MicrotaskTurns implements Turns {
   async #run(): Promise<void> {
     this.#running = true;
     while (this.#queue.length > 0) {
-      await rounds();
+      await waitMicrotaskRounds();
       const due = this.#queue;
       this.#queue = [];
       for (const work of due) work();
@@ -36,20 +36,21 @@ export class MicrotaskTurns implements Turns {
 }
 
 /**
- * Rounds of microtasks before a turn. High enough that responses sent at once share a turn. Low enough that a call and
- * its response fit into the 64 rounds that `VirtualClock` waits before it advances.
+ * The number of microtask rounds before each tick. It is high enough that responses which are sent together share a
+ * tick. It is low enough that a call and its response fit into the 64 rounds that `VirtualClock` waits before it
+ * advances.
  */
-const MICROTASKS = 4;
+const MICROTASK_ROUNDS = 4;
 
-async function rounds(): Promise<void> {
-  for (let i = 0; i < MICROTASKS; i++) await undefined;
+async function waitMicrotaskRounds(): Promise<void> {
+  for (let i = 0; i < MICROTASK_ROUNDS; i++) await undefined;
 }
 
-// Read at the import, as a test may replace the timers later.
+// Capture the real timer function at import time, because a test may replace the timers later.
 // deno-lint-ignore muon/globals
-const later: (callback: () => void) => unknown = globalThis.setImmediate ?? setTimeout;
+const scheduleRealTick: (callback: () => void) => unknown = globalThis.setImmediate ?? setTimeout;
 
-/** Resolves in a later turn of the real event loop, and so after all microtasks, however many they are. */
+/** Resolves in a later tick of the real event loop, and so after all pending microtasks, however many there are. */
 export function realTurn(): Promise<void> {
-  return new Promise((resolve) => later(resolve));
+  return new Promise((resolve) => scheduleRealTick(resolve));
 }

@@ -10,11 +10,11 @@ import type { Route } from "./virtual_ports.ts";
 
 type Body = ReadableStream<Uint8Array<ArrayBuffer>>;
 
-/** The server of a request. */
+/** The virtual server that receives a request. */
 export interface VirtualServer {
   /** Aborted when the server is closed. */
   readonly gone: AbortSignal;
-  /** Keeps a server that stops waiting, until the returned function is called. */
+  /** Marks a request as in progress, so that a stopping server waits until the returned function is called. */
   hold(): () => void;
   /** Handles the request. */
   respond(request: Request): Promise<Response>;
@@ -25,30 +25,34 @@ export function fetchDirectly(request: Request, server: VirtualServer): Promise<
   const signal = AbortSignal.any([request.signal, server.gone]);
   const responding = server.respond(new Request(request, { signal }));
   return untilAborted(
-    responding.then((response) => withBody(response, response.body && whileWanted(response.body, signal))),
+    responding.then((response) => withBody(response, response.body && abortableBody(response.body, signal))),
     signal,
   );
 }
 
-/** Sends a request between simulated processes. It has its own connection, and each chunk is a packet. */
+/**
+ * Sends a request between simulated processes. Each request has its own connection, and each chunk of a body is one
+ * packet.
+ */
 export function fetchOver(route: Route, request: Request, server: VirtualServer): Promise<Response> {
   const { out, back } = route;
-  const [atClient, atServer] = [new AbortController(), new AbortController()];
-  const reset = () => new TypeError(`The connection to ${request.url} was closed by the other side`);
-  const clientGone = () => out.reset(() => atServer.abort(reset()));
-  const serverGone = () => back.reset(() => atClient.abort(reset()));
-  const closed = () => {
-    atServer.abort(server.gone.reason);
+  const [clientAbort, serverAbort] = [new AbortController(), new AbortController()];
+  const connectionResetError = () =>
+    new TypeError(`The connection to ${request.url} was closed by the other side`);
+  const clientGone = () => out.reset(() => serverAbort.abort(connectionResetError()));
+  const serverGone = () => back.reset(() => clientAbort.abort(connectionResetError()));
+  const onServerClosed = () => {
+    serverAbort.abort(server.gone.reason);
     serverGone();
   };
   const cleanups = [server.hold(), route.client.onCrash(clientGone), route.server.onCrash(serverGone)];
-  server.gone.addEventListener("abort", closed, { once: true });
+  server.gone.addEventListener("abort", onServerClosed, { once: true });
   const finished = () => {
     for (const cleanup of cleanups) cleanup();
-    server.gone.removeEventListener("abort", closed);
+    server.gone.removeEventListener("abort", onServerClosed);
   };
   request.signal.addEventListener("abort", () => {
-    atClient.abort(request.signal.reason);
+    clientAbort.abort(request.signal.reason);
     clientGone();
   }, { once: true });
 
@@ -56,23 +60,24 @@ export function fetchOver(route: Route, request: Request, server: VirtualServer)
   const response = Promise.withResolvers<Response>();
   out.post(async () => {
     if (server.gone.aborted) return;
-    const { signal } = atServer;
-    const init = { method, headers, signal, body: upload && whileWanted(upload, signal), duplex: "half" };
-    const sent = await server.respond(new Request(url, init));
+    const { signal } = serverAbort;
+    const init = { method, headers, signal, body: upload && abortableBody(upload, signal), duplex: "half" };
+    const serverResponse = await server.respond(new Request(url, init));
     back.post(
-      () => response.resolve(withBody(sent, download && whileWanted(download, atClient.signal))),
-      `${sent.status}`,
+      () =>
+        response.resolve(withBody(serverResponse, download && abortableBody(download, clientAbort.signal))),
+      `${serverResponse.status}`,
     );
-    const download = sent.body &&
-      transfer(whileWanted(sent.body, signal), { out: back, back: out, finished });
+    const download = serverResponse.body &&
+      transfer(abortableBody(serverResponse.body, signal), { out: back, back: out, finished });
     if (download === null) finished();
   }, `${method} ${url}`);
   const upload = request.body && transfer(request.body, { out, back });
-  return untilAborted(response.promise, atClient.signal);
+  return untilAborted(response.promise, clientAbort.signal);
 }
 
-/** Chunks that may be on their way or unread, like TCP's window. */
-const WINDOW = 16;
+/** The number of chunks that may be in transit or unread, like TCP's window. */
+const WINDOW_CHUNKS = 16;
 
 /** Sends a body through a channel, and returns it as the receiver sees it. */
 function transfer(
@@ -80,20 +85,20 @@ function transfer(
   { out, back, finished }: { readonly out: Channel; readonly back: Channel; readonly finished?: () => void },
 ): Body {
   const reader = body.getReader();
-  let open = true;
+  let isOpen = true;
   let resume: (() => void) | undefined;
   const pump = async (controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>) => {
     try {
-      for (let sent = 1;; sent++) {
+      for (let sentChunks = 1;; sentChunks++) {
         const { done, value } = await reader.read();
-        if (done) return out.post(() => open && controller.close());
+        if (done) return out.post(() => isOpen && controller.close());
         const chunk = value.slice();
-        const read = sent % WINDOW === 0 ? Promise.withResolvers<void>() : undefined;
+        const windowRead = sentChunks % WINDOW_CHUNKS === 0 ? Promise.withResolvers<void>() : undefined;
         out.post(() => {
-          resume = read?.resolve;
-          if (open) controller.enqueue(chunk);
+          resume = windowRead?.resolve;
+          if (isOpen) controller.enqueue(chunk);
         }, chunk);
-        await read?.promise;
+        await windowRead?.promise;
       }
     } catch (error) {
       out.post(() => controller.error(error));
@@ -108,7 +113,7 @@ function transfer(
       resume = undefined;
     },
     cancel(reason) {
-      open = false;
+      isOpen = false;
       back.post(() => void reader.cancel(reason).catch(() => {}));
     },
   });
@@ -118,17 +123,17 @@ function withBody({ status, statusText, headers }: Response, body: Body | null):
   return new Response(body, { status, statusText, headers });
 }
 
-/** Returns a body that fails when the signal is aborted. The original is cancelled then. */
-function whileWanted(body: Body, signal: AbortSignal): Body {
+/** Wraps a body so that it fails when the signal is aborted. The original body is then canceled. */
+function abortableBody(body: Body, signal: AbortSignal): Body {
   const reader = body.getReader();
   return new ReadableStream({
     start(controller) {
-      const leave = () => {
+      const abort = () => {
         controller.error(signal.reason);
         reader.cancel(signal.reason).catch(() => {});
       };
-      if (signal.aborted) leave();
-      else signal.addEventListener("abort", leave, { once: true });
+      if (signal.aborted) abort();
+      else signal.addEventListener("abort", abort, { once: true });
     },
     async pull(controller) {
       const { done, value } = await reader.read();

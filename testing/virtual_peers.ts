@@ -20,19 +20,19 @@ import type { Channel } from "./network_faults.ts";
 import type { VirtualLink } from "./virtual_link.ts";
 import { VirtualPorts } from "./virtual_ports.ts";
 
-/** The peer-to-peer ports of a simulation. DNS knows the names of its machines. */
+/** The peer-to-peer ports of a simulation. Its simulated DNS resolves the names of the simulation's machines. */
 export class VirtualPeers {
   readonly #link: VirtualLink;
   readonly #ports: VirtualPorts<PeerPortOptions>;
   #nextPort = 32_768;
 
-  /** @param link A link with faults. */
+  /** @param link The simulated network, which must have `faults`. */
   constructor(link: VirtualLink) {
     this.#link = link;
     this.#ports = new VirtualPorts(link);
   }
 
-  /** Returns what one process uses. */
+  /** Returns the peer-to-peer interface for one process. */
   of(loop: EventLoop, cipher: Cipher): Peers {
     return {
       cipher,
@@ -48,7 +48,7 @@ export class VirtualPeers {
     if (close === undefined) {
       throw Object.assign(new Error(`listen EADDRINUSE ${address}`), { code: "EADDRINUSE" });
     }
-    const source = ({ ip }: PeerAddress) => ({
+    const sourceAddressFor = ({ ip }: PeerAddress) => ({
       ip: isLoopback(ip) ? ip : this.#link.addressOf(loop.machine),
       port,
     });
@@ -62,7 +62,7 @@ export class VirtualPeers {
           loop,
           target.loop!,
           data,
-          () => target.listener.datagram(data, source(to)),
+          () => target.listener.datagram(data, sourceAddressFor(to)),
         );
       },
       connect: (to, events) => {
@@ -72,7 +72,7 @@ export class VirtualPeers {
           const { listener, route } = connected;
           const server = new ConnectionEnd();
           server.join({ peer: client, channel: route.back, loop: route.server });
-          route.server.handle(() => server.events = listener.accept(server, source(to)));
+          route.server.handle(() => server.events = listener.accept(server, sourceAddressFor(to)));
           client.join({ peer: server, channel: route.out, loop });
         });
         return client;
@@ -81,7 +81,7 @@ export class VirtualPeers {
   }
 }
 
-interface Joined {
+interface PeerAttachment {
   readonly peer: ConnectionEnd;
   readonly channel: Channel;
   readonly loop: EventLoop;
@@ -90,37 +90,37 @@ interface Joined {
 class ConnectionEnd implements PeerConnection {
   events: PeerConnectionEvents | undefined;
   readonly #unsent: Uint8Array[] = [];
-  #joined: Joined | undefined;
-  #forget: (() => void) | undefined;
+  #attachment: PeerAttachment | undefined;
+  #removeCrashHandler: (() => void) | undefined;
   #open = true;
 
   constructor(events?: PeerConnectionEvents) {
     this.events = events;
   }
 
-  join(joined: Joined): void {
-    this.#joined = joined;
+  join(attachment: PeerAttachment): void {
+    this.#attachment = attachment;
     if (!this.#open) return this.close();
-    this.#forget = joined.loop.onCrash(() => this.close());
+    this.#removeCrashHandler = attachment.loop.onCrash(() => this.close());
     for (const data of this.#unsent.splice(0)) this.write(data);
   }
 
   write(data: Uint8Array): void {
-    if (this.#joined === undefined) return void this.#unsent.push(data);
-    const { peer, channel } = this.#joined;
+    if (this.#attachment === undefined) return void this.#unsent.push(data);
+    const { peer, channel } = this.#attachment;
     channel.post(() => peer.#open && peer.events?.data(data), data);
   }
 
   close(): void {
     this.#open = false;
-    this.#forget?.();
-    this.#joined?.channel.reset(() => this.#joined!.peer.end(false));
+    this.#removeCrashHandler?.();
+    this.#attachment?.channel.reset(() => this.#attachment!.peer.end(false));
   }
 
   end(refused: boolean): void {
     if (!this.#open) return;
     this.#open = false;
-    this.#forget?.();
+    this.#removeCrashHandler?.();
     this.events?.closed(refused);
   }
 }

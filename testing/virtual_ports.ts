@@ -10,17 +10,17 @@ import type { VirtualLink } from "./virtual_link.ts";
 
 /** A port that is open. */
 export interface OpenPort<T> {
-  /** What listens there. */
+  /** The listener on this port. */
   readonly listener: T;
-  /** Its process, in a simulation. */
+  /** The process that listens, in a simulation; otherwise `undefined`. */
   readonly loop: EventLoop | undefined;
 }
 
 /** Both directions of a connection between simulated processes. */
 export interface Route {
-  /** To the server. */
+  /** The channel from the client to the server. */
   readonly out: Channel;
-  /** To the client. */
+  /** The channel from the server to the client. */
   readonly back: Channel;
   /** The client's process. */
   readonly client: EventLoop;
@@ -28,12 +28,15 @@ export interface Route {
   readonly server: EventLoop;
 }
 
-/** Listeners by `host:port`. In a simulation, each machine has its own ports and its own loopback. */
+/**
+ * The listeners of a virtual network, by `host:port`. In a simulation, each machine has its own ports and its own
+ * loopback.
+ */
 export class VirtualPorts<T> {
   readonly #link: VirtualLink;
-  readonly #open = new Map<string, OpenPort<T>>();
+  readonly #openPorts = new Map<string, OpenPort<T>>();
 
-  /** @param link Knows the machines' addresses. */
+  /** @param link The virtual network, which knows the machines' addresses. */
   constructor(link: VirtualLink) {
     this.#link = link;
   }
@@ -41,30 +44,32 @@ export class VirtualPorts<T> {
   /** Opens a port. Returns a function that closes it, or `undefined` if the port is in use. */
   open(address: string, port: OpenPort<T>): (() => void) | undefined {
     const key = `${port.loop?.machine ?? ""} ${address}`;
-    if (this.#open.has(key)) return undefined;
-    this.#open.set(key, port);
-    const close = () => void (this.#open.get(key) === port && this.#open.delete(key));
+    if (this.#openPorts.has(key)) return undefined;
+    this.#openPorts.set(key, port);
+    const close = () => void (this.#openPorts.get(key) === port && this.#openPorts.delete(key));
     port.loop?.onCrash(close);
     return close;
   }
 
   /** Returns the port that a process reaches at an address. */
   find(address: string, from: EventLoop | undefined): OpenPort<T> | undefined {
-    if (from === undefined) return this.#open.get(` ${address}`);
+    if (from === undefined) return this.#openPorts.get(` ${address}`);
     const machine = this.#machineAt(address, from);
-    return this.#open.get(`${machine} ${address}`) ??
-      this.#open.get(`${machine} 0.0.0.0${address.slice(address.lastIndexOf(":"))}`);
+    return this.#openPorts.get(`${machine} ${address}`) ??
+      this.#openPorts.get(`${machine} 0.0.0.0${address.slice(address.lastIndexOf(":"))}`);
   }
 
   /**
-   * Connects a simulated process to an address. It takes a round trip, and does not resolve during a partition.
+   * Connects a simulated process to an address. Connecting takes a round trip, and does not complete during a
+   * partition.
    *
    * @returns `undefined` if the connection is refused.
    */
   connect(address: string, client: EventLoop): Promise<{ listener: T; route: Route } | undefined> {
     const faults = this.#link.faults!;
     const machine = this.#machineAt(address, client);
-    // The operating system accepts or refuses, also while the process is blocked.
+    // Use a separate event loop for the server's operating system, which accepts or refuses a connection even while the
+    // process is blocked.
     const kernel = new EventLoop(client, {
       name: this.find(address, client)?.loop?.name ?? machine,
       machine,

@@ -9,11 +9,11 @@ import type { Channel } from "./network_faults.ts";
 import type { Turns } from "./turns.ts";
 import type { Route } from "./virtual_ports.ts";
 
-/** Two connected sockets. */
+/** An in-memory connection: a pair of connected sockets. */
 export class Link {
-  /** The client's end. */
+  /** The client's end of the connection. */
   readonly dialler: VirtualSocket;
-  /** The server's end. */
+  /** The server's end of the connection. */
   readonly listener: VirtualSocket;
   /** The server's address. */
   address = "";
@@ -21,7 +21,7 @@ export class Link {
   over: () => void = () => {};
   readonly #simulated: boolean;
 
-  /** @param via How messages are delivered. */
+  /** @param via How messages are delivered: in ticks of a virtual event loop, or over a simulated network route. */
   constructor(via: Turns | Route, protocol: string) {
     const simulated = "out" in via;
     this.#simulated = simulated;
@@ -32,19 +32,22 @@ export class Link {
       listener.join(dialler, { over: () => this.over() });
       return;
     }
-    const forgetClient = via.client.onCrash(() => via.out.reset(() => listener.end(1006, "")));
-    const forgetServer = via.server.onCrash(() => via.back.reset(() => dialler.end(1006, "")));
-    dialler.join(listener, { replies: via.back, over: forgetClient });
+    const removeClientCrashHandler = via.client.onCrash(() => via.out.reset(() => listener.end(1006, "")));
+    const removeServerCrashHandler = via.server.onCrash(() => via.back.reset(() => dialler.end(1006, "")));
+    dialler.join(listener, { replies: via.back, over: removeClientCrashHandler });
     listener.join(dialler, {
       replies: via.out,
       over: () => {
-        forgetServer();
+        removeServerCrashHandler();
         this.over();
       },
     });
   }
 
-  /** Closes both ends with the code 1006. A simulated client learns it through the network. */
+  /**
+   * Breaks the connection: closes both ends with the WebSocket code 1006. A simulated client learns of this through the
+   * network.
+   */
   cut(): void {
     if (this.#simulated) return this.listener.terminate();
     this.dialler.end(1006, "");
@@ -52,19 +55,20 @@ export class Link {
   }
 }
 
-/** Returns one end of a link as a TCP connection. */
+/** Wraps one end of an in-memory connection as a TCP socket. */
 export function byteSocket(socket: MessageSocket): ByteSocket {
-  // A message socket calls its listener from within `listen` and `terminate`, which a byte socket must not.
-  const later = (work: () => void) => void Promise.resolve().then(work);
+  // Defer the callbacks by a microtask. A message socket calls its listener synchronously from `listen` and
+  // `terminate`, which a byte socket must not do.
+  const defer = (work: () => void) => void Promise.resolve().then(work);
   return {
     get buffered() {
       return socket.buffered;
     },
     listen: (events) =>
       socket.listen({
-        message: (bytes) => later(() => events.data(bytes)),
+        message: (bytes) => defer(() => events.data(bytes)),
         drain: () => events.drain(),
-        close: () => later(() => events.close("the peer has closed the connection")),
+        close: () => defer(() => events.close("the peer has closed the connection")),
       }),
     send: (bytes) => socket.send(bytes),
     close: () => socket.close(),
@@ -76,20 +80,20 @@ class VirtualSocket implements MessageSocket {
   readonly protocol: string;
   readonly copies = true;
   maxMessage = Number.POSITIVE_INFINITY;
-  readonly #turns: Pick<Channel, "post">;
-  /** Carries acknowledgements from the peer. */
+  readonly #outgoing: Pick<Channel, "post">;
+  /** The channel that carries acknowledgements from the peer. */
   #replies: Turns = { post: (work) => work() };
   #peer!: VirtualSocket;
-  #over!: () => void;
+  #onClosed!: () => void;
   #events: MessageSocketEvents | undefined;
-  #early: Uint8Array[] = [];
+  #earlyMessages: Uint8Array[] = [];
   #closed: { readonly code: number; readonly reason: string } | undefined;
-  /** Whether this end asked to close. It sends nothing more, but still receives messages that are on their way. */
+  /** Whether this end has started to close. It sends nothing more, but still receives the messages that are in transit. */
   #closing = false;
   #buffered = 0;
 
-  constructor(turns: Pick<Channel, "post">, protocol: string) {
-    this.#turns = turns;
+  constructor(outgoing: Pick<Channel, "post">, protocol: string) {
+    this.#outgoing = outgoing;
     this.protocol = protocol;
   }
 
@@ -99,18 +103,18 @@ class VirtualSocket implements MessageSocket {
 
   join(
     peer: VirtualSocket,
-    { over, replies }: { readonly over: () => void; readonly replies?: Turns },
+    { over: onClosed, replies }: { readonly over: () => void; readonly replies?: Turns },
   ): void {
     this.#replies = replies ?? this.#replies;
     this.#peer = peer;
-    this.#over = over;
+    this.#onClosed = onClosed;
   }
 
   listen(events: MessageSocketEvents): void {
     this.#events = events;
-    const early = this.#early;
-    this.#early = [];
-    for (const data of early) events.message(data);
+    const earlyMessages = this.#earlyMessages;
+    this.#earlyMessages = [];
+    for (const data of earlyMessages) events.message(data);
     if (this.#closed !== undefined) events.close(this.#closed.code, this.#closed.reason);
   }
 
@@ -118,8 +122,8 @@ class VirtualSocket implements MessageSocket {
     if (this.#closing || this.#closed !== undefined) return;
     const copy = data.slice();
     this.#buffered += copy.length;
-    this.#turns.post(() => {
-      this.#peer.#take(copy);
+    this.#outgoing.post(() => {
+      this.#peer.#receive(copy);
       this.#replies.post(() => {
         if (this.#closed !== undefined) return;
         this.#buffered -= copy.length;
@@ -131,7 +135,7 @@ class VirtualSocket implements MessageSocket {
   close(code = 1000, reason = ""): void {
     if (this.#closing || this.#closed !== undefined) return;
     this.#closing = true;
-    this.#turns.post(() => {
+    this.#outgoing.post(() => {
       this.#peer.end(code, reason);
       this.#replies.post(() => this.end(code, reason));
     });
@@ -141,15 +145,15 @@ class VirtualSocket implements MessageSocket {
     if (this.#closed !== undefined) return;
     this.#closing = true;
     this.end(1006, "");
-    this.#turns.post(() => this.#peer.end(1006, ""));
+    this.#outgoing.post(() => this.#peer.end(1006, ""));
   }
 
-  #take(data: Uint8Array): void {
+  #receive(data: Uint8Array): void {
     if (this.#closed !== undefined) return;
     if (data.length > this.maxMessage) {
       return this.close(1009, `a message was larger than ${this.maxMessage} bytes`);
     }
-    if (this.#events === undefined) this.#early.push(data);
+    if (this.#events === undefined) this.#earlyMessages.push(data);
     else this.#events.message(data);
   }
 
@@ -158,6 +162,6 @@ class VirtualSocket implements MessageSocket {
     this.#closed = { code, reason };
     this.#buffered = 0;
     this.#events?.close(code, reason);
-    this.#over();
+    this.#onClosed();
   }
 }

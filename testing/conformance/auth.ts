@@ -1,5 +1,5 @@
 /**
- * The conformance suite for auth providers of JSON Web Tokens. Run it against your own plugin.
+ * The conformance suite for auth providers that use JSON Web Tokens. Run it against your own plugin.
  *
  * @module
  */
@@ -10,15 +10,15 @@ import { describe, test } from "node:test";
 import type { Auth } from "../../os/auth/authenticator.ts";
 import { fromBase64Url, looseText, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 
-/** An issuer, and a process that verifies its tokens on a virtual clock. */
+/** A token issuer, and a process that verifies the issuer's tokens on a virtual clock. */
 export interface AuthHarness extends AsyncDisposable {
-  /** Verifies tokens: `mesh.use(auth)`. */
+  /** The provider that verifies tokens: the result of `mesh.use(auth)`. */
   readonly auth: Pick<Auth, "verify">;
-  /** Returns a token for the account `ada` with the scopes `read` and `write`. It expires in an hour. */
+  /** Returns a token for the account `ada` with the scopes `read` and `write`. The token expires in an hour. */
   token(): Promise<string>;
-  /** Returns such a token for another audience. */
+  /** Returns a token like `token` does, but for another audience. */
   foreignToken(): Promise<string>;
-  /** Makes the issuer sign with a new key. With `keep`, it still publishes the old one. */
+  /** Makes the issuer sign with a new key. With `keep`, the issuer still publishes the old key. */
   rotate(options: { readonly keep: boolean }): Promise<void>;
   /** Lets `ms` milliseconds pass. */
   advance(ms: number): Promise<void>;
@@ -39,7 +39,7 @@ const encode = (value: unknown) => toBase64Url(utf8(JSON.stringify(value)));
 const decode = (part = "") => JSON.parse(looseText(fromBase64Url(part)));
 
 /**
- * Runs the suite.
+ * Defines the conformance tests for an auth provider.
  *
  * @example
  * ```ts
@@ -66,60 +66,65 @@ export function testAuth({ name, create }: AuthSuite): void {
     run("forged and malformed tokens are refused", async ({ auth, token }) => {
       const [header, claims, signature] = (await token()).split(".");
       const withHeader = (fields: object) => `${encode({ ...decode(header), ...fields })}.${claims}`;
-      const own = generateKeyPairSync("ed25519");
-      const signed = (text: string) => `${text}.${toBase64Url(sign(null, utf8(text), own.privateKey))}`;
+      const attackerKeys = generateKeyPairSync("ed25519");
+      const signed = (text: string) =>
+        `${text}.${toBase64Url(sign(null, utf8(text), attackerKeys.privateKey))}`;
       const hmac = withHeader({ alg: "HS256" });
       const forged = {
         "alg: none": `${withHeader({ alg: "none" })}.`,
         "no signature": `${header}.${claims}.`,
         "other claims": `${header}.${encode({ ...decode(claims), sub: "root" })}.${signature}`,
         "a shared secret": `${hmac}.${toBase64Url(createHmac("sha256", "secret").update(hmac).digest())}`,
-        "its own key": signed(withHeader({ alg: "EdDSA", jwk: own.publicKey.export({ format: "jwk" }) })),
+        "its own key": signed(
+          withHeader({ alg: "EdDSA", jwk: attackerKeys.publicKey.export({ format: "jwk" }) }),
+        ),
         "a path as key id": signed(withHeader({ alg: "EdDSA", kid: "../secrets/key" })),
         "an object as key id": signed(withHeader({ alg: "EdDSA", kid: {} })),
         "no JWT": "a.b.c",
         "nothing": "",
       };
-      for (const [what, one] of Object.entries(forged)) await assert.rejects(auth.verify(one), REFUSED, what);
+      for (const [description, jwt] of Object.entries(forged)) {
+        await assert.rejects(auth.verify(jwt), REFUSED, description);
+      }
     });
 
     run(
       "a token expires, also a known one; clocks may differ by 20 seconds",
       async ({ auth, token, setTime }) => {
-        const one = await token();
-        const { iat, exp } = decode(one.split(".")[1]);
+        const jwt = await token();
+        const { iat, exp } = decode(jwt.split(".")[1]);
         for (const second of [iat - 20, exp - 1, exp + 20]) {
           setTime(second * 1_000);
-          assert.equal((await auth.verify(one)).id, "ada");
+          assert.equal((await auth.verify(jwt)).id, "ada");
         }
         setTime((exp + 60) * 1_000);
-        await assert.rejects(auth.verify(one), REFUSED);
+        await assert.rejects(auth.verify(jwt), REFUSED);
       },
     );
 
     run("after a rotation, tokens of both keys are valid", async ({ auth, token, rotate, advance }) => {
-      const old = await token();
+      const oldToken = await token();
       await auth.verify(await token());
       await rotate({ keep: true });
       await advance(10_000);
-      const fresh = await token();
-      assert.notEqual(decode(fresh.split(".")[0]).kid, decode(old.split(".")[0]).kid);
-      for (const one of [fresh, old]) assert.equal((await auth.verify(one)).id, "ada");
+      const newToken = await token();
+      assert.notEqual(decode(newToken.split(".")[0]).kid, decode(oldToken.split(".")[0]).kid);
+      for (const jwt of [newToken, oldToken]) assert.equal((await auth.verify(jwt)).id, "ada");
     });
 
     run("a known token is refused after its key is withdrawn", async ({ auth, token, rotate, advance }) => {
-      const old = await token();
-      await auth.verify(old);
-      await auth.verify(old);
+      const oldToken = await token();
+      await auth.verify(oldToken);
+      await auth.verify(oldToken);
       await rotate({ keep: false });
       await advance(10_000);
       await auth.verify(await token());
-      await assert.rejects(auth.verify(old), REFUSED);
+      await assert.rejects(auth.verify(oldToken), REFUSED);
     });
   });
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type { Account, IssueOptions, NewAccount } from "../../os/auth/auth.ts";
 export type { Auth } from "../../os/auth/authenticator.ts";
 export type { Called, Rule } from "../../os/auth/rules.ts";

@@ -1,5 +1,5 @@
 /**
- * The conformance suite for settings. Run it against your own store.
+ * The conformance suite for configuration stores. Run it against your own store.
  *
  * @module
  */
@@ -14,9 +14,9 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 
 /** Two processes that share a store. */
 export interface ConfigHarness extends AsyncDisposable {
-  /** Changes settings: `mesh.use(configStore)`. */
+  /** The store through which the tests change settings: the result of `mesh.use(configStore)`. */
   readonly store: ConfigStore;
-  /** Another mesh, which reads them. */
+  /** Another mesh, which reads the settings. */
   readonly reader: Pick<Caller, "use">;
 }
 
@@ -26,7 +26,7 @@ export interface ConfigSuite {
   readonly name: string;
   /** Creates a harness. The store need not be empty. */
   readonly create: () => Promise<ConfigHarness>;
-  /** `false`: the suite is not skipped; a text says why it is. @default {false} */
+  /** A string skips the suite, and gives the reason. With `false`, the suite runs. @default {false} */
   readonly skip?: string | false;
 }
 
@@ -42,10 +42,10 @@ const SCHEMA: StandardSchemaV1 = {
     },
   },
 };
-const ADA = { author: "ada" };
+const BY_ADA = { author: "ada" };
 
 /**
- * Runs the suite.
+ * Defines the conformance tests for a configuration store.
  *
  * @example
  * ```ts
@@ -60,10 +60,10 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
     test(title, async () => {
       await using harness = await create();
       const name = randomUUID();
-      // A watch alone does not keep the process alive.
-      const alive = setInterval(() => {}, 1_000);
+      // Keep the process alive with a timer, because a watch alone does not.
+      const keepAliveTimer = setInterval(() => {}, 1_000);
       await body(harness.store, name, harness.reader.use(config(name, SCHEMA))).finally(() =>
-        clearInterval(alive)
+        clearInterval(keepAliveTimer)
       );
     });
 
@@ -72,17 +72,17 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
       const values = settings.watch()[Symbol.asyncIterator]();
       assert.deepEqual((await values.next()).value, { rate: 0 });
       const next = values.next();
-      await store.update(`${name}2`, { rate: 9 }, ADA);
-      for (const rate of [0, "high", 1]) await store.update(name, { rate }, ADA);
+      await store.update(`${name}2`, { rate: 9 }, BY_ADA);
+      for (const rate of [0, "high", 1]) await store.update(name, { rate }, BY_ADA);
       assert.deepEqual((await next).value, { rate: 1 });
-      await store.delete(name, ADA);
+      await store.delete(name, BY_ADA);
       assert.deepEqual((await values.next()).value, { rate: 0 });
     });
 
     run(
       "objects are merged, arrays are replaced, and each setting has its author",
       async (store, name, settings) => {
-        await store.create(name, { mail: { host: "a", port: 25, user: "u" }, zones: [1, 2] }, ADA);
+        await store.create(name, { mail: { host: "a", port: 25, user: "u" }, zones: [1, 2] }, BY_ADA);
         await store.update(name, { mail: { host: "a", port: 587, user: null }, zones: [3] }, {
           author: "bob",
         });
@@ -98,10 +98,10 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
     );
 
     run("the audit log has each change, and a rollback restores one", async (store, name) => {
-      await store.update(name, { rate: 1 }, { ...ADA, comment: "sale" });
+      await store.update(name, { rate: 1 }, { ...BY_ADA, comment: "sale" });
       await store.update(name, { rate: 1 }, { author: "eve" });
       await store.delete(name, { author: "bob" });
-      assert.deepEqual((await store.rollback(name, 1, ADA)).values, { rate: 1 });
+      assert.deepEqual((await store.rollback(name, 1, BY_ADA)).values, { rate: 1 });
       const log = await store.auditLog(name);
       assert.deepEqual(
         log.map(({ version, author, comment, paths, values }) => [version, author, comment, paths, values]),
@@ -112,17 +112,17 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
         ],
       );
       assert.deepEqual(await store.auditLog(name, { before: 3, limit: 1 }), [log[1]]);
-      await assert.rejects(store.rollback(name, 9, ADA), { status: "not_found" });
+      await assert.rejects(store.rollback(name, 9, BY_ADA), { status: "not_found" });
     });
 
     run(
       "concurrent changes are all kept, and conflicting or invalid ones are refused",
       async (store, name) => {
-        await Promise.all(["a", "b", "c"].map((key) => store.update(name, { [key]: 1 }, ADA)));
-        await assert.rejects(store.update(name, { a: 2 }, { ...ADA, version: 2 }), { status: "aborted" });
-        await assert.rejects(store.create(name, { a: 2 }, ADA), { status: "already_exists" });
+        await Promise.all(["a", "b", "c"].map((key) => store.update(name, { [key]: 1 }, BY_ADA)));
+        await assert.rejects(store.update(name, { a: 2 }, { ...BY_ADA, version: 2 }), { status: "aborted" });
+        await assert.rejects(store.create(name, { a: 2 }, BY_ADA), { status: "already_exists" });
         for (const a of [NaN, new Date(), "x".repeat(200_000)]) {
-          await assert.rejects(store.update(name, { a }, ADA), { status: "invalid_argument" });
+          await assert.rejects(store.update(name, { a }, BY_ADA), { status: "invalid_argument" });
         }
         const { version, values } = await store.read(name);
         assert.deepEqual([version, values], [3, { a: 1, b: 1, c: 1 }]);
@@ -130,21 +130,21 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
     );
 
     run("search lists configs in pages, and watch follows one", async (store, name) => {
-      const ending = new AbortController();
-      const changes = store.watch(name, { signal: ending.signal })[Symbol.asyncIterator]();
+      const stopWatching = new AbortController();
+      const changes = store.watch(name, { signal: stopWatching.signal })[Symbol.asyncIterator]();
       assert.equal((await changes.next()).value.version, 0);
-      for (const suffix of ["a", "b", "c", ""]) await store.create(name + suffix, { suffix }, ADA);
+      for (const suffix of ["a", "b", "c", ""]) await store.create(name + suffix, { suffix }, BY_ADA);
       assert.deepEqual((await changes.next()).value.values, { suffix: "" });
-      ending.abort();
+      stopWatching.abort();
       assert.equal((await changes.next()).done, true);
-      await store.delete(`${name}a`, ADA);
+      await store.delete(`${name}a`, BY_ADA);
       const page = await store.search({ prefix: name, after: name, limit: 1 });
       assert.deepEqual(page.map(({ values }) => values), [{ suffix: "b" }]);
     });
   });
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type {
   AuditEntry,
   ChangeOptions,

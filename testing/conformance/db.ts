@@ -1,5 +1,5 @@
 /**
- * The conformance suite for stores that can search. Such a store must pass the suite `kv`, too.
+ * The conformance suite for stores that support queries. Such a store must also pass the suite `kv`.
  *
  * @module
  */
@@ -27,7 +27,7 @@ const ORDERS = {
 };
 
 /**
- * Runs the suite. The stores of the harness must implement `Db`.
+ * Defines the conformance tests for a store that supports queries. The stores of the harness must implement `Db`.
  *
  * @example
  * ```ts
@@ -43,13 +43,13 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
       return {
         harness,
         can,
-        /** Whether the abilities rule out a query. */
+        /** Whether the store must refuse a query, because its declared abilities do not support it. */
         refuses: ({ where = {}, order }: AnyQuery): boolean =>
           order !== undefined && can.order === false ||
           can.textRanges === false && Object.values(where).some(isTextRange) ||
           can.unindexed === false &&
-            [...Object.keys(where), ...order ? [order.replace("-", "")] : []].some((one) =>
-              !index.includes(one)
+            [...Object.keys(where), ...order ? [order.replace("-", "")] : []].some((field) =>
+              !index.includes(field)
             ),
         orders: mesh.use(table("orders", anything<Fields>(), { index })),
         async fill(rows: Record<string, unknown>, table = "orders") {
@@ -62,7 +62,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
           await Promise.all(commits);
         },
         async [Symbol.asyncDispose]() {
-          for (const part of [mesh, harness]) await part[Symbol.asyncDispose]();
+          for (const disposable of [mesh, harness]) await disposable[Symbol.asyncDispose]();
         },
       };
     });
@@ -213,9 +213,9 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
           await orders.set("a", { cents: 1 });
           await orders.delete("d");
           const { revision } = await orders.set("f", where);
-          const short = Math.max(ttl, harness.here.can.minTtl);
-          await orders.set("g", where, { ttl: short });
-          await harness.advance(2 * short);
+          const shortTtl = Math.max(ttl, harness.here.can.minTtl);
+          await orders.set("g", where, { ttl: shortTtl });
+          await harness.advance(2 * shortTtl);
           const found = await Array.fromAsync(orders.find({ where }), ({ cursor: _, ...entry }) => entry);
           assert.deepEqual(found, [{ key: "f", value: where, revision }]);
         },
@@ -235,7 +235,7 @@ function keysOf(table: Table<Fields>, query: AnyQuery): Promise<string[]> {
   return Array.fromAsync(table.find(query), ({ key }) => key);
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type {
   KvListOptions,
   KvMigrateOptions,

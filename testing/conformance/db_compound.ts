@@ -1,5 +1,5 @@
 /**
- * The part of the suite `db` for indexes of several fields, and for `deleteMany`.
+ * The part of the suite `db` that tests compound indexes (indexes of several fields), and `deleteMany`.
  *
  * @module
  */
@@ -21,17 +21,17 @@ import { anything, runner, StoreUser } from "./store_user.ts";
 type Fields = Record<string, string | number | boolean | null | undefined>;
 
 const INDEX = [["owner", "at"], ["owner", "state", "rank"], "state"] as const;
-/** The fields that a query names besides `owner`. */
-const FURTHER_CONDITIONS = [[], [], ["at"], ["at"], ["state"], ["state", "rank"], ["state", "at"], [
+/** The combinations of fields that a random query filters on, in addition to `owner`. */
+const EXTRA_CONDITION_FIELDS = [[], [], ["at"], ["at"], ["state"], ["state", "rank"], ["state", "at"], [
   "rank",
 ]] as const;
-/** Values of all types. A date is stored as its text. */
-const MIXED: readonly unknown[] = [
+/** Sample values of all types. Dates are included as the strings that they are stored as. */
+const MIXED_VALUES: readonly unknown[] = [
   ...[undefined, null, {}, true, false, 0, 1, -1, -2.5, 2.5, -1e300, 1e21, 5e-7, 2 ** 53],
   ...["", "1", "a", "a\x01", "ab", "B", "é", "\uffee", "😀", new Date(0).toJSON(), new Date(2e12).toJSON()],
 ];
 
-/** Runs the tests. */
+/** Defines the tests of compound indexes and of `deleteMany`. */
 export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite): void {
   const run = runner(async () => {
     const harness = await create();
@@ -43,73 +43,77 @@ export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite)
       rows,
       briefly: { ttl: Math.max(ttl, db.can.minTtl) },
       expire: () => harness.advance(2 * Math.max(ttl, db.can.minTtl)),
-      async fill(values: Record<string, unknown>, more: Partial<KvStep> = {}) {
+      async fill(values: Record<string, unknown>, stepOptions: Partial<KvStep> = {}) {
         const steps = Object.entries(values).map(([key, row]) => ({
           key: `visits/${key}`,
           value: utf8(JSON.stringify(row)),
-          ...more,
+          ...stepOptions,
         }));
         while (steps.length > 0) await db.commit(steps.splice(0, db.can.steps));
       },
       async [Symbol.asyncDispose]() {
-        for (const part of [mesh, harness]) await part[Symbol.asyncDispose]();
+        for (const disposable of [mesh, harness]) await disposable[Symbol.asyncDispose]();
       },
     };
   });
 
   describe(`indexes of several fields in the store ${name}`, { skip }, () => {
-    run("random queries find what a search in memory finds", async ({ db, rows, fill, briefly, expire }) => {
-      if (db.can.order === false || db.can.textRanges === false) notApplicable("the store cannot sort");
-      const random = seeded(11);
-      const pick = <T>(...all: readonly T[]): T => all[Math.floor(random.next() * all.length)]!;
-      const values = {
-        owner: () => pick<unknown>("ann", "ann", "ann", "an", "", 1, true, -1, undefined),
-        state: () => pick<unknown>("open", "paid", null),
-        at: () => pick(...MIXED),
-        rank: () => pick(-3, -1, 0, 2),
-      };
-      const rowsOf = (prefix: string, length: number): Record<string, unknown> =>
-        Object.fromEntries(Array.from({ length }, (_, n) => [
-          prefix + n,
-          Object.fromEntries(Object.entries(values).map(([field, value]) => [field, value()])),
-        ]));
-      // The indexes get some rows when they are built, and others from a process that does not declare them.
-      await fill(rowsOf("", 100));
-      await rows.count();
-      await fill({ ...rowsOf("", 30), ...rowsOf("new", 50) });
-      await fill(rowsOf("gone", 30), briefly);
-      for (const key of ["1", "50", "new1"]) await rows.delete(key);
-      await expire();
-      const all: KvEntry[] = await Array.fromAsync(db.list("visits/"));
-      assert.equal(all.length, 147);
-      const conditionOn = (field: keyof typeof values): unknown => {
-        const value = (): unknown => comparable(values[field]());
-        const [low, high] = pick<unknown[]>([-2.5, 1], [0, 1e21], [2, -2], ["a", "é"], ["1970", "2034"]);
-        const ranges = field === "owner" ? [] : [{ from: low, to: high }, { from: low }, { to: high }];
-        return pick(value(), value(), value(), { in: [value(), value(), value()] }, ...ranges);
-      };
-      for (let n = 0; n < 150; n++) {
-        const fields = pick<readonly (keyof typeof values)[]>(...FURTHER_CONDITIONS);
-        const where = Object.fromEntries(
-          ["owner" as const, ...fields].map((field) => [field, conditionOn(field)]),
-        );
-        const order = pick(undefined, "at", "-at", "-at", "state", "-state", "rank", "-rank");
-        const offset = db.queryOptions?.includes("offset") ? pick(0, 0, 3) : 0;
-        const first = compile("visits", { where, order } as AnyQuery);
-        const after = pick(undefined, cursorOf(positionOf(pick(...all), first), first));
-        const query = { where, order, offset, after, limit: pick(1, 5, 200) } as AnyQuery;
-        assert.deepEqual(
-          await Array.fromAsync(rows.find(query), ({ key }) => `visits/${key}`),
-          search(all, compile("visits", query)).map(({ key }) => key),
-          JSON.stringify(query),
-        );
-        assert.equal(
-          await rows.count({ where } as AnyQuery),
-          search(all, first).length,
-          JSON.stringify(where),
-        );
-      }
-    });
+    run(
+      "random queries find what a search in memory finds",
+      async ({ db, rows, fill, briefly: shortTtlOptions, expire }) => {
+        if (db.can.order === false || db.can.textRanges === false) notApplicable("the store cannot sort");
+        const random = seeded(11);
+        const pick = <T>(...all: readonly T[]): T => all[Math.floor(random.next() * all.length)]!;
+        const values = {
+          owner: () => pick<unknown>("ann", "ann", "ann", "an", "", 1, true, -1, undefined),
+          state: () => pick<unknown>("open", "paid", null),
+          at: () => pick(...MIXED_VALUES),
+          rank: () => pick(-3, -1, 0, 2),
+        };
+        const rowsOf = (prefix: string, length: number): Record<string, unknown> =>
+          Object.fromEntries(Array.from({ length }, (_, n) => [
+            prefix + n,
+            Object.fromEntries(Object.entries(values).map(([field, value]) => [field, value()])),
+          ]));
+        // Write some rows before the indexes are built, and other rows afterwards from a process that does not declare
+        // the indexes. The indexes must cover both.
+        await fill(rowsOf("", 100));
+        await rows.count();
+        await fill({ ...rowsOf("", 30), ...rowsOf("new", 50) });
+        await fill(rowsOf("gone", 30), shortTtlOptions);
+        for (const key of ["1", "50", "new1"]) await rows.delete(key);
+        await expire();
+        const all: KvEntry[] = await Array.fromAsync(db.list("visits/"));
+        assert.equal(all.length, 147);
+        const conditionOn = (field: keyof typeof values): unknown => {
+          const value = (): unknown => comparable(values[field]());
+          const [low, high] = pick<unknown[]>([-2.5, 1], [0, 1e21], [2, -2], ["a", "é"], ["1970", "2034"]);
+          const ranges = field === "owner" ? [] : [{ from: low, to: high }, { from: low }, { to: high }];
+          return pick(value(), value(), value(), { in: [value(), value(), value()] }, ...ranges);
+        };
+        for (let n = 0; n < 150; n++) {
+          const fields = pick<readonly (keyof typeof values)[]>(...EXTRA_CONDITION_FIELDS);
+          const where = Object.fromEntries(
+            ["owner" as const, ...fields].map((field) => [field, conditionOn(field)]),
+          );
+          const order = pick(undefined, "at", "-at", "-at", "state", "-state", "rank", "-rank");
+          const offset = db.queryOptions?.includes("offset") ? pick(0, 0, 3) : 0;
+          const baseQuery = compile("visits", { where, order } as AnyQuery);
+          const after = pick(undefined, cursorOf(positionOf(pick(...all), baseQuery), baseQuery));
+          const query = { where, order, offset, after, limit: pick(1, 5, 200) } as AnyQuery;
+          assert.deepEqual(
+            await Array.fromAsync(rows.find(query), ({ key }) => `visits/${key}`),
+            search(all, compile("visits", query)).map(({ key }) => key),
+            JSON.stringify(query),
+          );
+          assert.equal(
+            await rows.count({ where } as AnyQuery),
+            search(all, baseQuery).length,
+            JSON.stringify(where),
+          );
+        }
+      },
+    );
 
     run("deleteMany deletes the rows that match, and returns their number", async ({ rows, fill }) => {
       const owners = Array.from({ length: 90 }, (_, n) => [`${n % 3}/${n}`, { owner: `o${n % 2}`, at: n }]);

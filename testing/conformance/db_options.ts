@@ -1,5 +1,6 @@
 /**
- * The part of the suite `db` for what a store may refuse: `has`, `offset` and unique fields.
+ * The part of the suite `db` that tests the optional features, which a store may refuse: `has`, `offset` and unique
+ * fields.
  *
  * @module
  */
@@ -26,18 +27,18 @@ interface Fields {
   readonly fans?: readonly string[];
 }
 
-const LONG = "x".repeat(2_000);
-const DUPLICATE = { status: "already_exists" } as const;
+const LONG_TEXT = "x".repeat(2_000);
+const DUPLICATE_ERROR = { status: "already_exists" } as const;
 
-/** Runs the tests. A store must refuse what it cannot do with `unimplemented`. */
+/** Defines the tests of the optional features. A store must refuse an unsupported feature with `unimplemented`. */
 export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite): void {
   const runWith = (tableName: string, options: TableOptions<Fields>) =>
     runner(async () => {
       const harness = await create();
       const db = harness.here as Db;
       const users = [await StoreUser.connect(harness.there), await StoreUser.connect(db)] as const;
-      const short = Math.max(ttl, db.can.minTtl);
-      /** A text is stored as it is. */
+      const shortTtl = Math.max(ttl, db.can.minTtl);
+      /** Returns the commit steps that write these rows. A row that is a string is stored unchanged, as raw JSON text. */
       const stepsOf = (rows: Record<string, unknown>): KvStep[] =>
         Object.entries(rows).map(([key, row]) => ({
           key: `${tableName}/${key}`,
@@ -47,16 +48,18 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
         db,
         stepsOf,
         rows: users[0].mesh.use(table(tableName, anything<Fields>(), options)),
-        /** The same table in a process that declares no options. */
+        /** The same table, as used by a process that declares no table options. */
         plain: users[1].mesh.use(table(tableName, anything<Fields>())),
-        briefly: { ttl: short },
-        expire: () => harness.advance(2 * short),
+        briefly: { ttl: shortTtl },
+        expire: () => harness.advance(2 * shortTtl),
         async fill(rows: Record<string, unknown>) {
           for (const steps = stepsOf(rows); steps.length > 0;) await db.commit(steps.splice(0, db.can.steps));
         },
         async [Symbol.asyncDispose]() {
           for (const field of options.unique ?? []) await db.dropUnique?.({ table: tableName, field });
-          for (const part of [...users.map(({ mesh }) => mesh), harness]) await part[Symbol.asyncDispose]();
+          for (const disposable of [...users.map(({ mesh }) => mesh), harness]) {
+            await disposable[Symbol.asyncDispose]();
+          }
         },
       };
     });
@@ -70,10 +73,10 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
 
         run(
           "has finds whole items of one list, and follows changes",
-          async ({ rows, fill, briefly, expire }) => {
+          async ({ rows, fill, briefly: shortTtlOptions, expire }) => {
             await fill({
               a: { tags: ["tea", "tea", "milk", 7], fans: ["ann"], rank: 1 },
-              b: { tags: ["Tea", "tea ", "teapot", "7", true, "", LONG], fans: ["tea"] },
+              b: { tags: ["Tea", "tea ", "teapot", "7", true, "", LONG_TEXT], fans: ["tea"] },
               c: { tags: [["tea"], { tea: "tea" }, null, 0, -2.5, 'é"\\%😀'] },
               d: { tags: "tea" },
               e: { tags: { first: "tea" }, inner: { tags: ["tea"] } },
@@ -81,7 +84,7 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
               g: '{"tags":["tea"',
               h: `{"deep":${"[".repeat(150)}${"]".repeat(150)},"tags":["tea","a\\/b"]}`,
             });
-            await unlessRefused(rows.count({ where: { tags: { has: "tea" } } }));
+            await skipIfUnsupported(rows.count({ where: { tags: { has: "tea" } } }));
             const expect = async (where: Query<Fields>["where"], keys: string): Promise<void> => {
               assert.equal((await keysOf(rows, { where })).join(""), keys, JSON.stringify(where));
               assert.equal(await rows.count({ where }), keys.length, JSON.stringify(where));
@@ -89,11 +92,11 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
             const itemsByKeys: Record<string, Item[]> = {
               afh: ["tea"],
               a: [7],
-              b: ["Tea", "7", true, "", LONG],
+              b: ["Tea", "7", true, "", LONG_TEXT],
               c: [0, -2.5, 'é"\\%😀'],
               f: [123_400],
               h: ["a/b"],
-              "": ["te", "%", "first", '["tea"]', `${LONG}x`, 8],
+              "": ["te", "%", "first", '["tea"]', `${LONG_TEXT}x`, 8],
             };
             for (const [keys, items] of Object.entries(itemsByKeys)) {
               for (const has of items) await expect({ tags: { has } }, keys);
@@ -102,7 +105,7 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
             await expect({ tags: { has: "tea" }, rank: null }, "fh");
             await rows.set("a", { tags: ["milk"] });
             await rows.set("b", { tags: ["tea", "tea"] });
-            await rows.set("i", { tags: ["tea"] }, briefly);
+            await rows.set("i", { tags: ["tea"] }, shortTtlOptions);
             await rows.delete("f");
             await expire();
             await expect({ tags: { has: "tea" } }, "bh");
@@ -110,7 +113,7 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
         );
 
         run("offset skips matching rows once, in each order and after a cursor", async ({ rows, fill }) => {
-          await unlessRefused(keysOf(rows, { offset: 1, where: { tags: { has: "tea" } } }));
+          await skipIfUnsupported(keysOf(rows, { offset: 1, where: { tags: { has: "tea" } } }));
           const all = Array.from({ length: 400 }, (_, n) => (
             { key: `k${1_000 + n}`, rank: n % 5 || undefined, tags: n % 4 ? ["tea"] : [], fans: ["tea"] }
           ));
@@ -144,66 +147,76 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
   describe(`unique fields in the store ${name}`, { skip }, () => {
     const run = runWith("Members", { unique: ["email", "nickName"] });
 
-    run("no process can write a duplicate, and the error has only the field", async ({ rows, plain }) => {
-      const ann = await unlessRefused(rows.set("ann", { email: "secret", nickName: "a" }));
-      const bob = await rows.set("bob", { email: "b", nickName: "b" });
-      for (const writer of [rows, plain]) {
-        await assert.rejects(writer.set("new", { email: "secret" }), {
-          ...DUPLICATE,
-          detail: "Another row of the table Members has the same email",
-          details: [{ type: "muon.db.Duplicate", value: { table: "Members", field: "email" } }],
-        });
-        const taken = { email: "free", nickName: "a" };
-        assert.equal(await writer.set("bob", taken).catch(duplicateField), "nickName");
-        assert.equal(await writer.set("new", taken, { revision: 0 }).catch(duplicateField), "nickName");
-        assert.equal(await writer.update("bob", () => taken).catch(duplicateField), "nickName");
-      }
-      assert.deepEqual(await Array.fromAsync(rows.list()), [ann, bob]);
-      assert.deepEqual(await rows.set("ann", { ...ann.value, rank: 1 }), await rows.entry("ann"));
-    });
+    run(
+      "no process can write a duplicate, and the error has only the field",
+      async ({ rows, plain: tableWithoutOptions }) => {
+        const ann = await skipIfUnsupported(rows.set("ann", { email: "secret", nickName: "a" }));
+        const bob = await rows.set("bob", { email: "b", nickName: "b" });
+        for (const writer of [rows, tableWithoutOptions]) {
+          await assert.rejects(writer.set("new", { email: "secret" }), {
+            ...DUPLICATE_ERROR,
+            detail: "Another row of the table Members has the same email",
+            details: [{ type: "muon.db.Duplicate", value: { table: "Members", field: "email" } }],
+          });
+          const taken = { email: "free", nickName: "a" };
+          assert.equal(await writer.set("bob", taken).catch(duplicateField), "nickName");
+          assert.equal(await writer.set("new", taken, { revision: 0 }).catch(duplicateField), "nickName");
+          assert.equal(await writer.update("bob", () => taken).catch(duplicateField), "nickName");
+        }
+        assert.deepEqual(await Array.fromAsync(rows.list()), [ann, bob]);
+        assert.deepEqual(await rows.set("ann", { ...ann.value, rank: 1 }), await rows.entry("ann"));
+      },
+    );
 
     run(
       "values are compared exactly, within one table, and missing values may repeat",
-      async ({ rows, plain, db }) => {
-        await unlessRefused(rows.set("first", {}));
+      async ({ rows, plain: tableWithoutOptions, db }) => {
+        await skipIfUnsupported(rows.set("first", {}));
         const values = ["e", "E", "e ", "é", "e\u0301", "", "1", 1, 0];
         for (const [n, email] of [...values, null, null, undefined].entries()) {
           await rows.set(`${n}`, { email });
         }
-        for (const email of values) await assert.rejects(rows.set("again", { email }), DUPLICATE);
-        for (const end of "ab") await plain.set(end, { email: LONG + end });
-        await assert.rejects(plain.set("again", { email: `${LONG}a` }), DUPLICATE);
-        await assert.rejects(rows.set("again", { email: LONG }), /at most 1024 bytes/);
+        for (const email of values) await assert.rejects(rows.set("again", { email }), DUPLICATE_ERROR);
+        for (const end of "ab") await tableWithoutOptions.set(end, { email: LONG_TEXT + end });
+        await assert.rejects(tableWithoutOptions.set("again", { email: `${LONG_TEXT}a` }), DUPLICATE_ERROR);
+        await assert.rejects(rows.set("again", { email: LONG_TEXT }), /at most 1024 bytes/);
         for (const key of ["members/1", "members/2", "Members0/1"]) {
           assert.ok(await db.commit([{ key, value: utf8('{"email":"e"}') }]));
         }
       },
     );
 
-    run("a value is free when its row is changed, deleted or expired", async ({ rows, briefly, expire }) => {
-      const row = { email: "a", nickName: "a" };
-      await unlessRefused(rows.set("1", row));
-      await rows.set("1", {});
-      await rows.set("2", row);
-      await rows.delete("2");
-      await rows.set("3", row, briefly);
-      await expire();
-      await rows.set("4", row, { ttl: 600_000 });
-      await assert.rejects(rows.set("3", row), DUPLICATE);
-      await rows.set("3", {});
-      await assert.rejects(rows.set("5", row), DUPLICATE, "the expired row frees its values only once");
-      assert.deepEqual(await keysOf(rows, { where: { email: "a" } }), ["4"]);
-    });
+    run(
+      "a value is free when its row is changed, deleted or expired",
+      async ({ rows, briefly: shortTtlOptions, expire }) => {
+        const row = { email: "a", nickName: "a" };
+        await skipIfUnsupported(rows.set("1", row));
+        await rows.set("1", {});
+        await rows.set("2", row);
+        await rows.delete("2");
+        await rows.set("3", row, shortTtlOptions);
+        await expire();
+        await rows.set("4", row, { ttl: 600_000 });
+        await assert.rejects(rows.set("3", row), DUPLICATE_ERROR);
+        await rows.set("3", {});
+        await assert.rejects(
+          rows.set("5", row),
+          DUPLICATE_ERROR,
+          "the expired row frees its values only once",
+        );
+        assert.deepEqual(await keysOf(rows, { where: { email: "a" } }), ["4"]);
+      },
+    );
 
     run(
       "one of several concurrent writers gets a value, and other writes succeed",
-      async ({ rows, plain }) => {
-        await unlessRefused(rows.set("first", {}));
+      async ({ rows, plain: tableWithoutOptions }) => {
+        await skipIfUnsupported(rows.set("first", {}));
         const results = await Promise.all(
           Array.from(
             { length: 12 },
             (_, n) =>
-              (n % 2 ? rows : plain).set(`${n}`, { email: n % 3 ? "same" : n }).then(
+              (n % 2 ? rows : tableWithoutOptions).set(`${n}`, { email: n % 3 ? "same" : n }).then(
                 () => "written",
                 duplicateField,
               ),
@@ -217,12 +230,13 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
     run(
       "a commit with a duplicate changes nothing, and a commit can move a value",
       async ({ rows, db, stepsOf }) => {
-        await unlessRefused(rows.set("a", { email: "a" }));
+        await skipIfUnsupported(rows.set("a", { email: "a" }));
         if (db.can.steps === 1) notApplicable("the store has no transactions");
         for (const email of ["a", "b"]) {
-          await assert.rejects(db.commit(stepsOf({ b: { email: "b" }, c: { email } })), DUPLICATE);
+          await assert.rejects(db.commit(stepsOf({ b: { email: "b" }, c: { email } })), DUPLICATE_ERROR);
         }
-        // A transaction whose reads are outdated must run again, and not fail.
+        // A commit whose condition fails must report a conflict and not a duplicate, because a transaction with
+        // outdated reads must run again instead of failing.
         assert.equal(
           await db.commit([...stepsOf({ b: { email: "a" } }), { key: "other/a", revision: 1 }]),
           undefined,
@@ -235,25 +249,25 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
 
     runWith("guests", { unique: ["email"] })(
       "a field with duplicates does not become unique, and the error has their keys",
-      async ({ rows, plain, fill, briefly, expire }) => {
+      async ({ rows, plain: tableWithoutOptions, fill, briefly: shortTtlOptions, expire }) => {
         await fill({ a: { email: "x" }, b: { email: "x" }, c: { email: "y" }, d: {}, e: {} });
-        const error = await unlessRefused(
+        const error = await skipIfUnsupported(
           rows.set("new", {}).catch((error) =>
             error.status === "failed_precondition" ? error : Promise.reject(error)
           ),
         );
         assert.match(error.detail, /email of the table guests .*: \["a","b"\]\. No row/);
-        await plain.set("f", { email: "y" }, briefly);
+        await tableWithoutOptions.set("f", { email: "y" }, shortTtlOptions);
         await expire();
         assert.deepEqual(await keysOf(rows, {}), [..."abcde"]);
         await rows.delete("b");
-        await assert.rejects(rows.update("b", () => ({ email: "x" })), DUPLICATE);
+        await assert.rejects(rows.update("b", () => ({ email: "x" })), DUPLICATE_ERROR);
       },
     );
   });
 }
 
-function unlessRefused<T>(work: Promise<T>): Promise<T> {
+function skipIfUnsupported<T>(work: Promise<T>): Promise<T> {
   return work.catch((error) =>
     error?.status === REFUSED.status ? notApplicable(error.detail) : Promise.reject(error)
   );

@@ -1,5 +1,5 @@
 /**
- * The conformance suite for event histories. The suite for brokers covers order, retention and queues.
+ * The conformance suite for event histories. Order, retention and queues are tested by the suite for brokers instead.
  *
  * @module
  */
@@ -10,23 +10,26 @@ import { collect, eventually, inTrace, type PartSuite, testsOf } from "./part.ts
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
-/** Runs the suite. The broker of the harness must keep events. */
+/** Defines the conformance tests for an event history. The broker of the harness must store events. */
 export function testEventHistory(suite: PartSuite<EventHistory>): void {
   const run = testsOf("event", suite);
   const newTopic = () => `history.t${crypto.randomUUID().slice(0, 8)}`;
 
   run("a created event reaches subscribers, and can be read by its id", async ({ part, start }) => {
     const topic = newTopic();
-    const got = Promise.withResolvers<unknown>();
-    await start((service) => service.subscribe(topic, (event, ctx) => got.resolve([event, ctx.eventId])), {
-      name: "mailer",
-    });
+    const received = Promise.withResolvers<unknown>();
+    await start(
+      (service) => service.subscribe(topic, (event, ctx) => received.resolve([event, ctx.eventId])),
+      {
+        name: "mailer",
+      },
+    );
     const event = { at: new Date(5), cents: 250 };
     assert.equal(
       (await part.create({ topic, event, id: "e1", key: "ann", metadata: { tenant: "beta" } })).id,
       "e1",
     );
-    assert.deepEqual(await got.promise, [event, "e1"]);
+    assert.deepEqual(await received.promise, [event, "e1"]);
     const record = (await part.read({ topic, id: "e1" }))!;
     assert.deepEqual([record.event, record.key, record.metadata.tenant], [event, "ann", "beta"]);
     assert.deepEqual(await part.read({ topic, id: record.uniqueId ?? record.id }), record);
@@ -40,14 +43,14 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
       await advance(10);
     }
     const [, second, , fourth] = await Array.fromAsync(part.search({ topic }));
-    const found = (query: Partial<EventQuery>) =>
+    const search = (query: Partial<EventQuery>) =>
       Array.fromAsync(part.search({ topic, ...query }), ({ event }) => event);
-    assert.deepEqual(await found({}), [0, 1, 2, 3]);
-    assert.deepEqual(await found({ after: second!.position }), [2, 3]);
-    assert.deepEqual(await found({ since: second!.time, until: fourth!.time }), [1, 2]);
-    assert.deepEqual(await found({ root: "b".repeat(32) }), [1, 3]);
-    assert.deepEqual(await found({ root: "b".repeat(32), limit: 1 }), [1]);
-    assert.deepEqual(await found({ topic: newTopic() }), []);
+    assert.deepEqual(await search({}), [0, 1, 2, 3]);
+    assert.deepEqual(await search({ after: second!.position }), [2, 3]);
+    assert.deepEqual(await search({ since: second!.time, until: fourth!.time }), [1, 2]);
+    assert.deepEqual(await search({ root: "b".repeat(32) }), [1, 3]);
+    assert.deepEqual(await search({ root: "b".repeat(32), limit: 1 }), [1]);
+    assert.deepEqual(await search({ topic: newTopic() }), []);
   });
 
   run("stream yields new events, and stored ones only if asked", async (harness) => {
@@ -55,13 +58,13 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     const topic = newTopic();
     await part.create({ topic, event: "old" });
     await using all = collect((signal) => part.stream({ topic, since: 0 }, { signal }));
-    await using later = collect((signal) => part.stream({ topic }, { signal }));
+    await using newOnly = collect((signal) => part.stream({ topic }, { signal }));
     await eventually(
       harness,
       async () =>
-        await part.create({ topic, event: "new" }) && later.items.length > 0 && all.items.length > 1,
+        await part.create({ topic, event: "new" }) && newOnly.items.length > 0 && all.items.length > 1,
     );
-    assert.deepEqual([all.items[0], all.items[1], later.items[0]].map((record) => record!.event), [
+    assert.deepEqual([all.items[0], all.items[1], newOnly.items[0]].map((record) => record!.event), [
       "old",
       "new",
       "new",
@@ -77,13 +80,13 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     const topics = [b, empty, a, b];
     const all = await Array.fromAsync(part.search({ topics }));
     assert.deepEqual(all.map(({ topic, event }) => [topic, event]), [[a, 0], [a, 1], [b, 2], [a, 4], [b, 5]]);
-    const found = (query: Partial<EventQuery>) =>
+    const search = (query: Partial<EventQuery>) =>
       Array.fromAsync(part.search({ topics, ...query }), ({ event }) => event);
-    for (const [at, { position }] of all.entries()) {
-      assert.deepEqual(await found({ after: position }), [0, 1, 2, 4, 5].slice(at + 1));
+    for (const [index, { position }] of all.entries()) {
+      assert.deepEqual(await search({ after: position }), [0, 1, 2, 4, 5].slice(index + 1));
     }
-    assert.deepEqual(await found({ since: all[1]!.time, until: all[4]!.time }), [1, 2, 4]);
-    assert.deepEqual(await found({ root: "b".repeat(32), limit: 2 }), [2, 4]);
+    assert.deepEqual(await search({ since: all[1]!.time, until: all[4]!.time }), [1, 2, 4]);
+    assert.deepEqual(await search({ root: "b".repeat(32), limit: 2 }), [2, 4]);
   });
 
   run("a stream of a set continues without a gap, also in topics that were silent", async (harness) => {
@@ -104,7 +107,7 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     await part.create({ topic: b, event: "missed" });
     await using next = collect((signal) => part.stream({ topics, after }, { signal }));
     const expected: unknown[] = [
-      ...Array.from({ length: ticks }, (_, at) => at + 1).slice(Number(seen)),
+      ...Array.from({ length: ticks }, (_, index) => index + 1).slice(Number(seen)),
       "missed",
     ];
     for (const topic of [b, a, b]) {
@@ -120,23 +123,23 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     const topic = newTopic();
     const invalid = { status: "invalid_argument" };
     for (
-      const wrong of [{ topic: "a.*" }, { id: "a b" }, { event: undefined }, {
+      const invalidInput of [{ topic: "a.*" }, { id: "a b" }, { event: undefined }, {
         metadata: { "micro-id": "x" },
       }]
     ) {
-      await assert.rejects(part.create({ topic, event: 1, ...wrong }), invalid);
+      await assert.rejects(part.create({ topic, event: 1, ...invalidInput }), invalid);
     }
-    for (const wrong of [{ root: "42" }, { limit: 0 }, { after: "nowhere" }]) {
-      await assert.rejects(Array.fromAsync(part.search({ topic, ...wrong })), invalid);
-      await assert.rejects(Array.fromAsync(part.search({ topics: [topic], ...wrong })), invalid);
+    for (const invalidInput of [{ root: "42" }, { limit: 0 }, { after: "nowhere" }]) {
+      await assert.rejects(Array.fromAsync(part.search({ topic, ...invalidInput })), invalid);
+      await assert.rejects(Array.fromAsync(part.search({ topics: [topic], ...invalidInput })), invalid);
     }
-    for (const wrong of [{ topics: [] }, { topics: ["a.*"] }, { topic, topics: [topic] }]) {
-      await assert.rejects(Array.fromAsync(part.stream(wrong)), invalid);
+    for (const invalidInput of [{ topics: [] }, { topics: ["a.*"] }, { topic, topics: [topic] }]) {
+      await assert.rejects(Array.fromAsync(part.stream(invalidInput)), invalid);
     }
   });
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type {
   EventFilter,
   EventKey,

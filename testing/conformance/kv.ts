@@ -22,24 +22,24 @@ import { churnWatches } from "./watch_churn.ts";
 export type { KvHarness, KvSuite } from "./store_user.ts";
 
 /**
- * Runs the suite.
+ * Defines the conformance tests for a key-value store.
  *
  * @example
  * ```ts
  * testKv({ name: "memory", create: () => harness });
  * ```
  */
-export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): void {
-  const ttlOf = ({ can }: Kv) => Math.max(can.minTtl, shortest ?? 0);
+export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSuite): void {
+  const ttlOf = ({ can }: Kv) => Math.max(can.minTtl, configuredTtl ?? 0);
   const run = runner(create);
-  // A store that polls for changes may need more than the 5 s that Bun gives a test.
+  // Use a long timeout, because a store that polls for changes may need more than the 5 s that Bun allows a test.
   const runLong = runner(create, { timeout: realLimit(600_000) });
 
   describe(`store ${name}`, { skip }, () => {
     run("an entry that one process writes can be read by another", async ({ here, there }) => {
       assert.equal(await there.get("a"), undefined);
       const revision = await here.commit([{ key: "a", value: utf8("1") }]);
-      assert.deepEqual(readable(await there.get("a")), { key: "a", value: "1", revision });
+      assert.deepEqual(withTextValue(await there.get("a")), { key: "a", value: "1", revision });
     });
 
     run("a step with a revision applies only to an entry with that revision", async ({ here, there }) => {
@@ -63,7 +63,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
         for (const step of steps) {
           assert.equal(await there.commit([{ key: "a", ...step, revision: old }]), undefined);
         }
-        assert.deepEqual(readable(await here.get("a")), { key: "a", value: "2", revision: last });
+        assert.deepEqual(withTextValue(await here.get("a")), { key: "a", value: "2", revision: last });
         await here.commit([{ key: "a", value: null }]);
         for (const step of steps) {
           assert.equal(await there.commit([{ key: "a", ...step, revision: last }]), undefined);
@@ -78,15 +78,15 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       }
       const keys = ["a", "b", "c"];
       const revision = (await here.commit(keys.map((key) => ({ key, value: utf8("1") }))))!;
-      for (const wrong of keys) {
+      for (const mismatch of keys) {
         const steps = keys.map((key) => ({
           key,
           value: null,
-          revision: key === wrong ? revision + 1 : revision,
+          revision: key === mismatch ? revision + 1 : revision,
         }));
-        assert.equal(await there.commit(steps), undefined, wrong);
+        assert.equal(await there.commit(steps), undefined, mismatch);
       }
-      assert.equal(await present(here, keys), "a,b,c");
+      assert.equal(await existingKeys(here, keys), "a,b,c");
     });
 
     run("a step with a revision is refused by a store that cannot check it", async ({ here, there }) => {
@@ -107,12 +107,12 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.notEqual(await here.commit([{ key: "a", revision: 0 }]), undefined);
       assert.equal(await here.commit([{ key: "a", revision: 1 }]), undefined);
       const revision = (await here.commit([{ key: "a", value: utf8("1") }]))!;
-      for (const wrong of [0, revision + 1]) {
-        assert.equal(await there.commit([{ key: "a", revision: wrong }]), undefined);
-        assert.equal(await there.commit([{ key: "a", value: null, revision: wrong }]), undefined);
+      for (const mismatch of [0, revision + 1]) {
+        assert.equal(await there.commit([{ key: "a", revision: mismatch }]), undefined);
+        assert.equal(await there.commit([{ key: "a", value: null, revision: mismatch }]), undefined);
       }
       assert.notEqual(await there.commit([{ key: "a", revision }]), undefined);
-      assert.deepEqual(readable(await here.get("a")), { key: "a", value: "1", revision });
+      assert.deepEqual(withTextValue(await here.get("a")), { key: "a", value: "1", revision });
     });
 
     run("revisions grow over all keys, or within each", async ({ here, there }) => {
@@ -194,22 +194,23 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       const ttl = 4 * ttlOf(here);
       const revision = await here.commit([{ key: "a", value: utf8("1"), ttl }]);
       const expired = await here.commit([{ key: "b", value: utf8("2"), ttl }]);
-      // A mere check leaves the time as it is. Otherwise a fenced write would make its lock last for ever.
+      // A step that only checks a revision must not change the entry's expiry. Otherwise a fenced write would make its
+      // lock last forever.
       if (here.can.conditional !== false) await there.commit([{ key: "b", revision: expired! }]);
       await here.commit([{ key: "c", value: utf8("3"), ttl }]);
-      assert.equal(await present(there, ["a", "b", "c"]), "a,b,c");
+      assert.equal(await existingKeys(there, ["a", "b", "c"]), "a,b,c");
       await there.commit([{ key: "c", value: utf8("without") }]);
       await advance(0.7 * ttl);
       await there.commit([{ key: "a", ...ifRevision(here, revision!), ttl }]);
       await advance(0.7 * ttl);
-      await there.commit([{ key: "b", ttl }]); // Too late.
+      await there.commit([{ key: "b", ttl }]); // This extension comes too late: the entry has expired.
       if (here.can.conditional !== false) {
         assert.equal(await there.commit([{ key: "b", value: utf8("late"), revision: expired! }]), undefined);
       }
       assert.equal(await there.get("b"), undefined);
       assert.equal((await here.get("a"))!.revision, revision, "more time does not change the revision");
       assert.equal(
-        await present(there, ["a", "b", "c"]),
+        await existingKeys(there, ["a", "b", "c"]),
         "a,c",
         "a value written without ttl does not expire",
       );
@@ -229,7 +230,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
         }
         assert.equal(text((await here.get("old"))!.value), "2");
         await advance(2 * ttl);
-        assert.equal(await present(here, ["lasting", "new", "old"]), "lasting");
+        assert.equal(await existingKeys(here, ["lasting", "new", "old"]), "lasting");
       },
     );
 
@@ -291,9 +292,9 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       const { here, there, advance } = harness;
       if (here.can.watch === false) notApplicable("the store cannot watch");
       await here.commit([{ key: "w/a", value: utf8("1") }]);
-      const ending = new AbortController();
-      const watch = there.watch("w/", { signal: ending.signal })[Symbol.asyncIterator]();
-      const next = async () => said((await watch.next()).value);
+      const stopWatching = new AbortController();
+      const watch = there.watch("w/", { signal: stopWatching.signal })[Symbol.asyncIterator]();
+      const next = async () => describeChange((await watch.next()).value);
       assert.equal(await next(), "sync w/a=1");
       await here.commit([{ key: "other", value: utf8("0") }]);
       await here.commit([{ key: "w/b", value: utf8("2"), ttl: 600_000 }]);
@@ -307,22 +308,22 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       await advance(2 * ttlOf(here));
       assert.equal(await expiry, "delete w/b");
       const last = watch.next();
-      ending.abort();
+      stopWatching.abort();
       assert.equal((await last).done, true);
     });
 
     run("a watch whose reader has paused ends up with the latest entries", async ({ here, there }) => {
       if (here.can.watch === false) notApplicable("the store cannot watch");
       await here.commit([{ key: "w/gone", value: utf8("1") }]);
-      const known = new Map<string, string>();
+      const watchedValues = new Map<string, string>();
       let paused = false;
       for await (const change of there.watch("w/")) {
-        if (change.type === "sync") known.clear();
-        if (change.type === "delete") known.delete(change.key);
+        if (change.type === "sync") watchedValues.clear();
+        if (change.type === "delete") watchedValues.delete(change.key);
         else {for (const { key, value } of change.type === "set" ? [change.entry] : change.entries) {
-            known.set(key, text(value));
+            watchedValues.set(key, text(value));
           }}
-        if ([...known].join() === "w/n,20") return;
+        if ([...watchedValues].join() === "w/n,20") return;
         if (paused) continue;
         paused = true;
         await here.commit([{ key: "w/gone", value: null }]);
@@ -392,10 +393,13 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
   });
 
-  testTransactions({ name, create, ttl: shortest ?? 0, skip });
+  testTransactions({ name, create, ttl: configuredTtl ?? 0, skip });
 }
 
-/** Writes 306 keys that begin with `p/`, and some that do not. Returns the former, in the order of UTF-8. */
+/**
+ * Writes 306 keys that begin with `p/`, and some keys that do not. Returns the keys with that prefix, sorted by their
+ * UTF-8 bytes.
+ */
 async function writeKeys(here: Kv): Promise<string[]> {
   const steps = Array.from(
     { length: 300 },
@@ -403,19 +407,22 @@ async function writeKeys(here: Kv): Promise<string[]> {
   );
   const size = Math.min(steps.length, here.can.steps);
   for (let at = 0; at < steps.length; at += size) await here.commit(steps.slice(at, at + size));
-  // In UTF-16, the emoji would come before U+FF5E.
-  const odd = ["p/_%*?[a]", "p/a. >=//../", "p/~", "p/é", "p/\uff5e", "p/😀"];
-  for (const key of [...odd, "p", "p0", "q/1"]) await here.commit([{ key, value: utf8("") }]);
-  return [...steps.map(({ key }) => key), ...odd];
+  // These keys are in UTF-8 order. In UTF-16 order, the emoji would come before U+FF5E.
+  const unusualKeys = ["p/_%*?[a]", "p/a. >=//../", "p/~", "p/é", "p/\uff5e", "p/😀"];
+  for (const key of [...unusualKeys, "p", "p0", "q/1"]) await here.commit([{ key, value: utf8("") }]);
+  return [...steps.map(({ key }) => key), ...unusualKeys];
 }
 
-/** Returns the condition of a step, if the store takes one. */
+/** Returns the `revision` condition for a step, or an empty object if the store does not support conditions. */
 function ifRevision({ can }: Kv, revision: number): { readonly revision?: number } {
   return can.conditional === false ? {} : { revision };
 }
 
-/** Returns the keys that exist, with commas: all that the store lists, or else those of `keys` that it returns. */
-async function present(kv: Kv, keys: readonly string[]): Promise<string> {
+/**
+ * Returns the existing keys, joined with commas. These are all keys that the store lists, or, if it cannot list, those
+ * of `keys` that it has.
+ */
+async function existingKeys(kv: Kv, keys: readonly string[]): Promise<string> {
   if (kv.can.list !== false) {
     const listed = await keysOf(kv.list(""));
     return (kv.can.keyOrder === false ? listed.sort() : listed).join();
@@ -424,7 +431,7 @@ async function present(kv: Kv, keys: readonly string[]): Promise<string> {
   return keys.filter((_, at) => entries[at] !== undefined).join();
 }
 
-function readable(entry: KvEntry | undefined) {
+function withTextValue(entry: KvEntry | undefined) {
   return entry === undefined ? undefined : { ...entry, value: text(entry.value) };
 }
 
@@ -434,14 +441,14 @@ async function keysOf(entries: AsyncIterable<KvEntry>): Promise<string[]> {
   return keys;
 }
 
-function said(change: KvChange | undefined): string {
+function describeChange(change: KvChange | undefined): string {
   if (change === undefined) return "end";
   const entry = ({ key, value }: KvEntry) => `${key}=${text(value)}`;
   if (change.type === "sync") return `sync ${change.entries.map(entry).join()}`;
   return change.type === "set" ? `set ${entry(change.entry)}` : `delete ${change.key}`;
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type {
   Kv,
   KvAbilities,

@@ -20,14 +20,14 @@ const report = lock("report", { ttl: 600_000 });
 const totals = kv("totals", anything<number>());
 
 /**
- * Runs the suite.
+ * Defines the conformance tests for locks on a key-value store.
  *
  * @example
  * ```ts
  * testLock({ name: "memory", create: () => harness });
  * ```
  */
-export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSuite): void {
+export function testLock({ name, create, ttl: configuredTtl = 0, skip = false }: KvSuite): void {
   const run = runner(async () => {
     const harness = await create();
     const [a, b] = [await StoreUser.connect(harness.here), await StoreUser.connect(harness.there)];
@@ -35,9 +35,9 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
       a,
       b,
       can: harness.here.can,
-      unit: Math.max(100, shortest, harness.here.can.minTtl),
+      unit: Math.max(100, configuredTtl, harness.here.can.minTtl),
       advance: (ms: number) => harness.advance(ms),
-      /** Waits until this many processes are in the queue of `report`. */
+      /** Waits until this many processes are waiting in the queue of the lock `report`. */
       async queued(count: number) {
         await until(async () => {
           const entry = await harness.here.get(`muon.locks/report${QUEUE}`);
@@ -45,7 +45,7 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
         }, { what: `${count} waiters` });
       },
       async [Symbol.asyncDispose]() {
-        for (const part of [a.mesh, b.mesh, harness]) await part[Symbol.asyncDispose]();
+        for (const disposable of [a.mesh, b.mesh, harness]) await disposable[Symbol.asyncDispose]();
       },
     };
   });
@@ -130,9 +130,9 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
         };
         const waiting = use("b", b);
         await queued(1);
-        const again = [use("a", a), use("a", a)];
+        const repeatedUses = [use("a", a), use("a", a)];
         await first.release();
-        await Promise.all([waiting, ...again]);
+        await Promise.all([waiting, ...repeatedUses]);
         assert.deepEqual(order, ["b", "a", "a"]);
         await queued(0);
       },
@@ -143,11 +143,11 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
       async ({ a, b, can, queued }) => {
         if (can.steps === 1) notApplicable("with one step in a commit, waiters have no queue");
         const first = await a.mesh.use(report).acquire();
-        const patience = new AbortController();
-        const impatient = assert.rejects(b.mesh.use(report).acquire({ signal: patience.signal }));
+        const cancelWait = new AbortController();
+        const canceledWait = assert.rejects(b.mesh.use(report).acquire({ signal: cancelWait.signal }));
         await queued(1);
-        patience.abort();
-        await Promise.all([impatient, queued(0)]);
+        cancelWait.abort();
+        await Promise.all([canceledWait, queued(0)]);
         b.mesh.use(report).acquire().catch(() => {});
         await queued(1);
         b.disconnect();
@@ -170,7 +170,7 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
   });
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type {
   KvListOptions,
   KvMigrateOptions,

@@ -1,5 +1,5 @@
 /**
- * The conformance suite for readers of logs.
+ * The conformance suite for log readers.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import { collect, eventually, inTrace, type PartSuite, registerDead, serving, te
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
-const logging = (name: string) =>
+const loggingService = (name: string) =>
   serving(name, (messages: readonly string[], ctx) => {
     for (const message of messages) {
       ctx.log[message.endsWith("!") ? "error" : "info"](message, { password: "hunter2" });
@@ -20,15 +20,15 @@ const linesOf = (batches: readonly LogBatch[]) =>
   batches.flatMap(({ lines }) => lines).filter(({ method }) => method === "Test.Run");
 const messagesOf = (batches: readonly LogBatch[]) => linesOf(batches).map(({ message }) => message);
 
-/** Runs the suite. The services of the harness must log from the level `info`. */
+/** Defines the conformance tests for a log reader. The services of the harness must log at the level `info` and above. */
 export function testLogs(suite: PartSuite<Logs>): void {
   const run = testsOf("log", suite);
 
   run(
     "lines of all nodes come in one order, without secrets, and can be filtered",
     async ({ part, start, advance }) => {
-      const shop = await start(logging("shop"), { id: "1" });
-      await start(logging("stock"), { id: "2" });
+      const shop = await start(loggingService("shop"), { id: "1" });
+      await start(loggingService("stock"), { id: "2" });
       for (const [service, message] of [["shop", "a"], ["stock", "b!"], ["shop", "c"]] as const) {
         await shop.call(service, "Test.Run", [message], inTrace(message[0]!));
         await advance(20);
@@ -40,20 +40,20 @@ export function testLogs(suite: PartSuite<Logs>): void {
         "c shop-1",
       ]);
       assert.equal(lines[0]!.password, "[redacted]");
-      const found = async (query: LogQuery) => messagesOf(await Array.fromAsync(part.read(query)));
-      assert.deepEqual(await found({ service: "shop" }), ["a", "c"]);
-      assert.deepEqual(await found({ level: "warn" }), ["b!"]);
-      assert.deepEqual(await found({ trace: "c".repeat(32) }), ["c"]);
-      assert.deepEqual(await found({ since: Date.parse(lines[1]!.time) }), ["b!", "c"]);
-      await assert.rejects(found({ level: "loud" as never }), { status: "invalid_argument" });
+      const readMessages = async (query: LogQuery) => messagesOf(await Array.fromAsync(part.read(query)));
+      assert.deepEqual(await readMessages({ service: "shop" }), ["a", "c"]);
+      assert.deepEqual(await readMessages({ level: "warn" }), ["b!"]);
+      assert.deepEqual(await readMessages({ trace: "c".repeat(32) }), ["c"]);
+      assert.deepEqual(await readMessages({ since: Date.parse(lines[1]!.time) }), ["b!", "c"]);
+      await assert.rejects(readMessages({ level: "loud" as never }), { status: "invalid_argument" });
     },
   );
 
   run(
     "many lines come in batches, and a node that does not respond is named once",
     async ({ part, start }) => {
-      const shop = await start(logging("shop"));
-      const messages = Array.from({ length: 250 }, (_, at) => String(at));
+      const shop = await start(loggingService("shop"));
+      const messages = Array.from({ length: 250 }, (_, index) => String(index));
       await shop.call("shop", "Test.Run", messages);
       await registerDead(shop, "shop");
       const batches = await Array.fromAsync(part.read({ service: "shop" }));
@@ -65,19 +65,19 @@ export function testLogs(suite: PartSuite<Logs>): void {
   );
 
   run("follow continues with new lines and new nodes", async (harness) => {
-    const shop = await harness.start(logging("shop"));
+    const shop = await harness.start(loggingService("shop"));
     await shop.call("shop", "Test.Run", ["old"]);
     await using batches = collect((signal) => harness.part.read({ follow: true }, { signal }));
     await eventually(harness, () => messagesOf(batches.items).length === 1);
     await shop.call("shop", "Test.Run", ["new"]);
     await eventually(harness, () => messagesOf(batches.items).length === 2);
-    await harness.start(logging("stock"));
+    await harness.start(loggingService("stock"));
     await shop.call("stock", "Test.Run", ["other node"]);
     await eventually(harness, () => messagesOf(batches.items).length >= 3);
     assert.deepEqual(messagesOf(batches.items), ["old", "new", "other node"]);
   });
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type { LogQuery } from "../../os/log/log.ts";
 export type { RecordedLine } from "../../runtime/model/span.ts";

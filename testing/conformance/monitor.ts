@@ -1,5 +1,5 @@
 /**
- * The conformance suite for monitors.
+ * The conformance suite for monitors of service health.
  *
  * @module
  */
@@ -11,11 +11,11 @@ import { collect, eventually, type PartSuite, registerDead, serving, testsOf } f
 export type { PartHarness, PartSuite } from "./part.ts";
 
 const shop = serving("shop", (fail: boolean) => assert.ok(!fail));
-const states = (
+const statesOf = (
   { state, nodes }: ServiceHealth,
 ) => [state, ...nodes.map(({ node, state }) => `${node} ${state}`)];
 
-/** Runs the suite. It lets minutes pass, so give the harness a virtual clock. */
+/** Defines the conformance tests for a monitor. The tests let minutes pass, so give the harness a virtual clock. */
 export function testMonitor(suite: PartSuite<Monitor>): void {
   const run = testsOf("monitor", suite);
 
@@ -23,17 +23,17 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
     const first = await start(shop, { id: "a" });
     await start(shop, { id: "b", checks: { db: () => assert.fail("pg://u:hunter2@db is down") } });
     await registerDead(first, "shop");
-    // Another service has taken over the port of a dead node.
+    // Simulate a dead node whose port another service has taken over.
     await registerDead(first, "stock", first.address);
     await advance(1_000);
     const all = (await part.services()).filter(({ service }) => !service.startsWith("muon."));
-    assert.deepEqual(all.map(states), [["degraded", "shop-a up", "shop-b not ready", "shop-dead silent"], [
+    assert.deepEqual(all.map(statesOf), [["degraded", "shop-a up", "shop-b not ready", "shop-dead silent"], [
       "down",
       "stock-dead silent",
     ]]);
     assert.deepEqual(all[0]!.nodes[1]!.failing, { db: "pg://u:[redacted]@db is down" });
     assert.deepEqual(await part.status("shop"), all[0]);
-    assert.deepEqual(states(await part.status("nobody")), ["down"]);
+    assert.deepEqual(statesOf(await part.status("nobody")), ["down"]);
   });
 
   run("a watch begins with the current state, and reports each change once", async (harness) => {
@@ -54,7 +54,7 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
     assert.equal(changes.items.length, 2);
     await advance(30_000);
     failures = undefined;
-    assert.deepEqual(states(await part.check("shop")), ["up", "shop-a up"]);
+    assert.deepEqual(statesOf(await part.check("shop")), ["up", "shop-a up"]);
     await service.stop();
     await eventually(harness, () => changes.items.length >= 4);
     assert.deepEqual(changes.items.map(({ previous, state }) => `${previous} > ${state}`), [
@@ -63,9 +63,9 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
       "not ready > up",
       "up > gone",
     ]);
-    assert.deepEqual(states(await part.status("shop")), ["down", "shop-a gone"]);
+    assert.deepEqual(statesOf(await part.status("shop")), ["down", "shop-a gone"]);
     await advance(300_000);
-    assert.deepEqual(states(await part.status("shop")), ["down"]);
+    assert.deepEqual(statesOf(await part.status("shop")), ["down"]);
   });
 
   run("a node whose check hangs is not ready, and not silent", async (harness) => {

@@ -1,5 +1,5 @@
 /**
- * What the conformance suites of the OS's event, log, monitor, router and trace share.
+ * The types and helpers that the conformance suites `event`, `log`, `monitor`, `router` and `trace` share.
  *
  * @module
  */
@@ -8,27 +8,30 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Context, Service, ServiceDefinition, ServiceOptions } from "../../mod.ts";
 
-/** An implementation, and a system of services for it to work on. Disposing it stops everything. */
+/** The implementation under test, and a system of services for it to work on. Disposing the harness stops everything. */
 export interface PartHarness<T> extends AsyncDisposable {
-  /** The implementation. */
+  /** The implementation under test. */
   readonly part: T;
-  /** Starts a service with the same user, registry, broker and store, after `add` has added its handlers. */
+  /**
+   * Starts a service with the same user, registry, broker and store as the implementation. The callback `add` first
+   * adds the service's handlers.
+   */
   start(add: (service: Service) => unknown, options?: ServiceOptions): Promise<Service>;
   /** Lets `ms` milliseconds pass, on a virtual clock or by waiting. */
   advance(ms: number): Promise<void>;
 }
 
-/** Options of a suite. */
+/** Options of the conformance suites for events, logs, monitors, routers and traces. */
 export interface PartSuite<T> {
   /** Name of the implementation. */
   readonly name: string;
   /** Creates a harness without services, events or routes. */
   readonly create: () => Promise<PartHarness<T>>;
-  /** Why the suite cannot run here, such as a server that is not installed. @default {false: it runs} */
+  /** The reason why the suite cannot run here, such as a server that is not installed. @default {false: the suite runs} */
   readonly skip?: string | false;
 }
 
-/** Returns a function that declares a test with a new harness. */
+/** Returns a function that defines a test. Each test gets a new harness. */
 export function testsOf<T>(
   kind: string,
   { name, create, skip = false }: PartSuite<T>,
@@ -40,18 +43,18 @@ export function testsOf<T>(
     });
 }
 
-/** Lets time pass until a condition holds, for a minute at most. */
+/** Advances the time until a condition holds. Fails after a minute. */
 export async function eventually(
   time: { advance(ms: number): Promise<void> },
-  holds: () => unknown,
+  condition: () => unknown,
 ): Promise<void> {
-  for (let waited = 0; !await holds(); waited += 50) {
-    assert.ok(waited < 60_000, `never true: ${holds}`);
+  for (let waited = 0; !await condition(); waited += 50) {
+    assert.ok(waited < 60_000, `never true: ${condition}`);
     await time.advance(50);
   }
 }
 
-/** Returns an `add` for {@link PartHarness.start}: a service with one endpoint, `Test.Run`. */
+/** Returns a callback for {@link PartHarness.start} that adds a service with a single endpoint, `Test.Run`. */
 export function serving(
   name: string,
   run: (input: never, ctx: Context) => unknown,
@@ -69,7 +72,7 @@ export function serving(
   return (service) => service.handle(definition, { run });
 }
 
-/** Registers the node `<service>-dead`, at whose address no such service listens. */
+/** Registers a dead node with the id `<service>-dead`. No such service listens at its address. */
 export function registerDead(
   { registry }: Pick<Service, "registry">,
   service: string,
@@ -81,7 +84,7 @@ export function registerDead(
   });
 }
 
-/** Returns call options for a trace whose id is a digit 32 times. */
+/** Returns call options that put the call in a trace whose id is `digit` repeated 32 times. */
 export function inTrace(
   digit: string,
   { sampled = true } = {},
@@ -89,7 +92,10 @@ export function inTrace(
   return { metadata: { traceparent: `00-${digit.repeat(32)}-${"1".repeat(16)}-0${sampled ? 1 : 0}` } };
 }
 
-/** Collects the items of an endless stream. Disposing aborts its signal, which must end it without an error. */
+/**
+ * Collects the items of an endless stream. Disposing the result aborts the stream's signal, which must end the stream
+ * without an error.
+ */
 export function collect<T>(
   open: (signal: AbortSignal) => AsyncIterable<T>,
 ): AsyncDisposable & { readonly items: readonly T[] } {

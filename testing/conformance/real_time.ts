@@ -1,5 +1,5 @@
 /**
- * How tests wait in real time, for what servers, sockets and processes bring about. Where muon decides the time, a test
+ * Helpers with which tests wait in real time for servers, sockets and processes. Where muon controls the time, a test
  * advances a virtual clock instead.
  *
  * @module
@@ -8,15 +8,18 @@
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** The factor of all real limits. The variable `MUON_TEST_SLOWNESS` raises it, for a machine that is slow or busy. */
+/**
+ * The factor by which all real-time limits of tests are multiplied. The variable `MUON_TEST_SLOWNESS` raises it for a
+ * machine that is slow or busy.
+ */
 export const SLOWNESS: number = readSlowness();
 
 /** The longest pause between two checks of a condition, in ms. */
 const LONGEST_PAUSE = 20;
 
 /**
- * Returns a limit in real time, multiplied by {@link SLOWNESS}. It is for limits that a passing test never reaches, so
- * `ms` can be generous.
+ * Returns a real-time limit: `ms` multiplied by {@link SLOWNESS}. Use it for limits that a passing test never reaches,
+ * so `ms` can be generous.
  */
 export function realLimit(ms: number): number {
   return Math.ceil(ms * SLOWNESS);
@@ -24,11 +27,11 @@ export function realLimit(ms: number): number {
 
 /** Options of {@link until}. */
 export interface UntilOptions {
-  /** What the test waits for, for the error. @default {the source of the condition} */
+  /** A description of what the test waits for, used in the error message. @default {the source code of the condition} */
   readonly what?: string;
-  /** Returns what the error should also show, such as a program's output. @default {nothing} */
+  /** Returns additional state to show in the error message, such as a program's output. @default {nothing} */
   readonly state?: () => unknown;
-  /** Whether an error of the condition means "not yet". Otherwise it ends the wait. @default {false} */
+  /** Whether an error that the condition throws means "not yet". Otherwise such an error ends the wait. @default {false} */
   readonly despiteErrors?: boolean;
   /** How long to wait, in ms, before {@link realLimit} is applied. @default {60_000} */
   readonly limit?: number;
@@ -37,7 +40,8 @@ export interface UntilOptions {
 /**
  * Waits until a condition returns a truthy value, and returns that value.
  *
- * @throws {Error} At the limit. It says what was awaited, with the state and the condition's last error.
+ * @throws {Error} If the limit is reached. The message says what was awaited, and includes the state and the
+ *   condition's last error.
  *
  * @example
  * ```ts
@@ -49,13 +53,13 @@ export async function until<T>(
   condition: () => T | Promise<T>,
   options: UntilOptions = {},
 ): Promise<NonNullable<T>> {
-  const { what = String(condition), state, despiteErrors = false } = options;
+  const { what: description = String(condition), state, despiteErrors = false } = options;
   const limit = realLimit(options.limit ?? 60_000);
-  const end = performance.now() + limit;
+  const deadline = performance.now() + limit;
   let cause: unknown;
   for (let pause = 1;; pause = Math.min(pause + 1, LONGEST_PAUSE)) {
-    // Read before the check, so that the last check begins after the limit, even if this process stood still.
-    const isLast = performance.now() >= end;
+    // Read the time before the check, so that the last check begins after the limit, even if this process was frozen.
+    const isLast = performance.now() >= deadline;
     try {
       const value = await condition();
       if (value) return value;
@@ -66,7 +70,7 @@ export async function until<T>(
     if (isLast) break;
     await sleep(pause);
   }
-  const lines = [`Waited ${limit / 1_000} s in vain for ${what}`];
+  const lines = [`Waited ${limit / 1_000} s in vain for ${description}`];
   if (state !== undefined) lines.push(`The last state: ${await state()}`);
   if (cause !== undefined) lines.push(`The last error: ${cause}`);
   throw new Error(lines.join("\n"), cause === undefined ? {} : { cause });
@@ -77,7 +81,8 @@ function readSlowness(): number {
   try {
     text = process.env.MUON_TEST_SLOWNESS;
   } catch {
-    // Users may run a conformance suite on Deno without the permission to read variables.
+    // Ignore the error, because users may run a conformance suite on Deno without the permission to read environment
+    // variables.
   }
   const factor = Number(text || 1);
   if (factor >= 1 && Number.isFinite(factor)) return factor;

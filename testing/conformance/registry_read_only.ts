@@ -1,5 +1,5 @@
 /**
- * The conformance suite for registries whose nodes something else lists.
+ * The conformance suite for read-only registries, whose nodes are listed by another system, such as DNS.
  *
  * @module
  */
@@ -12,9 +12,9 @@ import { watching } from "./registry_watching.ts";
 
 /** A read-only registry, and a way to change what its server lists. Disposing the harness disposes the registry. */
 export interface ReadOnlyRegistryHarness extends AsyncDisposable {
-  /** The registry. It can list the services `greeter` and `other`. */
+  /** The registry under test. Its server can list the services `greeter` and `other`. */
   readonly registry: Registry;
-  /** Makes the server list a service with so many nodes, and returns their addresses. */
+  /** Makes the server list a service with the given number of nodes, and returns their addresses. */
   list(service: "greeter" | "other", nodes: number): Promise<readonly string[]>;
   /** Lets `ms` milliseconds pass, on a virtual clock or by waiting. */
   advance(ms: number): Promise<void>;
@@ -29,9 +29,10 @@ const RECORD: ServiceRecord = {
 };
 
 /**
- * Runs the suite for a registry with `readOnly`, instead of `testRegistry`.
+ * Defines the conformance tests for a registry with `readOnly`. Use it instead of `testRegistry`.
  *
- * @param suite `create`: creates a harness whose server lists nothing. `skip`: why the suite cannot run here.
+ * @param suite `create` creates a harness whose server lists nothing. `skip` is the reason why the suite cannot run
+ *   here.
  */
 export function testReadOnlyRegistry(suite: {
   readonly name: string;
@@ -70,19 +71,19 @@ export function testReadOnlyRegistry(suite: {
 
     run("a watch begins with the current nodes, and gets each change of its service", async (harness) => {
       const { registry, list } = harness;
-      await using one = watching(harness, registry, "greeter");
-      await using all = watching(harness, registry, undefined);
-      await one.until(() => one.events.length > 0);
-      assert.deepEqual(one.events[0], { type: "sync", services: [] });
+      await using greeterWatch = watching(harness, registry, "greeter");
+      await using allServicesWatch = watching(harness, registry, undefined);
+      await greeterWatch.until(() => greeterWatch.events.length > 0);
+      assert.deepEqual(greeterWatch.events[0], { type: "sync", services: [] });
       await list("other", 1);
       for (const nodes of [2, 3, 1]) {
         const addresses = (await list("greeter", nodes)).toSorted().join();
-        await one.until(() => addressesOf(one.records).join() === addresses);
+        await greeterWatch.until(() => addressesOf(greeterWatch.records).join() === addresses);
       }
-      await all.until(() => all.records.length === 2);
+      await allServicesWatch.until(() => allServicesWatch.records.length === 2);
       await list("greeter", 0);
-      await one.until(() => one.records.length === 0);
-      assert.deepEqual(one.names(), ["greeter"]);
+      await greeterWatch.until(() => greeterWatch.records.length === 0);
+      assert.deepEqual(greeterWatch.names(), ["greeter"]);
     });
 
     run("an aborted signal ends a lookup, and disposing ends a watch", async ({ registry }) => {

@@ -9,19 +9,19 @@ import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { applyEvent } from "../../runtime/registry/hub.ts";
 import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
 
-/** Returns a line for each version, with the ids of its nodes. */
+/** Summarizes service records as one line for each version, with the ids of its nodes. */
 export function shape(records: readonly ServiceRecord[]): string[] {
   return records
     .map(({ version, nodes }) => `${version}: ${nodes.map(({ id }) => id).sort().join(" ")}`)
     .sort();
 }
 
-/** The events of a watch, and the records that they add up to. Disposing it ends the watch. */
+/** The events of a watch, and the service records that result from applying them. Disposing it ends the watch. */
 export interface Watching extends AsyncDisposable {
   readonly events: readonly RegistryEvent[];
   readonly records: readonly ServiceRecord[];
   names(): string[];
-  until(is: () => boolean): Promise<void>;
+  until(condition: () => boolean): Promise<void>;
 }
 
 /** Follows a watch and applies its events to a list of records. */
@@ -50,9 +50,12 @@ export function watching(
       );
       return [...new Set(names)].sort();
     },
-    async until(is) {
-      for (let i = 0; i < 200 && !is(); i++) await harness.advance(50);
-      assert.ok(is(), `a watch of ${service ?? "all"} never saw ${is}; it knows ${shape(records)}`);
+    async until(condition) {
+      for (let i = 0; i < 200 && !condition(); i++) await harness.advance(50);
+      assert.ok(
+        condition(),
+        `a watch of ${service ?? "all"} never saw ${condition}; it knows ${shape(records)}`,
+      );
     },
     async [Symbol.asyncDispose]() {
       controller.abort();

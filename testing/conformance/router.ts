@@ -16,14 +16,17 @@ const canary = { service, id: "canary", version: "^2", share: 0.1 };
 const beta = { service, id: "beta", version: "2.0.0", when: { Tenant: "beta" } };
 const asBeta = { metadata: { tenant: "beta" } };
 
-/** Starts a node of each major version, and a caller that counts which of them respond. */
-async function versions({ start }: PartHarness<Router>, majors: readonly number[]) {
+/**
+ * Starts one node for each major version, and a caller. The returned `count` makes calls, and counts how often each
+ * version responds.
+ */
+async function startVersions({ start }: PartHarness<Router>, majors: readonly number[]) {
   const nodes = [];
   for (const major of majors) nodes.push(await start(serving(service, () => major, `${major}.0.0`)));
   const caller = await start(() => {}, { name: "caller", callInterceptors: [routed] });
   const count = async (calls: number, options?: CallOptions) => {
     const counts: Record<number, number> = {};
-    for (let made = 0; made < calls; made++) {
+    for (let callIndex = 0; callIndex < calls; callIndex++) {
       const major = await caller.call<number>(service, "Test.Run", undefined, options);
       counts[major] = (counts[major] ?? 0) + 1;
     }
@@ -32,7 +35,10 @@ async function versions({ start }: PartHarness<Router>, majors: readonly number[
   return { nodes, count };
 }
 
-/** Runs the suite. Give the services of the harness seeded random numbers: one test is statistical. */
+/**
+ * Defines the conformance tests for a router. Give the services of the harness seeded random numbers, because one test
+ * is statistical.
+ */
 export function testRouter(suite: PartSuite<Router>): void {
   const run = testsOf("router", suite);
 
@@ -48,11 +54,13 @@ export function testRouter(suite: PartSuite<Router>): void {
     await assert.rejects(part.delete(beta), { status: "not_found", message: /it has canary/ });
     await assert.rejects(part.update(beta), { status: "not_found" });
     for (
-      const wrong of [{ share: 10 }, { version: ">>2" }, { service: "a/b" }, { when: { a: 1 } }, {
+      const invalidFields of [{ share: 10 }, { version: ">>2" }, { service: "a/b" }, { when: { a: 1 } }, {
         shares: 0.1,
       }]
     ) {
-      await assert.rejects(part.create({ ...beta, ...wrong } as never), { status: "invalid_argument" });
+      await assert.rejects(part.create({ ...beta, ...invalidFields } as never), {
+        status: "invalid_argument",
+      });
     }
     await Promise.all([..."abcde"].map((id) => part.create({ ...canary, id })));
     assert.equal((await part.search({ service })).length, 6, "concurrent writes lose no route");
@@ -61,7 +69,7 @@ export function testRouter(suite: PartSuite<Router>): void {
   run("shares are within 3 standard deviations, however many nodes a version has", async (harness) => {
     await harness.part.create(canary);
     await harness.part.create({ service, id: "next", version: "3.0.0", share: 0.6 });
-    const counts = await (await versions(harness, [1, 2, 2, 3])).count(1_000);
+    const counts = await (await startVersions(harness, [1, 2, 2, 3])).count(1_000);
     for (const [major, share] of [[1, 0.3], [2, 0.1], [3, 0.6]] as const) {
       assert.ok(
         Math.abs(counts[major]! - 1_000 * share) <= 3 * Math.sqrt(1_000 * share * (1 - share)),
@@ -75,7 +83,7 @@ export function testRouter(suite: PartSuite<Router>): void {
     async (harness) => {
       const { part } = harness;
       await part.create(beta);
-      const { count } = await versions(harness, [1, 2]);
+      const { count } = await startVersions(harness, [1, 2]);
       assert.deepEqual(
         await Promise.all(Array.from({ length: 20 }, () => count(1, asBeta))),
         Array(20).fill({ 2: 1 }),
@@ -98,7 +106,7 @@ export function testRouter(suite: PartSuite<Router>): void {
     "a caller's own filter wins, and another version serves if the chosen one has no node",
     async (harness) => {
       await harness.part.create(beta);
-      const { count, nodes } = await versions(harness, [1, 2]);
+      const { count, nodes } = await startVersions(harness, [1, 2]);
       assert.deepEqual(await count(10, { ...asBeta, filters: [byVersion("^1")] }), { 1: 10 });
       await nodes[0]!.stop();
       assert.deepEqual(await count(10), { 2: 10 });
@@ -107,5 +115,5 @@ export function testRouter(suite: PartSuite<Router>): void {
   );
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type { NewRoute, Route, RouteKey, SelectRequest } from "../../os/router/router.ts";

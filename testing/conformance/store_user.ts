@@ -1,5 +1,5 @@
 /**
- * What the suites `kv`, `lock` and `db` share.
+ * The types and helpers that the suites `kv`, `lock` and `db` share.
  *
  * @module
  */
@@ -16,7 +16,7 @@ import { VirtualClock } from "../virtual_clock.ts";
 import { createVirtualSystem } from "../virtual_platform.ts";
 import { ifApplicable } from "./not_applicable.ts";
 
-/** Two stores that share a backend, as in two processes. Disposing the harness disposes both. */
+/** Two stores that share a backend, as if they ran in two processes. Disposing the harness disposes both. */
 export interface KvHarness extends AsyncDisposable {
   /** The store that writes. */
   readonly here: Kv;
@@ -33,19 +33,20 @@ export interface KvSuite {
   /** Creates a harness with an empty backend. */
   readonly create: () => Promise<KvHarness> | KvHarness;
   /**
-   * Time to live in the tests, in ms. If time is real, it must be longer than a busy machine may need between two steps.
+   * The time to live that the tests use, in ms. With a real clock, it must be longer than a busy machine may need
+   * between two steps of a test.
    *
    * @default {the shortest that the store supports}
    */
   readonly ttl?: number;
-  /** `false`: the suite is not skipped; a text says why it is. @default {false} */
+  /** A string skips the suite, and gives the reason. With `false`, the suite runs. @default {false} */
   readonly skip?: string | false;
 }
 
-/** The error for what the abilities of a store rule out. */
+/** Matches the error with which a store refuses an operation that its abilities do not support. */
 export const REFUSED = { status: "unimplemented" } as const;
 
-/** Returns a function that registers a test with a harness of its own. */
+/** Returns a function that defines a test. Each test gets its own harness. */
 export function runner<H extends AsyncDisposable>(
   create: () => H | Promise<H>,
   options: { readonly timeout?: number } = {},
@@ -55,13 +56,13 @@ export function runner<H extends AsyncDisposable>(
       title,
       options,
       ifApplicable(async () => {
-        // A watch alone does not keep the process alive.
-        const alive = setInterval(() => {}, 1_000);
+        // Keep the process alive with a timer, because a watch alone does not.
+        const keepAliveTimer = setInterval(() => {}, 1_000);
         try {
           await using harness = await create();
           await body(harness);
         } finally {
-          clearInterval(alive);
+          clearInterval(keepAliveTimer);
         }
       }),
     );
@@ -72,15 +73,15 @@ export function anything<T>(): StandardSchemaV1<T> {
   return { "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value: value as T }) } };
 }
 
-/** Gives each user other random ids, as processes have. */
-let users = 0;
+/** Counts the simulated processes. The count is used as the seed, so that each process generates different random ids. */
+let processCount = 0;
 
-/** Plays a process that uses a store. Its clock stands still until it is advanced, as if the process were frozen. */
+/** Simulates a process that uses a store. Its clock stands still until it is advanced, as if the process were frozen. */
 export class StoreUser {
-  /** Its mesh. Closing it leaves the store open. */
+  /** The mesh of the simulated process. Closing the mesh leaves the store open. */
   mesh!: Mesh;
   readonly #clock = new VirtualClock();
-  #committing: Promise<unknown> = Promise.resolve();
+  #lastCommit: Promise<unknown> = Promise.resolve();
   #connected = true;
 
   /** Connects a mesh to a store. */
@@ -93,31 +94,32 @@ export class StoreUser {
       ...{ queryOptions: (store as Db).queryOptions, addUnique: (store as Db).addUnique?.bind(store) },
       ...COMPOUND_INDEXES in store && { [COMPOUND_INDEXES]: true },
       name: store.name,
-      // The outbox of a durable store is polled, which only slows the tests down.
+      // Declare the store as not durable, because the outbox of a durable store is polled, which would only slow the
+      // tests down.
       can: { ...store.can, durable: false },
       get: (key, options) => store.get(key, options),
       list: (prefix, options) => store.list(prefix, options),
       watch: (prefix, options) => store.watch(prefix, options),
       commit: (steps, options) =>
         user.#connected
-          ? user.#committing = store.commit(steps, options)
+          ? user.#lastCommit = store.commit(steps, options)
           : Promise.reject(new MuonError("unavailable", "The test has disconnected the store")),
       [Symbol.asyncDispose]: () => Promise.resolve(),
     });
     user.mesh = await connect({
       ...inMemory(),
       log: SILENT,
-      system: createVirtualSystem({ clock: user.#clock, seed: ++users }),
+      system: createVirtualSystem({ clock: user.#clock, seed: ++processCount }),
       plugins: [definePlugin({ kind: "kv", name: "tested", create })],
       settings: { kv: "tested:" },
     });
     return user;
   }
 
-  /** Advances the clock of the process, and waits for the last write that it began. */
+  /** Advances the clock of the simulated process, and waits for the last write that the process has started. */
   async advance(ms: number): Promise<void> {
     await this.#clock.advance(ms);
-    await this.#committing;
+    await this.#lastCommit;
     await this.#clock.advance(0);
   }
 

@@ -1,5 +1,5 @@
 /**
- * The conformance suite for readers of traces.
+ * The conformance suite for trace readers.
  *
  * @module
  */
@@ -11,7 +11,10 @@ import { eventually, inTrace, type PartSuite, registerDead, serving, testsOf } f
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
-/** Runs the suite. The services of the harness must sample no traces by themselves. */
+/**
+ * Defines the conformance tests for a trace reader. The services of the harness must not sample any traces on their
+ * own.
+ */
 export function testTraces(suite: PartSuite<Traces>): void {
   const run = testsOf("trace", suite);
 
@@ -62,18 +65,18 @@ export function testTraces(suite: PartSuite<Traces>): void {
         await shop.call("shop", "Test.Run", { fail }, inTrace(digit, { sampled })).catch(() => {});
         await advance(20);
       }
-      const found = async (query = {}) =>
+      const searchTraces = async (query = {}) =>
         (await part.search({ service: "shop", ...query })).spans.map(({ trace }) => trace[0]).join("");
-      assert.equal(await found(), "cba");
-      assert.equal(await found({ failed: true }), "cb");
-      assert.equal(await found({ failed: false, endpoint: "Test.Run" }), "a");
-      assert.equal(await found({ limit: 1 }), "c");
+      assert.equal(await searchTraces(), "cba");
+      assert.equal(await searchTraces({ failed: true }), "cb");
+      assert.equal(await searchTraces({ failed: false, endpoint: "Test.Run" }), "a");
+      assert.equal(await searchTraces({ limit: 1 }), "c");
       for (
         const query of [{ service: "stock" }, { endpoint: "Test.Other" }, { minDuration: 60_000 }, {
           since: 1e14,
         }]
       ) {
-        assert.equal(await found(query), "");
+        assert.equal(await searchTraces(query), "");
       }
       assert.equal((await part.read("b".repeat(32))).spans.length, 2);
     },
@@ -91,5 +94,5 @@ export function testTraces(suite: PartSuite<Traces>): void {
   });
 }
 
-// Declaration files need these names for inferred types.
+// Re-export these types, so that a user's declaration files can name them in inferred types.
 export type { TraceQuery } from "../../os/trace/trace.ts";

@@ -1,5 +1,5 @@
 /**
- * The part of the suite `kv` that runs `transaction` and `rewrite` on a store.
+ * The part of the suite `kv` that tests `transaction` and `rewrite` on a store.
  *
  * @module
  */
@@ -18,7 +18,7 @@ const accounts = kv("accounts", anything<number>());
 
 const hasTransactions = (can: KvAbilities): boolean => can.steps > 1 && weaknessOf(can) === undefined;
 
-/** Runs the tests. */
+/** Defines the tests of `transaction` and `rewrite`. */
 export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuite): void {
   const run = runner(async () => {
     const harness = await create();
@@ -32,7 +32,7 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
       can: harness.here.can,
       advance: (ms: number) => harness.advance(ms),
       async [Symbol.asyncDispose]() {
-        for (const part of [a, b, harness]) await part[Symbol.asyncDispose]();
+        for (const disposable of [a, b, harness]) await disposable[Symbol.asyncDispose]();
       },
     };
   });
@@ -63,12 +63,12 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
         const keys = [`a${round}`, `b${round}`];
         if (round % 2 === 1) { for (const key of keys) await a.use(accounts).set(key, 0); }
         const haveRead = keys.map(() => Promise.withResolvers<void>());
-        await Promise.all([a, b].map((mesh, own) =>
+        await Promise.all([a, b].map((mesh, ownIndex) =>
           transaction(mesh, async (tx) => {
-            const other = await tx.use(accounts).get(keys[1 - own]!);
-            haveRead[own]!.resolve();
-            await haveRead[1 - own]!.promise;
-            if (other !== 1) await tx.use(accounts).set(keys[own]!, 1);
+            const other = await tx.use(accounts).get(keys[1 - ownIndex]!);
+            haveRead[ownIndex]!.resolve();
+            await haveRead[1 - ownIndex]!.promise;
+            if (other !== 1) await tx.use(accounts).set(keys[ownIndex]!, 1);
           })
         ));
         const values = await Promise.all(keys.map((key) => b.use(accounts).get(key)));
@@ -77,7 +77,7 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
     });
 
     run("a transaction has as many keys as the store takes, or writes nothing", async ({ a, b, can }) => {
-      const count = (length: number): Promise<unknown> =>
+      const incrementKeys = (length: number): Promise<unknown> =>
         transaction(
           a,
           (tx) =>
@@ -85,9 +85,11 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
               Array.from({ length }, (_, n) => tx.use(accounts).update(`${n}`, (old = 0) => old + 1)),
             ),
         );
-      if (!hasTransactions(can)) await assert.rejects(count(2), REFUSED);
-      else if (can.steps <= 200) await assert.rejects(count(can.steps + 1), { status: "resource_exhausted" });
-      if (hasTransactions(can)) await count(Math.min(can.steps, 200));
+      if (!hasTransactions(can)) await assert.rejects(incrementKeys(2), REFUSED);
+      else if (can.steps <= 200) {
+        await assert.rejects(incrementKeys(can.steps + 1), { status: "resource_exhausted" });
+      }
+      if (hasTransactions(can)) await incrementKeys(Math.min(can.steps, 200));
       assert.equal(await b.use(accounts).get("0"), hasTransactions(can) ? 1 : undefined);
     });
 

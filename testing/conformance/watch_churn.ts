@@ -1,6 +1,6 @@
 /**
- * The part of the suite `kv` in which watches begin and end while others write. It checks only what each watch ends up with,
- * because a store may skip, repeat and delay changes.
+ * The part of the suite `kv` in which watches start and stop while other clients write. It checks only the final values
+ * of each watch, because a store may skip, repeat and delay changes.
  *
  * @module
  */
@@ -13,13 +13,13 @@ import type { KvHarness } from "./store_user.ts";
 
 const KEYS: readonly string[] = ["w/ann", "w/anna", "w/bob", "w/carl"];
 const ROUNDS = 10;
-/** The number of watches that the writers replace, two for each writer. */
-const REPLACED = 4;
+/** The number of watches that the writers keep replacing: two for each writer. */
+const REPLACED_WATCH_COUNT = 4;
 
-/** The values that a watch has reported. */
+/** Runs a watch, and tracks the values that it has reported. */
 class WatchedValues implements Disposable {
   readonly #values = new Map<string, string>();
-  readonly #ending = new AbortController();
+  readonly #stop = new AbortController();
   readonly #prefix: string;
   readonly #exact: boolean;
   #hasReported = false;
@@ -34,11 +34,13 @@ class WatchedValues implements Disposable {
     this.#follow(store).then(fail, fail);
   }
 
-  /** Whether it has the stored values of its keys. Throws if the watch has ended. */
+  /** Whether this watch has reported the stored values for all its keys. Throws if the watch has ended. */
   agreesWith(stored: ReadonlyMap<string, string>): boolean {
     if (this.#failure !== undefined) throw this.#failure;
-    const own = KEYS.filter((key) => this.#exact ? key === this.#prefix : key.startsWith(this.#prefix));
-    return this.#hasReported && own.every((key) => this.#values.get(key) === stored.get(key));
+    const watchedKeys = KEYS.filter((key) =>
+      this.#exact ? key === this.#prefix : key.startsWith(this.#prefix)
+    );
+    return this.#hasReported && watchedKeys.every((key) => this.#values.get(key) === stored.get(key));
   }
 
   toString(): string {
@@ -46,12 +48,12 @@ class WatchedValues implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#ending.abort();
+    this.#stop.abort();
   }
 
   async #follow(store: Kv): Promise<void> {
     for await (
-      const change of store.watch(this.#prefix, { exact: this.#exact, signal: this.#ending.signal })
+      const change of store.watch(this.#prefix, { exact: this.#exact, signal: this.#stop.signal })
     ) {
       this.#hasReported = true;
       if (change.type === "sync") this.#values.clear();
@@ -62,12 +64,18 @@ class WatchedValues implements Disposable {
   }
 }
 
-/** Lets the watches get ahead at the pace of the store, whose clock may be virtual. */
+/**
+ * Pauses for the duration of some reads, so that the watches can make progress. Reads are used instead of a timer,
+ * because the store's clock may be virtual.
+ */
 async function pause(store: Kv, reads: number): Promise<void> {
   for (let read = 0; read < reads; read++) await store.get(KEYS[0]!);
 }
 
-/** Replaces watches between the writes of two processes. The seed decides the steps of each process. */
+/**
+ * Keeps replacing watches between the writes of two processes, and checks that all watches reach the stored values. The
+ * seed determines the steps of each process.
+ */
 export async function churnWatches(
   { here, there }: Pick<KvHarness, "here" | "there">,
   seed: number,
@@ -93,9 +101,10 @@ export async function churnWatches(
   try {
     for (let round = 0; round < ROUNDS; round++) {
       if (round % 2 === 0) {
-        // If the store shares work among watches, that work begins anew, for a single key.
+        // Stop all watches, and start a watch for a single key. If the store shares work among watches, this makes that
+        // work start again.
         endAll();
-        replace(REPLACED, KEYS[below(random, KEYS.length)]!, true);
+        replace(REPLACED_WATCH_COUNT, KEYS[below(random, KEYS.length)]!, true);
         await untilAgreed(round);
       }
       // A round writes each key once, so that no later write hides a missed write.

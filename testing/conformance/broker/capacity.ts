@@ -1,5 +1,5 @@
 /**
- * Tests of the limit of waiting messages.
+ * Tests of the limit on the number of messages that may wait for a subscriber.
  *
  * @module
  */
@@ -17,34 +17,34 @@ import {
   until,
 } from "./harness.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of a subscription's capacity for waiting messages. */
 export function testCapacity(run: Run, settings: BrokerSettings): void {
   run("a subscriber that is too far behind is the publisher's error", async (harness) => {
-    const gates: (() => void)[] = [];
-    let done = 0;
+    const releaseHandlers: (() => void)[] = [];
+    let handledCount = 0;
     await harness.there.subscribe(TOPIC, async () => {
-      await new Promise<void>((resolve) => gates.push(resolve));
-      done++;
+      await new Promise<void>((resolve) => releaseHandlers.push(resolve));
+      handledCount++;
     }, { concurrency: 1 });
-    let taken = 0;
+    let acceptedCount = 0;
     const refusal = await rejection((async () => {
       for (let i = 0; i < 50; i++) {
         await harness.here.publish(TOPIC, messageOf(`${i}`));
-        taken++;
+        acceptedCount++;
       }
     })());
     assert.ok(refusal instanceof MuonError, `not a MuonError: ${refusal}`);
     assert.equal(refusal.status, "resource_exhausted");
     assert.match(refusal.detail, /user\.created/);
-    assert.ok(taken >= 4, `only ${taken} were taken`);
+    assert.ok(acceptedCount >= 4, `only ${acceptedCount} were taken`);
     await until(harness, () => {
-      for (const open of gates.splice(0)) open();
-      return done === taken;
+      for (const release of releaseHandlers.splice(0)) release();
+      return handledCount === acceptedCount;
     });
     assert.equal((await harness.here.publish(TOPIC, messageOf("again"))).accepted, 1);
-    await until(harness, () => gates.length === 1);
-    gates[0]!();
-    await until(harness, () => done === taken + 1);
+    await until(harness, () => releaseHandlers.length === 1);
+    releaseHandlers[0]!();
+    await until(harness, () => handledCount === acceptedCount + 1);
   }, { ...settings, capacity: 4 });
 
   run("a member of a queue that has no room is passed over", async (harness) => {
@@ -52,11 +52,11 @@ export function testCapacity(run: Run, settings: BrokerSettings): void {
       queue: "mail",
       concurrency: 1,
     });
-    const got = await collect(harness.other, TOPIC, "mail");
+    const received = await collect(harness.other, TOPIC, "mail");
     for (let i = 0; i < 30; i++) {
       assert.equal((await harness.here.publish(TOPIC, messageOf(`${i}`))).accepted, 1);
       await harness.advance(1);
     }
-    await until(harness, () => got.length >= 25);
+    await until(harness, () => received.length >= 25);
   }, { ...settings, capacity: 4 });
 }

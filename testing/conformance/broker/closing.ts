@@ -20,55 +20,62 @@ import {
 } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of draining and closing subscriptions and brokers. */
 export function testClosing(run: Run): void {
   run("draining takes nothing new and finishes what there is", async (harness) => {
-    const gates: (() => void)[] = [];
-    const done: string[] = [];
+    const releaseHandlers: (() => void)[] = [];
+    const handledIds: string[] = [];
     const subscription = await harness.there.subscribe(TOPIC, async ({ message }) => {
-      await new Promise<void>((resolve) => gates.push(resolve));
-      done.push(message.id);
+      await new Promise<void>((resolve) => releaseHandlers.push(resolve));
+      handledIds.push(message.id);
     }, { concurrency: 2 });
     for (let i = 0; i < 5; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    await until(harness, () => gates.length === 2);
+    await until(harness, () => releaseHandlers.length === 2);
     let drained = false;
     const draining = subscription.drain().then(() => drained = true);
     await harness.advance(50);
     assert.equal(drained, false);
-    // A busy server learns of the drain later, and accepts events until then.
-    const overtaking: string[] = [];
+    // Publish until no event is accepted any more. A busy server learns of the drain late, and accepts events until
+    // then.
+    const acceptedLateIds: string[] = [];
     for (;;) {
-      const late = messageOf(`late-${overtaking.length}`);
+      const late = messageOf(`late-${acceptedLateIds.length}`);
       if ((await harness.here.publish(TOPIC, late)).accepted === acceptedBy(0, harness)) break;
-      assert.ok(overtaking.push(late.id) < 20, "a subscription that drains still accepts events");
+      assert.ok(acceptedLateIds.push(late.id) < 20, "a subscription that drains still accepts events");
       await harness.advance(50);
     }
     await until(harness, () => {
-      for (const open of gates.splice(0)) open();
+      for (const release of releaseHandlers.splice(0)) release();
       return drained;
     });
     await draining;
-    assert.deepEqual(done.filter((id) => !overtaking.includes(id)).sort(), ["0", "1", "2", "3", "4"]);
+    assert.deepEqual(handledIds.filter((id) => !acceptedLateIds.includes(id)).sort(), [
+      "0",
+      "1",
+      "2",
+      "3",
+      "4",
+    ]);
     assert.equal(await subscription.closed, undefined);
   });
 
   run("draining ends at the signal, and tells the handlers", async (harness) => {
-    let told = false;
+    let wasAborted = false;
     let started = false;
     const subscription = await harness.there.subscribe(TOPIC, async ({ signal }) => {
       started = true;
       await aborted(signal);
-      told = true;
+      wasAborted = true;
     });
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => started);
     const controller = new AbortController();
     const draining = subscription.drain(controller.signal);
     await harness.advance(50);
-    assert.equal(told, false);
+    assert.equal(wasAborted, false);
     controller.abort();
     await draining;
-    await until(harness, () => told);
+    await until(harness, () => wasAborted);
     assert.equal(await subscription.closed, undefined);
   });
 
@@ -77,12 +84,12 @@ export function testClosing(run: Run): void {
     if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
     if (can.durable) notApplicable("the broker keeps an event that was not finished");
     for (const queue of [undefined, "alone"]) {
-      const gate = Promise.withResolvers<void>();
+      const mayFinish = Promise.withResolvers<void>();
       let started = false;
       let ended = false;
       const subscription = await harness.there.subscribe(TOPIC, async () => {
         started = true;
-        await gate.promise;
+        await mayFinish.promise;
         ended = true;
         throw new Error("too late");
       }, { concurrency: 1, queue });
@@ -90,12 +97,12 @@ export function testClosing(run: Run): void {
       await until(harness, () => started);
       await harness.here.publish(TOPIC, messageOf("waiting"));
       await subscription.drain(AbortSignal.abort());
-      const letters: string[] = (await Array.fromAsync(deadLetters)).map(({ message, attempts }) =>
-        `${message.id} ${attempts}`
-      );
-      assert.deepEqual(sorted(letters), ["running 1", "waiting 0"]);
-      for await (const letter of deadLetters) await deadLetters.remove(letter);
-      gate.resolve();
+      const deadLetterSummaries: string[] = (await Array.fromAsync(deadLetters)).map((
+        { message, attempts },
+      ) => `${message.id} ${attempts}`);
+      assert.deepEqual(sorted(deadLetterSummaries), ["running 1", "waiting 0"]);
+      for await (const deadLetter of deadLetters) await deadLetters.remove(deadLetter);
+      mayFinish.resolve();
       await until(harness, () => ended);
       await harness.advance(50);
       assert.equal(deadLetters.size, 0, "what a handler does later makes no second dead letter");
@@ -104,42 +111,42 @@ export function testClosing(run: Run): void {
 
   run("what a member that drains does not take goes to the others of its queue", async (harness) => {
     const first = await harness.there.subscribe(TOPIC, () => {}, { queue: "mail" });
-    const got = await collect(harness.other, TOPIC, "mail");
+    const received = await collect(harness.other, TOPIC, "mail");
     await first.drain();
     for (let i = 0; i < 10; i++) {
       assert.equal((await harness.here.publish(TOPIC, messageOf(`${i}`))).accepted, 1);
     }
-    await until(harness, () => got.length === 10);
+    await until(harness, () => received.length === 10);
   });
 
   run("a subscription that is disposed is over, and can be again", async (harness) => {
-    const got: Delivery[] = [];
+    const received: Delivery[] = [];
     const subscription = await harness.there.subscribe(TOPIC, (delivery) => {
-      got.push(delivery);
+      received.push(delivery);
     });
     await subscription[Symbol.asyncDispose]();
     await subscription[Symbol.asyncDispose]();
     assert.equal(await subscription.closed, undefined);
     assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, acceptedBy(0, harness));
-    const again = await collect(harness.there, TOPIC);
+    const receivedAgain = await collect(harness.there, TOPIC);
     await harness.here.publish(TOPIC, messageOf("2"));
-    await until(harness, () => again.length === 1);
-    assert.deepEqual(got, []);
+    await until(harness, () => receivedAgain.length === 1);
+    assert.deepEqual(received, []);
   });
 
   run("what an ended subscription had not handled is not dropped in silence", async (harness) => {
     if (harness.there.can.replay) notApplicable("the message is stored and can be read again");
-    const gate = Promise.withResolvers<void>();
+    const mayFinish = Promise.withResolvers<void>();
     let started = false;
     const subscription = await harness.there.subscribe(TOPIC, async () => {
       started = true;
-      await gate.promise;
+      await mayFinish.promise;
     }, { concurrency: 1 });
     await harness.here.publish(TOPIC, messageOf("1"));
     await harness.here.publish(TOPIC, messageOf("2"));
     await until(harness, () => started);
     await subscription[Symbol.asyncDispose]();
-    gate.resolve();
+    mayFinish.resolve();
     await until(harness, () => harness.deadLetters().length === 1);
     assert.equal(harness.deadLetters()[0]!.message.id, "2");
     assert.match(harness.deadLetters()[0]!.reason, /closed/);
@@ -148,10 +155,10 @@ export function testClosing(run: Run): void {
   run("a broker that is disposed first stores what is being published", async (harness) => {
     const { here, there } = harness;
     if (!there.can.durable) notApplicable("the broker is not durable");
-    const got = await collect(here, TOPIC, "mail");
+    const received = await collect(here, TOPIC, "mail");
     await there.publish(TOPIC, messageOf("1"));
     await Promise.all([there.publish(TOPIC, messageOf("2")), there[Symbol.asyncDispose]()]);
-    await until(harness, () => got.length === 2);
+    await until(harness, () => received.length === 2);
   });
 
   run("a broker that is disposed ends its subscriptions, and says that it is closed", async (harness) => {

@@ -1,5 +1,5 @@
 /**
- * Tests of who receives a message, and what arrives.
+ * Tests of which subscribers receive a message, and of the content that arrives.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { aborted, acceptedBy, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of message delivery. */
 export function testDelivery(run: Run): void {
   run("nobody listening is no error", async (harness) => {
     const receipt = await harness.here.publish(TOPIC, messageOf("1"));
@@ -19,12 +19,12 @@ export function testDelivery(run: Run): void {
   });
 
   run("a message arrives whole: body, headers and id", async (harness) => {
-    const got = await collect(harness.there, TOPIC);
+    const received = await collect(harness.there, TOPIC);
     const body = new Uint8Array(1_000).map((_, i) => i);
     const { id, accepted } = await harness.here.publish(TOPIC, { ...messageOf("m-1"), body });
     assert.deepEqual({ id, accepted }, { id: "m-1", accepted: 1 });
-    await until(harness, () => got.length === 1);
-    const { topic, message, attempt, signal } = got[0]!;
+    await until(harness, () => received.length === 1);
+    const { topic, message, attempt, signal } = received[0]!;
     assert.equal(topic, TOPIC);
     assert.equal(message.id, "m-1");
     assert.equal(attempt, 1);
@@ -34,54 +34,57 @@ export function testDelivery(run: Run): void {
   });
 
   run("the key of a message arrives, also if it stands for bytes that are no text", async (harness) => {
-    const got = await collect(harness.there, TOPIC);
+    const received = await collect(harness.there, TOPIC);
     const keys = ["customer-7", textOfBytes(Uint8Array.of(254)), textOfBytes(Uint8Array.of(255))];
     for (const [id, key] of keys.entries()) await harness.here.publish(TOPIC, { ...messageOf(`${id}`), key });
-    await until(harness, () => got.length === keys.length);
-    assert.deepEqual(got.map(({ message }) => message.key).sort(), keys.sort());
+    await until(harness, () => received.length === keys.length);
+    assert.deepEqual(received.map(({ message }) => message.key).sort(), keys.sort());
   });
 
   run("subscriptions can be added at the same time", async (harness) => {
     const queues = ["a", "b", "c", undefined];
     const all = await Promise.all(queues.map((queue) => collect(harness.there, TOPIC, queue)));
     await harness.here.publish(TOPIC, messageOf("1"));
-    await until(harness, () => all.every((got) => got.length > 0));
+    await until(harness, () => all.every((received) => received.length > 0));
     assert.deepEqual(all.map(ids), queues.map(() => ["1"]));
   });
 
   run("headers of as many bytes as a call's metadata may have arrive", async (harness) => {
     const { maxHeader = Infinity } = harness.here.can;
     if (maxHeader < LIMITS.maxMetadata) notApplicable(`a header has at most ${maxHeader} bytes`);
-    const got = await collect(harness.there, TOPIC);
+    const received = await collect(harness.there, TOPIC);
     const header = {
       ...messageOf("1").header,
       "x-much": "x".repeat(LIMITS.maxMetadata / 4),
-      // Each quote takes two bytes in JSON.
+      // Each quote takes two bytes in JSON, because it is escaped.
       "x-quoted": '"'.repeat(LIMITS.maxMetadata / 2),
       "x-euros": "\u20ac".repeat(LIMITS.maxMetadata / 16),
     };
     await harness.here.publish(TOPIC, { ...messageOf("1"), header });
-    await until(harness, () => got.length === 1);
-    assert.deepEqual({ ...got[0]!.message.header }, header);
+    await until(harness, () => received.length === 1);
+    assert.deepEqual({ ...received[0]!.message.header }, header);
   });
 
   run("a header of the broker's largest size arrives, and a larger one is refused", async (harness) => {
     const { maxHeader = Infinity } = harness.here.can;
     if (maxHeader >= LIMITS.maxMetadata) notApplicable("a header can be as large as a call's metadata");
-    const got = await collect(harness.there, TOPIC);
-    const most = { ...messageOf("1").header, "x-much": "x".repeat(maxHeader) };
-    const more = { ...most, "x-much": `\u20ac${most["x-much"].slice(2)}` };
-    await assert.rejects(harness.here.publish(TOPIC, { ...messageOf("0"), header: more }), RefusedMessage);
-    await harness.here.publish(TOPIC, { ...messageOf("1"), header: most });
-    await until(harness, () => got.length === 1);
-    assert.deepEqual({ ...got[0]!.message.header }, most);
+    const received = await collect(harness.there, TOPIC);
+    const largestHeader = { ...messageOf("1").header, "x-much": "x".repeat(maxHeader) };
+    const tooLargeHeader = { ...largestHeader, "x-much": `\u20ac${largestHeader["x-much"].slice(2)}` };
+    await assert.rejects(
+      harness.here.publish(TOPIC, { ...messageOf("0"), header: tooLargeHeader }),
+      RefusedMessage,
+    );
+    await harness.here.publish(TOPIC, { ...messageOf("1"), header: largestHeader });
+    await until(harness, () => received.length === 1);
+    assert.deepEqual({ ...received[0]!.message.header }, largestHeader);
   });
 
   run("an empty body arrives as one", async (harness) => {
-    const got = await collect(harness.there, TOPIC);
+    const received = await collect(harness.there, TOPIC);
     await harness.here.publish(TOPIC, messageOf("1", ""));
-    await until(harness, () => got.length === 1);
-    assert.equal(got[0]!.message.body.length, 0);
+    await until(harness, () => received.length === 1);
+    assert.equal(received[0]!.message.body.length, 0);
   });
 
   run("every subscription without a queue gets every message", async (harness) => {
@@ -96,24 +99,24 @@ export function testDelivery(run: Run): void {
   });
 
   run("topics are apart", async (harness) => {
-    const got = await collect(harness.there, TOPIC);
+    const received = await collect(harness.there, TOPIC);
     const { accepted } = await harness.here.publish("user.deleted", messageOf("1"));
     assert.equal(accepted, acceptedBy(0, harness));
     await harness.here.publish(TOPIC, messageOf("2"));
-    await until(harness, () => got.length > 0);
-    assert.deepEqual(ids(got), ["2"]);
+    await until(harness, () => received.length > 0);
+    assert.deepEqual(ids(received), ["2"]);
   });
 
   run("a subscription to a pattern gets the messages of all topics that match", async (harness) => {
     if (!harness.there.can.wildcard) notApplicable("the broker has no patterns");
-    const got = await collect(harness.there, "shop.*.paid");
+    const received = await collect(harness.there, "shop.*.paid");
     for (const topic of ["shop.order.paid", "shop.order.sent", "shop.bill.paid"]) {
       await harness.here.publish(topic, messageOf(topic));
     }
-    await until(harness, () => got.length === 2);
+    await until(harness, () => received.length === 2);
     await harness.advance(50);
     const topics = ["shop.order.paid", "shop.bill.paid"];
-    assert.deepEqual([ids(got), got.map(({ topic }) => topic)], [topics, topics]);
+    assert.deepEqual([ids(received), received.map(({ topic }) => topic)], [topics, topics]);
   });
 
   run("one member of each queue gets each message, and each member some", async (harness) => {
@@ -122,7 +125,8 @@ export function testDelivery(run: Run): void {
     const audit = await collect(other, TOPIC, "audit");
     const all = await collect(there, TOPIC);
     let count = 0;
-    // If members poll, the first poll can take all of a few messages.
+    // Keep publishing until each consumer has received a message. If consumers poll, the first poll can take all
+    // messages when there are only a few.
     while (count < 60 || (count < 600 && mail.some(({ length }) => length === 0))) {
       assert.equal((await here.publish(TOPIC, messageOf(`${count++}`))).accepted, acceptedBy(3, harness));
       if (count >= 60) await harness.advance(10);
@@ -140,7 +144,7 @@ export function testDelivery(run: Run): void {
   });
 
   run("of many messages published at once none is lost and none doubled", async (harness) => {
-    const got = [
+    const received = [
       await collect(harness.there, TOPIC, "mail"),
       await collect(harness.other, TOPIC, "mail"),
     ];
@@ -150,32 +154,32 @@ export function testDelivery(run: Run): void {
       (_, i) => harness.here.publish(TOPIC, messageOf(`${i}`)),
     );
     for (const { accepted } of await Promise.all(published)) assert.equal(accepted, 1);
-    await until(harness, () => got[0]!.length + got[1]!.length >= count);
+    await until(harness, () => received[0]!.length + received[1]!.length >= count);
     await harness.advance(50);
-    assert.deepEqual(new Set(got.flatMap(ids)).size, count);
-    assert.equal(got[0]!.length + got[1]!.length, count);
+    assert.deepEqual(new Set(received.flatMap(ids)).size, count);
+    assert.equal(received[0]!.length + received[1]!.length, count);
   });
 
   run("no more deliveries run at a time than the subscription allows", async (harness) => {
     let running = 0;
-    let most = 0;
-    let done = 0;
-    const gates: (() => void)[] = [];
+    let peak = 0;
+    let handledCount = 0;
+    const releaseHandlers: (() => void)[] = [];
     await harness.there.subscribe(TOPIC, async () => {
-      most = Math.max(most, ++running);
-      await new Promise<void>((resolve) => gates.push(resolve));
+      peak = Math.max(peak, ++running);
+      await new Promise<void>((resolve) => releaseHandlers.push(resolve));
       running--;
-      done++;
+      handledCount++;
     }, { concurrency: 3 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => running === 3);
     await harness.advance(50);
     assert.equal(running, 3);
     await until(harness, () => {
-      for (const open of gates.splice(0)) open();
-      return done === 10;
+      for (const release of releaseHandlers.splice(0)) release();
+      return handledCount === 10;
     });
-    assert.equal(most, 3);
+    assert.equal(peak, 3);
   });
 
   run(
@@ -183,14 +187,14 @@ export function testDelivery(run: Run): void {
     async (harness) => {
       const { here, there, other } = harness;
       await there.subscribe(TOPIC, ({ signal }) => aborted(signal), { concurrency: 1 });
-      const got = await collect(other, TOPIC);
+      const received = await collect(other, TOPIC);
       const count = 30;
       for (let i = 0; i < count; i++) {
         const { accepted } = await here.publish(TOPIC, messageOf(`${i}`));
         assert.ok(accepted >= 1, `event ${i} was accepted by nobody`);
         await harness.advance(1);
       }
-      await until(harness, () => got.length === count);
+      await until(harness, () => received.length === count);
     },
     { attempts: 3, capacity: 4 },
   );
@@ -204,11 +208,11 @@ export function testDelivery(run: Run): void {
   });
 
   run("a handler may publish", async (harness) => {
-    const got = await collect(harness.there, "second");
+    const received = await collect(harness.there, "second");
     await harness.there.subscribe("first", async ({ message }) => {
       await harness.there.publish("second", message);
     });
     await harness.here.publish("first", messageOf("1"));
-    await until(harness, () => got.length === 1);
+    await until(harness, () => received.length === 1);
   });
 }

@@ -9,7 +9,7 @@ import type { Delivery, ReadFrom } from "../../../runtime/broker/broker.ts";
 import { collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
-/** Defines a test in which so many thousand events wait for a queue without subscribers. */
+/** Defines a test in which `count` events wait for a queue that has no subscribers. `count` must be a multiple of 1,000. */
 export function testBacklog(run: Run, count: number): void {
   run(`${count} events wait for a queue, and each is delivered once`, async (harness) => {
     const { here, there, other } = harness;
@@ -29,17 +29,20 @@ export function testBacklog(run: Run, count: number): void {
         handled.add(message.id);
       }, { queue });
     }
-    for (let before = -1; deliveries < count;) {
-      assert.ok(deliveries > before, `no event was delivered any more after ${deliveries} of ${count}`);
-      before = deliveries;
-      await until(harness, () => deliveries >= Math.min(count, before + 1_000));
+    for (let previousDeliveries = -1; deliveries < count;) {
+      assert.ok(
+        deliveries > previousDeliveries,
+        `no event was delivered any more after ${deliveries} of ${count}`,
+      );
+      previousDeliveries = deliveries;
+      await until(harness, () => deliveries >= Math.min(count, previousDeliveries + 1_000));
     }
     await harness.advance(50);
     assert.deepEqual([deliveries, handled.size], [count, count]);
   });
 }
 
-/** Defines the tests of this file. */
+/** Defines the tests of durable queues, key order and replay. */
 export function testDurable(run: Run): void {
   const queue = "mail";
 
@@ -51,9 +54,9 @@ export function testDurable(run: Run): void {
     for (let i = 0; i < 10; i++) {
       assert.ok((await here.publish(TOPIC, messageOf(`${i}`))).accepted >= 1, "the queue was not counted");
     }
-    const got = await collect(other, TOPIC, queue);
-    await until(harness, () => got.length === 10);
-    assert.deepEqual(sorted(ids(got)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    const received = await collect(other, TOPIC, queue);
+    await until(harness, () => received.length === 10);
+    assert.deepEqual(sorted(ids(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
   });
 
   testBacklog(run, 3_000);
@@ -62,7 +65,7 @@ export function testDurable(run: Run): void {
     const { here, there, other } = harness;
     if (!there.can.ordered) notApplicable("the broker keeps no order for a key");
     const keys = ["a", "b", "c"];
-    const got: string[] = [];
+    const received: string[] = [];
     let failures = 0;
     const handle = async ({ message: { id }, attempt }: Delivery) => {
       await new Promise<void>((resolve) => setTimeout(resolve, id.length % 2));
@@ -70,18 +73,18 @@ export function testDurable(run: Run): void {
         failures++;
         throw new Error("not yet");
       }
-      got.push(id);
+      received.push(id);
     };
     await there.subscribe(TOPIC, handle, { queue });
     await other.subscribe(TOPIC, handle, { queue });
     for (let i = 0; i < 8; i++) {
       for (const key of keys) await here.publish(TOPIC, { ...messageOf(`${key}${i}`), key });
     }
-    await until(harness, () => got.length === 24);
+    await until(harness, () => received.length === 24);
     assert.equal(failures, 6);
     for (const key of keys) {
-      const own = got.filter((id) => id.startsWith(key));
-      assert.deepEqual(own, Array.from({ length: 8 }, (_, i) => `${key}${i}`));
+      const idsOfKey = received.filter((id) => id.startsWith(key));
+      assert.deepEqual(idsOfKey, Array.from({ length: 8 }, (_, i) => `${key}${i}`));
     }
   });
 
@@ -123,17 +126,17 @@ export function testDurable(run: Run): void {
   run("a queue that is new begins with the events that its first subscriber asks for", async (harness) => {
     const { here, there, other } = harness;
     if (!there.can.replay) notApplicable("the broker has no replay");
-    // Only a key keeps the order over partitions.
+    // On a partitioned broker, give the events a key, because only events with the same key keep their order.
     const key = there.can.partitioned ? "k" : undefined;
     for (const id of ["1", "2"]) await here.publish(TOPIC, { ...messageOf(id), key });
-    const got: string[] = [];
-    const handle = ({ message }: Delivery) => void got.push(message.id);
+    const received: string[] = [];
+    const handle = ({ message }: Delivery) => void received.push(message.id);
     const first = await there.subscribe(TOPIC, handle, { queue, from: "first" });
-    await until(harness, () => got.length === 2);
+    await until(harness, () => received.length === 2);
     await first.drain();
     await other.subscribe(TOPIC, handle, { queue, from: "first" });
     await here.publish(TOPIC, messageOf("3"));
-    await until(harness, () => got.length === 3);
-    assert.deepEqual(got, ["1", "2", "3"], "it does not begin again");
+    await until(harness, () => received.length === 3);
+    assert.deepEqual(received, ["1", "2", "3"], "it does not begin again");
   });
 }

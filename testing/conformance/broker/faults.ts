@@ -1,6 +1,6 @@
 /**
- * Tests of processes that stand still or crash, of bad events, and of servers that fail. Each runs only if the harness can
- * cause its fault.
+ * Tests of processes that freeze or crash, of events that crash their process, and of servers that fail. Each test runs
+ * only if the harness can cause its fault.
  *
  * @module
  */
@@ -11,40 +11,44 @@ import { type BrokerHarness, collect, ids, messageOf, type Run, sorted, TOPIC, u
 import { notApplicable } from "../not_applicable.ts";
 
 const queue = "mail";
-/** The id of the event that crashes its process. */
-const POISON = `${TOPIC} 2`;
+/** The id of the poison event, which crashes the process that handles it. */
+const POISON_ID = `${TOPIC} 2`;
 
-/** Defines the tests of this file that take seconds. */
+/** Defines the fault tests that finish within seconds. */
 export function testFaults(run: Run): void {
   run("a success counts although the process stood still and lost its reservation", async (harness) => {
     if (harness.lateSuccess === false) notApplicable("the server takes no late acknowledgement");
-    const { started, again } = await succeedLate(harness);
+    const { started, again: redelivered } = await succeedLate(harness);
     for (let i = 0; i < 25; i++) await harness.advance(100);
-    if (harness.lateSuccess === "keyless") await until(harness, () => again.length === 3);
+    if (harness.lateSuccess === "keyless") await until(harness, () => redelivered.length === 3);
     const keyed = harness.lateSuccess === "keyless" ? ["keyed", "keyed"] : ["keyed"];
-    assert.deepEqual([started(), sorted(again)], [2, [...keyed, "plain"]]);
+    assert.deepEqual([started(), sorted(redelivered)], [2, [...keyed, "plain"]]);
     if (harness.lateSuccess !== "keyless") assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("a success that comes too late to count loses no retry", async (harness) => {
     if (harness.lateSuccess !== false) notApplicable("the server takes a late acknowledgement");
-    const { started, again } = await succeedLate(harness);
-    await until(harness, () => started() + again.length >= 6);
+    const { started, again: redelivered } = await succeedLate(harness);
+    await until(harness, () => started() + redelivered.length >= 6);
   });
 
   run("an event that crashes the process takes no other along, also of another topic", async (harness) => {
     if (harness.suspects === false) {
       notApplicable("a crash uses up an attempt of every event that it interrupts");
     }
-    const { handled, buried, crashes } = await crashByEvent(harness);
-    assert.deepEqual(buried, [POISON]);
+    const { handled, buried: deadLetterIds, crashes } = await crashByEvent(harness);
+    assert.deepEqual(deadLetterIds, [POISON_ID]);
     assert.deepEqual([new Set(handled).size, crashes, harness.deadLetters()[0]!.attempts], [11, 3, 3]);
   });
 
   run("events that share the attempts of one that crashes the process are not lost", async (harness) => {
     if (harness.suspects !== false) notApplicable("an event that crashes the process takes no other along");
-    const { handled, buried, crashes } = await crashByEvent(harness);
-    assert.deepEqual([buried.includes(POISON), new Set([...handled, ...buried]).size, crashes], [
+    const { handled, buried: deadLetterIds, crashes } = await crashByEvent(harness);
+    assert.deepEqual([
+      deadLetterIds.includes(POISON_ID),
+      new Set([...handled, ...deadLetterIds]).size,
+      crashes,
+    ], [
       true,
       12,
       3,
@@ -59,11 +63,12 @@ export function testFaults(run: Run): void {
       Array.from({ length: 5_000 }, (_, i) => here.publish(TOPIC, { ...messageOf(`${i}`), key: "hot" })),
     );
     await here.publish(TOPIC, { ...messageOf("cold"), key: "cold" });
-    const got: string[] = [];
-    await there.subscribe(TOPIC, ({ message }) => (got.push(message.id), { retry: 60_000 }), { queue });
-    await until(harness, () => got.length === 2, 3_000);
-    // Only a broker with one log for a topic has an order between keys.
-    assert.deepEqual(there.can.replay && !there.can.partitioned ? got : sorted(got), ["0", "cold"]);
+    const received: string[] = [];
+    await there.subscribe(TOPIC, ({ message }) => (received.push(message.id), { retry: 60_000 }), { queue });
+    await until(harness, () => received.length === 2, 3_000);
+    // Compare the order only if the broker has a single log for each topic. Other brokers keep no order between
+    // different keys.
+    assert.deepEqual(there.can.replay && !there.can.partitioned ? received : sorted(received), ["0", "cold"]);
   });
 
   run(
@@ -89,9 +94,9 @@ export function testFaults(run: Run): void {
       }, { queue });
       assert.equal(await publish(TOPIC, fits), true);
       await until(harness, () => harness.deadLetters().length === 1);
-      const [letter] = await Array.fromAsync(there.deadLetters!);
-      assert.deepEqual([letter!.message.id, letter!.message.body.length], ["large", fits]);
-      await there.deadLetters!.redrive(letter!);
+      const [deadLetter] = await Array.fromAsync(there.deadLetters!);
+      assert.deepEqual([deadLetter!.message.id, deadLetter!.message.body.length], ["large", fits]);
+      await there.deadLetters!.redrive(deadLetter!);
       await until(harness, () => sizes.length === 2);
       assert.deepEqual(sizes, [fits, fits]);
     },
@@ -101,54 +106,61 @@ export function testFaults(run: Run): void {
     const { here, there, other } = harness;
     if (harness.empty === undefined) notApplicable("the harness cannot empty the server");
     const all = await collect(other, TOPIC);
-    const got: string[] = [];
+    const received: string[] = [];
     await there.subscribe(TOPIC, ({ message: { id } }): DeliveryResult => {
-      got.push(id);
+      received.push(id);
       if (id.startsWith("bad")) return { deadLetter: "no" };
     }, { queue });
     for (const id of ["1", "2", "3", "bad 1"]) await here.publish(TOPIC, messageOf(id));
-    await until(harness, () => all.length === 4 && got.length === 4 && harness.deadLetters().length === 1);
+    await until(
+      harness,
+      () => all.length === 4 && received.length === 4 && harness.deadLetters().length === 1,
+    );
     await harness.empty();
     for (const id of ["4", "bad 2"]) await here.publish(TOPIC, messageOf(id));
-    await until(harness, () => all.length === 6 && got.length === 6, 30_000);
+    await until(harness, () => all.length === 6 && received.length === 6, 30_000);
     await until(harness, () => there.deadLetters!.total === 2);
-    assert.deepEqual([sorted(got.slice(4)), sorted(ids(all.slice(4)))], [["4", "bad 2"], ["4", "bad 2"]]);
+    assert.deepEqual([sorted(received.slice(4)), sorted(ids(all.slice(4)))], [["4", "bad 2"], [
+      "4",
+      "bad 2",
+    ]]);
   });
 }
 
-/** Defines the tests that take a minute in real time. */
+/** Defines the tests of a server that stops responding. They take a minute in real time. */
 export function testOutages(run: Run): void {
   for (const busy of [false, true]) {
     run(
       `a${busy ? " busy" : "n idle"} subscription reports a silent server, and recovers`,
-      (harness) => testSilence(harness, busy),
+      (harness) => testSilentServer(harness, busy),
     );
   }
 }
 
-async function testSilence(harness: BrokerHarness, busy: boolean): Promise<void> {
+async function testSilentServer(harness: BrokerHarness, busy: boolean): Promise<void> {
   if (harness.start === undefined) notApplicable("the harness cannot start a process that fails");
   const process = await harness.start();
   const finished = Promise.withResolvers<void>();
-  const got = new Set<string>();
+  const received = new Set<string>();
   const subscription = await process.broker.subscribe(TOPIC, ({ message }) => {
-    got.add(message.id);
+    received.add(message.id);
     return busy ? finished.promise : undefined;
   }, { queue, concurrency: 1 });
   await harness.here.publish(TOPIC, messageOf("1"));
-  await until(harness, () => got.size === 1);
+  await until(harness, () => received.size === 1);
   assert.equal(subscription.problem, undefined);
   process.freeze();
   await until(harness, () => subscription.problem !== undefined, 45_000);
   await harness.here.publish(TOPIC, messageOf("2"));
   process.thaw();
   finished.resolve();
-  await until(harness, () => subscription.problem === undefined && got.size === 2, 45_000);
+  await until(harness, () => subscription.problem === undefined && received.size === 2, 45_000);
 }
 
 /**
- * Lets a process finish two events after another member has got them and asked for retries. Returns how often the first
- * process has started a handler, and the ids that the other member has got.
+ * Freezes a process while it handles two events, and lets it finish only after another consumer has received both
+ * events and requested retries. Returns how often the first process has started a handler, and the ids that the other
+ * consumer has received.
  */
 async function succeedLate(harness: BrokerHarness): Promise<{ started: () => number; again: string[] }> {
   if (harness.start === undefined) notApplicable("the harness cannot start a process that fails");
@@ -160,19 +172,23 @@ async function succeedLate(harness: BrokerHarness): Promise<{ started: () => num
   await harness.here.publish(TOPIC, { ...messageOf("keyed"), key: "k" });
   await until(harness, () => started === 2);
   slow.freeze();
-  const again: string[] = [];
-  await harness.other.subscribe(TOPIC, ({ message }) => (again.push(message.id), { retry: 1_500 }), {
+  const redelivered: string[] = [];
+  await harness.other.subscribe(TOPIC, ({ message }) => (redelivered.push(message.id), { retry: 1_500 }), {
     queue,
   });
-  // The retry of one event may arrive together with the other event.
-  await until(harness, () => again.length >= 2, 30_000);
+  // Wait for at least two deliveries, not exactly two, because the retry of one event may arrive together with the
+  // other event.
+  await until(harness, () => redelivered.length >= 2, 30_000);
   await harness.advance(100);
   finished.resolve();
   slow.thaw();
-  return { started: () => started, again };
+  return { started: () => started, again: redelivered };
 }
 
-/** Lets one of twelve events crash each process that gets it, until all are handled or dead letters. */
+/**
+ * Publishes twelve events, one of which crashes every process that receives it. Restarts the process until each event
+ * is either handled or a dead letter.
+ */
 async function crashByEvent(
   harness: BrokerHarness,
 ): Promise<{ handled: string[]; buried: string[]; crashes: number }> {
@@ -191,10 +207,10 @@ async function crashByEvent(
     const handle = ({ message }: Delivery): Promise<void> =>
       new Promise((done) => running.set(message.id, done));
     for (const topic of topics) await process.broker.subscribe(topic, handle, { queue });
-    // The first two crashes hit all events.
+    // Make the first two crashes interrupt all twelve events.
     if (crashes < 2) await until(harness, () => running.size === 12, 30_000);
     await until(harness, () => {
-      if (running.has(POISON)) return true;
+      if (running.has(POISON_ID)) return true;
       for (const [id, done] of running) {
         handled.push(id);
         done();
@@ -202,10 +218,10 @@ async function crashByEvent(
       running.clear();
       return handled.length + harness.deadLetters().length === 12;
     }, 30_000);
-    if (!running.has(POISON)) break;
+    if (!running.has(POISON_ID)) break;
     process.kill();
     crashes++;
   }
-  const buried = harness.deadLetters().map(({ message }) => message.id);
-  return { handled, buried, crashes };
+  const deadLetterIds = harness.deadLetters().map(({ message }) => message.id);
+  return { handled, buried: deadLetterIds, crashes };
 }

@@ -1,5 +1,5 @@
 /**
- * What the tests of brokers share.
+ * The types and helpers that the conformance tests of brokers share.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import type { Broker, Delivery, LegacyBroker, Message } from "../../../runtime/broker/broker.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 
-/** Three brokers that share a backend, as in three processes. Disposing the harness disposes all of them. */
+/** Three brokers that share a backend, as if they ran in three processes. Disposing the harness disposes all of them. */
 export interface BrokerHarness extends AsyncDisposable {
   /** The broker that publishes. */
   readonly here: Broker | LegacyBroker;
@@ -18,57 +18,76 @@ export interface BrokerHarness extends AsyncDisposable {
   /** Lets `ms` milliseconds pass, on a virtual clock or by waiting, and finishes the I/O that is due by then. */
   advance(ms: number): Promise<void>;
   /**
-   * How long a test lets pass to show what happens after a minute, in ms. Brokers that run in real time use less, with a
-   * shorter reservation of events.
+   * The time that a test lets pass to simulate a minute, in ms. Brokers that run in real time use a shorter time,
+   * together with a shorter reservation of events.
    *
    * @default {60_000}
    */
   readonly minute?: number;
   /**
-   * `false`: the broker does not know its subscribers, so `publish` always reports that 1 accepted. `"any"`: it reports 0
-   * without subscribers, and else 1.
+   * What `publish` reports as `accepted`. `true`: the number of subscribers. `false`: always 1, because the broker does
+   * not know its subscribers. `"any"`: 0 without subscribers, and otherwise 1.
    *
    * @default {true}
    */
   readonly counts?: boolean | "any";
-  /** `"ready"`: `queues` counts only the events that no member has, and does not know the oldest. @default {"all"} */
+  /**
+   * Which events `queues` counts as waiting. With `"ready"`, it counts only the events that no consumer is handling,
+   * and does not report the oldest event. @default {"all"}
+   */
   readonly backlog?: "all" | "ready";
   /**
-   * `false`: the server takes no acknowledgement from a process that has lost its reservation. `"keyless"`: it does, but a
-   * retry with a key waits in its member, and is not stopped by it.
+   * Whether the server accepts an acknowledgement from a process that has lost its reservation of the event. With
+   * `"keyless"`, the server accepts it, but that does not stop the retry of an event with a key, because such a retry
+   * waits in its consumer.
    *
    * @default {true}
    */
   readonly lateSuccess?: boolean | "keyless";
-  /** `false`: the server may give each retry to the member that has just failed. @default {true} */
+  /**
+   * Whether a retry avoids the consumer that has just failed. With `false`, the server may give each retry to that same
+   * consumer. @default {true}
+   */
   readonly avoidsMember?: boolean;
-  /** Whether a retry goes to any member of the queue, and not first to the same. @default {can.durable} */
+  /**
+   * Whether retries wait on the server and go to any consumer of the queue, instead of going to the same consumer
+   * first. @default {can.durable}
+   */
   readonly retriesOnServer?: boolean;
-  /** `false`: the server counts each delivery, so a crash uses up an attempt of every event that it interrupts. @default {true} */
+  /**
+   * Whether the broker can single out an event that crashes its process. With `false`, the server counts each delivery,
+   * so a crash uses up an attempt of every event that it interrupts. @default {true}
+   */
   readonly suspects?: boolean;
-  /** The dead letters of the subscribers. */
+  /** Returns the dead letters of the subscribers. */
   deadLetters(): readonly { readonly message: Message; readonly reason: string; readonly attempts: number }[];
   /** Returns the brokers' time, in ms since the epoch. @default {Date.now} */
   readonly wall?: () => number;
-  /** A size of the body, in bytes, that the brokers refuse. @default {sizes are not tested} */
+  /** A body size, in bytes, that the brokers refuse as too large. @default {sizes are not tested} */
   readonly tooLarge?: number;
-  /** Starts one more broker, with a clock object of its own. For durable brokers. @default {crashes are not tested} */
+  /**
+   * Starts one more broker with its own clock object, which a test can freeze or kill. For durable brokers.
+   * @default {crashes are not tested}
+   */
   start?(): Promise<BrokerProcess> | BrokerProcess;
-  /** Makes the backend lose all its data. For durable brokers. @default {that is not tested} */
+  /** Makes the backend lose all its data. For durable brokers. @default {data loss is not tested} */
   empty?(): Promise<void> | void;
-  /** Makes the backend refuse further messages of a topic that has one. @default {that is not tested} */
+  /**
+   * Makes the backend refuse further messages for a topic that already has a message.
+   * @default {blocked topics are not tested}
+   */
   block?(topic: string): Promise<void> | void;
 }
 
-/** A broker as in a process that can fail. The harness disposes it. */
+/** A broker in a simulated process that can freeze or crash. The harness disposes it. */
 export interface BrokerProcess {
-  /** The broker. */
+  /** The broker of this process. */
   readonly broker: Broker;
-  /** From now on, nothing passes between it and the backend. */
+  /** Holds back all traffic between this broker and the backend, until `thaw` is called. */
   freeze(): void;
-  /** Lets pass what was held back. */
+  /** Ends a freeze, and delivers the traffic that was held back. */
   thaw(): void;
-  /** Cuts it off from the backend for good. */
+  /** Disconnects this broker from the backend permanently, as a crash does. */
   kill(): void;
 }
 
@@ -77,13 +96,13 @@ export interface BrokerSettings {
   /** Maximum number of deliveries before a message becomes a dead letter. */
   readonly attempts: number;
   /**
-   * Maximum number of messages that wait for one subscription. `undefined`: the backend's own limit, which is not
-   * tested.
+   * The maximum number of messages that may wait for one subscription. `undefined` means the backend's own limit, which
+   * is not tested.
    */
   readonly capacity: number | undefined;
 }
 
-/** The topic of most tests. */
+/** The topic that most tests use. */
 export const TOPIC = "user.created";
 
 /** Creates a message with a text body. */
@@ -95,27 +114,27 @@ export function messageOf(id: string, body = "{}"): Message {
   };
 }
 
-/** Defines a test, which gets a new harness. */
+/** A function that defines a test. Each test gets a new harness. */
 export type Run = (
   title: string,
   body: (harness: BrokerHarness) => Promise<void>,
   wants?: BrokerSettings,
 ) => void;
 
-/** Subscribes to the topic and returns the list to which deliveries are added. */
+/** Subscribes to a topic, and returns the list to which each delivery is appended. */
 export async function collect(
   broker: Broker | LegacyBroker,
   topic: string,
   queue?: string,
 ): Promise<Delivery[]> {
-  const got: Delivery[] = [];
+  const received: Delivery[] = [];
   await broker.subscribe(topic, (delivery) => {
-    got.push(delivery);
+    received.push(delivery);
   }, { queue });
-  return got;
+  return received;
 }
 
-/** Lets time pass until the condition is true, at most `limit` ms. */
+/** Advances the harness's time until the condition is true. Throws after `limit` ms. */
 export async function until(harness: BrokerHarness, condition: () => boolean, limit = 10_000): Promise<void> {
   for (let i = 0; i < limit / 10; i++) {
     if (condition()) return;
@@ -124,7 +143,7 @@ export async function until(harness: BrokerHarness, condition: () => boolean, li
   throw new Error(`It was not so after ${limit / 1_000} s: ${condition}`);
 }
 
-/** Returns what `accepted` must be for that many subscribers. */
+/** Returns the value of `accepted` that a receipt must have for this number of subscribers. */
 export function acceptedBy(subscribers: number, { counts = true }: BrokerHarness): number {
   return counts === "any" ? Math.min(1, subscribers) : counts ? subscribers : 1;
 }
@@ -134,7 +153,7 @@ export function retriesOnServer(harness: BrokerHarness): boolean {
   return harness.retriesOnServer ?? harness.there.can.durable;
 }
 
-/** Returns what the promise rejects with. */
+/** Returns the error that the promise rejects with. Throws if the promise resolves. */
 export async function rejection(promise: Promise<unknown>): Promise<unknown> {
   try {
     await promise;
@@ -152,12 +171,12 @@ export function aborted(signal: AbortSignal): Promise<void> {
   });
 }
 
-/** Returns the ids of the messages. */
+/** Returns the message ids of the deliveries. */
 export function ids(deliveries: readonly Delivery[]): string[] {
   return deliveries.map(({ message }) => message.id);
 }
 
-/** Returns a sorted copy. */
+/** Returns a sorted copy of a list. */
 export function sorted(list: readonly string[]): string[] {
   return [...list].sort();
 }

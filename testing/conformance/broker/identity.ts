@@ -1,5 +1,6 @@
 /**
- * Tests that a broker keeps what `ctx.uniqueEventId` is made of, and its own id.
+ * Tests that a broker preserves the headers from which `ctx.uniqueEventId` is derived, and that the broker's own id is
+ * stable.
  *
  * @module
  */
@@ -10,12 +11,12 @@ import { occurrenceOf, uniqueIdOf, withOccurrence } from "../../../runtime/broke
 import { notApplicable } from "../not_applicable.ts";
 import { collect, messageOf, type Run, TOPIC, until } from "./harness.ts";
 
-/** Returns one setting of a timer that always has the same id. */
-function timer(setting: string): Message {
-  return withOccurrence(messageOf("renewal"), occurrenceOf(1, setting));
+/** Returns a message for one occurrence of a timer. All occurrences have the same message id, but different unique ids. */
+function timerMessageOf(occurrence: string): Message {
+  return withOccurrence(messageOf("renewal"), occurrenceOf(1, occurrence));
 }
 
-/** Defines the tests of this file. */
+/** Defines the tests of unique event ids and of the broker's id. */
 export function testIdentity(run: Run): void {
   run("all processes get the same stored id", async ({ here, there, other }) => {
     if (here.storedId === undefined) notApplicable("the broker has no id");
@@ -27,14 +28,14 @@ export function testIdentity(run: Run): void {
 
   run("events that share an id are all delivered, each with its own unique id", async (harness) => {
     const { here, there, wall = Date.now } = harness;
-    const got = await collect(there, TOPIC, "mail");
-    const sent = [timer("first"), timer("second")];
-    for (const [before, message] of sent.entries()) {
+    const received = await collect(there, TOPIC, "mail");
+    const sent = [timerMessageOf("first"), timerMessageOf("second")];
+    for (const [index, message] of sent.entries()) {
       await here.publish(TOPIC, message, here.can.schedule ? { at: wall() + 20 } : {});
-      await until(harness, () => got.length > before);
+      await until(harness, () => received.length > index);
     }
     assert.deepEqual(
-      got.map(({ topic, message }) => uniqueIdOf(topic, message)),
+      received.map(({ topic, message }) => uniqueIdOf(topic, message)),
       sent.map((message) => uniqueIdOf(TOPIC, message)),
     );
   });
@@ -51,14 +52,14 @@ export function testIdentity(run: Run): void {
         seen.push(uniqueIdOf(topic, message));
         return results.shift();
       }, { queue: "mail" });
-      await here.publish(TOPIC, timer("first"));
+      await here.publish(TOPIC, timerMessageOf("first"));
       await until(harness, () => deadLetters.size === 1);
-      const [letter] = await Array.fromAsync(deadLetters);
-      await deadLetters.redrive(letter!);
+      const [deadLetter] = await Array.fromAsync(deadLetters);
+      await deadLetters.redrive(deadLetter!);
       await until(harness, () => seen.length === 3);
-      const expected = uniqueIdOf(TOPIC, timer("first"));
+      const expected = uniqueIdOf(TOPIC, timerMessageOf("first"));
       assert.deepEqual(seen, [expected, expected, expected]);
-      assert.equal(uniqueIdOf(letter!.topic, letter!.message), expected);
+      assert.equal(uniqueIdOf(deadLetter!.topic, deadLetter!.message), expected);
     },
   );
 }

@@ -9,12 +9,12 @@ import type { DeliveryResult } from "../../../runtime/broker/broker.ts";
 import { notApplicable } from "../not_applicable.ts";
 import { messageOf, type Run, TOPIC, until } from "./harness.ts";
 
-const CANNOT = "the broker cannot postpone a message";
+const CANNOT_POSTPONE = "the broker cannot postpone a message";
 
-/** Defines the tests of this file. */
+/** Defines the tests of postponed messages. */
 export function testPostponing(run: Run): void {
   run("postponing uses up no attempt, not even the last", async (harness) => {
-    if (!harness.there.can.postpone) notApplicable(CANNOT);
+    if (!harness.there.can.postpone) notApplicable(CANNOT_POSTPONE);
     const postponed = { retry: 0, counted: false };
     const results: DeliveryResult[] = [postponed, postponed, { retry: 1 }, { retry: 1 }, postponed];
     const attempts: number[] = [];
@@ -30,19 +30,19 @@ export function testPostponing(run: Run): void {
 
   run("a postponed message waits for its time, and holds up only its own key", async (harness) => {
     const { here, there } = harness;
-    if (!there.can.postpone) notApplicable(CANNOT);
-    const got: string[] = [];
+    if (!there.can.postpone) notApplicable(CANNOT_POSTPONE);
+    const received: string[] = [];
     await there.subscribe(TOPIC, ({ message: { id } }): DeliveryResult => {
-      got.push(id);
+      received.push(id);
       if (id === "postponed") return { retry: 600_000, counted: false };
     }, { queue: "mail", concurrency: 1 });
     await here.publish(TOPIC, { ...messageOf("postponed"), key: "a" });
-    await until(harness, () => got.length > 0);
+    await until(harness, () => received.length > 0);
     if (there.can.ordered) await here.publish(TOPIC, { ...messageOf("behind"), key: "a" });
     await here.publish(TOPIC, { ...messageOf("other"), key: "b" });
-    await until(harness, () => got.includes("other"));
+    await until(harness, () => received.includes("other"));
     await harness.advance(100);
-    assert.deepEqual(got, ["postponed", "other"]);
+    assert.deepEqual(received, ["postponed", "other"]);
   });
 
   run("a postponed message comes again, also if the broker counts that as an attempt", async (harness) => {

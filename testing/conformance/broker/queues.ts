@@ -1,5 +1,5 @@
 /**
- * Tests of backlogs that an operator can see and delete.
+ * Tests that an operator can list queues with their backlogs, and delete queues.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import type { QueueState } from "../../../runtime/broker/broker.ts";
 import { collect, ids, messageOf, type Run, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of listing and deleting queues. */
 export function testQueues(run: Run): void {
   run(
     "queues are listed with their members and backlog, and one without members can be deleted",
@@ -18,13 +18,13 @@ export function testQueues(run: Run): void {
       if (!here.can.durable) notApplicable("the broker is not durable");
       if (here.queues === undefined) notApplicable("the broker does not list its queues");
       assert.deepEqual(await here.queues(), []);
-      const [old, busy] = ["old_queue.ö", "busy"];
-      await (await there.subscribe(TOPIC, () => {}, { queue: old })).drain();
+      const [oldQueue, busyQueue] = ["old_queue.ö", "busy"];
+      await (await there.subscribe(TOPIC, () => {}, { queue: oldQueue })).drain();
       await collect(there, TOPIC);
-      const gates: (() => void)[] = [];
+      const releaseHandlers: (() => void)[] = [];
       for (const broker of [there, other]) {
-        await broker.subscribe(TOPIC, () => new Promise((done) => gates.push(done)), {
-          queue: busy,
+        await broker.subscribe(TOPIC, () => new Promise((release) => releaseHandlers.push(release)), {
+          queue: busyQueue,
           concurrency: 1,
         });
       }
@@ -33,39 +33,39 @@ export function testQueues(run: Run): void {
       const after = wall();
       await harness.advance(20);
       for (let i = 1; i < 7; i++) await here.publish(TOPIC, messageOf(`${i}`));
-      await until(harness, () => gates.length === 2);
-      const listed = async (): Promise<QueueState[]> =>
+      await until(harness, () => releaseHandlers.length === 2);
+      const listQueues = async (): Promise<QueueState[]> =>
         (await here.queues!()).toSorted((a, b) => a.queue < b.queue ? -1 : 1);
-      const queues = await listed();
+      const queues = await listQueues();
       assert.deepEqual(queues.map(({ oldest: _, ...rest }) => rest), [
-        { topic: TOPIC, queue: busy, members: 2, waiting: backlog === "all" ? 7 : 5 },
-        { topic: TOPIC, queue: old, members: 0, waiting: 7 },
+        { topic: TOPIC, queue: busyQueue, members: 2, waiting: backlog === "all" ? 7 : 5 },
+        { topic: TOPIC, queue: oldQueue, members: 0, waiting: 7 },
       ]);
       for (const { oldest } of queues) {
         if (backlog === "ready") assert.equal(oldest, undefined);
         else assert.ok(oldest! >= before - 1 && oldest! <= after + 1, `${oldest}`);
       }
 
-      await assert.rejects(here.deleteQueue!(TOPIC, busy), { status: "failed_precondition" });
-      assert.deepEqual([await here.deleteQueue!(TOPIC, old), await here.deleteQueue!(TOPIC, old)], [
+      await assert.rejects(here.deleteQueue!(TOPIC, busyQueue), { status: "failed_precondition" });
+      assert.deepEqual([await here.deleteQueue!(TOPIC, oldQueue), await here.deleteQueue!(TOPIC, oldQueue)], [
         true,
         false,
       ]);
-      for (let i = 0; i < 1_000 && (await listed())[0]!.waiting > 0; i++) {
-        for (const done of gates.splice(0)) done();
+      for (let i = 0; i < 1_000 && (await listQueues())[0]!.waiting > 0; i++) {
+        for (const release of releaseHandlers.splice(0)) release();
         await harness.advance(10);
       }
-      assert.deepEqual(await listed(), [{
+      assert.deepEqual(await listQueues(), [{
         topic: TOPIC,
-        queue: busy,
+        queue: busyQueue,
         members: 2,
         waiting: 0,
         oldest: undefined,
       }]);
-      const got = await collect(other, TOPIC, old);
+      const received = await collect(other, TOPIC, oldQueue);
       await here.publish(TOPIC, messageOf("new"));
-      await until(harness, () => got.length > 0);
-      assert.deepEqual(ids(got), ["new"]);
+      await until(harness, () => received.length > 0);
+      assert.deepEqual(ids(received), ["new"]);
     },
   );
 }

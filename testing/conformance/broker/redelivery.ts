@@ -1,5 +1,5 @@
 /**
- * Tests of messages that go to another member of the queue.
+ * Tests of messages that are redelivered to another consumer of the queue.
  *
  * @module
  */
@@ -20,7 +20,7 @@ import {
 } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of redelivery to another consumer. */
 export function testRedelivery(runAlways: Run): void {
   const run: Run = (title, body, settings) =>
     runAlways(title, (harness) => {
@@ -28,7 +28,7 @@ export function testRedelivery(runAlways: Run): void {
       return body(harness);
     }, settings);
   const queue = "mail";
-  const fails = () => Promise.reject(new Error("no disk"));
+  const failingHandler = () => Promise.reject(new Error("no disk"));
 
   run("what one member of a queue cannot handle goes to another", async (harness) => {
     const { here, there, other } = harness;
@@ -36,20 +36,20 @@ export function testRedelivery(runAlways: Run): void {
     const joined = Promise.withResolvers<void>();
     const first: Subscription = await there.subscribe(TOPIC, async () => {
       await joined.promise;
-      // Otherwise it may get every attempt.
+      // Drain the failing consumer, because otherwise this kind of broker may give it every attempt.
       if (there.can.partitioned || harness.avoidsMember === false) void first.drain();
       failed++;
-      return fails();
+      return failingHandler();
     }, { queue });
     await here.publish(TOPIC, messageOf("1", "whole"));
-    const got = await collect(other, TOPIC, queue);
+    const received = await collect(other, TOPIC, queue);
     joined.resolve();
-    await until(harness, () => got.length === 1);
+    await until(harness, () => received.length === 1);
     await harness.advance(500);
-    // In-memory brokers use up the attempts of one member before they try another.
+    // In-memory brokers use up all attempts on one consumer before they try another consumer.
     if (!retriesOnServer(harness)) assert.equal(failed, 3);
-    const [{ message, attempt, topic }] = got as [Delivery];
-    assert.deepEqual([ids(got), topic, attempt], [["1"], TOPIC, failed + 1]);
+    const [{ message, attempt, topic }] = received as [Delivery];
+    assert.deepEqual([ids(received), topic, attempt], [["1"], TOPIC, failed + 1]);
     assert.equal(text(message.body), "whole");
     assert.deepEqual({ ...message.header }, { ...messageOf("1").header });
     assert.deepEqual(harness.deadLetters(), []);
@@ -59,35 +59,35 @@ export function testRedelivery(runAlways: Run): void {
     "a handler that takes a minute keeps its event, and the others of its queue are not lost",
     async (harness) => {
       const { here, there, other } = harness;
-      const got: string[] = [];
-      const gates: (() => void)[] = [];
+      const received: string[] = [];
+      const releaseHandlers: (() => void)[] = [];
       await there.subscribe(TOPIC, async ({ message }) => {
-        await new Promise<void>((resolve) => gates.push(resolve));
-        got.push(message.id);
+        await new Promise<void>((resolve) => releaseHandlers.push(resolve));
+        received.push(message.id);
       }, { queue, concurrency: 1 });
       await here.publish(TOPIC, messageOf("slow"));
-      await until(harness, () => gates.length === 1);
-      await other.subscribe(TOPIC, ({ message }) => void got.push(message.id), { queue });
+      await until(harness, () => releaseHandlers.length === 1);
+      await other.subscribe(TOPIC, ({ message }) => void received.push(message.id), { queue });
       const rest = Array.from({ length: 20 }, (_, i) => `${i}`);
       for (const id of rest) await here.publish(TOPIC, messageOf(id));
       await harness.advance(harness.minute ?? 60_000);
-      assert.ok(!got.includes("slow"), "another member got an event that was being handled");
+      assert.ok(!received.includes("slow"), "another member got an event that was being handled");
       await until(harness, () => {
-        for (const open of gates.splice(0)) open();
-        return got.length === 21;
+        for (const release of releaseHandlers.splice(0)) release();
+        return received.length === 21;
       });
       await harness.advance(50);
-      assert.deepEqual(sorted(got), sorted(["slow", ...rest]));
+      assert.deepEqual(sorted(received), sorted(["slow", ...rest]));
     },
   );
 
   run("what no member can handle goes to each of them once, and is one dead letter", async (harness) => {
     const attempts: Record<string, number[]> = { a: [], b: [], c: [], apart: [] };
-    const subscribe = async (broker: Pick<Broker, "subscribe">, name: string, at?: string) => {
+    const subscribe = async (broker: Pick<Broker, "subscribe">, name: string, failingQueue?: string) => {
       await broker.subscribe(TOPIC, ({ attempt }) => {
         attempts[name]!.push(attempt);
-        if (at !== undefined) throw new Error("no disk");
-      }, { queue: at ?? "apart" });
+        if (failingQueue !== undefined) throw new Error("no disk");
+      }, { queue: failingQueue ?? "apart" });
     };
     await subscribe(harness.there, "a", queue);
     await subscribe(harness.other, "b", queue);
@@ -97,53 +97,56 @@ export function testRedelivery(runAlways: Run): void {
     await until(harness, () => harness.deadLetters().length === 1);
     await harness.advance(500);
     const { a = [], b = [], c = [] } = attempts;
-    const shared = retriesOnServer(harness);
-    if (shared) assert.deepEqual([...a, ...b, ...c].toSorted(), [1, 2, 3]);
+    const sharesAttempts = retriesOnServer(harness);
+    if (sharesAttempts) assert.deepEqual([...a, ...b, ...c].toSorted(), [1, 2, 3]);
     else assert.deepEqual([a, b, c].toSorted(([x = 0], [y = 0]) => x - y), [[1, 2, 3], [4, 5, 6], [7, 8, 9]]);
     assert.deepEqual(attempts.apart, [1], "another queue hears nothing of it");
-    const [letter] = harness.deadLetters();
-    assert.deepEqual([letter!.message.id, letter!.reason, letter!.attempts], [
+    const [deadLetter] = harness.deadLetters();
+    assert.deepEqual([deadLetter!.message.id, deadLetter!.reason, deadLetter!.attempts], [
       "1",
       "no disk",
-      shared ? 3 : 9,
+      sharesAttempts ? 3 : 9,
     ]);
     assert.equal(harness.deadLetters().length, 1);
   });
 
   run("what a handler gives up, or what has no queue, goes to nobody else", async (harness) => {
     const verdict = Promise.withResolvers<{ readonly deadLetter: string }>();
-    let begun = false;
-    await harness.there.subscribe(TOPIC, () => (begun = true, verdict.promise), { queue });
+    let hasStarted = false;
+    await harness.there.subscribe(TOPIC, () => (hasStarted = true, verdict.promise), { queue });
     await harness.here.publish(TOPIC, messageOf("1"));
-    await until(harness, () => begun);
-    await harness.there.subscribe("second", fails);
+    await until(harness, () => hasStarted);
+    await harness.there.subscribe("second", failingHandler);
     await harness.here.publish("second", messageOf("2"));
-    const got = [await collect(harness.other, TOPIC, queue), await collect(harness.other, "second")];
+    const received = [await collect(harness.other, TOPIC, queue), await collect(harness.other, "second")];
     verdict.resolve({ deadLetter: "it is for nobody" });
     await until(harness, () => harness.deadLetters().length === 2);
     await harness.advance(100);
-    assert.deepEqual(got.flat(), []);
+    assert.deepEqual(received.flat(), []);
   });
 
   run("a member that drains hands over what it has not begun", async (harness) => {
-    const gates: (() => void)[] = [];
-    const mine: string[] = [];
+    const releaseHandlers: (() => void)[] = [];
+    const handledByFirst: string[] = [];
     const draining = await harness.there.subscribe(TOPIC, async ({ message }) => {
-      await new Promise<void>((resolve) => gates.push(resolve));
-      mine.push(message.id);
+      await new Promise<void>((resolve) => releaseHandlers.push(resolve));
+      handledByFirst.push(message.id);
     }, { queue, concurrency: 2 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    await until(harness, () => gates.length === 2);
-    const got = await collect(harness.other, TOPIC, queue);
+    await until(harness, () => releaseHandlers.length === 2);
+    const received = await collect(harness.other, TOPIC, queue);
     let drained = false;
-    const end = draining.drain().then(() => drained = true);
-    await until(harness, () => got.length === 8);
+    const drainFinished = draining.drain().then(() => drained = true);
+    await until(harness, () => received.length === 8);
     assert.equal(drained, false);
-    for (const open of gates) open();
-    await end;
+    for (const release of releaseHandlers) release();
+    await drainFinished;
     await harness.advance(50);
-    assert.deepEqual(sorted([...mine, ...ids(got)]), Array.from({ length: 10 }, (_, i) => `${i}`));
-    assert.ok(got.every(({ attempt }) => attempt === 1));
+    assert.deepEqual(
+      sorted([...handledByFirst, ...ids(received)]),
+      Array.from({ length: 10 }, (_, i) => `${i}`),
+    );
+    assert.ok(received.every(({ attempt }) => attempt === 1));
     assert.deepEqual(harness.deadLetters(), []);
   });
 
@@ -154,19 +157,23 @@ export function testRedelivery(runAlways: Run): void {
     await (await there.subscribe(TOPIC, () => {}, options)).drain();
     const all = Array.from({ length: 400 }, (_, i) => `${i}`);
     await Promise.all(all.map((id) => here.publish(TOPIC, messageOf(id))));
-    const got: string[] = [];
+    const received: string[] = [];
     for (const goal of [40, 80, 120, all.length]) {
       const reached = Promise.withResolvers<void>();
-      const member = await there.subscribe(TOPIC, ({ message }) => {
-        if (got.push(message.id) >= goal) reached.resolve();
+      const consumer = await there.subscribe(TOPIC, ({ message }) => {
+        if (received.push(message.id) >= goal) reached.resolve();
       }, options);
       let drained = false;
-      // Results are on their way to the server, which sends more events for them.
-      void reached.promise.then(() => member.drain()).then(() => drained = true);
-      await until(harness, () => drained || got.length === all.length || harness.deadLetters().length > 0);
+      // Drain while acknowledgements are still on their way to the server, which responds to them by sending more
+      // events.
+      void reached.promise.then(() => consumer.drain()).then(() => drained = true);
+      await until(
+        harness,
+        () => drained || received.length === all.length || harness.deadLetters().length > 0,
+      );
       assert.deepEqual(harness.deadLetters().map(({ reason }) => reason), []);
     }
-    assert.deepEqual(sorted(got), sorted(all));
+    assert.deepEqual(sorted(received), sorted(all));
   });
 
   run("a member that drains does not wait to try again: another does", async (harness) => {
@@ -178,12 +185,12 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue });
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => failed === 1);
-    const got = await collect(harness.other, TOPIC, queue);
+    const received = await collect(harness.other, TOPIC, queue);
     let drained = false;
-    // A member that waits for its retry would take an hour to drain.
+    // The drain must not wait for the pending retry, which would take an hour.
     void draining.drain().then(() => drained = true);
-    await until(harness, () => drained && got.length === 1);
-    assert.deepEqual([failed, got[0]!.attempt], [1, 2]);
+    await until(harness, () => drained && received.length === 1);
+    assert.deepEqual([failed, received[0]!.attempt], [1, 2]);
   });
 
   run("a member that is disposed hands over all it has, what is being handled too", async (harness) => {
@@ -194,59 +201,59 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue, concurrency: 3 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => running === 3);
-    const got = await collect(harness.other, TOPIC, queue);
+    const received = await collect(harness.other, TOPIC, queue);
     await disposed[Symbol.asyncDispose]();
-    await until(harness, () => got.length === 10);
+    await until(harness, () => received.length === 10);
     await harness.advance(50);
-    assert.deepEqual(sorted(ids(got)), Array.from({ length: 10 }, (_, i) => `${i}`));
-    assert.deepEqual(got.map(({ attempt }) => attempt).toSorted(), [1, 1, 1, 1, 1, 1, 1, 2, 2, 2]);
+    assert.deepEqual(sorted(ids(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    assert.deepEqual(received.map(({ attempt }) => attempt).toSorted(), [1, 1, 1, 1, 1, 1, 1, 2, 2, 2]);
     assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("a broker that is disposed hands over what its subscriptions have", async (harness) => {
-    const hold = () => new Promise<void>(() => {});
-    await harness.there.subscribe(TOPIC, hold, { queue, concurrency: 1 });
-    await harness.there.subscribe(TOPIC, hold, { queue, concurrency: 1 });
+    const neverFinish = () => new Promise<void>(() => {});
+    await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
+    await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
     for (let i = 0; i < 20; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    const got = await collect(harness.other, TOPIC, queue);
+    const received = await collect(harness.other, TOPIC, queue);
     await harness.there[Symbol.asyncDispose]();
-    await until(harness, () => got.length === 20);
-    assert.equal(new Set(ids(got)).size, 20);
+    await until(harness, () => received.length === 20);
+    assert.equal(new Set(ids(received)).size, 20);
     assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("members that leave under load, one after the other, lose nothing", async (harness) => {
     const { here, there, other } = harness;
-    const got = new Set<string>();
-    const gates: (() => void)[] = [];
-    const member = async (broker: Pick<Broker, "subscribe">) =>
+    const received = new Set<string>();
+    const releaseHandlers: (() => void)[] = [];
+    const startConsumer = async (broker: Pick<Broker, "subscribe">) =>
       await broker.subscribe(TOPIC, async ({ message }) => {
-        await new Promise<void>((resolve) => gates.push(resolve));
-        got.add(message.id);
+        await new Promise<void>((resolve) => releaseHandlers.push(resolve));
+        received.add(message.id);
       }, { queue, concurrency: 2 });
-    let members = [await member(there), await member(other)];
+    let consumers = [await startConsumer(there), await startConsumer(other)];
     const sent: string[] = [];
     for (let round = 0; round < 6; round++) {
       for (let i = 0; i < 20; i++) {
         const id = `${round}-${i}`;
         if (i === 10) {
-          const next = await member(round % 2 === 0 ? there : other);
-          const [leaving, ...staying] = members;
+          const next = await startConsumer(round % 2 === 0 ? there : other);
+          const [leaving, ...staying] = consumers;
           void (round < 3 ? leaving!.drain() : leaving![Symbol.asyncDispose]());
-          members = [...staying, next];
+          consumers = [...staying, next];
         }
         assert.equal((await here.publish(TOPIC, messageOf(id))).accepted, 1);
         sent.push(id);
       }
       await harness.advance(1);
-      for (const open of gates.splice(0)) open();
+      for (const release of releaseHandlers.splice(0)) release();
     }
     await until(harness, () => {
-      for (const open of gates.splice(0)) open();
-      return got.size >= sent.length;
+      for (const release of releaseHandlers.splice(0)) release();
+      return received.size >= sent.length;
     });
-    assert.deepEqual(sorted([...got]), sorted(sent));
+    assert.deepEqual(sorted([...received]), sorted(sent));
     assert.deepEqual(harness.deadLetters(), []);
-    // Each of the three members that are disposed may use up an attempt of the same message.
+    // Allow four attempts, because each of the three disposed consumers may use up an attempt of the same message.
   }, { attempts: 4, capacity: undefined });
 }

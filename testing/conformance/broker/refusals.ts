@@ -1,5 +1,5 @@
 /**
- * Tests of what a broker refuses.
+ * Tests of the requests that a broker must refuse.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { collect, messageOf, rejection, type Run, TOPIC } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of unsupported, invalid and aborted requests. */
 export function testRefusals(run: Run): void {
   run("what the broker cannot do is refused at once", async ({ there }) => {
     if (!there.can.durable) {
@@ -32,13 +32,13 @@ export function testRefusals(run: Run): void {
   });
 
   run("an aborted signal keeps a message from going out", async (harness) => {
-    const got = await collect(harness.there, TOPIC);
+    const received = await collect(harness.there, TOPIC);
     const reason = new Error("changed my mind");
     assert.equal(
       await rejection(harness.here.publish(TOPIC, messageOf("1"), { signal: AbortSignal.abort(reason) })),
       reason,
     );
     await harness.advance(50);
-    assert.equal(got.length, 0);
+    assert.equal(received.length, 0);
   });
 }

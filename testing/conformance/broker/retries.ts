@@ -10,7 +10,7 @@ import { text } from "../../../runtime/util/bytes.ts";
 import { collect, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of retries and dead letters. */
 export function testRetries(run: Run): void {
   run("a handler that throws is given the message again, until it does not", async (harness) => {
     if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
@@ -35,29 +35,29 @@ export function testRetries(run: Run): void {
     });
     await harness.here.publish(TOPIC, messageOf("1", "poison"));
     await until(harness, () => harness.deadLetters().length === 1);
-    const [letter] = harness.deadLetters();
+    const [deadLetter] = harness.deadLetters();
     assert.equal(deliveries, 3);
-    assert.equal(letter!.message.id, "1");
-    assert.equal(text(letter!.message.body), "poison");
-    assert.equal(letter!.reason, "no disk");
-    assert.equal(letter!.attempts, 3);
+    assert.equal(deadLetter!.message.id, "1");
+    assert.equal(text(deadLetter!.message.body), "poison");
+    assert.equal(deadLetter!.reason, "no disk");
+    assert.equal(deadLetter!.attempts, 3);
   });
 
   run("a dead letter can be delivered again where it was given up, and to nobody else", async (harness) => {
     const { here, there, other } = harness;
     const { deadLetters } = there;
     if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
-    let mended = false;
-    const got: Delivery[] = [];
+    let isRepaired = false;
+    const received: Delivery[] = [];
     await there.subscribe(TOPIC, (delivery): DeliveryResult => {
-      got.push(delivery);
-      return mended ? undefined : { deadLetter: "it is broken" };
+      received.push(delivery);
+      return isRepaired ? undefined : { deadLetter: "it is broken" };
     }, { queue: "q" });
-    const all = await collect(other, TOPIC);
+    const receivedByOther = await collect(other, TOPIC);
     for (const id of ["1", "2", "3"]) await here.publish(TOPIC, messageOf(id));
     await until(harness, () => deadLetters.size === 3);
-    const letters = await Array.fromAsync(deadLetters);
-    const [first, second, third] = letters.toSorted((a, b) => a.message.id < b.message.id ? -1 : 1);
+    const allDeadLetters = await Array.fromAsync(deadLetters);
+    const [first, second, third] = allDeadLetters.toSorted((a, b) => a.message.id < b.message.id ? -1 : 1);
     assert.deepEqual([first!.topic, first!.queue, first!.attempts], [TOPIC, "q", 1]);
 
     assert.equal(await deadLetters.remove(second!), true);
@@ -66,17 +66,17 @@ export function testRetries(run: Run): void {
     await deadLetters.redrive(first!);
     await until(harness, () => deadLetters.total === 4);
     assert.equal(deadLetters.size, 2, "it failed again, and is a new letter");
-    mended = true;
-    for await (const letter of deadLetters) await deadLetters.redrive(letter);
+    isRepaired = true;
+    for await (const deadLetter of deadLetters) await deadLetters.redrive(deadLetter);
     await assert.rejects(deadLetters.redrive(third!), { status: "not_found" });
-    await until(harness, () => got.length === 6);
+    await until(harness, () => received.length === 6);
     assert.deepEqual([deadLetters.size, deadLetters.total], [0, 4]);
-    assert.deepEqual(got.slice(4).map(({ message, attempt }) => `${message.id} ${attempt}`).toSorted(), [
+    assert.deepEqual(received.slice(4).map(({ message, attempt }) => `${message.id} ${attempt}`).toSorted(), [
       "1 1",
       "3 1",
     ]);
-    assert.equal(text(got[5]!.message.body), "{}");
-    assert.equal(all.length, 3, "who could handle it does not get it again");
+    assert.equal(text(received[5]!.message.body), "{}");
+    assert.equal(receivedByOther.length, 3, "who could handle it does not get it again");
   });
 
   run("a count of dead letters sees what other processes have added and removed", async (harness) => {
@@ -89,7 +89,7 @@ export function testRetries(run: Run): void {
     await until(harness, () => there.deadLetters!.total === 1);
     await here.deadLetters.refreshSize();
     assert.equal(here.deadLetters.size, 1);
-    for await (const letter of there.deadLetters!) await there.deadLetters!.remove(letter);
+    for await (const deadLetter of there.deadLetters!) await there.deadLetters!.remove(deadLetter);
     await here.deadLetters.refreshSize();
     assert.equal(here.deadLetters.size, 0);
   });
@@ -101,9 +101,9 @@ export function testRetries(run: Run): void {
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => deadLetters.size === 1);
     await subscription[Symbol.asyncDispose]();
-    const [letter] = await Array.fromAsync(deadLetters);
-    await assert.rejects(deadLetters.redrive(letter!), { status: "failed_precondition" });
-    assert.deepEqual(await Array.fromAsync(deadLetters), [letter]);
+    const [deadLetter] = await Array.fromAsync(deadLetters);
+    await assert.rejects(deadLetters.redrive(deadLetter!), { status: "failed_precondition" });
+    assert.deepEqual(await Array.fromAsync(deadLetters), [deadLetter]);
   });
 
   run("a handler says when it wants a message again", async (harness) => {
@@ -135,14 +135,14 @@ export function testRetries(run: Run): void {
   });
 
   run("one message that fails does not hold up the others", async (harness) => {
-    const got: string[] = [];
+    const received: string[] = [];
     await harness.there.subscribe(TOPIC, ({ message }) => {
       if (message.id === "0") throw new Error("no disk");
-      got.push(message.id);
+      received.push(message.id);
     }, { concurrency: 1 });
     for (let i = 0; i < 5; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    await until(harness, () => got.length === 4);
-    assert.deepEqual(sorted(got), ["1", "2", "3", "4"]);
+    await until(harness, () => received.length === 4);
+    assert.deepEqual(sorted(received), ["1", "2", "3", "4"]);
     await until(harness, () => harness.deadLetters().length === 1);
   });
 }

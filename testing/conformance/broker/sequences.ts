@@ -1,5 +1,5 @@
 /**
- * Tests that a broker which stores a sequence of messages in batches keeps their order.
+ * Tests that a broker preserves the order of a sequence of messages when it stores them in batches.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { type BrokerHarness, ids, messageOf, type Run, TOPIC, until } from "./ha
 
 const OTHER_TOPIC = "user.deleted";
 
-/** Publishes messages as an outbox does: each as soon as the broker has queued the message before it. */
+/** Publishes messages as an outbox does: each message as soon as the broker has queued the previous message. */
 export async function publishInSequence(
   { here }: Pick<BrokerHarness, "here">,
   messages: readonly (readonly [topic: string, message: Message])[],
@@ -30,18 +30,18 @@ export async function publishInSequence(
   return await Promise.allSettled(receipts);
 }
 
-/** Collects the deliveries of a topic, one at a time. */
+/** Subscribes to a topic with a concurrency of 1, and returns the list to which each delivery is appended. */
 async function collectInOrder({ there }: BrokerHarness, topic: string): Promise<Delivery[]> {
-  const got: Delivery[] = [];
-  await there.subscribe(topic, (delivery) => void got.push(delivery), { queue: "mail", concurrency: 1 });
-  return got;
+  const received: Delivery[] = [];
+  await there.subscribe(topic, (delivery) => void received.push(delivery), { queue: "mail", concurrency: 1 });
+  return received;
 }
 
-/** Defines the tests of this file. */
+/** Defines the tests of message sequences. */
 export function testSequences(run: Run): void {
   run("the messages of a sequence arrive in their order, each on its topic", async (harness) => {
     const topics = [TOPIC, OTHER_TOPIC];
-    const got = [await collectInOrder(harness, TOPIC), await collectInOrder(harness, OTHER_TOPIC)];
+    const received = [await collectInOrder(harness, TOPIC), await collectInOrder(harness, OTHER_TOPIC)];
     const sent = Array.from(
       { length: 30 },
       (_, n) => [topics[n % 3 % 2]!, { ...messageOf(`${n}`), key: "ada" }] as const,
@@ -51,9 +51,9 @@ export function testSequences(run: Run): void {
       results.map((result) => result.status === "fulfilled" && result.value),
       sent.map(([, { id }]) => ({ id, accepted: 1 })),
     );
-    await until(harness, () => got.flat().length === sent.length);
+    await until(harness, () => received.flat().length === sent.length);
     assert.deepEqual(
-      got.map(ids),
+      received.map(ids),
       topics.map((topic) => sent.filter(([name]) => name === topic).map(([, { id }]) => id)),
     );
   });
@@ -61,14 +61,14 @@ export function testSequences(run: Run): void {
   run("a message that is refused does not keep the rest of its sequence from arriving", async (harness) => {
     const { tooLarge } = harness;
     if (tooLarge === undefined) notApplicable("the broker takes messages of any size");
-    const got = await collectInOrder(harness, TOPIC);
+    const received = await collectInOrder(harness, TOPIC);
     const messages = [messageOf("1"), { ...messageOf("2"), body: new Uint8Array(tooLarge) }, messageOf("3")];
     const [, large] = await publishInSequence(
       harness,
       messages.map((message) => [TOPIC, { ...message, key: "ada" }]),
     );
     assert.ok(large?.status === "rejected" && large.reason instanceof RefusedMessage);
-    await until(harness, () => ids(got).includes("3"));
-    assert.deepEqual([...new Set(ids(got))], ["1", "3"]);
+    await until(harness, () => ids(received).includes("3"));
+    assert.deepEqual([...new Set(ids(received))], ["1", "3"]);
   });
 }

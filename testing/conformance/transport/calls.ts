@@ -22,13 +22,15 @@ import {
 } from "./harness.ts";
 import { ifApplicable, notApplicable } from "../not_applicable.ts";
 
-const ONE_WAY = "only the client can start calls";
+const NOT_SYMMETRICAL_REASON = "only the client can start calls";
 
-/** Defines the tests of this file. */
-export function testCalls({ create, serve, symmetrical, atOnce }: Required<TransportSuite>): void {
-  const linked = linkedBy({ create, serve });
+/** Defines the tests of unary calls. */
+export function testCalls(
+  { create, serve, symmetrical, atOnce: concurrentCalls }: Required<TransportSuite>,
+): void {
+  const testConnected = linkedBy({ create, serve });
 
-  linked(
+  testConnected(
     "speaks() accepts the node that it serves, and the new connection has no calls",
     answer,
     ({ transport, server, connection }) => {
@@ -39,36 +41,40 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
     },
   );
 
-  linked("a unary call returns its response, with metadata both ways", answer, async ({ connection }) => {
-    const metadata = Metadata.from({ "x-tenant": "acme", "x-note": "grüß dich" });
-    for (let i = 0; i < 3; i++) {
-      const reply = await unary(connection, bytes(i, 2), { endpoint: "Echo.Trail", metadata });
-      assert.deepEqual(reply.body, bytes(i, 2));
-      assert.equal(reply.trailer.get("x-tenant"), "acme");
-      assert.equal(reply.trailer.get("x-note"), "grüß dich");
-    }
-    assert.deepEqual((await unary(connection, bytes())).body, bytes());
-    assert.equal(connection.inflight, 0);
-  });
+  testConnected(
+    "a unary call returns its response, with metadata both ways",
+    answer,
+    async ({ connection }) => {
+      const metadata = Metadata.from({ "x-tenant": "acme", "x-note": "grüß dich" });
+      for (let i = 0; i < 3; i++) {
+        const reply = await unary(connection, bytes(i, 2), { endpoint: "Echo.Trail", metadata });
+        assert.deepEqual(reply.body, bytes(i, 2));
+        assert.equal(reply.trailer.get("x-tenant"), "acme");
+        assert.equal(reply.trailer.get("x-note"), "grüß dich");
+      }
+      assert.deepEqual((await unary(connection, bytes())).body, bytes());
+      assert.equal(connection.inflight, 0);
+    },
+  );
 
-  linked(
+  testConnected(
     "a request does not change its bytes, which can be sent again",
     answer,
     async ({ connection }) => {
       for (const body of [bytes(1, 2, 3), new Uint8Array(300_000).fill(1)]) {
-        const was = body.slice();
+        const original = body.slice();
         const replies = await Promise.all([
           unary(connection, body),
           unary(connection, body),
           unary(connection, body),
         ]);
-        for (const reply of replies) assert.deepEqual(reply.body, was);
-        assert.deepEqual(body, was);
+        for (const reply of replies) assert.deepEqual(reply.body, original);
+        assert.deepEqual(body, original);
       }
     },
   );
 
-  linked(
+  testConnected(
     "the bytes of an item can be reused after it was sent",
     answer,
     async ({ connection }) => {
@@ -81,14 +87,14 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
         }
         call.end();
       })();
-      const came = await all(call.messages);
+      const received = await all(call.messages);
       await sent;
       const expected = [3, 20_000, 300_000, 40].map((size, n) => Array(size).fill(n));
-      assert.deepEqual(came, expected);
+      assert.deepEqual(received, expected);
     },
   );
 
-  linked(
+  testConnected(
     "an error reaches the caller with its status, code and details",
     answer,
     async ({ connection }) => {
@@ -101,12 +107,16 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
       assert.equal(error.notProcessed, false);
       assert.equal(error.answered, true);
       assert.equal(error.where.endpoint, "Echo.Fail");
-      const never = await failure(unary(connection, bytes(1), { endpoint: "Echo.Nothing" }));
-      assert.deepEqual([never.status, never.notProcessed, never.answered], ["unimplemented", true, true]);
+      const unknownEndpointError = await failure(unary(connection, bytes(1), { endpoint: "Echo.Nothing" }));
+      assert.deepEqual([
+        unknownEndpointError.status,
+        unknownEndpointError.notProcessed,
+        unknownEndpointError.answered,
+      ], ["unimplemented", true, true]);
     },
   );
 
-  linked(
+  testConnected(
     "a message of the maximum size arrives, and a larger one fails only its own call",
     answer,
     async ({ connection }) => {
@@ -115,16 +125,16 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
       const error = await failure(unary(connection, new Uint8Array(MAX_MESSAGE + 1)));
       assert.equal(error.status, "resource_exhausted");
       assert.match(error.detail, new RegExp(`${MAX_MESSAGE + 1} bytes.*${MAX_MESSAGE}`));
-      const answered = await failure(unary(connection, bytes(1), { endpoint: "Echo.TooLarge" }));
-      assert.equal(answered.status, "resource_exhausted");
+      const responseError = await failure(unary(connection, bytes(1), { endpoint: "Echo.TooLarge" }));
+      assert.equal(responseError.status, "resource_exhausted");
       assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
     },
   );
 
-  linked("many concurrent calls each get their own response", answer, async ({ connection }) => {
+  testConnected("many concurrent calls each get their own response", answer, async ({ connection }) => {
     const replies = await Promise.all(
       Array.from(
-        { length: atOnce },
+        { length: concurrentCalls },
         (_, i) =>
           unary(connection, bytes(i & 255, i >> 8), { endpoint: i % 3 === 0 ? "Echo.Later" : "Echo.Echo" }),
       ),
@@ -133,16 +143,19 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
     assert.equal(connection.inflight, 0);
   });
 
-  const bothWays: typeof linked = symmetrical
-    ? linked
-    : (title) => void test(title, ifApplicable(() => notApplicable(ONE_WAY)));
+  const testSymmetrical: typeof testConnected = symmetrical
+    ? testConnected
+    : (title) => void test(title, ifApplicable(() => notApplicable(NOT_SYMMETRICAL_REASON)));
 
-  bothWays(
+  testSymmetrical(
     "the server can call the client over the client's connection",
     answer,
     async ({ connection, back }) => {
-      const far = await back();
-      const [there, here] = await Promise.all([unary(connection, bytes(1)), unary(far, bytes(2))]);
+      const reverseConnection = await back();
+      const [there, here] = await Promise.all([
+        unary(connection, bytes(1)),
+        unary(reverseConnection, bytes(2)),
+      ]);
       assert.deepEqual([there.body, here.body], [bytes(1), bytes(2)]);
     },
   );
@@ -150,7 +163,7 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
   test(
     "a client that serves nothing refuses calls with unimplemented",
     ifApplicable(async () => {
-      if (!symmetrical) notApplicable(ONE_WAY);
+      if (!symmetrical) notApplicable(NOT_SYMMETRICAL_REASON);
       const { promise, resolve } = Promise.withResolvers<Connection>();
       const transport = await made(create, resolve);
       const server = await serve(transport, answer);

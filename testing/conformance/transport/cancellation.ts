@@ -21,27 +21,27 @@ import {
   unary,
 } from "./harness.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of cancellation and deadlines. */
 export function testCancellation({ create, serve }: Required<TransportSuite>): void {
-  const linked = linkedBy({ create, serve });
+  const testConnected = linkedBy({ create, serve });
 
   test("canceling a call ends it at once and aborts the handler's signal", async () => {
-    const heard = Promise.withResolvers<MuonError>();
-    const began = Promise.withResolvers<void>();
+    const handlerAborted = Promise.withResolvers<MuonError>();
+    const handlerStarted = Promise.withResolvers<void>();
     const transport = await made(create);
     const server = await serve(transport, (call) => {
-      call.signal.addEventListener("abort", () => heard.resolve(call.signal.reason));
-      began.resolve();
+      call.signal.addEventListener("abort", () => handlerAborted.resolve(call.signal.reason));
+      handlerStarted.resolve();
     });
     const connection = await transport.dial(server.node);
     try {
       const sink = new Sink();
       const handle = start(connection, sink, bytes(1));
-      await began.promise;
+      await handlerStarted.promise;
       handle.cancel(new MuonError("canceled", "enough"));
       assert.equal(connection.inflight, 0);
       assert.equal((await failure(sink.answer)).detail, "enough");
-      assert.equal((await heard.promise).status, "canceled");
+      assert.equal((await handlerAborted.promise).status, "canceled");
     } finally {
       await connection[Symbol.asyncDispose]();
       await server[Symbol.asyncDispose]();
@@ -49,43 +49,48 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
   });
 
   test("leaving a stream, or aborting its signal, aborts the handler's signal", async () => {
-    const heard: PromiseWithResolvers<void>[] = [Promise.withResolvers(), Promise.withResolvers()];
+    const handlerAborted: PromiseWithResolvers<void>[] = [Promise.withResolvers(), Promise.withResolvers()];
     let count = 0;
     const transport = await made(create);
     const server = await serve(transport, (call) => {
-      const mine = heard[count++]!;
-      call.signal.addEventListener("abort", () => mine.resolve());
+      const ownAbort = handlerAborted[count++]!;
+      call.signal.addEventListener("abort", () => ownAbort.resolve());
       call.send(bytes(1));
     });
     const connection = await transport.dial(server.node);
     try {
       for await (const _ of connection.open(head()).messages) break;
-      await heard[0]!.promise;
+      await handlerAborted[0]!.promise;
       const controller = new AbortController();
       const call = connection.open(head(), controller.signal);
       const error = await failure((async () => {
         for await (const _ of call.messages) controller.abort();
       })());
       assert.equal(error.status, "canceled");
-      await heard[1]!.promise;
+      await handlerAborted[1]!.promise;
     } finally {
       await connection[Symbol.asyncDispose]();
       await server[Symbol.asyncDispose]();
     }
   });
 
-  linked("a call without a response fails with deadline_exceeded", () => {}, async ({ connection }) => {
-    // Deadline timers do not keep the process running. A transport without sockets needs this timer.
-    const alive = setInterval(() => {}, 1_000);
-    const error = await failure(unary(connection, bytes(1), { timeout: 30 }));
-    assert.equal(error.status, "deadline_exceeded");
-    assert.equal(connection.inflight, 0);
-    assert.equal(
-      (await failure(all(connection.open(head({ timeout: 30 })).messages))).status,
-      "deadline_exceeded",
-    );
-    clearInterval(alive);
-  });
+  testConnected(
+    "a call without a response fails with deadline_exceeded",
+    () => {},
+    async ({ connection }) => {
+      // Keep the process alive with a timer. Deadline timers do not keep it alive, and a transport without sockets has
+      // nothing else that does.
+      const keepAliveTimer = setInterval(() => {}, 1_000);
+      const error = await failure(unary(connection, bytes(1), { timeout: 30 }));
+      assert.equal(error.status, "deadline_exceeded");
+      assert.equal(connection.inflight, 0);
+      assert.equal(
+        (await failure(all(connection.open(head({ timeout: 30 })).messages))).status,
+        "deadline_exceeded",
+      );
+      clearInterval(keepAliveTimer);
+    },
+  );
 
   const deadlines: (number | undefined)[] = [];
   const stream = (call: IncomingCall) => {
@@ -94,7 +99,7 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
     deadlines.push(call.deadline);
     call.end();
   };
-  linked(
+  testConnected(
     "a handler sees its caller's deadline until it sends the first message of a stream",
     stream,
     async ({ connection }) => {

@@ -23,23 +23,23 @@ import {
   unary,
 } from "./harness.ts";
 
-/** Defines the tests of this file. */
-export function testClosing({ create, serve, atOnce }: Required<TransportSuite>): void {
-  const linked = linkedBy({ create, serve });
+/** Defines the tests of draining and closing servers and connections. */
+export function testClosing({ create, serve, atOnce: concurrentCalls }: Required<TransportSuite>): void {
+  const testConnected = linkedBy({ create, serve });
 
   test("a server that drains loses no call: each gets a response or was not processed", async () => {
-    const ran = new Set<number>();
+    const handledCalls = new Set<number>();
     const drained = Promise.withResolvers<void>();
     const transport = await made(create);
     const server = await serve(transport, (call) => {
-      ran.add(number(call.body!));
+      handledCalls.add(number(call.body!));
       void later().then(() => call.reply(call.body!));
     });
     const connection = await transport.dial(server.node);
     const outcomes: Promise<void>[] = [];
     let answered = 0;
     let refused = 0;
-    const half = Math.min(1_000, atOnce);
+    const half = Math.min(1_000, concurrentCalls);
     for (let i = 0; i < 2 * half; i++) {
       outcomes.push(
         unary(connection, bytes(i & 255, i >> 8)).then(({ body }) => {
@@ -48,7 +48,7 @@ export function testClosing({ create, serve, atOnce }: Required<TransportSuite>)
         }, (error: MuonError) => {
           assert.equal(error.status, "unavailable");
           assert.equal(error.notProcessed, true);
-          assert.equal(ran.has(i), false, "a call that was not processed did not run");
+          assert.equal(handledCalls.has(i), false, "a call that was not processed did not run");
           refused++;
         }),
       );
@@ -60,33 +60,33 @@ export function testClosing({ create, serve, atOnce }: Required<TransportSuite>)
     }
     await Promise.all(outcomes);
     await drained.promise;
-    assert.equal(answered, ran.size);
+    assert.equal(answered, handledCalls.size);
     assert.equal(answered + refused, 2 * half);
     assert.ok(answered >= 0.9 * half && refused > 0, `${answered} answered, ${refused} refused`);
     assert.equal(connection.accepting, false);
     await connection[Symbol.asyncDispose]();
     await server[Symbol.asyncDispose]();
   });
-  linked(
+  testConnected(
     "drain() returns when its signal is aborted, on the server and on the client",
     () => {},
-    async (at) => {
+    async (fixture) => {
       const pending = new Sink();
-      start(at.connection, pending, bytes(1));
-      await at.server.drain(AbortSignal.abort());
-      await at.connection.drain(AbortSignal.abort());
-      assert.equal(at.connection.accepting, false);
-      assert.equal((await failure(unary(at.connection, bytes(1)))).notProcessed, true);
+      start(fixture.connection, pending, bytes(1));
+      await fixture.server.drain(AbortSignal.abort());
+      await fixture.connection.drain(AbortSignal.abort());
+      assert.equal(fixture.connection.accepting, false);
+      assert.equal((await failure(unary(fixture.connection, bytes(1)))).notProcessed, true);
     },
   );
 
   test("a server that closes fails its calls with unavailable and closes the connection", async () => {
-    const began = Promise.withResolvers<IncomingCall>();
+    const handlerStarted = Promise.withResolvers<IncomingCall>();
     const transport = await made(create);
-    const server = await serve(transport, (call) => began.resolve(call));
+    const server = await serve(transport, (call) => handlerStarted.resolve(call));
     const connection = await transport.dial(server.node);
     const call = unary(connection, bytes(1));
-    const incoming = await began.promise;
+    const incoming = await handlerStarted.promise;
     await server[Symbol.asyncDispose]();
     const error = await failure(call);
     assert.deepEqual([error.status, error.notProcessed], ["unavailable", false]);
@@ -103,7 +103,8 @@ export function testClosing({ create, serve, atOnce }: Required<TransportSuite>)
     const transport = await made(create);
     const server = await serve(transport, answer);
     await server[Symbol.asyncDispose]();
-    // A transport without connections notices it at the first call.
+    // Make a call after dialing, because a transport without connections notices the missing server only at the first
+    // call.
     const error = await failure(transport.dial(server.node).then((to) => unary(to, bytes(1))));
     assert.equal(error.status, "unavailable");
     assert.equal(error.notProcessed, true);

@@ -1,5 +1,5 @@
 /**
- * The service that the tests of transports call.
+ * The echo service that the conformance tests of transports call.
  *
  * @module
  */
@@ -9,10 +9,10 @@ import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { IncomingCall } from "../../../runtime/transport/transport.ts";
 import { bytes, later, MAX_MESSAGE, number } from "./harness.ts";
 
-let flooded = 0;
-let ran = 0;
+let floodMessageCount = 0;
+let echoCallCount = 0;
 
-/** The service that the tests call. */
+/** Handles a call to the echo service that the tests use. */
 export function answer(call: IncomingCall): void {
   void serveCall(call).catch((error) => call.fail(MuonError.from(error)));
 }
@@ -20,10 +20,10 @@ export function answer(call: IncomingCall): void {
 async function serveCall(call: IncomingCall): Promise<void> {
   switch (call.head.endpoint) {
     case "Echo.Echo":
-      ran++;
+      echoCallCount++;
       return call.reply(call.body!);
     case "Echo.Ran":
-      return call.reply(bytes(ran & 255, ran >> 8));
+      return call.reply(bytes(echoCallCount & 255, echoCallCount >> 8));
     case "Echo.TrailTooMuch":
       return call.reply(call.body!, Metadata.from({ "x-much": "x".repeat(20_000) }));
     case "Echo.Later":
@@ -47,15 +47,15 @@ async function serveCall(call: IncomingCall): Promise<void> {
       for await (const item of call.messages) await call.send(item);
       return call.end();
     case "Echo.Flood":
-      flooded = 0;
+      floodMessageCount = 0;
       for (let i = number(call.body!); i > 0; i--) {
         const wait = call.send(new Uint8Array(20_000));
-        flooded++;
+        floodMessageCount++;
         await wait;
       }
       return call.end();
     case "Echo.Flooded":
-      return call.reply(bytes(flooded & 255, flooded >> 8));
+      return call.reply(bytes(floodMessageCount & 255, floodMessageCount >> 8));
     case "Echo.TooLarge":
       return call.reply(new Uint8Array(MAX_MESSAGE + 1));
     case "Echo.Fail":

@@ -1,5 +1,5 @@
 /**
- * What the tests of transports share.
+ * The types and helpers that the conformance tests of transports share.
  *
  * @module
  */
@@ -29,7 +29,7 @@ import { realLimit } from "../real_time.ts";
 export interface TransportServer extends AsyncDisposable {
   /** The node to dial. */
   readonly node: Node;
-  /** Accepts no new calls. Resolves when all calls have ended, or when the signal is aborted. */
+  /** Stops accepting new calls. Resolves when all calls have ended, or when the signal is aborted. */
   drain(signal: AbortSignal): Promise<void>;
 }
 
@@ -39,7 +39,7 @@ export interface TransportSuite {
   readonly name: string;
   /**
    * Creates the transport: either a plugin with its options, such as `tcp()`, or a transport that accepts messages of
-   * up to `maxMessage` bytes. `onConnection` receives the connections that others open to it.
+   * up to `maxMessage` bytes. `onConnection` receives the connections that clients open to this transport.
    */
   readonly create: (options: {
     readonly limits: { readonly maxMessage: number };
@@ -50,19 +50,21 @@ export interface TransportSuite {
   /** Starts a server for the transport. @default {calls the transport's `listen`} */
   readonly serve?: (transport: Transport, accept: CallHandler) => Promise<TransportServer>;
   /**
-   * Whether the server can call the client over the client's connection. Tested with `onConnection`. @default {false}
+   * Whether the server can call the client over the client's connection. The test gets the server's end of that
+   * connection through `onConnection`. @default {false}
    */
   readonly symmetrical?: boolean;
   /**
-   * How many messages of 20,000 bytes can be sent to a reader that reads only one, before the writer has to wait.
-   * Credits decide this, or the socket buffers if the transport has no credits. Below 65,536.
+   * How many messages of 20,000 bytes can be sent to a reader that reads only one message, before the writer has to
+   * wait. This depends on the transport's flow-control credits, or on the socket buffers if it has no credits. The
+   * value must be below 65,536.
    *
    * @default {99}
    */
   readonly buffered?: number;
   /** How many calls can run at the same time over one connection and all succeed. @default {10_000} */
   readonly atOnce?: number;
-  /** Why the suite cannot run here, such as a server that is not installed. @default {false: it runs} */
+  /** The reason why the suite cannot run here, such as a server that is not installed. @default {false: the suite runs} */
   readonly skip?: string | false;
 }
 
@@ -76,7 +78,7 @@ export interface Answer {
   readonly stream: ClientStream | undefined;
 }
 
-/** Receives the response to a unary call, and checks that it is called once. */
+/** Receives the response to a unary call, and asserts that it receives only one response or error. */
 export class Sink implements ReplySink {
   readonly answer: Promise<Answer>;
   returned = false;
@@ -93,50 +95,53 @@ export class Sink implements ReplySink {
   }
 
   reply(body: Uint8Array | undefined, trailer: Metadata, stream: ClientStream | undefined): void {
-    this.#once();
+    this.#assertFirstCall();
     this.#resolve({ body, trailer, stream });
   }
 
   fail(error: MuonError): void {
-    this.#once();
+    this.#assertFirstCall();
     this.#reject(error);
   }
 
-  #once(): void {
+  #assertFirstCall(): void {
     assert.equal(this.#called, false, "the sink is called only once");
     assert.equal(this.returned, true, "the sink is called after unary() has returned");
     this.#called = true;
   }
 }
 
-const created: Transport[] = [];
+const openTransports: Transport[] = [];
 
-/** Closes the transports of the tests that are over. Those with a connection to a server keep the process alive. */
+/**
+ * Closes the transports that finished tests have created. A transport with a connection to a server would otherwise
+ * keep the process alive.
+ */
 export async function closeTransports(): Promise<void> {
-  for (const transport of created.splice(0)) {
+  for (const transport of openTransports.splice(0)) {
     await (transport as Partial<AsyncDisposable>)[Symbol.asyncDispose]?.();
   }
 }
 
-/** Returns the transport. If `create` returns a plugin, this creates its transport. */
+/** Creates the transport under test. If `create` returns a plugin, the plugin is instantiated. */
 export async function made(
   create: TransportSuite["create"],
   onConnection: (connection: Connection) => void = () => {},
 ): Promise<Transport> {
   const limits = { maxMessage: MAX_MESSAGE };
-  const given = await create({ limits, onConnection, onLink: onConnection });
-  if (!isConfigured(given)) return given as Transport;
-  const { part } = await createPart(given as ConfiguredPlugin<"transport">, {
+  const transportOrPlugin = await create({ limits, onConnection, onLink: onConnection });
+  if (!isConfigured(transportOrPlugin)) return transportOrPlugin as Transport;
+  const { part } = await createPart(transportOrPlugin as ConfiguredPlugin<"transport">, {
     system: await assembler.system(),
     log: SILENT,
     tls: undefined,
     limits: limitsOf(limits),
   });
-  created.push(part);
+  openTransports.push(part);
   return part;
 }
 
-/** Starts a transport that listens by itself. */
+/** Starts a server with the transport's own `listen` method. */
 export async function listenOn(transport: Transport, accept: CallHandler): Promise<TransportServer> {
   assert.ok(transport.listen !== undefined, "the transport has a method listen()");
   const listener = await transport.listen(accept);
@@ -147,12 +152,15 @@ export async function listenOn(transport: Transport, accept: CallHandler): Promi
   };
 }
 
-/** Returns a function that defines tests. Each test starts a server, dials it, and closes both at the end. */
+/**
+ * Returns a function that defines tests. Each test starts a server, connects to it, and closes both the connection and
+ * the server at the end.
+ */
 export function linkedBy({ create, serve = listenOn }: Pick<TransportSuite, "create" | "serve">) {
   return (
     title: string,
     accept: CallHandler,
-    run: (at: {
+    run: (fixture: {
       readonly connection: Connection;
       readonly back: () => Promise<Connection>;
       readonly server: TransportServer;
@@ -174,8 +182,8 @@ export function linkedBy({ create, serve = listenOn }: Pick<TransportSuite, "cre
   };
 }
 
-/** Creates the header of a request to `Echo.Echo`, with the given changes. */
-export function head(from: Partial<RequestHeader> = {}): RequestHeader {
+/** Creates the header of a request to `Echo.Echo`, with the given fields overridden. */
+export function head(overrides: Partial<RequestHeader> = {}): RequestHeader {
   return {
     service: "echo",
     endpoint: "Echo.Echo",
@@ -183,7 +191,7 @@ export function head(from: Partial<RequestHeader> = {}): RequestHeader {
     contentType: "application/octet-stream",
     timeout: realLimit(120_000),
     idempotent: false,
-    ...from,
+    ...overrides,
   };
 }
 
@@ -192,9 +200,9 @@ export function start(
   connection: Connection,
   sink: Sink,
   body: Uint8Array,
-  from: Partial<RequestHeader> = {},
+  overrides: Partial<RequestHeader> = {},
 ): CallHandle {
-  const handle = connection.unary(head(from), body, sink);
+  const handle = connection.unary(head(overrides), body, sink);
   sink.returned = true;
   return handle;
 }
@@ -203,10 +211,10 @@ export function start(
 export function unary(
   connection: Connection,
   body: Uint8Array,
-  from: Partial<RequestHeader> = {},
+  overrides: Partial<RequestHeader> = {},
 ): Promise<Answer> {
   const sink = new Sink();
-  start(connection, sink, body, from);
+  start(connection, sink, body, overrides);
   return sink.answer;
 }
 
@@ -224,17 +232,17 @@ export async function failure(promise: Promise<unknown>): Promise<MuonError> {
   return value;
 }
 
-/** Creates a message of these bytes. */
+/** Creates a message that consists of these bytes. */
 export function bytes(...values: number[]): Uint8Array {
   return new Uint8Array(values);
 }
 
-/** Reads a number of two bytes, the low one first. */
+/** Reads a 16-bit little-endian number from the start of a message. */
 export function number(body: Uint8Array): number {
   return body[0]! + body[1]! * 256;
 }
 
-/** Waits for the next turn of the event loop. */
+/** Waits for the next tick of the event loop. */
 export function later(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 0));
 }

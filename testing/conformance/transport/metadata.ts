@@ -1,5 +1,5 @@
 /**
- * Tests of the limits of metadata.
+ * Tests of the size limits of metadata.
  *
  * @module
  */
@@ -22,59 +22,60 @@ import {
 } from "./harness.ts";
 
 /**
- * Runs the tests of `testTransport` that send as much metadata as allowed. Transports without streams can run
- * them, too.
- * @param suite Its `name`, `create` and `serve`. `streams`: whether the transport supports streams, by default `true`.
+ * Defines the tests of `testTransport` that send as much metadata as is allowed. Transports without streams can run
+ * these tests, too.
+ * @param suite The `name`, `create` and `serve` of the suite. `streams` says whether the transport supports streams,
+ *   and is `true` by default.
  */
 export function testMetadata(
   { name, create, serve, streams = true }: Pick<TransportSuite, "name" | "create" | "serve"> & {
     readonly streams?: boolean;
   },
 ): void {
-  const linked = linkedBy({ create, serve });
+  const testConnected = linkedBy({ create, serve });
   describe(`metadata, transport ${name}`, () => {
     after(closeTransports);
-    linked("metadata of the maximum size arrives, both ways", answer, async ({ connection }) => {
+    testConnected("metadata of the maximum size arrives, both ways", answer, async ({ connection }) => {
       const { maxMetadata } = LIMITS;
-      const most = [
+      const largestAllowed = [
         { "x-much": "x".repeat(maxMetadata - 6) },
-        // Three bytes per character.
+        // The euro sign takes three bytes in UTF-8.
         { "x-much": "\u20ac".repeat(Math.floor((maxMetadata - 6) / 3)) },
         Object.fromEntries(Array.from({ length: 80 }, (_, i) => [`x-${100 + i}`, "y".repeat(190)])),
       ];
-      for (const entries of most) {
+      for (const entries of largestAllowed) {
         const metadata = Metadata.from(entries);
         const reply = await unary(connection, bytes(1), { endpoint: "Echo.Trail", metadata });
         for (const [key, value] of metadata) assert.equal(reply.trailer.get(key), value, key);
       }
     });
 
-    linked(
+    testConnected(
       "metadata above the limit fails its call before the handler runs",
       answer,
       async ({ connection }) => {
         const { maxMetadata } = LIMITS;
-        const ran = () =>
+        const countHandledCalls = () =>
           unary(connection, bytes(), { endpoint: "Echo.Ran" }).then(({ body }) => number(body!));
-        const before = await ran();
-        const beyond = [
+        const before = await countHandledCalls();
+        const tooLarge = [
           { "x-much": "x".repeat(maxMetadata - 5) },
           { "x-much": "x".repeat(100_000) },
           Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`x-${i}`, "y"])),
         ];
-        for (const entries of beyond) {
+        for (const entries of tooLarge) {
           const metadata = Metadata.from(entries);
           const size = metadata.size > 1 ? `${metadata.size} entries` : `${metadata.byteLength} bytes`;
           const { status, detail, notProcessed } = await failure(unary(connection, bytes(1), { metadata }));
           assert.deepEqual([status, notProcessed], ["resource_exhausted", true]);
           assert.ok(detail.includes(`the metadata has ${size}`), detail);
-          const streamed = await failure(all(connection.open(head({ metadata })).messages));
-          assert.equal(streamed.status, streams ? "resource_exhausted" : "unimplemented");
+          const streamError = await failure(all(connection.open(head({ metadata })).messages));
+          assert.equal(streamError.status, streams ? "resource_exhausted" : "unimplemented");
         }
-        assert.equal(await ran(), before);
-        const answered = await failure(unary(connection, bytes(1), { endpoint: "Echo.TrailTooMuch" }));
-        assert.equal(answered.status, "resource_exhausted");
-        assert.match(answered.detail, /the metadata has 20006 bytes/);
+        assert.equal(await countHandledCalls(), before);
+        const trailerError = await failure(unary(connection, bytes(1), { endpoint: "Echo.TrailTooMuch" }));
+        assert.equal(trailerError.status, "resource_exhausted");
+        assert.match(trailerError.detail, /the metadata has 20006 bytes/);
         assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
       },
     );

@@ -1,5 +1,5 @@
 /**
- * Tests of streams.
+ * Tests of streaming calls.
  *
  * @module
  */
@@ -8,11 +8,11 @@ import assert from "node:assert/strict";
 import { answer } from "./echo.ts";
 import { all, bytes, failure, head, later, linkedBy, number, type TransportSuite, unary } from "./harness.ts";
 
-/** Defines the tests of this file. */
+/** Defines the tests of streaming calls. */
 export function testStreams({ create, serve, buffered }: Required<TransportSuite>): void {
-  const linked = linkedBy({ create, serve });
+  const testConnected = linkedBy({ create, serve });
 
-  linked("a server stream returns each message, then its trailers", answer, async ({ connection }) => {
+  testConnected("a server stream returns each message, then its trailers", answer, async ({ connection }) => {
     const { body, stream } = await unary(connection, bytes(5), { endpoint: "Echo.Count" });
     assert.equal(body, undefined);
     assert.equal(await stream!.streaming, true);
@@ -20,7 +20,7 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
     assert.equal((await stream!.trailer).get("x-count"), "5");
   });
 
-  linked("a client stream returns one response", answer, async ({ connection }) => {
+  testConnected("a client stream returns one response", answer, async ({ connection }) => {
     const call = connection.open(head({ endpoint: "Echo.Sum" }));
     for (let i = 1; i <= 5; i++) await call.send(bytes(i));
     call.end();
@@ -28,64 +28,87 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
     assert.equal(await call.streaming, false);
   });
 
-  linked("a bidirectional stream sends and receives at the same time", answer, async ({ connection }) => {
-    const call = connection.open(head({ endpoint: "Echo.Each" }));
-    const reader = call.messages[Symbol.asyncIterator]();
-    for (let i = 0; i < 5; i++) {
-      await call.send(bytes(i));
-      assert.deepEqual([...(await reader.next()).value!], [i]);
-    }
-    call.end();
-    assert.equal((await reader.next()).done, true);
-  });
+  testConnected(
+    "a bidirectional stream sends and receives at the same time",
+    answer,
+    async ({ connection }) => {
+      const call = connection.open(head({ endpoint: "Echo.Each" }));
+      const reader = call.messages[Symbol.asyncIterator]();
+      for (let i = 0; i < 5; i++) {
+        await call.send(bytes(i));
+        assert.deepEqual([...(await reader.next()).value!], [i]);
+      }
+      call.end();
+      assert.equal((await reader.next()).done, true);
+    },
+  );
 
-  linked("a stream that fails delivers its messages before the error", answer, async ({ connection }) => {
-    const { stream } = await unary(connection, bytes(3), { endpoint: "Echo.CountFail" });
-    const items: number[] = [];
-    const error = await failure((async () => {
-      for await (const item of stream!.messages) items.push(item[0]!);
-    })());
-    assert.deepEqual(items, [0, 1, 2]);
-    assert.equal(error.status, "data_loss");
-    assert.equal((await failure(stream!.trailer)).status, "data_loss");
-  });
+  testConnected(
+    "a stream that fails delivers its messages before the error",
+    answer,
+    async ({ connection }) => {
+      const { stream } = await unary(connection, bytes(3), { endpoint: "Echo.CountFail" });
+      const items: number[] = [];
+      const error = await failure((async () => {
+        for await (const item of stream!.messages) items.push(item[0]!);
+      })());
+      assert.deepEqual(items, [0, 1, 2]);
+      assert.equal(error.status, "data_loss");
+      assert.equal((await failure(stream!.trailer)).status, "data_loss");
+    },
+  );
 
-  linked("a handler that fails ends the client's stream with its error", answer, async ({ connection }) => {
-    const call = connection.open(head({ endpoint: "Echo.Fail" }));
-    assert.equal((await failure(all(call.messages))).status, "failed_precondition");
-    assert.equal((await failure(call.send(bytes(1))!)).status, "failed_precondition");
-  });
+  testConnected(
+    "a handler that fails ends the client's stream with its error",
+    answer,
+    async ({ connection }) => {
+      const call = connection.open(head({ endpoint: "Echo.Fail" }));
+      assert.equal((await failure(all(call.messages))).status, "failed_precondition");
+      assert.equal((await failure(call.send(bytes(1))!)).status, "failed_precondition");
+    },
+  );
 
-  linked("an extra connection serves calls, and its end leaves the first one open", answer, async (at) => {
-    const { connection, transport, server } = at;
-    const extra = await transport.dial(server.node, { extra: { beside: connection, streams: true } });
-    await extra.greeting;
-    const { stream } = await unary(extra, bytes(2), { endpoint: "Echo.Count" });
-    assert.deepEqual(await all(stream!.messages), [[0], [1]]);
-    await extra[Symbol.asyncDispose]();
-    assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
-    assert.equal(connection.load ?? 0, 0, "calls that are over take no room");
-  });
+  testConnected(
+    "an extra connection serves calls, and its end leaves the first one open",
+    answer,
+    async (fixture) => {
+      const { connection, transport, server } = fixture;
+      const extra = await transport.dial(server.node, { extra: { beside: connection, streams: true } });
+      await extra.greeting;
+      const { stream } = await unary(extra, bytes(2), { endpoint: "Echo.Count" });
+      assert.deepEqual(await all(stream!.messages), [[0], [1]]);
+      await extra[Symbol.asyncDispose]();
+      assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
+      assert.equal(connection.load ?? 0, 0, "calls that are over take no room");
+    },
+  );
 
-  linked(
+  testConnected(
     "a slow reader pauses the sender of its stream, and no other call",
     answer,
     async ({ connection }) => {
-      const all = buffered + 1;
-      const { stream } = await unary(connection, bytes(all & 255, all >> 8), { endpoint: "Echo.Flood" });
+      const messageCount = buffered + 1;
+      const { stream } = await unary(connection, bytes(messageCount & 255, messageCount >> 8), {
+        endpoint: "Echo.Flood",
+      });
       const reader = stream!.messages[Symbol.asyncIterator]();
       await reader.next();
       for (let i = 0; i < 20; i++) assert.deepEqual((await unary(connection, bytes(i))).body, bytes(i));
-      const sent = async () => number((await unary(connection, bytes(), { endpoint: "Echo.Flooded" })).body!);
-      let before = -1;
-      for (let now = await sent(); now !== before; now = await sent()) {
-        before = now;
+      const countSent = async () =>
+        number((await unary(connection, bytes(), { endpoint: "Echo.Flooded" })).body!);
+      let previousCount = -1;
+      for (
+        let currentCount = await countSent();
+        currentCount !== previousCount;
+        currentCount = await countSent()
+      ) {
+        previousCount = currentCount;
         await later();
       }
-      assert.ok(before < all, "the sender waits");
-      for (let i = 1; i < all; i++) assert.equal((await reader.next()).value!.length, 20_000);
+      assert.ok(previousCount < messageCount, "the sender waits");
+      for (let i = 1; i < messageCount; i++) assert.equal((await reader.next()).value!.length, 20_000);
       assert.equal((await reader.next()).done, true);
-      assert.equal(await sent(), all);
+      assert.equal(await countSent(), messageCount);
     },
   );
 }
