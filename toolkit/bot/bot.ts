@@ -1,5 +1,6 @@
 /**
- * Runs what a person says to `muon bot`: a command of `muon`, a method of a service, or a command service of Go Micro.
+ * Runs a line that a person sends to `muon bot`. The line names a `muon` command, a method of a service, or a Go Micro
+ * command service.
  *
  * @module
  */
@@ -17,19 +18,19 @@ import { wordsOf } from "./words.ts";
 import { fromBase64, looseText } from "../../runtime/util/bytes.ts";
 
 /** The endpoint of Go Micro's command services. Source: micro/micro 1.0, `bot/proto/bot.proto`. */
-const EXEC = { name: "Command.Exec", request: null, response: null, metadata: {} };
+const EXEC_ENDPOINT = { name: "Command.Exec", request: null, response: null, metadata: {} };
 
 /** Go Micro's default namespace of command services. */
 export const BOT_NAMESPACE = "go.micro.bot";
 
-/** Runs lines of text. */
+/** Runs a line of text as a `muon` command or as a call to a service, with the permissions of a remote user. */
 export class Bot {
-  readonly #guest: Guest;
+  readonly #remoteUser: Guest;
   readonly #prefix: string;
 
   /** @param namespace The service `NAMESPACE.deploy` serves the command `deploy`. */
-  constructor(guest: Guest, namespace: string = BOT_NAMESPACE) {
-    this.#guest = guest;
+  constructor(remoteUser: Guest, namespace: string = BOT_NAMESPACE) {
+    this.#remoteUser = remoteUser;
     this.#prefix = `${namespace}.`;
   }
 
@@ -37,48 +38,71 @@ export class Bot {
   async run(text: string, io: Io): Promise<number> {
     try {
       const words = wordsOf(text);
-      // Errors suggest commands such as `muon list`, which people copy.
+      // Accept a leading `muon`: error messages suggest commands such as `muon list`, and people copy them.
       const [name = "help", ...rest] = words[0] === "muon" ? words.slice(1) : words;
-      const entry = await this.#hidesCommand(words[0], io) ? undefined : findCommand(name);
-      if (entry?.name === "help") await (rest[0] === undefined ? this.#help(io) : showCommand(io, rest[0]));
-      else if (entry?.remote !== true) return await this.#useService([name, ...rest], io);
+      const commandEntry = await this.#isCommandShadowed(words[0], io) ? undefined : findCommand(name);
+      if (commandEntry?.name === "help") {
+        await (rest[0] === undefined ? this.#showHelp(io) : showCommand(io, rest[0]));
+      } else if (commandEntry?.remote !== true) return await this.#callOrDescribeService([name, ...rest], io);
       else if (asksForHelp(rest)) await showCommand(io, name);
-      else return await runAsGuest([name, ...rest], io, this.#guest);
+      else return await runAsGuest([name, ...rest], io, this.#remoteUser);
       return 0;
     } catch (error) {
-      return writeGuestFailure(error, io, this.#guest);
+      return writeGuestFailure(error, io, this.#remoteUser);
     }
   }
 
-  /** A service of the user's with the name `workflows` is older than that command, which `muon workflows` still runs. */
-  async #hidesCommand(word: string | undefined, io: Io): Promise<boolean> {
+  /**
+   * Whether `word` is `workflows` and also names one of the user's services. The service then takes precedence, because
+   * it is older than the built-in command. `muon workflows` still runs the command.
+   */
+  async #isCommandShadowed(word: string | undefined, io: Io): Promise<boolean> {
     return word === "workflows" &&
-      (await this.#services(io)).some(({ name }) => name.split(".").at(-1) === word);
+      (await this.#listServices(io)).some(({ name }) => name.split(".").at(-1) === word);
   }
 
-  /** `orders get id=o1` calls a method of `shop.orders`; `orders` alone describes the service. */
-  async #useService([word = "", ...rest]: readonly string[], io: Io): Promise<number> {
-    const services = await this.#services(io);
-    if (this.#commands(services).includes(word)) return await this.#exec([word, ...rest], io);
-    const names = services.map(({ name }) => name).filter((name) => !name.startsWith(this.#prefix));
-    const found = names.includes(word) ? [word] : names.filter((name) => name.endsWith(`.${word}`));
-    if (found.length === 1) {
-      return await runAsGuest([rest.length === 0 ? "get" : "call", ...found, ...rest], io, this.#guest);
+  /**
+   * Calls or describes the service that the first word names. `orders get id=o1` calls a method of `shop.orders`;
+   * `orders` alone describes the service.
+   */
+  async #callOrDescribeService([word = "", ...rest]: readonly string[], io: Io): Promise<number> {
+    const services = await this.#listServices(io);
+    if (this.#serviceCommandNames(services).includes(word)) {
+      return await this.#runServiceCommand([word, ...rest], io);
     }
-    if (found.length > 1) throw wrongUse(`${word} could be ${found.join(" or ")}`, "write the whole name");
+    const names = services.map(({ name }) => name).filter((name) => !name.startsWith(this.#prefix));
+    const matchingServices = names.includes(word)
+      ? [word]
+      : names.filter((name) => name.endsWith(`.${word}`));
+    if (matchingServices.length === 1) {
+      return await runAsGuest(
+        [rest.length === 0 ? "get" : "call", ...matchingServices, ...rest],
+        io,
+        this.#remoteUser,
+      );
+    }
+    if (matchingServices.length > 1) {
+      throw wrongUse(`${word} could be ${matchingServices.join(" or ")}`, "write the whole name");
+    }
     const commands = COMMANDS.filter(({ remote }) => remote).map(({ name }) => name);
-    const meant = nearest(word, [...commands, ...names, ...names.map((name) => name.split(".").at(-1)!)]);
+    const suggestion = nearest(word, [
+      ...commands,
+      ...names,
+      ...names.map((name) => name.split(".").at(-1)!),
+    ]);
     throw wrongUse(
-      `There is no command or service ${word} here${meant === undefined ? "" : `; did you mean ${meant}?`}`,
+      `There is no command or service ${word} here${
+        suggestion === undefined ? "" : `; did you mean ${suggestion}?`
+      }`,
       "help",
     );
   }
 
-  async #exec(args: readonly string[], io: Io): Promise<number> {
-    allowChange(this.#guest, args[0]!);
-    const mesh = await this.#guest.line.mesh();
+  async #runServiceCommand(args: readonly string[], io: Io): Promise<number> {
+    allowChange(this.#remoteUser, args[0]!);
+    const mesh = await this.#remoteUser.line.mesh();
     const { result, error } = fields(
-      await mesh.call(this.#prefix + args[0], EXEC.name, { args }, { signal: io.signal }),
+      await mesh.call(this.#prefix + args[0], EXEC_ENDPOINT.name, { args }, { signal: io.signal }),
     );
     if (error) throw new CommandError(String(error), { next: "help", status: "unknown" });
     // Go writes bytes as base64 in JSON.
@@ -87,19 +111,19 @@ export class Bot {
     return 0;
   }
 
-  async #help(io: Io): Promise<void> {
-    const { line, exposure, confirm } = this.#guest;
-    const changes = this.#guest.changes || confirm !== undefined;
+  async #showHelp(io: Io): Promise<void> {
+    const { line, exposure, confirm } = this.#remoteUser;
+    const mayChange = this.#remoteUser.changes || confirm !== undefined;
     const rows: (readonly [string, string])[] = [];
     for (const { name, load } of COMMANDS.filter(({ remote }) => remote)) {
       const { default: command } = await load();
-      if (changes || command.changes !== true) rows.push([`${name} ${command.usage}`, command.summary]);
+      if (mayChange || command.changes !== true) rows.push([`${name} ${command.usage}`, command.summary]);
     }
-    const services = await this.#services(io);
+    const services = await this.#listServices(io);
     for (const service of services.filter(({ name }) => !name.startsWith(this.#prefix))) {
       const methods = methodsOf(service.records)
         .filter((method) =>
-          exposure.allows(service, method) && (changes || method.metadata.readOnly === "true")
+          exposure.allows(service, method) && (mayChange || method.metadata.readOnly === "true")
         );
       if (methods.length > 0) {
         rows.push([`${service.name} METHOD [INPUT]`, `Calls ${methods.map(memberOf).join(", ")}`]);
@@ -107,7 +131,7 @@ export class Bot {
     }
     const mesh = await line.mesh();
     rows.push(
-      ...await Promise.all((changes ? this.#commands(services) : []).map(async (name) => {
+      ...await Promise.all((mayChange ? this.#serviceCommandNames(services) : []).map(async (name) => {
         const help = mesh.call(this.#prefix + name, "Command.Help", {}, { signal: io.signal });
         const { usage = name, description = "" } = fields(
           await help.catch(() => ({ description: "(does not respond)" })),
@@ -119,15 +143,15 @@ export class Bot {
     for (const [usage, summary] of rows) io.out(`${clean(`${usage.padEnd(width)}  ${summary}`)}\n`);
   }
 
-  async #services({ signal }: Io): Promise<readonly KnownService[]> {
-    return await allServices(await this.#guest.line.registry(), signal);
+  async #listServices({ signal }: Io): Promise<readonly KnownService[]> {
+    return await allServices(await this.#remoteUser.line.registry(), signal);
   }
 
-  /** Names of the commands that exposed services in the namespace serve. */
-  #commands(services: readonly KnownService[]): readonly string[] {
+  /** Returns the names of the chat commands that the exposed services in the bot's namespace provide. */
+  #serviceCommandNames(services: readonly KnownService[]): readonly string[] {
     return services
       .filter((service) =>
-        service.name.startsWith(this.#prefix) && this.#guest.exposure.allows(service, EXEC)
+        service.name.startsWith(this.#prefix) && this.#remoteUser.exposure.allows(service, EXEC_ENDPOINT)
       )
       .map(({ name }) => name.slice(this.#prefix.length));
   }

@@ -1,5 +1,5 @@
 /**
- * What the inputs for Slack and Discord share: a JSON API with rate limits, and a WebSocket that reconnects.
+ * Code shared by the Slack and Discord adapters: requests to a rate-limited JSON API, and a WebSocket that reconnects.
  *
  * @module
  */
@@ -17,17 +17,20 @@ import type { InputContext } from "./input.ts";
 export type Json = Readonly<Record<string, unknown>>;
 
 /** Timeout of a request, in ms. */
-const TIMEOUT = 10_000;
-/** Attempts of a request that is rate limited. */
-const ATTEMPTS = 4;
-/** Wait before a reconnect, in ms. It doubles while connections are short. */
-const BACKOFF = { first: 1_000, longest: 120_000 } as const;
+const REQUEST_TIMEOUT = 10_000;
+/** The most attempts of a request that is rate limited. */
+const MAX_ATTEMPTS = 4;
+/** The delay before reconnecting, in ms. It doubles after each connection that fails or ends early. */
+const RECONNECT_BACKOFF = { first: 1_000, longest: 120_000 } as const;
 /** A connection that lasted this long, in ms, resets the backoff. */
-const STABLE = 60_000;
+const STABLE_CONNECTION_TIME = 60_000;
 /** Time between pings, in ms. A connection that stays silent for a whole interval is closed. */
-const PING = 30_000;
+const PING_INTERVAL = 30_000;
 
-/** Sends a request: `POST` with a body, else `GET`. After status 429 it waits as `Retry-After` says, and retries. */
+/**
+ * Sends a `POST` request if there is a body, and otherwise a `GET` request. After status 429, waits as long as
+ * `Retry-After` says, and retries.
+ */
 export async function requestJson(
   url: string,
   { headers, body, context: { clock, signal } }: {
@@ -43,28 +46,34 @@ export async function requestJson(
         headers: { ...headers, "content-type": "application/json; charset=utf-8" },
         body: JSON.stringify(body),
       }),
-      signal: AbortSignal.timeout(TIMEOUT),
+      signal: AbortSignal.timeout(REQUEST_TIMEOUT),
     });
     const result = { status: response.status, body: fields(await response.json().catch(() => undefined)) };
-    if (result.status !== 429 || attempt === ATTEMPTS) return result;
+    if (result.status !== 429 || attempt === MAX_ATTEMPTS) return result;
     const wait = (Number(response.headers.get("retry-after")) || 1) * 1_000;
-    // An earlier retry would count against the bot, too.
-    if (wait > BACKOFF.longest) return result;
+    // Do not retry if the server asks for a very long wait. Retrying sooner would also count against the bot's rate
+    // limit.
+    if (wait > RECONNECT_BACKOFF.longest) return result;
     await sleep(clock, wait, { signal });
   }
 }
 
 /**
- * Returns the messages of one connection after the other, until the bot stops.
+ * Yields the messages of a connection, and reconnects whenever the connection ends, until the bot stops.
  *
- * @param connect Returns the messages of one connection.
- * @throws {CommandError} If `connect` does. All other errors are logged and retried.
+ * @param connect Opens one connection, and yields its messages.
+ * @throws {CommandError} If `connect` throws a `CommandError`. Any other error is logged, and the connection is
+ *   retried.
  */
 export async function* reconnecting<M>(
   connect: () => AsyncIterable<M>,
   { clock, signal, log }: InputContext,
 ): AsyncGenerator<M> {
-  for (let wait = 0; !signal.aborted; wait = Math.min(2 * wait || BACKOFF.first, BACKOFF.longest)) {
+  for (
+    let wait = 0;
+    !signal.aborted;
+    wait = Math.min(2 * wait || RECONNECT_BACKOFF.first, RECONNECT_BACKOFF.longest)
+  ) {
     const started = clock.now();
     try {
       yield* connect();
@@ -72,16 +81,19 @@ export async function* reconnecting<M>(
       if (error instanceof CommandError) throw error;
       if (!signal.aborted) log(`${networkReason(error)}; will connect again`);
     }
-    if (clock.now() - started >= STABLE) wait = 0;
+    if (clock.now() - started >= STABLE_CONNECTION_TIME) wait = 0;
     if (wait > 0) await sleep(clock, wait, { signal }).catch(() => {});
   }
 }
 
-/** A WebSocket of JSON objects. Disposing it drops the connection without a close frame, so a session can be resumed. */
+/**
+ * A WebSocket that sends and receives JSON objects. Disposing it drops the connection without a close frame, so that
+ * the chat session can be resumed.
+ */
 export class JsonSocket implements Disposable {
-  /** The objects that arrive. They end when the socket is closed. */
+  /** The objects that the server sends. The iteration ends when the socket is closed. */
   readonly received: PushIterator<Json>;
-  /** The code with which the server closed it. */
+  /** The close code with which the server closed the socket. */
   closeCode: number | undefined;
   readonly #socket: WebSocket;
   readonly #closed = new AbortController();
@@ -89,28 +101,28 @@ export class JsonSocket implements Disposable {
 
   constructor(url: string, context: InputContext) {
     this.#context = context;
-    // The standard WebSocket cannot send pings.
+    // Use the `ws` package, because the standard WebSocket cannot send pings.
     const socket = this.#socket = new WebSocket(url, { maxPayload: LIMITS.maxMessage });
     const received = this.received = new PushIterator<Json>({ signal: context.signal });
-    let alive = false;
-    socket.on("pong", () => alive = true);
+    let isAlive = false;
+    socket.on("pong", () => isAlive = true);
     socket.on("message", (data) => {
-      alive = true;
+      isAlive = true;
       try {
         received.push(fields(JSON.parse(String(data))));
       } catch {
         received.end(new Error("the server sent a message that is not JSON"));
       }
     });
-    // The text of an error may contain the URL, which has a secret.
+    // Replace the original error, because its message may contain the URL, which holds a secret.
     socket.on("error", () => received.end(new Error("the connection failed")));
     socket.on("close", (code) => {
       this.closeCode = code;
       received.end();
     });
-    this.every(PING, () => {
-      if (!alive) throw new Error("the server does not respond");
-      alive = false;
+    this.every(PING_INTERVAL, () => {
+      if (!isAlive) throw new Error("the server does not respond");
+      isAlive = false;
       socket.ping();
     });
   }
@@ -120,7 +132,10 @@ export class JsonSocket implements Disposable {
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(JSON.stringify(value));
   }
 
-  /** Calls a function at an interval, in ms, until the socket is disposed. If it throws, `received` throws. */
+  /**
+   * Calls `action` every `interval` ms until the socket is disposed. If `action` throws, iterating over `received`
+   * throws that error.
+   */
   every(interval: number, action: () => void): void {
     const repeat = async () => {
       for (;;) {
@@ -138,7 +153,10 @@ export class JsonSocket implements Disposable {
   }
 }
 
-/** Puts a text into a Markdown code block that the text cannot end. */
+/**
+ * Wraps a text in a Markdown code block. Triple backticks in the text are replaced, so that they cannot close the
+ * block.
+ */
 export function codeBlock(text: string): string {
   return "```\n" + text.replaceAll("```", "'''") + "\n```";
 }

@@ -8,15 +8,15 @@ import type { Clock } from "../../plugin.ts";
 
 /** A message that is addressed to the bot. */
 export interface Message {
-  /** Id of its author, as `--bot_allow` lists it. It must be one that people cannot choose themselves. */
+  /** The ID of the author, as `--bot_allow` lists it. It must be an ID that users cannot choose themselves. */
   readonly user: string;
-  /** Its plain text, without the mention of the bot. */
+  /** The plain text of the message, without the mention of the bot. */
   readonly text: string;
 }
 
-/** A chat system. */
+/** An adapter for a chat system: it receives messages and sends replies. */
 export interface Input<M extends Message = Message> {
-  /** Its name: `slack`. */
+  /** The name of the chat system, such as `slack`. */
   readonly name: string;
   /** Connects, and returns messages until the context's signal is aborted. Throws if a retry would not help. */
   messages(): AsyncIterable<M>;
@@ -24,12 +24,12 @@ export interface Input<M extends Message = Message> {
   reply(to: M, text: string): Promise<void>;
 }
 
-/** What an input is created with. */
+/** The dependencies with which a chat adapter ({@link Input}) is created. */
 export interface InputContext {
   /** Aborted when the bot stops. */
   readonly signal: AbortSignal;
   /** Clock for heartbeats and retries. */
   readonly clock: Clock;
-  /** Writes a line for the operator. */
+  /** Writes a line to the operator's log. */
   log(text: string): void;
 }

@@ -14,7 +14,8 @@ import { linesOf } from "../cli/input.ts";
 import type { Bot } from "./bot.ts";
 
 /**
- * Runs the lines of stdin one after the other, until its end or `exit`. On a terminal, Ctrl-C ends the current command.
+ * Runs each line of stdin as a command, in order, until stdin ends or a line says `exit`. On a terminal, Ctrl-C cancels
+ * the current command.
  *
  * @returns 0 on a terminal. For a script, the highest exit code of its lines.
  */
@@ -24,27 +25,27 @@ export async function runShell(
 ): Promise<number> {
   const stdin = io.input();
   const isInteractive = io.terminal && "isTTY" in stdin && stdin.isTTY === true;
-  let current: AbortController | undefined;
-  const lines = isInteractive ? prompted(line, () => current) : linesOf(stdin);
+  let currentCommand: AbortController | undefined;
+  const lines = isInteractive ? promptForLines(line, () => currentCommand) : linesOf(stdin);
   if (isInteractive) io.out("Type help for the commands. Tab completes, Ctrl-D ends.\n");
   const input = () => {
     throw wrongUse("The shell reads its commands from stdin", "write the input after the method");
   };
-  let worst = 0;
+  let highestExitCode = 0;
   for await (const text of iterateUntil(lines, io.signal)) {
     if (/^\s*(?:exit|quit)\s*$/.test(text)) break;
     if (/^\s*(?:#|$)/.test(text)) continue;
-    current = new AbortController();
-    const signal = AbortSignal.any([io.signal, current.signal]);
-    worst = Math.max(worst, await bot.run(text, { ...io, signal, input }));
-    current = undefined;
+    currentCommand = new AbortController();
+    const signal = AbortSignal.any([io.signal, currentCommand.signal]);
+    highestExitCode = Math.max(highestExitCode, await bot.run(text, { ...io, signal, input }));
+    currentCommand = undefined;
   }
-  return isInteractive ? 0 : worst;
+  return isInteractive ? 0 : highestExitCode;
 }
 
-async function* prompted(
-  line: CommandLine,
-  running: () => AbortController | undefined,
+async function* promptForLines(
+  commandLine: CommandLine,
+  runningCommand: () => AbortController | undefined,
 ): AsyncGenerator<string> {
   const readline = createInterface({
     input: process.stdin,
@@ -52,15 +53,15 @@ async function* prompted(
     prompt: "muon> ",
     completer(text: string, done: (error: null, result: [string[], string]) => void) {
       const words = text.trimStart().split(/\s+/);
-      void candidates(line, words).catch(() => []).then((found) =>
+      void candidates(commandLine, words).catch(() => []).then((found) =>
         done(null, [found.map((word) => `${word.split("\t", 1)[0]} `), words.at(-1)!])
       );
     },
   });
-  let closed = false;
-  readline.on("close", () => closed = true);
+  let isClosed = false;
+  readline.on("close", () => isClosed = true);
   readline.on("SIGINT", () => {
-    if (running() !== undefined) running()!.abort(new Error("interrupted"));
+    if (runningCommand() !== undefined) runningCommand()!.abort(new Error("interrupted"));
     else if (readline.line === "") readline.close();
     else readline.write(null, { ctrl: true, name: "u" });
   });
@@ -68,7 +69,7 @@ async function* prompted(
     readline.prompt();
     for await (const text of readline) {
       yield text;
-      if (!closed) readline.prompt();
+      if (!isClosed) readline.prompt();
     }
   } finally {
     readline.close();

@@ -1,5 +1,5 @@
 /**
- * Slack, in Socket Mode: the bot connects to Slack, and needs no public address.
+ * The bot's adapter for Slack. It uses Socket Mode: the bot connects to Slack, and so needs no public address.
  * Protocol: {@link https://docs.slack.dev/apis/events-api/using-socket-mode | Socket Mode}.
  *
  * @module
@@ -22,50 +22,58 @@ export interface SlackOptions {
 
 /** A message in Slack. */
 export interface SlackMessage extends Message {
-  /** Its channel. */
+  /** The ID of the channel that the message was sent in. */
   readonly channel: string;
   /** The thread for the reply; `undefined` for a direct message outside of a thread. */
   readonly thread: string | undefined;
 }
 
 /** Errors that mean that a token is wrong. */
-const REFUSED =
+const TOKEN_ERRORS =
   /^(?:invalid_auth|not_authed|account_inactive|token_\w+|not_allowed_token_type|missing_scope)$/;
-/** How many messages are remembered. Slack sends one again if its acknowledgement was lost. */
-const REMEMBERED = 1_000;
+/**
+ * The most messages that are remembered to detect duplicates. Slack sends a message again if its acknowledgement was
+ * lost.
+ */
+const MAX_SEEN_MESSAGES = 1_000;
 
-/** Creates the input. It receives direct messages, and messages that begin with a mention of the bot. */
+/** Creates the chat adapter for Slack. It receives direct messages, and messages that begin with a mention of the bot. */
 export function slack({ token, appToken, url }: SlackOptions, context: InputContext): Input<SlackMessage> {
-  const seen = new Set<string>();
+  const seenMessages = new Set<string>();
 
-  async function call(method: string, body: Json = {}): Promise<Json> {
-    const isApp = method.startsWith("apps.");
-    const headers = { authorization: `Bearer ${isApp ? appToken : token}` };
+  async function callApi(method: string, body: Json = {}): Promise<Json> {
+    const needsAppToken = method.startsWith("apps.");
+    const headers = { authorization: `Bearer ${needsAppToken ? appToken : token}` };
     const response = await requestJson(`${url}/${method}`, { headers, body, context });
     if (response.body.ok === true) return response.body;
     const error = String(response.body.error ?? `HTTP ${response.status}`);
-    if (!REFUSED.test(error)) throw new Error(`${method} failed: ${error}`);
-    throw new CommandError(`Slack refuses ${isApp ? "--slack_app_token" : "--slack_token"}: ${error}`, {
-      next: isApp
-        ? "use an app-level token (xapp-…) with connections:write"
-        : "use a bot token (xoxb-…) with chat:write",
-      status: "unauthenticated",
-    });
+    if (!TOKEN_ERRORS.test(error)) throw new Error(`${method} failed: ${error}`);
+    throw new CommandError(
+      `Slack refuses ${needsAppToken ? "--slack_app_token" : "--slack_token"}: ${error}`,
+      {
+        next: needsAppToken
+          ? "use an app-level token (xapp-…) with connections:write"
+          : "use a bot token (xoxb-…) with chat:write",
+        status: "unauthenticated",
+      },
+    );
   }
 
   async function* connect(): AsyncGenerator<SlackMessage> {
-    const { user_id: self, user: name } = await call("auth.test");
-    using socket = new JsonSocket(String((await call("apps.connections.open")).url), context);
+    const { user_id: botUserId, user: name } = await callApi("auth.test");
+    using socket = new JsonSocket(String((await callApi("apps.connections.open")).url), context);
     for await (const { type, envelope_id, payload } of socket.received) {
       if (envelope_id !== undefined) socket.send({ envelope_id });
       if (type === "hello") context.log(`connected as ${name}`);
       if (type === "disconnect") return;
       if (type !== "events_api") continue;
       const event = fields(fields(payload).event);
-      const message = messageOf(event, String(self));
+      const message = messageOf(event, String(botUserId));
       const key = `${event.channel} ${event.ts}`;
-      if (message === undefined || seen.has(key)) continue;
-      if (seen.add(key).size > REMEMBERED) seen.delete(seen.values().next().value!);
+      if (message === undefined || seenMessages.has(key)) continue;
+      if (seenMessages.add(key).size > MAX_SEEN_MESSAGES) {
+        seenMessages.delete(seenMessages.values().next().value!);
+      }
       yield message;
     }
   }
@@ -74,9 +82,9 @@ export function slack({ token, appToken, url }: SlackOptions, context: InputCont
     name: "slack",
     messages: () => reconnecting(connect, context),
     async reply({ channel, thread }, text) {
-      // Unescaped, the text <!channel> from a service would notify everyone.
+      // Escape Slack's markup. Otherwise `<!channel>` in a service's output would notify everyone.
       const escaped = text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
-      await call("chat.postMessage", {
+      await callApi("chat.postMessage", {
         channel,
         thread_ts: thread,
         text: codeBlock(escaped),
@@ -86,14 +94,14 @@ export function slack({ token, appToken, url }: SlackOptions, context: InputCont
   };
 }
 
-function messageOf(event: Json, self: string): SlackMessage | undefined {
+function messageOf(event: Json, botUserId: string): SlackMessage | undefined {
   const { type, user, text, channel, channel_type, ts, thread_ts, bot_id, subtype, edited } = event;
   if (typeof user !== "string" || typeof text !== "string" || (bot_id ?? subtype ?? edited) !== undefined) {
     return undefined;
   }
   const isDirect = type === "message" && channel_type === "im";
   const [mention = "", mentioned] = /^\s*<@(\w+)(?:\|[^>]*)?>:?/.exec(text) ?? [];
-  if (!isDirect && !(type === "app_mention" && mentioned === self)) return undefined;
+  if (!isDirect && !(type === "app_mention" && mentioned === botUserId)) return undefined;
   const thread = thread_ts ?? (isDirect ? undefined : ts);
   return {
     user,
@@ -103,7 +111,10 @@ function messageOf(event: Json, self: string): SlackMessage | undefined {
   };
 }
 
-/** Returns what the user typed. Slack makes links of names such as `shop.store`, and of mail addresses. */
+/**
+ * Removes Slack's markup, to get the text that the user typed. Slack turns names such as `shop.store`, and email
+ * addresses, into links.
+ */
 function plainText(text: string): string {
   return text
     .replaceAll(/<(?:[^<>|]*\|)?([^<>|]*)>/g, "$1")

@@ -1,5 +1,5 @@
 /**
- * Splits a line into words, as people type it in a chat.
+ * Splits a command line that was typed in a chat into words.
  *
  * @module
  */
@@ -7,7 +7,8 @@
 import { wrongUse } from "../cli/command.ts";
 
 /**
- * Splits a line at spaces. Quotes at the start of a word or a value group words. JSON needs no quotes.
+ * Splits a line at spaces. A quoted text stays one word if the quote begins the word or follows `key=`. A JSON value
+ * stays one word without quotes.
  *
  * @throws {CommandError} If a quote or a bracket is not closed.
  *
@@ -25,7 +26,11 @@ export function wordsOf(line: string): readonly string[] {
     const first = value.charAt(0);
     const isJson = first === "{" || first === "[" || first === '"' && key.endsWith(":=");
     const isQuoted = !isJson && (first === '"' || first === "'");
-    const end = isJson ? jsonEnd(value) : isQuoted ? value.indexOf(first, 1) + 1 : value.search(/\s|$/);
+    const end = isJson
+      ? leadingJsonLength(value)
+      : isQuoted
+      ? value.indexOf(first, 1) + 1
+      : value.search(/\s|$/);
     if (end === 0 && (isJson || isQuoted)) throw wrongUse(`A ${first} is not closed`, "help call");
     words.push(key + (isQuoted ? value.slice(1, end - 1) : value.slice(0, end)));
     rest = value.slice(end).trimStart();
@@ -33,8 +38,8 @@ export function wordsOf(line: string): readonly string[] {
   return words;
 }
 
-/** Length of the object, array or string at the start of a text; 0 if it is not closed. */
-function jsonEnd(text: string): number {
+/** Returns the length of the JSON object, array or string at the start of a text, or 0 if it is not closed. */
+function leadingJsonLength(text: string): number {
   let depth = 0;
   for (const { 0: token, index } of text.matchAll(/"(?:[^"\\]|\\.)*"|["[\]{}]/g)) {
     if (token === '"') break;

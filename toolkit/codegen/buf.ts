@@ -19,7 +19,8 @@ export type Tool = "buf" | "protoc-gen-es";
 export const FOUND_PROBLEMS = 100;
 
 /**
- * Returns the script of a tool. Looks in the current project first, then beside muon.
+ * Returns the path of a tool's script. Searches the packages of the current project first, and then those installed
+ * with muon.
  *
  * @throws {CommandError} If it is not installed.
  */
@@ -28,7 +29,7 @@ export function findTool(name: Tool): string {
     try {
       return join(dirname(createRequire(from).resolve(`@bufbuild/${name}/package.json`)), "bin", name);
     } catch {
-      // Not installed there.
+      // The package is not installed in this location. Try the next.
     }
   }
   throw new CommandError(`The package @bufbuild/${name} is not installed`, {
@@ -36,10 +37,11 @@ export function findTool(name: Tool): string {
   });
 }
 
-/** Returns the command that runs a tool on this runtime. The machine may have no Node. */
+/** Returns the command that runs a tool with the current JavaScript runtime, because the machine may not have Node. */
 export function commandOf(name: Tool): [string, ...string[]] {
   const script = findTool(name);
-  // The scripts are JavaScript, although their names have no extension.
+  // Choose the runtime's arguments as for a `.js` file. The scripts are JavaScript, although their names have no
+  // extension.
   return [process.execPath, ...argumentsFor(`${script}.js`), script];
 }
 
@@ -47,17 +49,17 @@ export function commandOf(name: Tool): [string, ...string[]] {
  * Runs buf.
  *
  * @param options `next`: what the user can do if it fails. `allow`: an exit code that is not a failure.
- * @returns What it printed to stdout.
+ * @returns What buf printed to stdout.
  * @throws {CommandError} If buf is not installed or fails. The message has buf's output.
  */
 export function buf(
   args: readonly string[],
   { signal, next, allow }: { readonly signal: AbortSignal; readonly next: string; readonly allow?: number },
 ): Promise<string> {
-  const [program, ...before] = commandOf("buf");
+  const [program, ...leadingArgs] = commandOf("buf");
   const options = { env: { ...process.env, ...RUNTIME_VARIABLES }, signal, maxBuffer: Infinity };
   return new Promise((resolve, reject) => {
-    execFile(program, [...before, ...args], options, (error, stdout, stderr) => {
+    execFile(program, [...leadingArgs, ...args], options, (error, stdout, stderr) => {
       if (signal.aborted) reject(signal.reason);
       else if (error === null || (allow !== undefined && error.code === allow)) resolve(stdout);
       else {reject(

@@ -12,11 +12,11 @@ import { findTool } from "./buf.ts";
 
 /** The packages that the plugin needs. */
 export interface Packages {
-  /** `@bufbuild/protoplugin`. */
+  /** The module `@bufbuild/protoplugin`. */
   readonly protoplugin: typeof import("@bufbuild/protoplugin");
-  /** `@bufbuild/protobuf`. */
+  /** The module `@bufbuild/protobuf`. */
   readonly protobuf: typeof import("@bufbuild/protobuf");
-  /** `@bufbuild/protobuf/wkt`. */
+  /** The module `@bufbuild/protobuf/wkt`, with protobuf's well-known types. */
   readonly wkt: typeof import("@bufbuild/protobuf/wkt");
 }
 
@@ -70,7 +70,10 @@ function generate(schema: Schema, target: "ts" | "js" | "dts"): void {
   }
 }
 
-/** `Shop` becomes `ShopService`. `ShopService` keeps its name, unless the file also has `Shop`. */
+/**
+ * Returns the name under which a service is exported. `Shop` becomes `ShopService`. `ShopService` keeps its name,
+ * unless the file also has a service `Shop`.
+ */
 function exportName({ name, file }: DescService): string {
   const isTaken = file.services.some((other) => `${other.name}Service` === name);
   return /.Service$/.test(name) && !isTaken ? name : `${name}Service`;

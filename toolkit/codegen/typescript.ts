@@ -10,17 +10,17 @@ import { clean } from "../cli/view/style.ts";
 import { choicesOf, isObject, isVoid, type Schema, targetOf } from "../../web/openapi/json_schema.ts";
 import { schemaOf } from "../../web/routing/value_schema.ts";
 
-/** A service, and the schemas that its nodes have. */
+/** A service's registry record, and the schemas that its nodes report. */
 export interface ServiceTypes extends Pick<ServiceRecord, "name" | "version" | "endpoints"> {
-  /** The schemas; `null`: only the record describes the service, as for Go Micro's. */
+  /** The schemas of the endpoints. `null` if only the registry record describes the service, as with Go Micro services. */
   readonly describe: { readonly endpoints: readonly EndpointDescription[] } | null;
 }
 
-/** Longest object type on one line, in characters. */
-const LINE = 90;
+/** The longest object type that is written on one line, in characters. */
+const MAX_INLINE_TYPE_LENGTH = 90;
 const IDENTIFIER = /^[A-Za-z_$][\w$]*$/;
-/** Values of `x-type`. */
-const NATIVE = ["Date", "bigint", "Uint8Array"];
+/** The values of the schema keyword `x-type` that name a built-in JavaScript type. */
+const NATIVE_TYPES = ["Date", "bigint", "Uint8Array"];
 
 /**
  * Returns the name of a service's interface.
@@ -36,7 +36,8 @@ export function interfaceName(service: string): string {
 }
 
 /**
- * Writes a file with an interface for each service. `mesh.client<ShopOrders>("shop.orders")` has its methods.
+ * Returns the text of a TypeScript file with an interface for each service. A caller uses such an interface as in
+ * `mesh.client<ShopOrders>("shop.orders")`.
  *
  * @example
  * ```ts
@@ -44,23 +45,28 @@ export function interfaceName(service: string): string {
  * ```
  */
 export function typesFile(services: readonly ServiceTypes[]): string {
-  const names = new Names();
+  const names = new TypeNameAllocator();
   const interfaces = services.map((service) => ({ service, name: names.take(interfaceName(service.name)) }));
   const usage = interfaces.slice(0, 1).map(({ service, name }) =>
     `//   mesh.client<${name}>(${jsonLine(service.name)})\n`
   );
-  const parts = interfaces.map(({ service, name }) => interfaceText(service, new Types(name, names)));
+  const parts = interfaces.map(({ service, name }) =>
+    interfaceText(service, new SchemaTypeWriter(name, names))
+  );
   return `// Types of services, written by muon types.\n${usage.join("")}\n${parts.join("\n")}`;
 }
 
-function interfaceText({ name, version, endpoints, describe }: ServiceTypes, types: Types): string {
+function interfaceText(
+  { name, version, endpoints, describe }: ServiceTypes,
+  types: SchemaTypeWriter,
+): string {
   const methods = endpoints.filter(({ metadata }) => metadata.subscriber !== "true").map((endpoint) =>
     methodText(endpoint, {
-      described: describe?.endpoints.find((one) => one.name === endpoint.name),
+      described: describe?.endpoints.find((candidate) => candidate.name === endpoint.name),
       types,
     })
   );
-  return `/** ${comment(`${name} ${version}`)} */\nexport interface ${types.prefix} {\n${
+  return `/** ${sanitizeComment(`${name} ${version}`)} */\nexport interface ${types.prefix} {\n${
     methods.join("")
   }}\n` +
     types.named.map(([type, text]) => `\nexport type ${type} = ${text};\n`).join("");
@@ -68,42 +74,46 @@ function interfaceText({ name, version, endpoints, describe }: ServiceTypes, typ
 
 function methodText(
   { name, request, response, metadata }: EndpointRecord,
-  { described, types }: { readonly described: EndpointDescription | undefined; readonly types: Types },
+  { described: description, types }: {
+    readonly described: EndpointDescription | undefined;
+    readonly types: SchemaTypeWriter;
+  },
 ): string {
   const member = metadata.member ?? name;
-  const kind = described?.kind ?? metadata.kind;
-  const takesNothing = described === undefined ? request === null : isVoid(described, "input");
-  const returnsNothing = described === undefined ? response === null : isVoid(described, "output");
-  const input = types.write(described?.input ?? schemaOf(request), `${member}Input`);
-  // Without a schema, a method may return anything. Unlike `unknown`, `any` fits where a caller expects `void`.
-  const output = described?.output === null
+  const kind = description?.kind ?? metadata.kind;
+  const takesNothing = description === undefined ? request === null : isVoid(description, "input");
+  const returnsNothing = description === undefined ? response === null : isVoid(description, "output");
+  const input = types.write(description?.input ?? schemaOf(request), `${member}Input`);
+  // Without an output schema, a method may return anything. Use `any`, because `unknown` is not assignable where a
+  // caller expects `void`.
+  const output = description?.output === null
     ? "any"
     : returnsNothing
     ? "void"
-    : types.write(described?.output ?? schemaOf(response), `${member}Output`) +
-      (described?.outputOptional === true ? " | undefined" : "");
+    : types.write(description?.output ?? schemaOf(response), `${member}Output`) +
+      (description?.outputOptional === true ? " | undefined" : "");
   const isStream = kind === "server" || kind === "bidi" || kind === undefined && metadata.stream === "true";
   const parameter = kind === "client" || kind === "bidi"
     ? `input: ${types.names.global("AsyncIterable")}<${input}>`
     : takesNothing
     ? ""
-    : `input${described?.inputOptional === true ? "?" : ""}: ${input}`;
-  const errors = Object.entries(described?.errors ?? {}).map(([type, { data }]) =>
-    `${key(type)}: ${data === null ? "undefined" : types.write(data, `${member}${pascalCase(type)}`)}`
+    : `input${description?.inputOptional === true ? "?" : ""}: ${input}`;
+  const errors = Object.entries(description?.errors ?? {}).map(([type, { data }]) =>
+    `${memberKey(type)}: ${data === null ? "undefined" : types.write(data, `${member}${pascalCase(type)}`)}`
   );
-  // The form of `Throws`, which the file cannot import.
+  // Declare the errors in the same shape as the type `Throws`, which the generated file cannot import.
   const parameters = errors.length === 0
     ? parameter
     : `${parameter || "input?: void"}, ctx?: { "~declares"?: ${membersText(errors, "  ")} }`;
-  const text = described?.description;
-  return (text === undefined ? "" : `  /** ${comment(text)} */\n`) +
-    `  ${key(member)}(${parameters}): ${
+  const text = description?.description;
+  return (text === undefined ? "" : `  /** ${sanitizeComment(text)} */\n`) +
+    `  ${memberKey(member)}(${parameters}): ${
       types.names.global(isStream ? "AsyncIterable" : "Promise")
     }<${output}>;\n`;
 }
 
-/** The names of the types in one file. */
-class Names {
+/** Allocates unique names to the types of one generated file. */
+class TypeNameAllocator {
   readonly #taken = new Set<string>();
 
   /** Returns a name that no other type has. */
@@ -114,89 +124,101 @@ class Names {
     return name;
   }
 
-  /** Refers to a type of the language, which a service named `date` or `record` hides. */
+  /**
+   * Returns a reference to a built-in type. Adds `globalThis.` if a generated type shadows it, as for a service named
+   * `date` or `record`.
+   */
   global(name: string): string {
     return this.#taken.has(name) ? `globalThis.${name}` : name;
   }
 }
 
-/** Writes the schemas of a service as types. What a schema refers to gets a name. */
-class Types {
-  /** Named types, with their text. */
+/** Converts the JSON schemas of one service to TypeScript types. Each target of a `$ref` becomes a named type. */
+class SchemaTypeWriter {
+  /** The named types so far, as pairs of name and source text. */
   readonly named: [string, string][] = [];
   readonly prefix: string;
-  readonly names: Names;
+  readonly names: TypeNameAllocator;
 
-  constructor(prefix: string, names: Names) {
+  constructor(prefix: string, names: TypeNameAllocator) {
     this.prefix = prefix;
     this.names = names;
   }
 
-  /** Returns the type of a schema. `name` begins the names of the types that it refers to. */
+  /**
+   * Returns the TypeScript type for a schema. `name` is used as a prefix in the names of the types that the schema
+   * refers to.
+   */
   write(schema: Schema, name: string): string {
     const { names } = this;
-    const known = new Map<string, string>();
+    const namesByReference = new Map<string, string>();
     const resolve = (reference: string): string => {
-      if (!known.has(reference)) {
+      if (!namesByReference.has(reference)) {
         const last = reference === "#" ? "" : pascalCase(reference.slice(reference.lastIndexOf("/") + 1));
         const entry: [string, string] = [names.take(`${this.prefix}${pascalCase(name)}${last}`), "unknown"];
-        known.set(reference, entry[0]);
+        namesByReference.set(reference, entry[0]);
         this.named.push(entry);
         entry[1] = typeOf(targetOf(reference, schema), { indent: "", names, resolve }).text;
       }
-      return known.get(reference)!;
+      return namesByReference.get(reference)!;
     };
     const { text } = typeOf(schema, { indent: "  ", names, resolve });
-    return known.get("#") ?? text;
+    return namesByReference.get("#") ?? text;
   }
 }
 
-interface Within {
+interface TypeContext {
   readonly indent: string;
-  readonly names: Names;
+  readonly names: TypeNameAllocator;
   resolve(reference: string): string;
 }
 
 /** The text of a type, and its outermost operator. */
-interface Type {
+interface TypeText {
   readonly text: string;
   readonly operator?: "|" | "&";
 }
 
-function typeOf(schema: unknown, within: Within): Type {
+function typeOf(schema: unknown, context: TypeContext): TypeText {
   if (schema === false) return { text: "never" };
   if (!isObject(schema)) return { text: "unknown" };
   if (isObject(schema.not) && Object.keys(schema.not).length === 0) return { text: "never" };
-  const inner = (part: unknown) => typeOf(part, within);
+  const typeOfPart = (part: unknown) => typeOf(part, context);
   const choices = choicesOf(schema);
-  // A value fits all keywords of a schema.
+  // A value must satisfy every keyword of a schema, so the type is the intersection of these parts.
   const parts = [
-    ...typeof schema.$ref === "string" ? [{ text: within.resolve(schema.$ref) }] : [],
-    ownType(schema, within),
-    ...choices === undefined ? [] : [joined(choices.map(inner), "|")],
-    ...Array.isArray(schema.allOf) ? schema.allOf.map(inner) : [],
+    ...typeof schema.$ref === "string" ? [{ text: context.resolve(schema.$ref) }] : [],
+    baseTypeOf(schema, context),
+    ...choices === undefined ? [] : [joinTypes(choices.map(typeOfPart), "|")],
+    ...Array.isArray(schema.allOf) ? schema.allOf.map(typeOfPart) : [],
   ];
-  return joined(parts.filter(({ text }) => text !== "unknown"), "&");
+  return joinTypes(parts.filter(({ text }) => text !== "unknown"), "&");
 }
 
-function joined(types: readonly Type[], operator: "|" | "&"): Type {
+function joinTypes(types: readonly TypeText[], operator: "|" | "&"): TypeText {
   const distinct = [...new Map(types.map((type) => [type.text, type])).values()];
   if (distinct.length <= 1) return distinct[0] ?? { text: operator === "|" ? "never" : "unknown" };
-  const texts = distinct.map((type) => operator === "&" && type.operator === "|" ? operand(type) : type.text);
+  const texts = distinct.map((type) =>
+    operator === "&" && type.operator === "|" ? asOperand(type) : type.text
+  );
   return { text: texts.join(` ${operator} `), operator };
 }
 
-function operand({ text, operator }: Type): string {
+function asOperand({ text, operator }: TypeText): string {
   return operator === undefined ? text : `(${text})`;
 }
 
 /** Returns the type that a schema has without its references, unions and intersections. */
-function ownType(schema: Schema, within: Within): Type {
+function baseTypeOf(schema: Schema, context: TypeContext): TypeText {
   const values = "const" in schema ? [schema.const] : schema.enum;
-  if (Array.isArray(values)) return joined(values.map((value) => ({ text: jsonLine(value) })), "|");
+  if (Array.isArray(values)) return joinTypes(values.map((value) => ({ text: jsonLine(value) })), "|");
   const { type, "x-type": native } = schema;
-  if (Array.isArray(type)) return joined(type.map((type) => ownType({ ...schema, type }, within)), "|");
-  if (typeof native === "string" && NATIVE.includes(native)) return { text: within.names.global(native) };
+  if (Array.isArray(type)) {
+    return joinTypes(type.map((type) => baseTypeOf({ ...schema, type }, context)), "|");
+  }
+  if (typeof native === "string" && NATIVE_TYPES.includes(native)) {
+    return { text: context.names.global(native) };
+  }
   switch (type) {
     case "integer":
     case "number":
@@ -206,53 +228,53 @@ function ownType(schema: Schema, within: Within): Type {
     case "null":
       return { text: type };
     case "array":
-      return { text: listText(schema, within) };
+      return { text: arrayTypeText(schema, context) };
     default:
       return type === "object" || isObject(schema.properties)
-        ? objectType(schema, within)
+        ? objectType(schema, context)
         : { text: "unknown" };
   }
 }
 
-function listText({ prefixItems, items, minItems }: Schema, within: Within): string {
-  const list = `${operand(typeOf(items, within))}[]`;
+function arrayTypeText({ prefixItems, items, minItems }: Schema, context: TypeContext): string {
+  const list = `${asOperand(typeOf(items, context))}[]`;
   if (!Array.isArray(prefixItems)) return list;
-  const first = prefixItems.map((item, at) =>
-    typeof minItems === "number" && at >= minItems
-      ? `${operand(typeOf(item, within))}?`
-      : typeOf(item, within).text
+  const tupleItems = prefixItems.map((item, index) =>
+    typeof minItems === "number" && index >= minItems
+      ? `${asOperand(typeOf(item, context))}?`
+      : typeOf(item, context).text
   );
-  return `[${[...first, ...isObject(items) ? [`...${list}`] : []].join(", ")}]`;
+  return `[${[...tupleItems, ...isObject(items) ? [`...${list}`] : []].join(", ")}]`;
 }
 
-function objectType(schema: Schema, within: Within): Type {
-  const { properties, required, additionalProperties: others, propertyNames } = schema;
-  const { indent, names } = within;
-  const deeper = { ...within, indent: `${indent}  ` };
+function objectType(schema: Schema, context: TypeContext): TypeText {
+  const { properties, required, additionalProperties: additional, propertyNames } = schema;
+  const { indent, names } = context;
+  const nestedContext = { ...context, indent: `${indent}  ` };
   const keys: unknown = Object(propertyNames).enum;
-  // A record with a fixed set of keys is an object with these fields.
+  // Treat a record whose keys are a fixed set as an object with those keys as fields.
   const fields = Object.entries(isObject(properties) ? properties : {});
-  const hasKeys = Array.isArray(keys) && fields.length === 0;
-  if (hasKeys) fields.push(...keys.map((name): [string, unknown] => [String(name), others]));
-  const needed = Array.isArray(required) ? required : [];
+  const hasFixedKeys = Array.isArray(keys) && fields.length === 0;
+  if (hasFixedKeys) fields.push(...keys.map((name): [string, unknown] => [String(name), additional]));
+  const requiredNames = Array.isArray(required) ? required : [];
   const lines = fields.map(([name, field]) =>
-    `${key(name)}${needed.includes(name) ? "" : "?"}: ${typeOf(field, deeper).text}`
+    `${memberKey(name)}${requiredNames.includes(name) ? "" : "?"}: ${typeOf(field, nestedContext).text}`
   );
-  const other = typeOf(others, deeper).text;
-  if (lines.length === 0 && (other === "unknown" || other === "never")) {
-    return { text: `${names.global("Record")}<string, ${other}>` };
+  const additionalType = typeOf(additional, nestedContext).text;
+  if (lines.length === 0 && (additionalType === "unknown" || additionalType === "never")) {
+    return { text: `${names.global("Record")}<string, ${additionalType}>` };
   }
-  // Not `Record`, through which a type cannot refer to itself.
-  const index = `[key: string]: ${other}`;
+  // Use an index signature instead of `Record`, because a type alias cannot refer to itself through `Record`.
+  const index = `[key: string]: ${additionalType}`;
   if (lines.length === 0) return { text: membersText([index], indent) };
-  if (hasKeys || !isObject(others)) return { text: membersText(lines, indent) };
-  if (other === "unknown") return { text: membersText([...lines, index], indent) };
-  return joined([lines, [index]].map((members) => ({ text: membersText(members, indent) })), "&");
+  if (hasFixedKeys || !isObject(additional)) return { text: membersText(lines, indent) };
+  if (additionalType === "unknown") return { text: membersText([...lines, index], indent) };
+  return joinTypes([lines, [index]].map((members) => ({ text: membersText(members, indent) })), "&");
 }
 
 function membersText(members: readonly string[], indent: string): string {
   const line = `{ ${members.join("; ")} }`;
-  if (line.length <= LINE && !line.includes("\n")) return line;
+  if (line.length <= MAX_INLINE_TYPE_LENGTH && !line.includes("\n")) return line;
   return `{\n${members.map((text) => `${indent}  ${text};\n`).join("")}${indent}}`;
 }
 
@@ -260,12 +282,15 @@ function pascalCase(text: string): string {
   return text.split(/[^A-Za-z0-9]+/).map((part) => part.charAt(0).toUpperCase() + part.slice(1)).join("");
 }
 
-/** Without quotes, a method `new` would be a constructor. */
-function key(name: string): string {
+/** Returns a member's name, quoted if necessary. `new` is quoted too: otherwise the method would declare a constructor. */
+function memberKey(name: string): string {
   return IDENTIFIER.test(name) && name !== "new" ? name : jsonLine(name);
 }
 
-/** A text that cannot end a comment, or control a terminal. It may come from any program. */
-function comment(text: string): string {
+/**
+ * Sanitizes a text so that it cannot end a comment or control a terminal. The text is untrusted: any program may have
+ * sent it.
+ */
+function sanitizeComment(text: string): string {
   return clean(text.replaceAll("*/", "*∕").replaceAll(/\s+/g, " "));
 }
