@@ -1,5 +1,6 @@
 /**
- * The events that wait: in the queues of the broker or of the nodes, in outboxes, and in the file of the default broker.
+ * Counts the events that wait for delivery: in the queues of the broker or of the nodes, in outboxes, and in the
+ * default broker's file.
  *
  * @module
  */
@@ -25,94 +26,108 @@ import type { CommandLine } from "../process/command_line.ts";
 import { askBrokers, type UnreadBroker } from "./brokers.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";
 
-type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
+type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 
-/** How long the broker and the store have to count, if no timeout is given, in ms. */
-const PATIENCE = 30_000;
+/** The default for how long the broker and the store may take to count their events, in ms. */
+const DEFAULT_COUNT_TIMEOUT = 30_000;
 
-/** Nodes of earlier releases, for each command. They log each request for their backlog as an error. */
-const LACKING = new WeakMap<Line, Set<string>>();
+/**
+ * For each command, the IDs of the nodes that run an earlier release without `Debug.Backlog`. They are not queried
+ * again, because they log each such request as an error.
+ */
+const NODES_WITHOUT_BACKLOG_ENDPOINT = new WeakMap<CommandDependencies, Set<string>>();
 
-/** The events that wait. */
+/** Counts of the events that wait for delivery. */
 export interface Backlog {
   /** The queues, by topic and name. */
   readonly queues: readonly ListedQueue[];
-  /** The events that the broker keeps for later. */
+  /** The delayed events that the broker holds, counted by topic. */
   readonly scheduled: readonly {
     readonly topic: string;
     readonly count: number;
     readonly next?: number | undefined;
   }[];
-  /** The outboxes that have events, or cannot be read. `name` says where each is. */
+  /** The outboxes that hold events or cannot be read. `name` identifies the service or the store that has the outbox. */
   readonly outboxes: readonly Omit<OutboxState, "store">[];
-  /** The file of the default broker, if another broker is in use and events wait there that nobody handles. */
+  /**
+   * The default broker's file and its queues, if another broker is in use and the file still holds events that nobody
+   * handles.
+   */
   readonly left?: { readonly path: string; readonly queues: readonly ListedQueue[] };
-  /** Those of `queues` and `scheduled` that are on the own broker, although their topics are external. @default {none} */
+  /**
+   * The entries of `queues` and `scheduled` that are still on muon's own broker, although their topics are routed to an
+   * external broker. @default {none}
+   */
   readonly stranded?: Pick<Backlog, "queues" | "scheduled">;
-  /** The nodes whose events are missing. */
+  /** The nodes that could not be queried. Their events are missing from the counts. */
   readonly unread: readonly Unread[];
-  /** The brokers whose events are missing. @default {none} */
+  /** The brokers that could not be queried. Their events are missing from the counts. @default {none} */
   readonly unreadBrokers?: readonly UnreadBroker[];
 }
 
 /**
- * Counts the events that wait.
+ * Counts the events that wait for delivery.
  *
- * @param how `patience`: how long the broker and the store may take, in ms.
+ * @param options `patience` is the timeout for the broker and the store, in ms.
  * @throws {MuonError} If there is only one broker, and it cannot be read.
  */
 export async function readBacklog(
-  line: Line,
-  { patience = PATIENCE, topic, ...how }: Asking & {
+  line: CommandDependencies,
+  { patience = DEFAULT_COUNT_TIMEOUT, topic, ...options }: Asking & {
     readonly patience?: number | undefined;
-    /** Leaves out the external brokers of other topics. @default {all brokers} */
+    /** If set, external brokers that do not carry this topic are skipped. @default {all brokers} */
     readonly topic?: string | undefined;
   },
 ): Promise<Backlog> {
   const broker = await line.broker();
-  const storing = brokersIn(broker).filter(({ can, queues }) => can.durable && queues !== undefined);
-  const count = async (one: Broker) => {
+  const durableBrokers = brokersIn(broker).filter(({ can, queues }) => can.durable && queues !== undefined);
+  const countOnBroker = async (candidate: Broker) => {
     const routes = routesOf(broker);
     const [queues = [], scheduled = [], stranded] = await Promise.all([
-      storing.includes(one) ? one.queues!() : undefined,
-      one.scheduled?.(),
-      one === routes?.own ? routes.findLeftEvents() : undefined,
+      durableBrokers.includes(candidate) ? candidate.queues!() : undefined,
+      candidate.scheduled?.(),
+      candidate === routes?.own ? routes.findLeftEvents() : undefined,
     ]);
     return { queues: [...queues, ...stranded?.queues ?? []], scheduled, stranded };
   };
-  const lacking = LACKING.get(line) ?? new Set();
-  const records = how.records.map((record) => ({
+  const nodesWithoutEndpoint = NODES_WITHOUT_BACKLOG_ENDPOINT.get(line) ?? new Set();
+  const records = options.records.map((record) => ({
     ...record,
-    nodes: record.nodes.filter(({ id }) => !lacking.has(id)),
+    nodes: record.nodes.filter(({ id }) => !nodesWithoutEndpoint.has(id)),
   }));
   using deadline = deadlineIn(line.system.clock, patience);
-  const inTime = <T>(what: string, work: Promise<T>) =>
-    until(AbortSignal.any([deadline.signal, how.signal]), work).catch((error) => {
+  const withDeadline = <T>(component: string, work: Promise<T>) =>
+    until(AbortSignal.any([deadline.signal, options.signal]), work).catch((error) => {
       if (!deadline.signal.aborted) throw error;
-      throw new MuonError("deadline_exceeded", `The ${what} has not responded within ${patience} ms`, {
-        id: `muon.${what}`,
+      throw new MuonError("deadline_exceeded", `The ${component} has not responded within ${patience} ms`, {
+        id: `muon.${component}`,
       });
     });
-  const [{ results: stored, unreadBrokers }, nodes, own, left] = await Promise.all([
-    askBrokers(line, brokersFor(broker, topic), { ask: count, signal: how.signal, timeout: patience }),
-    askNodes(line, { ...how, records, endpoint: "Debug.Backlog", read: asBacklog }),
-    inTime("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
+  const [{ results: stored, unreadBrokers }, nodes, kvOutboxes, left] = await Promise.all([
+    askBrokers(line, brokersFor(broker, topic), {
+      ask: countOnBroker,
+      signal: options.signal,
+      timeout: patience,
+    }),
+    askNodes(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
+    withDeadline("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
       { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
     ]),
-    // It is only a hint, and the file may be another program's.
-    inTime("broker", leftBehind(line, broker)).catch(() => undefined),
+    // Ignore errors: the leftover events are only a hint, and the file may belong to another program.
+    withDeadline("broker", eventsLeftInDefaultBroker(line, broker)).catch(() => undefined),
   ]);
   for (const { node, error } of nodes.unread) {
-    if (lacksEndpoint(error)) LACKING.set(line, lacking.add(node.id));
+    if (lacksEndpoint(error)) NODES_WITHOUT_BACKLOG_ENDPOINT.set(line, nodesWithoutEndpoint.add(node.id));
   }
-  // All nodes of a service, and all users of a store, see the same outbox.
-  const all = [...nodes.results.flatMap(({ outboxes }) => outboxes), ...own ?? []]
+  // Outboxes are deduplicated by name below, because all nodes of a service, and all users of a store, report the same
+  // outbox.
+  const outboxStates = [...nodes.results.flatMap(({ outboxes }) => outboxes), ...kvOutboxes ?? []]
     .map(({ store, name, ...state }) => ({ name: store === undefined ? name : `kv ${store}`, ...state }))
     .filter(({ lanes, refused, problem, stranded }) =>
       lanes.length > 0 || refused > 0 || problem !== undefined || stranded !== undefined
     );
   const inMemory = nodes.results.flatMap(({ queues }) => queues).filter(({ topic }) =>
-    !storing.includes(brokerOf(broker, topic))
+    !durableBrokers.includes(brokerOf(broker, topic))
   );
   const stranded = stored.find(({ stranded }) => stranded?.queues.length || stranded?.scheduled.length)
     ?.stranded;
@@ -121,42 +136,48 @@ export async function readBacklog(
     queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
       .sort((a, b) => a.topic.localeCompare(b.topic) || a.queue.localeCompare(b.queue)),
     scheduled: stored.flatMap(({ scheduled }) => scheduled),
-    outboxes: [...new Map(all.map((outbox) => [outbox.name, outbox])).values()],
+    outboxes: [...new Map(outboxStates.map((outbox) => [outbox.name, outbox])).values()],
     ...left && { left },
     ...stranded && { stranded },
     ...unreadBrokers.length > 0 && { unreadBrokers },
-    // Earlier releases lack the endpoint.
+    // Do not report the nodes of earlier releases, which lack the endpoint.
     unread: nodes.unread.filter(({ error }) => !lacksEndpoint(error)),
   };
 }
 
-/** Moves the events of one broker to another, in the store of `--kv` and in the outboxes of all nodes. */
+/**
+ * Reassigns the outbox events that are destined for one broker to another broker. Covers the store of `--kv` and the
+ * outboxes of all nodes.
+ */
 export async function reassignEvents(
-  line: Line,
-  { from, to, ...how }: Asking & { readonly from: string; readonly to: string },
+  line: CommandDependencies,
+  { from, to, ...options }: Asking & { readonly from: string; readonly to: string },
 ): Promise<{ readonly moved: number; readonly unread: readonly Unread[] }> {
-  const own = await withOwnStore(line, (open) => open.reassign(from, to)) ?? 0;
+  const movedInKv = await withOwnStore(line, (open) => open.reassign(from, to)) ?? 0;
   const { results, unread } = await askNodes(line, {
-    ...how,
-    timeout: how.timeout ?? PATIENCE,
+    ...options,
+    timeout: options.timeout ?? DEFAULT_COUNT_TIMEOUT,
     endpoint: "Debug.Reassign",
     input: { from, to },
     read: ({ moved }: { readonly moved: number }) => Number(moved) || 0,
   });
   return {
-    moved: results.reduce((sum, moved) => sum + moved, own),
+    moved: results.reduce((sum, moved) => sum + moved, movedInKv),
     unread: unread.filter(({ error }) => !lacksEndpoint(error)),
   };
 }
 
-/** Returns the name by which outboxes know the broker of a command. */
-export async function brokerNameOf(line: Pick<Line, "mesh">): Promise<string> {
+/** Returns the name under which outboxes record the broker that this command uses. */
+export async function brokerNameOf(line: Pick<CommandDependencies, "mesh">): Promise<string> {
   return (await line.mesh()).use({ name: "broker name", open: ({ brokerName }) => brokerName() });
 }
 
-/** Works with the outbox of `--kv`, without publishing its events. Does not create the default file. */
+/**
+ * Runs `work` on the outbox in the store of `--kv`, without publishing its events. Returns `undefined` if the store is
+ * the default file and that file does not exist.
+ */
 export async function withOwnStore<T>(
-  line: Line,
+  line: CommandDependencies,
   work: (open: Outboxes) => Promise<T>,
 ): Promise<T | undefined> {
   const mesh = await line.mesh();
@@ -172,7 +193,10 @@ export async function withOwnStore<T>(
   }
 }
 
-async function leftBehind(line: Line, { name }: Broker): Promise<Backlog["left"]> {
+async function eventsLeftInDefaultBroker(
+  line: CommandDependencies,
+  { name }: Broker,
+): Promise<Backlog["left"]> {
   const path = name === "sqlite" || name === "memory" ? undefined : await defaultFile(line, "events.db");
   if (path === undefined) return undefined;
   const { createSqliteBroker } = await import("../../runtime/broker/sqlite/sqlite.ts");
@@ -184,13 +208,13 @@ async function leftBehind(line: Line, { name }: Broker): Promise<Backlog["left"]
 }
 
 /** Returns the path of a file of the default store or broker, if that file exists. */
-export async function defaultFile(line: Line, name: string): Promise<string | undefined> {
+export async function defaultFile(line: CommandDependencies, name: string): Promise<string | undefined> {
   const [{ platform }, { namespace }] = [line.system, (await line.mesh()).registry];
   const path = fileIn(namespace, `${platform.stateDirectory}/muon/${name}`);
   return await platform.files?.stat(path) === undefined ? undefined : path;
 }
 
-/** Any program can be a node, and respond with anything. */
+/** Sanitizes a node's response, because any program can register as a node and respond with anything. */
 function asBacklog({ queues, outboxes }: NodeBacklog, service: string): NodeBacklog {
   const count = (value: unknown) => Number(value) || 0;
   const time = (value: unknown) =>

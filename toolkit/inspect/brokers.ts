@@ -1,5 +1,5 @@
 /**
- * Asks each broker by itself, so that the outage of one broker hides nothing of the others.
+ * Queries each broker separately, so that one broker's outage does not hide the results of the others.
  *
  * @module
  */
@@ -11,19 +11,19 @@ import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 
-/** A broker that could not be asked. */
+/** A broker that could not be queried. */
 export interface UnreadBroker {
   /** The broker. */
   readonly broker: Broker;
-  /** Its name and servers, without credentials. */
+  /** The broker's name and server addresses, without credentials. */
   readonly name: string;
-  /** Why it has not responded. */
+  /** The error with which the query failed. */
   readonly error: unknown;
 }
 
 /** Options of {@link askBrokers}. */
 export interface BrokerQuestion<T> {
-  /** Asks one broker. */
+  /** Runs the query on one broker. */
   readonly ask: (broker: Broker) => Promise<T>;
   /** Cancels the wait. */
   readonly signal: AbortSignal;
@@ -32,16 +32,17 @@ export interface BrokerQuestion<T> {
 }
 
 /**
- * Returns the responses of some of a command's brokers, and the brokers that have failed.
+ * Runs a query on each of the given brokers. Returns the results, and the brokers that failed.
  *
- * @throws {MuonError} The broker's error, if the command has no external topics, and so only one broker.
+ * @throws {MuonError} The broker's error, if no topic is routed to an external broker, so that there is only one
+ *   broker.
  */
 export async function askBrokers<T>(
   line: Pick<CommandLine, "broker" | "system">,
   brokers: readonly Broker[],
   { ask, signal, timeout }: BrokerQuestion<T>,
 ): Promise<{ readonly results: readonly T[]; readonly unreadBrokers: readonly UnreadBroker[] }> {
-  const isAlone = routesOf(await line.broker()) === undefined;
+  const isOnlyBroker = routesOf(await line.broker()) === undefined;
   using deadline = timeout === undefined ? undefined : deadlineIn(line.system.clock, timeout);
   const unreadBrokers: UnreadBroker[] = [];
   const results = await Promise.all(brokers.map(async (broker) => {
@@ -55,7 +56,7 @@ export async function askBrokers<T>(
           id: "muon.broker",
         })
         : thrown;
-      if (isAlone || signal.aborted) throw error;
+      if (isOnlyBroker || signal.aborted) throw error;
       unreadBrokers.push({ broker, name: placeName(broker.name, broker.address), error });
       return [];
     }
@@ -63,7 +64,7 @@ export async function askBrokers<T>(
   return { results: results.flat(), unreadBrokers };
 }
 
-/** Returns each broker of some lists once. */
+/** Merges lists of failed brokers, so that each broker appears once. */
 export function eachOnce(...lists: readonly (readonly UnreadBroker[])[]): readonly UnreadBroker[] {
   return [...new Map(lists.flat().map((unread) => [unread.name, unread])).values()];
 }

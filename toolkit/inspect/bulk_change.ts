@@ -1,5 +1,5 @@
 /**
- * Changes all runs of a workflow that fit a filter, while nodes come and go.
+ * Applies an action to all runs of a workflow that match a filter. Tolerates nodes that start or stop in the meantime.
  *
  * @module
  */
@@ -20,20 +20,20 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { isUnreachable, type KnownWorkflow, WorkflowNodes } from "./workflows.ts";
 
-/** The pauses before a request is repeated with the nodes that are registered then, in ms. */
-const PAUSES = [0, 500, 1_000, 2_000, 4_000, 8_000];
+/** The pause before each retry of a request, in ms. Each retry uses the nodes that are registered at that time. */
+const RETRY_DELAYS = [0, 500, 1_000, 2_000, 4_000, 8_000];
 
-/** What to change. */
+/** Options of {@link BulkChange}: the workflow, the action, and the filter for its runs. */
 export interface BulkChangeOptions {
   readonly known: KnownWorkflow;
   readonly action: BulkAction;
   readonly criteria: RunCriteria;
-  /** As the field of a request. */
+  /** With `resume`: declares that the step which waits for an operator has not taken effect. Sent in each request. */
   readonly noEffect?: true | undefined;
   readonly signal: AbortSignal;
 }
 
-/** One action on many runs. */
+/** Applies one action, such as retry or cancel, to many runs of a workflow. */
 export class BulkChange {
   readonly action: BulkAction;
   readonly noEffect: true | undefined;
@@ -41,61 +41,73 @@ export class BulkChange {
   readonly #nodes: WorkflowNodes;
   readonly #criteria: RunCriteria;
   readonly #signal: AbortSignal;
-  #known: KnownWorkflow;
+  #workflow: KnownWorkflow;
 
   constructor(line: CommandLine, { known, action, criteria, noEffect, signal }: BulkChangeOptions) {
     this.action = action;
     this.noEffect = noEffect;
     this.#line = line;
     this.#nodes = new WorkflowNodes(line, signal);
-    // By this field, a node that cannot delete many runs refuses the request as too new, and another node gets it.
+    // Always send `olderThan` with `delete`. A node that cannot delete in bulk does not know this field and refuses the
+    // request as too new, so another node gets it.
     this.#criteria = action === "delete" ? { ...criteria, olderThan: criteria.olderThan ?? 0 } : criteria;
     this.#signal = signal;
-    this.#known = known;
+    this.#workflow = known;
   }
 
-  /** Returns all runs that fit. It calls back with their number so far, as long as the search goes on. */
-  async select(found: (count: number) => void): Promise<readonly SelectedRun[]> {
+  /**
+   * Returns all runs that match the filter. While the search continues, calls `onProgress` with the number found so
+   * far.
+   */
+  async select(onProgress: (count: number) => void): Promise<readonly SelectedRun[]> {
     const runs: SelectedRun[] = [];
     let after: string | undefined;
     for (;;) {
-      const page = await this.#ask({ ...this.#criteria, action: "select", for: this.action, after });
+      const page = await this.#requestWithRetries({
+        ...this.#criteria,
+        action: "select",
+        for: this.action,
+        after,
+      });
       runs.push(...page.runs);
       if (page.next === undefined) return runs;
       after = page.next;
-      found(runs.length);
+      onProgress(runs.length);
     }
   }
 
-  /** Changes the runs that still fit. After each request, it yields the outcome so far, and how many runs are left. */
+  /**
+   * Applies the action to the selected runs that still match the filter. After each request, yields the outcome so far
+   * and the number of runs left.
+   */
   async *apply(selected: readonly SelectedRun[]): AsyncIterable<BulkOutcome & { readonly left: number }> {
     let outcome = NO_OUTCOME;
-    for (let at = 0; at < selected.length; at += MOST_CHANGED) {
-      const runs = selected.slice(at, at + MOST_CHANGED);
-      const part = await this.#ask({
+    for (let offset = 0; offset < selected.length; offset += MOST_CHANGED) {
+      const runs = selected.slice(offset, offset + MOST_CHANGED);
+      const part = await this.#requestWithRetries({
         ...this.#criteria,
         action: this.action,
         noEffect: this.noEffect,
         runs,
       }) as unknown as BulkOutcome;
       outcome = sumOfOutcomes([outcome, part]);
-      yield { ...outcome, left: selected.length - at - runs.length };
+      yield { ...outcome, left: selected.length - offset - runs.length };
     }
   }
 
-  async #ask<A extends Action>(request: OperatorRequest<A>): Promise<Responses[A]> {
+  async #requestWithRetries<A extends Action>(request: OperatorRequest<A>): Promise<Responses[A]> {
     const signal = this.#signal;
     for (let attempt = 0;; attempt++) {
       try {
-        return await this.#nodes.ask(this.#known, request);
+        return await this.#nodes.ask(this.#workflow, request);
       } catch (error) {
-        if (attempt === PAUSES.length || !isUnreachable(MuonError.from(error))) throw error;
+        if (attempt === RETRY_DELAYS.length || !isUnreachable(MuonError.from(error))) throw error;
       }
-      if (attempt > 0) await sleep(this.#line.system.clock, PAUSES[attempt]!, { signal });
-      const { service, workflow } = this.#known;
-      // During a deploy, the service may have no node for a moment.
-      this.#known = await (await this.#line.registry()).getService(service, { signal })
-        .then((records) => this.#nodes.named(records, workflow)).catch(() => this.#known);
+      if (attempt > 0) await sleep(this.#line.system.clock, RETRY_DELAYS[attempt]!, { signal });
+      const { service, workflow } = this.#workflow;
+      // Keep the old nodes if the lookup fails, because the service may briefly have no node during a deployment.
+      this.#workflow = await (await this.#line.registry()).getService(service, { signal })
+        .then((records) => this.#nodes.named(records, workflow)).catch(() => this.#workflow);
     }
   }
 }

@@ -1,5 +1,6 @@
 /**
- * The dead letters of the mesh. A durable broker has those of all processes. With another, each process has its own.
+ * Reads, redelivers and deletes the dead letters of the mesh. A durable broker stores the dead letters of all
+ * processes. With any other broker, each process holds its own.
  *
  * @module
  */
@@ -23,12 +24,12 @@ import type { ServiceRecord } from "../../plugin.ts";
 import { askBrokers, type UnreadBroker } from "./brokers.ts";
 import { ownQueuesOn } from "./own_queues.ts";
 
-type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
-type ChangingLine = Line & Pick<CommandLine, "caller">;
+type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
+type ChangeDependencies = CommandDependencies & Pick<CommandLine, "caller">;
 
-/** The nodes to ask if the broker is not durable. */
+/** Options for querying nodes, which is necessary if the broker is not durable. */
 export interface Asking {
-  /** Their records. */
+  /** The registry records of the nodes to query. */
   readonly records: readonly ServiceRecord[];
   /** Cancels the calls. */
   readonly signal: AbortSignal;
@@ -36,43 +37,43 @@ export interface Asking {
   readonly timeout?: number | undefined;
 }
 
-/** Chooses among the dead letters. */
-type Choosing = Asking & LetterQuery & {
+/** Options that select dead letters, and that say how to reach the brokers and nodes that hold them. */
+type DeadLetterSelection = Asking & LetterQuery & {
   /** How long an external broker may take to connect, in ms. @default {as long as its driver waits} */
   readonly connectTimeout?: number | undefined;
-  /** The brokers that have failed in this command already. They are not asked again. @default {none} */
+  /** The brokers that have already failed during this command. They are not queried again. @default {none} */
   readonly unreadBrokers?: readonly UnreadBroker[];
 };
 
-/** Whose letters are missing in a result. */
+/** The nodes and brokers whose dead letters are missing from a result. */
 export interface Missing {
-  /** The nodes that could not be asked. */
+  /** The nodes that could not be queried. */
   readonly unread: readonly Unread[];
-  /** The brokers that could not be asked. */
+  /** The brokers that could not be queried. */
   readonly unreadBrokers: readonly UnreadBroker[];
 }
 
-/** What a change of dead letters has not reached. */
+/** The nodes, brokers and queues that a redelivery or deletion of dead letters did not reach. */
 export interface Unchanged extends Missing {
-  /** The queues whose letters `all` has left out, because they may be another team's. */
+  /** The queues whose dead letters were skipped in spite of the ID `all`, because they may belong to another team. */
   readonly otherQueues: ReadonlySet<string>;
 }
 
 /**
  * Reads the dead letters.
  *
- * @param how `most`: how many of the latest are described. Each node describes at most 100.
+ * @param options `most` is how many of the latest dead letters are returned in detail. Each node returns at most 100.
  */
 export async function readDeadLetters(
-  line: Line,
-  { most, ...how }: Choosing & { readonly most: number },
+  line: CommandDependencies,
+  { most, ...options }: DeadLetterSelection & { readonly most: number },
 ): Promise<LetterList & Missing> {
-  const query = queryOf(how);
-  const { results, ...missing } = await askKeepers(line, how, {
+  const query = queryOf(options);
+  const { results, ...missing } = await applyToDeadLetterStores(line, options, {
     stored: (letters) => listLetters(letters, most, query),
     endpoint: "Debug.Letters",
     input: { only: query },
-    read: (list: LetterList) => asList(list, query),
+    read: (list: LetterList) => sanitizeList(list, query),
   });
   const byTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);
   const latest = results.flatMap(({ latest }) => latest);
@@ -85,17 +86,17 @@ export async function readDeadLetters(
 
 /** Delivers dead letters again. */
 export async function redriveDeadLetters(
-  line: ChangingLine,
-  how: Choosing & { readonly id: string },
+  line: ChangeDependencies,
+  options: DeadLetterSelection & { readonly id: string },
 ): Promise<Redriven & Unchanged> {
-  await checkHasLetters(line);
-  const leftOut: LeftOut = { queues: new Set(), unread: new Set() };
-  const { results, ...missing } = await askKeepers<Redriven, Redriven>(line, how, {
+  await assertSupportsDeadLetters(line);
+  const leftOut: SkippedQueues = { queues: new Set(), unread: new Set() };
+  const { results, ...missing } = await applyToDeadLetterStores<Redriven, Redriven>(line, options, {
     stored: async (letters, broker) =>
-      await redriveLetters(letters, await choiceOn(line, broker, { ...how, leftOut })),
+      await redriveLetters(letters, await deadLetterFilterFor(line, broker, { ...options, leftOut })),
     endpoint: "Debug.Redrive",
-    input: inputOf(how),
-    read: asRedriven,
+    input: inputOf(options),
+    read: sanitizeRedriveResult,
   });
   return {
     again: sum(results.map(({ again }) => again)),
@@ -106,44 +107,47 @@ export async function redriveDeadLetters(
   };
 }
 
-/** Deletes dead letters. Returns their number. */
+/** Deletes dead letters, and returns how many were deleted. */
 export async function discardDeadLetters(
-  line: ChangingLine,
-  how: Choosing & { readonly id: string },
+  line: ChangeDependencies,
+  options: DeadLetterSelection & { readonly id: string },
 ): Promise<{ readonly removed: number } & Unchanged> {
-  await checkHasLetters(line);
-  const leftOut: LeftOut = { queues: new Set(), unread: new Set() };
-  const { results, ...missing } = await askKeepers(line, how, {
+  await assertSupportsDeadLetters(line);
+  const leftOut: SkippedQueues = { queues: new Set(), unread: new Set() };
+  const { results, ...missing } = await applyToDeadLetterStores(line, options, {
     stored: async (letters, broker) =>
-      await removeLetters(letters, await choiceOn(line, broker, { ...how, leftOut })),
+      await removeLetters(letters, await deadLetterFilterFor(line, broker, { ...options, leftOut })),
     endpoint: "Debug.Discard",
-    input: inputOf(how),
+    input: inputOf(options),
     read: ({ removed }: { readonly removed: number }) => Number(removed) || 0,
   });
   return { removed: sum(results), ...unchangedOf(missing, leftOut) };
 }
 
-/** The queues that a change has left out, and the nodes that may have them, but have not responded. */
-interface LeftOut {
+/** The queues that a change has skipped, and the nodes that did not respond and might be consumers of those queues. */
+interface SkippedQueues {
   readonly queues: Set<string>;
   readonly unread: Set<Unread>;
 }
 
-function unchangedOf({ unread, unreadBrokers }: Missing, leftOut: LeftOut): Unchanged {
-  const byNode = new Map([...unread, ...leftOut.unread].map((one) => [one.node.id, one]));
+function unchangedOf({ unread, unreadBrokers }: Missing, leftOut: SkippedQueues): Unchanged {
+  const byNode = new Map([...unread, ...leftOut.unread].map((item) => [item.node.id, item]));
   return { unread: [...byNode.values()], unreadBrokers, otherQueues: leftOut.queues };
 }
 
-/** Returns the letters of a broker that a change applies to. The choice notes in `leftOut` what it leaves out. */
-async function choiceOn(
-  line: ChangingLine,
+/**
+ * Returns the filter for the dead letters on a broker that a change applies to. The filter records the queues that it
+ * skips in `leftOut`.
+ */
+async function deadLetterFilterFor(
+  line: ChangeDependencies,
   broker: Broker,
-  { leftOut, ...how }: Choosing & { readonly leftOut: LeftOut },
+  { leftOut, ...options }: DeadLetterSelection & { readonly leftOut: SkippedQueues },
 ): Promise<LetterChoice> {
-  const query = queryOf(how);
+  const query = queryOf(options);
   const isShared = broker instanceof ExternalBroker && broker.connected!.namespace === undefined;
   if (!isShared || query.id !== "all" || query.queue !== undefined) return query;
-  const { isOwn, unread } = await ownQueuesOn(line, broker, how);
+  const { isOwn, unread } = await ownQueuesOn(line, broker, options);
   return {
     ...query,
     admits(letter) {
@@ -159,15 +163,21 @@ function queryOf({ id = "all", topic, queue }: LetterQuery): LetterQuery {
   return { id, ...topic !== undefined && { topic }, ...queue !== undefined && { queue } };
 }
 
-/** A node of an earlier release knows only `id`, and refuses an input without it. */
+/**
+ * Returns the input for a node's endpoint. Uses the old format if the query has only an `id`, because a node of an
+ * earlier release knows only that field and refuses an input without it.
+ */
 function inputOf(query: LetterQuery): object {
   return (query.topic ?? query.queue) === undefined ? { id: query.id } : { only: queryOf(query) };
 }
 
-/** Uses the letters that brokers store, and asks the nodes for those that they have in memory. */
-async function askKeepers<R, T>(
-  line: Line,
-  how: Choosing,
+/**
+ * Applies an operation wherever dead letters are held: directly on durable brokers, and through an endpoint on nodes
+ * that hold them in memory.
+ */
+async function applyToDeadLetterStores<R, T>(
+  line: CommandDependencies,
+  options: DeadLetterSelection,
   { stored, ...call }: {
     readonly stored: (letters: DeadLetters | undefined, broker: Broker) => Promise<T>;
     readonly endpoint: string;
@@ -176,23 +186,27 @@ async function askKeepers<R, T>(
   },
 ): Promise<{ readonly results: readonly T[] } & Missing> {
   const broker = await line.broker();
-  const keepers = brokersFor(broker, how.topic);
-  const durable = keepers.filter(({ can }) => can.durable);
-  const { signal, connectTimeout: timeout, unreadBrokers: known = [] } = how;
-  const asked = durable.filter((one) => !known.some(({ broker }) => broker === one));
-  // All connect first: only then do two brokers know for sure whether they are one server, and have the same letters.
-  const connected = await askBrokers(line, asked, { ask: connect, signal, timeout });
-  const { results: ofBrokers, unreadBrokers: failed } = await askBrokers(line, connected.results, {
-    ask: (one) => stored(lettersOf(broker, [one]), one),
+  const brokers = brokersFor(broker, options.topic);
+  const durable = brokers.filter(({ can }) => can.durable);
+  const { signal, connectTimeout: timeout, unreadBrokers: alreadyFailed = [] } = options;
+  const brokersToQuery = durable.filter((candidate) =>
+    !alreadyFailed.some(({ broker }) => broker === candidate)
+  );
+  // Connect all brokers first. Only then can two brokers know for sure whether they are the same server, and so have
+  // the same dead letters.
+  const connected = await askBrokers(line, brokersToQuery, { ask: connect, signal, timeout });
+  const { results: brokerResults, unreadBrokers: failed } = await askBrokers(line, connected.results, {
+    ask: (candidate) => stored(lettersOf(broker, [candidate]), candidate),
     signal,
   });
-  const unreadBrokers = [...known, ...connected.unreadBrokers, ...failed];
-  if (durable.length === keepers.length) return { results: ofBrokers, unread: [], unreadBrokers };
-  const { results, unread } = await askNodes(line, { ...how, ...call });
-  // A node whose brokers are all durable says so.
+  const unreadBrokers = [...alreadyFailed, ...connected.unreadBrokers, ...failed];
+  if (durable.length === brokers.length) return { results: brokerResults, unread: [], unreadBrokers };
+  const { results, unread } = await askNodes(line, { ...options, ...call });
+  // A node whose brokers are all durable responds with `failed_precondition`. That does not mean that dead letters are
+  // missing.
   const isMissing = ({ error }: Unread): boolean =>
     !broker.can.durable || error.status !== "failed_precondition";
-  return { results: [...ofBrokers, ...results], unread: unread.filter(isMissing), unreadBrokers };
+  return { results: [...brokerResults, ...results], unread: unread.filter(isMissing), unreadBrokers };
 }
 
 async function connect(broker: Broker): Promise<Broker> {
@@ -201,15 +215,15 @@ async function connect(broker: Broker): Promise<Broker> {
 }
 
 /** @throws {MuonError} `unimplemented`, if no process can read the broker's dead letters. */
-async function checkHasLetters(line: Line): Promise<void> {
+async function assertSupportsDeadLetters(line: CommandDependencies): Promise<void> {
   const broker = await line.broker();
   if (broker.deadLetters !== undefined) return;
   throw new MuonError("unimplemented", `The ${broker.name} broker has no dead letters that muon can change`);
 }
 
-/** Calls an endpoint for owners on each process. `read` checks a response. */
+/** Calls an owner-only endpoint once on each process. `read` validates and converts each response. */
 export async function askNodes<R, T>(
-  line: Line,
+  line: CommandDependencies,
   { records, signal, timeout, endpoint, input, read }: Asking & {
     readonly endpoint: string;
     readonly input?: unknown;
@@ -218,10 +232,10 @@ export async function askNodes<R, T>(
 ): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
   const access = { caller: await line.mesh(), system: line.system, timeout };
   const unread: Unread[] = [];
-  const places = processesOf(records).filter(({ node }) =>
+  const targets = processesOf(records).filter(({ node }) =>
     node.metadata.server === "muon" && !isOnEdge(node)
   );
-  const results = await askEach(places, async ({ record, node }) => {
+  const results = await askEach(targets, async ({ record, node }) => {
     try {
       return [read(await callAsOwner<R>(access, { record, node }, { endpoint, input, signal }), record.name)];
     } catch (error) {
@@ -233,29 +247,32 @@ export async function askNodes<R, T>(
   return { results: results.flat(), unread };
 }
 
-/** Any program can be a node, and respond with anything. */
-function asList(list: LetterList, { id = "all", topic, queue }: LetterQuery): LetterList {
+/** Sanitizes and filters a node's response, because any program can register as a node and respond with anything. */
+function sanitizeList(list: LetterList, { id = "all", topic, queue }: LetterQuery): LetterList {
   const latest = list.latest.filter((
     { id, uniqueId = "", letterId = "", topic, queue, reason, event, time },
   ) =>
     [id, uniqueId, letterId, topic, queue, reason, event].every((text) => typeof text === "string") &&
     new Date(time).getTime() >= 0
   );
-  const chosen = latest.filter((one) =>
-    ["all", one.id, one.uniqueId, one.letterId].includes(id) && one.topic === (topic ?? one.topic) &&
-    one.queue === (queue ?? one.queue)
+  const matching = latest.filter((deadLetter) =>
+    ["all", deadLetter.id, deadLetter.uniqueId, deadLetter.letterId].includes(id) &&
+    deadLetter.topic === (topic ?? deadLetter.topic) &&
+    deadLetter.queue === (queue ?? deadLetter.queue)
   );
-  // A node of an earlier release has ignored the query.
-  const topics = chosen.length < latest.length
-    ? chosen.map(({ topic }) => ({ topic, count: 1 }))
+  // If the filter removed anything, the node runs an earlier release that ignored the query, so recount the topics.
+  const topics = matching.length < latest.length
+    ? matching.map(({ topic }) => ({ topic, count: 1 }))
     : list.topics;
   return {
-    latest: chosen,
+    latest: matching,
     topics: topics.map(({ topic, count }) => ({ topic: String(topic), count: Number(count) || 0 })),
   };
 }
 
-function asRedriven({ again, skipped, letters = [] }: Redriven): Required<Omit<Redriven, "notRemoved">> {
+function sanitizeRedriveResult(
+  { again, skipped, letters = [] }: Redriven,
+): Required<Omit<Redriven, "notRemoved">> {
   return {
     again: Number(again) || 0,
     skipped: Number(skipped) || 0,

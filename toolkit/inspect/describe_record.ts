@@ -1,5 +1,5 @@
 /**
- * Asks the nodes of a service for its schemas, once, for a command.
+ * Fetches a service's schemas from its nodes, once and without a cache, for a CLI command.
  *
  * @module
  */
@@ -14,21 +14,21 @@ import type { CommandLine } from "../process/command_line.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";
 import { withMethods } from "../../web/gateway/unlisted_methods.ts";
 
-/** The line of a command that has the flag `--timeout`. */
+/** The command line of a command that has the flag `--timeout`. */
 export type LineWithTimeout = CommandLine<
   { readonly timeout: { readonly type: "duration"; readonly help: string } }
 >;
 
-/** How long a node has to describe itself, in ms: what is there is shown without it. */
+/** How long a node has to describe itself, in ms. After that, the service is shown without its schemas. */
 const DESCRIBE_TIMEOUT = 1_000;
 
-/** A record, and the schemas that its nodes have. */
+/** A service's registry record, with the schemas that its nodes report. */
 export interface Described extends ServiceRecord {
-  /** The schemas; `null`: no node responds, or has any. */
+  /** The schemas, or `null` if no node responds or none has schemas. */
   readonly describe: Description | null;
 }
 
-/** Asks the nodes of a record for its schemas. They are not in the registry. */
+/** Fetches the schemas of a service from the nodes in its record, because the registry does not store schemas. */
 export async function describeRecord(
   line: LineWithTimeout,
   record: ServiceRecord,
@@ -52,7 +52,7 @@ export async function describeRecord(
 }
 
 /**
- * Returns a record with the methods of the service at the `address` of some call options, without the registry.
+ * Describes the service at `options.address` without using the registry, and returns a record with its methods.
  *
  * @throws {MuonError} If no such service responds there.
  */

@@ -1,5 +1,5 @@
 /**
- * The failing checks of a node, as tools show them.
+ * Formats the failing health checks of a node for display in tools.
  *
  * @module
  */
@@ -8,15 +8,18 @@ import { textOf } from "../../runtime/model/errors.ts";
 import { plainReason } from "../../runtime/model/record/readiness.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 
-/** Most characters of the text. */
-const LONGEST = 500;
+/** The most characters of the formatted text. */
+const MAX_TEXT_LENGTH = 500;
 
-/** Returns each check with its reason, or `undefined` if there is none. A node of another kind may report anything. */
+/**
+ * Returns a text that lists each failing check with its reason, or `undefined` if none fails. The input is not trusted,
+ * because a node that is not muon's may report anything.
+ */
 export function failingText(checks: unknown): string | undefined {
   const failing = Object.entries(isObject(checks) ? checks : {});
   if (failing.length === 0) return undefined;
   return failing.map(([name, reason]) => `${name}: ${plainReason(textOf(reason))}`).join("; ").slice(
     0,
-    LONGEST,
+    MAX_TEXT_LENGTH,
   );
 }

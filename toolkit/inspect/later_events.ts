@@ -1,5 +1,6 @@
 /**
- * The events for later of the mesh: in the broker, in the outbox of `--kv`, and in the outboxes of all nodes.
+ * Finds and delivers the delayed events of the mesh: in the broker, in the outbox of `--kv`, and in the outboxes of all
+ * nodes.
  *
  * @module
  */
@@ -20,46 +21,46 @@ import type { CommandLine } from "../process/command_line.ts";
 import { withOwnStore } from "./backlog.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";
 
-type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
+type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 
-/** What the broker, the outbox of `--kv` or one node has found. */
-interface Finding extends LaterList {
-  /** Delivers one of these events now. Returns whether it still waited. */
+/** The delayed events that one source has found. A source is the broker, the outbox of `--kv`, or one node. */
+interface SearchResult extends LaterList {
+  /** Delivers one of these events immediately. Returns whether the event was still waiting. */
   deliver(name: Readonly<Record<"topic" | "id", string>>): Promise<boolean>;
 }
 
-/** How long a node may search its outboxes, if no timeout is given, in ms. */
-const PATIENCE = 10_000;
+/** The default for how long a node may search its outboxes, in ms. */
+const DEFAULT_SEARCH_TIMEOUT = 10_000;
 
 /**
- * Lists events for later.
+ * Lists delayed events.
  *
  * @throws {MuonError} `invalid_argument`, if the query is invalid.
  */
 export async function readLater(
-  line: Line,
-  wanted: { readonly [Name in keyof ScheduledQuery]?: unknown },
-  how: Asking,
+  line: CommandDependencies,
+  rawQuery: { readonly [Name in keyof ScheduledQuery]?: unknown },
+  options: Asking,
 ): Promise<LaterList> {
-  const query = scheduledQueryOf(wanted);
-  return mergeLists(await search(line, query, how), query.limit);
+  const query = scheduledQueryOf(rawQuery);
+  return mergeLists(await search(line, query, options), query.limit);
 }
 
 /**
- * Delivers an event for later now, and returns its topic.
+ * Delivers a delayed event immediately, and returns its topic.
  *
  * @throws {MuonError} `not_found`, if there is no such event; `invalid_argument`, if the id does not name one event.
  */
 export async function deliverEventNow(
-  line: Line,
-  wanted: { readonly topic: unknown; readonly id: unknown },
-  how: Asking,
+  line: CommandDependencies,
+  rawQuery: { readonly topic: unknown; readonly id: unknown },
+  options: Asking,
 ): Promise<string> {
-  const query = scheduledQueryOf(wanted);
+  const query = scheduledQueryOf(rawQuery);
   const { id } = query;
   if (id === undefined) throw new MuonError("invalid_argument", "Name the id of the event");
-  const findings = await search(line, query, how);
-  const { events, problems } = mergeLists(findings, query.limit);
+  const searchResults = await search(line, query, options);
+  const { events, problems } = mergeLists(searchResults, query.limit);
   const topics = [...new Set(events.map(({ topic }) => topic))];
   if (topics.length > 1) {
     throw new MuonError(
@@ -68,35 +69,42 @@ export async function deliverEventNow(
     );
   }
   const [topic] = topics;
-  // Many nodes share an outbox. If all were asked, a slow node could deliver the timer that the handler has just set again.
-  const holder = findings.find(({ events }) => events.length > 0);
+  // Request the delivery from only one source. Many nodes share an outbox, and if all got the request, a slow node
+  // could deliver a timer that the event's handler has just set again.
+  const holder = searchResults.find(({ events }) => events.length > 0);
   if (topic !== undefined && await holder!.deliver({ topic, id })) return topic;
   throw new MuonError("not_found", [`No event ${id} waits for later`, ...problems].join(". "));
 }
 
 async function search(
-  line: Line,
+  line: CommandDependencies,
   query: ScheduledQuery,
-  { timeout = PATIENCE, records, signal }: Asking,
-): Promise<readonly Finding[]> {
-  const own = (await ownKeepers(line)).map(async (keeper): Promise<Finding> => ({
-    ...await listLater([keeper], query),
-    deliver: (name) => deliverNow([keeper], name),
+  { timeout = DEFAULT_SEARCH_TIMEOUT, records, signal }: Asking,
+): Promise<readonly SearchResult[]> {
+  const directSearches = (await directlyReadableStores(line)).map(async (
+    eventStore,
+  ): Promise<SearchResult> => ({
+    ...await listLater([eventStore], query),
+    deliver: (name) => deliverNow([eventStore], name),
   }));
   const nodes = await askEach(
     processesOf(records),
     ({ record, node }) =>
       searchNode(line, query, { records: [{ ...record, nodes: [node] }], signal, timeout }),
   );
-  return [...await Promise.all(own), ...nodes];
+  return [...await Promise.all(directSearches), ...nodes];
 }
 
-async function searchNode(line: Line, query: ScheduledQuery, node: Asking): Promise<Finding> {
+async function searchNode(
+  line: CommandDependencies,
+  query: ScheduledQuery,
+  node: Asking,
+): Promise<SearchResult> {
   const { results: [list], unread } = await askNodes(line, {
     ...node,
     endpoint: "Debug.Later",
     input: query,
-    read: asList,
+    read: sanitizeList,
   });
   return {
     ...list ?? { events: [], problems: unread.map(problemOf) },
@@ -114,8 +122,8 @@ async function searchNode(line: Line, query: ScheduledQuery, node: Asking): Prom
   };
 }
 
-/** Returns what the command reaches without a node. */
-async function ownKeepers(line: Line): Promise<readonly Keeper[]> {
+/** Returns the stores of delayed events that the command can read without a node: the broker, and the outbox of `--kv`. */
+async function directlyReadableStores(line: CommandDependencies): Promise<readonly Keeper[]> {
   const broker = await line.broker();
   const store: Keeper["messages"] = {
     findScheduled: async (query) =>
@@ -137,8 +145,8 @@ function problemOf({ record, error }: Unread): string {
   return `A node of ${record.name} does not show its outboxes: ${reason}`;
 }
 
-/** Any program can be a node, and respond with anything. */
-function asList({ events, problems }: LaterList, service: string): LaterList {
+/** Sanitizes a node's response, because any program can register as a node and respond with anything. */
+function sanitizeList({ events, problems }: LaterList, service: string): LaterList {
   return {
     events: events.filter(({ id, topic, at, keptIn, event }) =>
       [id, topic, keptIn, event].every((text) => typeof text === "string") && typeof at === "number" &&

@@ -1,6 +1,6 @@
 /**
- * Tells the dead letters of this mesh from those of other teams. Without a namespace, all teams that use muon on an external
- * topic keep their letters in one place.
+ * Distinguishes the dead letters of this mesh from those of other teams. Without a namespace, all teams that use muon
+ * on an external topic store their dead letters in the same location.
  *
  * @module
  */
@@ -16,42 +16,45 @@ import type { Stats } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
 
 /** How long a node has to respond, in ms. */
-const TIMEOUT = 2_000;
+const DEFAULT_NODE_TIMEOUT = 2_000;
 
 /**
- * Returns a function that tells whether a running service has the queue of a letter on an external broker. The queues of
- * the nodes in `unread` are not known, and so count as another team's.
+ * Returns a predicate for the dead letters on an external broker: whether a running service consumes the dead letter's
+ * queue. The queues of the nodes in `unread` are unknown, and so count as another team's.
  */
 export async function ownQueuesOn(
   line: Pick<CommandLine, "broker" | "caller">,
   external: Broker,
-  { records, signal, timeout = TIMEOUT }: {
+  { records, signal, timeout = DEFAULT_NODE_TIMEOUT }: {
     readonly records: readonly ServiceRecord[];
     readonly signal: AbortSignal;
     readonly timeout?: number | undefined;
   },
 ): Promise<{ readonly isOwn: (letter: DeadLetter) => boolean; readonly unread: readonly Unread[] }> {
   const [broker, mesh] = [await line.broker(), await line.caller()];
-  const isThere = (topic: string | undefined): boolean =>
+  const isOnExternalBroker = (topic: string | undefined): boolean =>
     externalBrokerOf(broker, String(topic)) === external;
   const subscribers = records.filter(({ endpoints }) =>
-    endpoints.some(({ metadata }) => metadata.subscriber === "true" && isThere(metadata.topic))
+    endpoints.some(({ metadata }) => metadata.subscriber === "true" && isOnExternalBroker(metadata.topic))
   );
   const unread: Unread[] = [];
   const handled = await askEach(placesOf(subscribers), async ({ record, node }) => {
     try {
       const options = { ...toNode(node), timeout, signal };
       const { traffic } = await mesh.call<Stats>(record.name, "Debug.Stats", undefined, options);
-      return traffic.handled.filter(({ topic }) => isThere(topic));
+      return traffic.handled.filter(({ topic }) => isOnExternalBroker(topic));
     } catch (error) {
       signal.throwIfAborted();
       unread.push({ record, node, error: MuonError.from(error) });
       return [];
     }
   });
-  const own = handled.flat();
-  // A queue of RabbitMQ can get any topic. A subscription without a queue has only its topic.
+  const subscriptions = handled.flat();
+  // Match a named queue by its name alone, because a RabbitMQ queue can receive any topic. Match a subscription without
+  // a queue by its topic.
   const isOwn = ({ topic, queue = "" }: DeadLetter): boolean =>
-    own.some((one) => one.queue === queue && (queue !== "" || overlap(one.topic, topic)));
+    subscriptions.some((subscription) =>
+      subscription.queue === queue && (queue !== "" || overlap(subscription.topic, topic))
+    );
   return { isOwn, unread };
 }

@@ -10,23 +10,24 @@ import type { CommandLine } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import type { ResourceReport, ServiceRecord } from "../../plugin.ts";
 
-/** What one node of a service uses. */
+/** The resources that one node of a service uses. */
 export interface Usage {
   /** Version of the service. */
   readonly version: string;
-  /** Id of the node that responded. Another node may have other variables or files. */
+  /** The ID of the node that responded. Another node may have different environment variables or files. */
   readonly node?: string;
-  /** Its resources. */
+  /** The node's resources. */
   readonly resources: readonly ResourceReport[];
-  /** Why no node shows them. */
+  /** The error, if no node could report its resources. */
   readonly error?: string;
 }
 
 /**
- * Asks up to three nodes of a record, one after the other, until one responds. Nodes of Go Micro use nothing.
+ * Reads a service's resources. Tries up to three of the record's nodes in turn, until one responds. Go Micro's nodes
+ * are skipped, because they have no resources.
  *
- * @param only The beginnings of the wanted resources' names, so that the checks of other resources do not run. Nodes of
- * earlier releases ignore it.
+ * @param only Prefixes of the names of the wanted resources, so that the checks of other resources do not run. Nodes of
+ *   earlier releases ignore this filter.
  */
 export async function readUsage(
   line: Pick<CommandLine, "caller" | "system">,
@@ -42,7 +43,7 @@ export async function readUsage(
     try {
       const call = { endpoint: "Debug.Resources", input: only && { only }, signal };
       const { resources } = await callAsOwner<Usage>(access, { record, node }, call);
-      return { version, node: node.id, resources: resources.map(asReport) };
+      return { version, node: node.id, resources: resources.map(sanitizeReport) };
     } catch (error) {
       signal.throwIfAborted();
       usage = { version, resources: [], error: MuonError.from(error).detail };
@@ -51,8 +52,8 @@ export async function readUsage(
   return usage;
 }
 
-/** Any program can be a node, and respond with anything. */
-function asReport({ name, problem, facts }: ResourceReport): ResourceReport {
+/** Sanitizes a node's report, because any program can register as a node and respond with anything. */
+function sanitizeReport({ name, problem, facts }: ResourceReport): ResourceReport {
   return {
     name: String(name),
     ...(problem === undefined ? {} : { problem: String(problem) }),

@@ -1,5 +1,6 @@
 /**
- * Finds workflows, and asks their nodes about runs. Only a service can reach its store.
+ * Finds workflows, and queries their nodes about runs. The queries go through the nodes, because only a service can
+ * reach its own store.
  *
  * @module
  */
@@ -30,9 +31,9 @@ import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 /** A workflow that some nodes run. */
 export interface KnownWorkflow {
   readonly service: string;
-  /** Name of its method. */
+  /** The name of the workflow's method. */
   readonly workflow: string;
-  /** The versions of the service that have it. */
+  /** The registry records of the service's versions that have the workflow. */
   readonly records: readonly ServiceRecord[];
 }
 
@@ -40,29 +41,35 @@ export interface KnownWorkflow {
 export interface WorkflowOverview
   extends Omit<KnownWorkflow, "records">, Partial<WorkflowSummary>, Partial<FailureCount> {
   readonly error?: string;
-  /** Why it has a summary, but no count of its failed runs. */
+  /** The reason why the failed runs could not be counted, although the summary could be read. */
   readonly uncounted?: string;
 }
 
-/** How many nodes that cannot be reached are tried for one request. */
-const MOST_TRIED = 3;
+/** A request fails after this many nodes were unreachable. */
+const MAX_UNREACHABLE_NODES = 3;
 /** How long a node has to begin its response, in ms. It may have to read a whole journal. */
-const TIMEOUT = 5_000;
-/** A count searches up to 200,000 runs for failures of older nodes, and groups up to 20,000 failed runs. */
+const DEFAULT_NODE_TIMEOUT = 5_000;
+/**
+ * Limits on the requests for one count of failed runs. A count searches up to 200,000 runs for failures that older
+ * nodes recorded, and groups up to 20,000 failed runs.
+ */
 const COUNT_LIMITS = { searches: 40, pages: 40 } as const;
-/** What the nodes of preview 4 understand. */
-const PREVIEW_4: Readonly<Record<"actions" | "fields", readonly string[]>> = {
+/** The actions and request fields that nodes of muon's release "preview 4" understand. */
+const PREVIEW_4_SUPPORT: Readonly<Record<"actions" | "fields", readonly string[]>> = {
   actions: ["list", "show", "export", "cancel", "resume", "delete"],
   fields: ["id", "prefix", "state", "after", "limit"],
 };
 
-/** The workflows of a mesh, as an operator reaches them. */
+/** A client through which an operator's tools query and change the workflows of a mesh. */
 export class WorkflowNodes {
   readonly #line: LineWithTimeout;
   readonly #signal: AbortSignal;
-  /** By the id of a node: which setback it has last caused. Such nodes are asked last. */
-  readonly #ranks = new Map<string, number>();
-  #setbacks = 0;
+  /**
+   * For each node ID, the sequence number of the node's last failed request. Nodes are tried in this order, so the node
+   * that failed most recently comes last.
+   */
+  readonly #lastFailureByNode = new Map<string, number>();
+  #failureCount = 0;
 
   constructor(line: CommandLine, signal: AbortSignal) {
     this.#line = line as LineWithTimeout;
@@ -70,21 +77,21 @@ export class WorkflowNodes {
   }
 
   /**
-   * Returns a workflow of the service with these records.
+   * Finds a workflow by name in the records of a service.
    *
-   * @throws {CommandError} If there is none of that name.
+   * @throws {CommandError} If the service has no workflow with that name.
    */
   async named(records: readonly ServiceRecord[], workflow: string): Promise<KnownWorkflow> {
-    const known = (await this.#find(records)).find((one) => one.workflow === workflow);
-    if (known !== undefined) return known;
+    const target = (await this.#findWorkflows(records)).find((candidate) => candidate.workflow === workflow);
+    if (target !== undefined) return target;
     throw new CommandError(`${records[0]!.name} has no workflow ${workflow}`, { next: "muon workflows" });
   }
 
   /** Returns the workflows of some services, in the order of their names. */
-  async #find(records: readonly ServiceRecord[]): Promise<KnownWorkflow[]> {
+  async #findWorkflows(records: readonly ServiceRecord[]): Promise<KnownWorkflow[]> {
     const found = await Promise.all(
       records.map(async (record) =>
-        [...new Set(await this.#namesIn(record))].map((workflow) => ({ record, workflow }))
+        [...new Set(await this.#workflowNamesIn(record))].map((workflow) => ({ record, workflow }))
       ),
     );
     const groups = Map.groupBy(found.flat(), ({ record, workflow }) => `${record.name} ${workflow}`);
@@ -96,38 +103,38 @@ export class WorkflowNodes {
   }
 
   /**
-   * Sends a request to a node of a workflow, and to further nodes while they or their store cannot be reached. A node of
-   * preview 4 gets it only if there is no newer node, because it does not know who owns a run.
+   * Sends a request to one of a workflow's nodes, and tries further nodes while a node or its store is unreachable. A
+   * node of preview 4 gets the request only if there is no newer node, because it does not know who owns a run.
    *
    * @throws {MuonError} The error of the last node, or `unimplemented` if all nodes are too old for the request.
    */
-  async ask<A extends Action>(known: KnownWorkflow, request: OperatorRequest<A>): Promise<Responses[A]> {
-    if (request.action === "summary") return await this.#askSome(known, request);
+  async ask<A extends Action>(target: KnownWorkflow, request: OperatorRequest<A>): Promise<Responses[A]> {
+    if (request.action === "summary") return await this.#sendWithFailover(target, request);
     try {
-      return await this.#askSome(known, { ...request, protocol: PROTOCOL });
+      return await this.#sendWithFailover(target, { ...request, protocol: PROTOCOL });
     } catch (error) {
       if (!(error instanceof TooOld)) throw error;
-      if (isForAllReleases(request)) return await this.#askSome(known, request);
+      if (isSupportedByAllReleases(request)) return await this.#sendWithFailover(target, request);
       throw error.unreachable ?? error;
     }
   }
 
-  async #askSome<A extends Action>(
+  async #sendWithFailover<A extends Action>(
     { service, workflow, records }: KnownWorkflow,
     request: OperatorRequest<A>,
   ): Promise<Responses[A]> {
-    const { system, flags: { timeout = TIMEOUT } } = this.#line;
+    const { system, flags: { timeout = DEFAULT_NODE_TIMEOUT } } = this.#line;
     const access = { caller: await this.#line.caller(), system, timeout };
-    // A node refuses a field that it does not know, even without a value.
+    // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
     const fields = Object.entries({ ...request, workflow }).filter(([, value]) => value !== undefined);
     const call = { endpoint: "Debug.Workflows", input: Object.fromEntries(fields), signal: this.#signal };
-    const places = placesOf(records).filter(({ node }) => !isOnEdge(node));
-    const rankOf = ({ node }: Place): number => this.#ranks.get(node.id) ?? 0;
+    const candidateNodes = placesOf(records).filter(({ node }) => !isOnEdge(node));
+    const rankOf = ({ node }: Place): number => this.#lastFailureByNode.get(node.id) ?? 0;
     const failures: MuonError[] = [];
     let hasOldNode = false;
-    for (const place of places.sort((a, b) => rankOf(a) - rankOf(b))) {
+    for (const candidateNode of candidateNodes.sort((a, b) => rankOf(a) - rankOf(b))) {
       try {
-        return await joined<A>(streamAsOwner(access, place, call));
+        return await joined<A>(streamAsOwner(access, candidateNode, call));
       } catch (thrown) {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
@@ -135,8 +142,8 @@ export class WorkflowNodes {
         else if (isUnreachable(error) && (error.notProcessed || isSafeToRepeat(request))) {
           failures.push(error);
         } else throw error;
-        this.#ranks.set(place.node.id, ++this.#setbacks);
-        if (failures.length === MOST_TRIED) break;
+        this.#lastFailureByNode.set(candidateNode.node.id, ++this.#failureCount);
+        if (failures.length === MAX_UNREACHABLE_NODES) break;
       }
     }
     if (hasOldNode) throw new TooOld(service, failures.at(-1));
@@ -146,29 +153,30 @@ export class WorkflowNodes {
 
   /** Returns the summary of each workflow of some services. */
   async overview(records: readonly ServiceRecord[]): Promise<WorkflowOverview[]> {
-    return await Promise.all((await this.#find(records)).map(async (known) => {
-      const summary = await this.#summarize(known);
-      return summary.error === undefined ? { ...summary, ...await this.#countFailures(known) } : summary;
+    return await Promise.all((await this.#findWorkflows(records)).map(async (target) => {
+      const summary = await this.#summarize(target);
+      return summary.error === undefined ? { ...summary, ...await this.#countFailures(target) } : summary;
     }));
   }
 
   /**
-   * Returns the workflows with due runs that none of these records has. One node of each service with a workflow searches its
-   * store. A node that cannot do so is passed over: the overview has its error.
+   * Returns the workflows that have due runs, but that no service in `records` serves. For each service with a
+   * workflow, one node searches its store. A node that fails is skipped, because the overview already reports its
+   * error.
    */
   async orphans(records: readonly ServiceRecord[]): Promise<OrphanedWorkflow[]> {
-    const known = await this.#find(records);
+    const knownWorkflows = await this.#findWorkflows(records);
     const nameOf = ({ service, workflow }: Omit<KnownWorkflow, "records">): string =>
       `${service}/${workflow}`;
-    const served = known.map(nameOf);
+    const served = knownWorkflows.map(nameOf);
     const found = await Promise.all(
-      [...Map.groupBy(known, ({ service }) => service).values()].map(async (ofService) => {
-        for (const one of ofService) {
+      [...Map.groupBy(knownWorkflows, ({ service }) => service).values()].map(async (ofService) => {
+        for (const candidate of ofService) {
           try {
-            return (await this.ask(one, { action: "orphans", served })).orphans;
+            return (await this.ask(candidate, { action: "orphans", served })).orphans;
           } catch (error) {
             this.#signal.throwIfAborted();
-            // Another workflow may be on newer nodes.
+            // If the nodes were too old, try the service's next workflow, which may run on newer nodes.
             if (!(error instanceof TooOld)) break;
           }
         }
@@ -178,16 +186,19 @@ export class WorkflowNodes {
     return [...new Map(found.flat().map((orphan) => [nameOf(orphan), orphan])).values()];
   }
 
-  async #countFailures(known: KnownWorkflow): Promise<FailureCount | Pick<WorkflowOverview, "uncounted">> {
+  async #countFailures(target: KnownWorkflow): Promise<FailureCount | Pick<WorkflowOverview, "uncounted">> {
     try {
-      return await countFailures((request) => this.ask(known, request), COUNT_LIMITS);
+      return await countFailures((request) => this.ask(target, request), COUNT_LIMITS);
     } catch (error) {
       this.#signal.throwIfAborted();
       return { uncounted: MuonError.from(error).detail };
     }
   }
 
-  /** Asks each version of the service: only the newest code can say that no node takes a run. */
+  /**
+   * Queries each version of the service, and returns the summary of the newest workflow version. Only the newest code
+   * can tell that no node is able to execute a run.
+   */
   async #summarize({ records, ...names }: KnownWorkflow): Promise<WorkflowOverview> {
     const summaries = await Promise.all(
       [...Map.groupBy(records, ({ version }) => version).values()].map(
@@ -204,7 +215,7 @@ export class WorkflowNodes {
     return summaries.reduce((newest, other) => (other.version ?? 0) > (newest.version ?? 0) ? other : newest);
   }
 
-  async #namesIn(record: ServiceRecord): Promise<readonly string[]> {
+  async #workflowNamesIn(record: ServiceRecord): Promise<readonly string[]> {
     if (!isUnlisted(record)) return record.endpoints.flatMap(({ metadata }) => metadata[WORKFLOW] ?? []);
     const { describe } = await describeRecord(this.#line, record, this.#signal);
     return describe?.workflows?.map(({ name }) => name) ?? [];
@@ -216,7 +227,7 @@ export function isUnreachable({ status }: MuonError): boolean {
   return status === "unavailable" || status === "deadline_exceeded";
 }
 
-/** Whether a node has refused a request because its release does not know it. */
+/** Whether a node has refused a request because the request is too new for the node's muon release. */
 function isTooNew({ action, protocol, for: purpose }: OperatorRequest, error: MuonError): boolean {
   return error.status === "invalid_argument" &&
     (action === "orphans" || action === "retried" || (protocol !== undefined && error.id !== ERROR_ID) ||
@@ -224,19 +235,25 @@ function isTooNew({ action, protocol, for: purpose }: OperatorRequest, error: Mu
       (purpose === "delete" && refusesField(error, "for")));
 }
 
-/** A second node could renew a key that has taken effect meanwhile. Selected runs have marks against that. */
+/**
+ * Whether a request that may have been processed can be repeated on another node. `noEffect` gives a step a new key, so
+ * a repeat could replace a key that has taken effect in the meantime. A request with selected `runs` is safe, because
+ * their marks prevent that.
+ */
 function isSafeToRepeat({ noEffect, runs }: OperatorRequest): boolean {
   return !noEffect || runs !== undefined;
 }
 
-function isForAllReleases({ action, ...fields }: OperatorRequest): boolean {
-  return PREVIEW_4.actions.includes(action) &&
-    Object.entries(fields).every(([name, value]) => value === undefined || PREVIEW_4.fields.includes(name));
+function isSupportedByAllReleases({ action, ...fields }: OperatorRequest): boolean {
+  return PREVIEW_4_SUPPORT.actions.includes(action) &&
+    Object.entries(fields).every(([name, value]) =>
+      value === undefined || PREVIEW_4_SUPPORT.fields.includes(name)
+    );
 }
 
-/** All nodes that have responded are too old for a request. */
+/** The error for a request that is too new for all the nodes that responded. */
 class TooOld extends MuonError {
-  /** The error of a further node, which may be newer. */
+  /** The error of a node that could not be reached, and that may run a newer release. */
   readonly unreachable: MuonError | undefined;
 
   constructor(service: string, unreachable: MuonError | undefined) {
