@@ -1,6 +1,6 @@
 /**
- * The input of a method as the arguments of a tool. The APIs of models refuse a whole conversation if one tool's schema
- * is no plain object at its top.
+ * Converts a method's input schema to the arguments of an MCP tool. The top level must be a plain object, because the
+ * APIs of AI models refuse a whole conversation if one tool's schema is not.
  *
  * @module
  */
@@ -22,89 +22,108 @@ import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { schemaOf } from "../../web/routing/value_schema.ts";
 
-/** The arguments of a tool. */
+/** The schema of a tool's arguments, and their conversion to the method's input. */
 export interface Arguments {
-  /** Their JSON Schema. */
+  /** The JSON Schema of the arguments. */
   readonly schema: Schema;
   /**
-   * Returns the input of the method.
+   * Converts the arguments of a tool call to the method's input.
    *
-   * @throws {MuonError} `invalid_argument` if bytes are not base64, or a stream is no list.
+   * @throws {MuonError} `invalid_argument` if bytes are not base64, or the items of a stream are not a list.
    */
-  inputOf(given: Schema): unknown;
+  inputOf(args: Schema): unknown;
 }
 
-/** Names of arguments that the APIs of all models accept. */
-const NAME = /^[\w.-]{1,64}$/;
-/** Name of the whole input in `$defs`, if it refers to itself. */
-const SELF = "_input";
-const NOT_DESCRIBED =
+/** Matches the argument names that the APIs of all AI models accept. */
+const VALID_ARGUMENT_NAME = /^[\w.-]{1,64}$/;
+/** The name under which the whole input schema is added to `$defs`, if the schema refers to itself. */
+const SELF_DEFINITION_NAME = "_input";
+const NOT_DESCRIBED_NOTICE =
   "The arguments are not described. The tool checks them, and its error says what is wrong.";
 /** The fields of a schema that allows anything. */
 const ANY_FIELDS: Fields = { properties: new Map(), required: new Set() };
 
-/** Returns the arguments for a method: the fields of its input, else the input as `input`, or a stream as `items`. */
+/**
+ * Returns the tool arguments for a method. They are the fields of its input, if possible. Otherwise the whole input is
+ * one argument `input`, and a stream is a list `items`.
+ */
 export function argumentsOf(endpoint: EndpointRecord, described: EndpointDescription | undefined): Arguments {
   const original = described?.input ?? schemaOf(endpoint.request);
-  const typed = (value: unknown) => withNativeTypes(Shape.of(original), value);
-  const root = portable(original);
+  const restoreNativeTypes = (value: unknown) => withNativeTypes(Shape.of(original), value);
+  const root = makeNestable(original);
   const { $defs, ...input } = root;
-  const whole = (schema: Schema) => ({ ...schema, type: "object", ...$defs === undefined ? {} : { $defs } });
+  const asObjectSchema = (schema: Schema) => ({
+    ...schema,
+    type: "object",
+    ...$defs === undefined ? {} : { $defs },
+  });
   const { kind } = endpoint.metadata;
   if (kind === "client" || kind === "bidi") {
     return {
-      schema: whole({ properties: { items: { type: "array", items: input } }, required: ["items"] }),
+      schema: asObjectSchema({ properties: { items: { type: "array", items: input } }, required: ["items"] }),
       inputOf({ items = [] }) {
         if (!Array.isArray(items)) throw new MuonError("invalid_argument", "items must be a list");
-        return streamOf(items.map(typed));
+        return streamOf(items.map(restoreNativeTypes));
       },
     };
   }
   const isOptional = described?.inputOptional === true;
   if (described?.input && isVoid(described, "input")) {
-    return { schema: whole({ properties: {} }), inputOf: () => undefined };
+    return { schema: asObjectSchema({ properties: {} }), inputOf: () => undefined };
   }
   const top = resolved(input, root);
   const fields = Object.keys(top).length === 0 ? ANY_FIELDS : fieldsOf(top, root);
-  if (fields === undefined || ![...fields.properties.keys()].every((name) => NAME.test(name))) {
+  if (
+    fields === undefined || ![...fields.properties.keys()].every((name) => VALID_ARGUMENT_NAME.test(name))
+  ) {
     return {
-      schema: whole({ properties: { input }, ...isOptional ? {} : { required: ["input"] } }),
-      inputOf: (given) => typed(given.input),
+      schema: asObjectSchema({ properties: { input }, ...isOptional ? {} : { required: ["input"] } }),
+      inputOf: (args) => restoreNativeTypes(args.input),
     };
   }
   const { anyOf: _any, oneOf: _one, allOf: _all, required: _required, ...rest } = top;
   const isUnknown = fields === ANY_FIELDS && described?.notes?.some((note) => note.startsWith("input: "));
-  const description = [top.description, alternativesOf(top, root), isUnknown && NOT_DESCRIBED].filter(Boolean)
+  const description = [top.description, alternativesOf(top, root), isUnknown && NOT_DESCRIBED_NOTICE].filter(
+    Boolean,
+  )
     .join("\n");
-  // `{}` would lack the required fields. A schema that could not be converted may have some.
-  const prefersNothing = isOptional &&
+  // If the input is optional, pass no input instead of `{}` when `{}` would lack required fields. A schema that could
+  // not be converted may also have required fields.
+  const omitsEmptyInput = isOptional &&
     (fields.required.size > 0 || fields === ANY_FIELDS && described.notes !== undefined);
   return {
-    schema: whole({
+    schema: asObjectSchema({
       ...rest,
       ...description === "" ? {} : { description },
       properties: Object.fromEntries(fields.properties),
       ...fields.required.size === 0 || isOptional ? {} : { required: [...fields.required] },
     }),
-    inputOf: (given) => prefersNothing && Object.keys(given).length === 0 ? undefined : typed(given),
+    inputOf: (args) =>
+      omitsEmptyInput && Object.keys(args).length === 0 ? undefined : restoreNativeTypes(args),
   };
 }
 
-/** Returns a schema whose references still hold inside of another, and whose lists have the `items` that models need. */
-function portable(original: Schema): Schema {
+/**
+ * Rewrites a schema so that its references stay valid when it is nested in another schema. Also gives every array the
+ * keyword `items`, which AI models require.
+ */
+function makeNestable(original: Schema): Schema {
   let refersToItself = false;
   const { $defs, ...root } = mapSchema(jsonForm(original), (part) => {
     const { $ref, type, items } = part;
     if (type === "array" && !isObject(items)) return { ...part, items: {} };
     if (typeof $ref !== "string" || !$ref.startsWith("#") || $ref.startsWith("#/$defs/")) return part;
     refersToItself = true;
-    return { ...part, $ref: `#/$defs/${SELF}${$ref.slice(1)}` };
+    return { ...part, $ref: `#/$defs/${SELF_DEFINITION_NAME}${$ref.slice(1)}` };
   });
-  const all = { ...Object($defs), ...refersToItself ? { [SELF]: root } : {} };
-  return Object.keys(all).length === 0 ? root : { ...root, $defs: all };
+  const definitions = { ...Object($defs), ...refersToItself ? { [SELF_DEFINITION_NAME]: root } : {} };
+  return Object.keys(definitions).length === 0 ? root : { ...root, $defs: definitions };
 }
 
-/** Says in words which fields of a union belong together. */
+/**
+ * Returns a sentence that lists which fields of a union belong together, or an empty string if the schema is not such a
+ * union.
+ */
 function alternativesOf(schema: Schema, root: Schema): string {
   const union = [schema, ...Array.isArray(schema.allOf) ? schema.allOf : []]
     .map((part) => choicesOf(resolved(Object(part), root))).find((choices) => choices !== undefined);

@@ -24,24 +24,27 @@ const METADATA_PATH = "/.well-known/oauth-protected-resource";
 
 /** Options of {@link forEachCaller}. */
 export interface CallersOptions {
-  /** Finds out who calls. */
+  /** Identifies the caller from the credentials of a request. */
   readonly identify: Identify;
-  /** The tools of all callers. */
+  /** The options for the full set of tools, from which each caller gets those that it may use. */
   readonly tools: ToolsOptions;
   /** URLs of the providers at which clients can sign in. */
   readonly issuers: readonly string[];
-  /** Name by which clients reach the server, behind a proxy that ends TLS. */
+  /** The host name by which clients reach the server through a proxy that terminates TLS. */
   readonly host: string | undefined;
 }
 
-/** The server for one set of credentials, while requests with them run: one of those may cancel another. */
+/**
+ * The MCP server for one set of credentials. It exists while requests with those credentials are running, so that one
+ * of them can cancel another.
+ */
 interface Session {
   readonly server: McpServer;
   readonly latest: { caller: Caller };
   requests: number;
 }
 
-/** Returns a function that handles each request with the server of its caller. */
+/** Returns a request handler that identifies the caller, and passes the request to that caller's own MCP server. */
 export function forEachCaller(
   respond: (request: Request, server: McpServer) => Promise<Response>,
   { identify, tools, issuers, host }: CallersOptions,
@@ -80,23 +83,23 @@ export function forEachCaller(
 }
 
 function openSession(
-  all: ToolsOptions,
+  toolsOptions: ToolsOptions,
   { caller, current }: Identified,
   metadata: Readonly<Record<string, string>>,
 ): Session {
   const latest = { caller };
   const mesh: ToolsOptions["mesh"] = {
-    use: (resource) => all.mesh.use(resource),
+    use: (resource) => toolsOptions.mesh.use(resource),
     call: (...[service, endpoint, input, options]: Parameters<Mesh["call"]>) =>
-      all.mesh.call(service, endpoint, input, { ...options, metadata }),
+      toolsOptions.mesh.call(service, endpoint, input, { ...options, metadata }),
   };
-  const exposure = exposureFor({ refusal: (called) => latest.caller.refusal(called) }, all.exposure);
+  const exposure = exposureFor({ refusal: (called) => latest.caller.refusal(called) }, toolsOptions.exposure);
   const recheck = async (called: Called): Promise<void> => {
     const refusal = (await current()).refusal(called);
     if (refusal !== undefined) throw refusal;
   };
   return {
-    server: new McpServer(new Tools({ ...all, mesh, exposure, recheck }), { notifies: false }),
+    server: new McpServer(new Tools({ ...toolsOptions, mesh, exposure, recheck }), { notifies: false }),
     latest,
     requests: 0,
   };

@@ -1,5 +1,5 @@
 /**
- * The transport Streamable HTTP of the Model Context Protocol.
+ * The Streamable HTTP transport of the Model Context Protocol.
  *
  * @module
  */
@@ -9,19 +9,19 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { CODES, MAX_MESSAGE, type McpServer } from "./protocol.ts";
 
-const SESSION = "mcp-session-id";
+const SESSION_HEADER = "mcp-session-id";
 
 /**
- * Handles a message that came as the body of a request.
+ * Handles an MCP message that arrives as the body of an HTTP request.
  *
- * Each client numbers its requests from the start, so a cancellation needs to know whose it is. A client gets a random
- * session id for that. Nothing is stored for it, and it stays valid after a restart.
+ * Each client gets a random session ID. A cancellation needs it to find the right request, because different clients
+ * use the same request IDs. Nothing is stored for a session, so its ID stays valid after a restart.
  */
 export async function respond(request: Request, server: McpServer): Promise<Response> {
   if (new URL(request.url).pathname !== "/mcp") {
     return new Response("The tools are at /mcp\n", { status: 404 });
   }
-  // There is no stream of notifications.
+  // Refuse `GET` too, because this server offers no stream of notifications over HTTP.
   if (request.method !== "POST") return new Response(null, { status: 405, headers: { allow: "POST" } });
   let body: Uint8Array;
   try {
@@ -29,11 +29,11 @@ export async function respond(request: Request, server: McpServer): Promise<Resp
   } catch (error) {
     return Response.json(MuonError.from(error), { status: 413 });
   }
-  const session = request.headers.get(SESSION) ?? randomUUID();
+  const session = request.headers.get(SESSION_HEADER) ?? randomUUID();
   const response = await server.handle(body, { signal: request.signal, session, headers: request.headers });
   if (response === undefined) return new Response(null, { status: 202 });
   const code = "error" in response ? Object(response.error).code : undefined;
   if (code === CODES.header || code === CODES.version) return Response.json(response, { status: 400 });
-  const begins = "result" in response && "protocolVersion" in Object(response.result);
-  return Response.json(response, { headers: begins ? { [SESSION]: session } : {} });
+  const isInitializeResult = "result" in response && "protocolVersion" in Object(response.result);
+  return Response.json(response, { headers: isInitializeResult ? { [SESSION_HEADER]: session } : {} });
 }

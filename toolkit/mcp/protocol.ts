@@ -1,6 +1,6 @@
 /**
- * The Model Context Protocol, as far as a server of tools needs it.
- * Source: {@link https://modelcontextprotocol.io/specification/2025-11-25 | Model Context Protocol}.
+ * Implements the part of the Model Context Protocol that a tool server needs. Source:
+ * {@link https://modelcontextprotocol.io/specification/2025-11-25 | Model Context Protocol}.
  *
  * @module
  */
@@ -14,19 +14,19 @@ import { errorForOutside } from "../../web/gateway/outside_error.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { Tools } from "./tools.ts";
 
-/** The version without `initialize`, in which each request names its version. */
-const STATELESS = "2026-07-28";
+/** The protocol version that has no `initialize` handshake. Each request names its version instead. */
+const STATELESS_VERSION = "2026-07-28";
 /** Prefix of the protocol's own keys in `_meta`. */
-const META = "io.modelcontextprotocol/";
-const SERVER = { name: "muon", version: VERSION };
+const META_PREFIX = "io.modelcontextprotocol/";
+const SERVER_INFO = { name: "muon", version: VERSION };
 
-/** Versions that begin with `initialize`, the latest first. */
-const VERSIONS = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"] as const;
+/** The supported protocol versions that begin with an `initialize` handshake, latest first. */
+const HANDSHAKE_VERSIONS = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"] as const;
 
-/** Longest message that is read, and most that the results of a batch have together, in bytes. */
+/** The largest message that is read, in bytes. It also limits the total size of the results of a batch. */
 export const MAX_MESSAGE = 4_194_304;
 
-/** Numbers of JSON-RPC's errors. */
+/** The JSON-RPC error codes. */
 export const CODES = {
   parse: -32700,
   request: -32600,
@@ -46,16 +46,16 @@ const INSTRUCTIONS =
   "Each tool calls a method of a running service. If a call fails, its text says which argument is " +
   "wrong: correct it and call again.";
 
-const NO_ROOM = "The request has run, but its result was left out: " +
+const BATCH_TOO_LARGE_MESSAGE = "The request has run, but its result was left out: " +
   `the results of a batch may have ${MAX_MESSAGE} bytes together`;
 
-/** Who has sent a message. */
+/** Information about the client that sent a message. */
 export interface Sender {
-  /** Cancels the calls that it makes. @default {never} */
+  /** Cancels the calls that the message starts. @default {never} */
   readonly signal?: AbortSignal;
-  /** Tells this client from others, whose requests it cannot cancel. @default {there is one client} */
+  /** Distinguishes this client from others, so that it cannot cancel their requests. @default {there is one client} */
   readonly session?: string;
-  /** Headers of its HTTP request. @default {it came over stdin} */
+  /** The headers of the HTTP request that carried the message. @default {it came over stdin} */
   readonly headers?: Pick<Headers, "get">;
 }
 
@@ -68,29 +68,35 @@ interface McpRequest {
 /** Handles the messages of clients. */
 export class McpServer {
   readonly #tools: Tools;
-  /** Requests by session and id. */
-  readonly #running = new Map<string, AbortController>();
+  /** The abort controllers of the running requests, by session and request ID. */
+  readonly #runningRequests = new Map<string, AbortController>();
   readonly #notifies: boolean;
-  /** Ids of the requests that listen for changes; `undefined` for an older client, which gets them without asking. */
+  /**
+   * The IDs of the requests that subscribe to changes of the tools. `undefined` for a client of an older protocol
+   * version, which is notified without subscribing.
+   */
   #listeners: Set<unknown> | undefined;
 
-  /** @param how `notifies`: whether there is one client, which gets {@link McpServer.toolsChanged}. */
+  /**
+   * @param options `notifies` is set if the server has a single client, which is sent the notifications of
+   *   {@link McpServer.toolsChanged}.
+   */
   constructor(tools: Tools, { notifies }: { readonly notifies: boolean }) {
     this.#tools = tools;
     this.#notifies = notifies;
   }
 
-  /** Returns the notifications that the tools have changed. */
+  /** Returns the notifications that tell the client that the list of tools has changed. */
   toolsChanged(): readonly McpMessage[] {
     const method = "notifications/tools/list_changed";
     if (this.#listeners === undefined) return [{ jsonrpc: "2.0", method }];
-    return Array.from(this.#listeners, (id) => ({ jsonrpc: "2.0", method, params: subscription(id) }));
+    return Array.from(this.#listeners, (id) => ({ jsonrpc: "2.0", method, params: subscriptionMetaOf(id) }));
   }
 
   /**
    * Handles a message.
    *
-   * @param text JSON of one message, or of a list.
+   * @param text The JSON of one message, or of a batch of messages.
    * @returns The response; `undefined` if there is none, as for a notification.
    */
   async handle(
@@ -103,32 +109,42 @@ export class McpServer {
         typeof text === "string" ? text : new TextDecoder("utf-8", { fatal: true }).decode(text),
       );
     } catch {
-      return failure(null, CODES.parse, "The message is not JSON");
+      return errorResponse(null, CODES.parse, "The message is not JSON");
     }
-    if (!Array.isArray(message)) return await this.#one(message, sender);
-    if (message.length <= MAX_BATCH) return await this.#batch(message, sender);
-    return failure(null, CODES.request, `A batch may have ${MAX_BATCH} messages, and has ${message.length}`);
+    if (!Array.isArray(message)) return await this.#handleMessage(message, sender);
+    if (message.length <= MAX_BATCH) return await this.#handleBatch(message, sender);
+    return errorResponse(
+      null,
+      CODES.request,
+      `A batch may have ${MAX_BATCH} messages, and has ${message.length}`,
+    );
   }
 
-  async #batch(messages: readonly unknown[], sender: Sender): Promise<readonly McpMessage[] | undefined> {
-    let room = MAX_MESSAGE;
+  async #handleBatch(
+    messages: readonly unknown[],
+    sender: Sender,
+  ): Promise<readonly McpMessage[] | undefined> {
+    let remainingBytes = MAX_MESSAGE;
     const responses = await Promise.all(messages.map(async (message) => {
-      const response = await this.#one(message, sender);
+      const response = await this.#handleMessage(message, sender);
       if (response?.result === undefined) return response;
       const size = utf8(JSON.stringify(response)).length;
-      if (size > room) return failure(response.id, CODES.internal, NO_ROOM);
-      room -= size;
+      if (size > remainingBytes) return errorResponse(response.id, CODES.internal, BATCH_TOO_LARGE_MESSAGE);
+      remainingBytes -= size;
       return response;
     }));
-    const given = responses.filter((response) => response !== undefined);
-    return given.length === 0 ? undefined : given;
+    const sentResponses = responses.filter((response) => response !== undefined);
+    return sentResponses.length === 0 ? undefined : sentResponses;
   }
 
-  async #one(message: unknown, { signal, session, headers }: Sender): Promise<McpMessage | undefined> {
+  async #handleMessage(
+    message: unknown,
+    { signal, session, headers }: Sender,
+  ): Promise<McpMessage | undefined> {
     if (!isObject(message) || typeof message.method !== "string") {
-      // A response to a request: this server sends none.
+      // Ignore a response message, because this server never sends requests.
       if (isObject(message) && ("result" in message || "error" in message)) return undefined;
-      return failure(null, CODES.request, "The message is not a request of JSON-RPC");
+      return errorResponse(null, CODES.request, "The message is not a request of JSON-RPC");
     }
     const { method } = message;
     const id = typeof message.id === "bigint" ? Number(message.id) : message.id;
@@ -136,23 +152,25 @@ export class McpServer {
     const keyOf = (id: unknown) => jsonLine([session, id]);
     if (id === undefined || id === null) {
       if (method !== "notifications/cancelled") return undefined;
-      this.#running.get(keyOf(parameters.requestId))?.abort();
+      this.#runningRequests.get(keyOf(parameters.requestId))?.abort();
       this.#listeners?.delete(parameters.requestId);
       return undefined;
     }
     const request = { id, method, parameters };
     const controller = new AbortController();
-    this.#running.set(keyOf(id), controller);
-    const either = signal === undefined ? controller.signal : AbortSignal.any([signal, controller.signal]);
+    this.#runningRequests.set(keyOf(id), controller);
+    const combinedSignal = signal === undefined
+      ? controller.signal
+      : AbortSignal.any([signal, controller.signal]);
     try {
-      if (versionOf(request) === undefined) return await this.#respond(request, either);
-      return refusalOf(request, headers) ?? await this.#respondStateless(request, either);
+      if (versionOf(request) === undefined) return await this.#respond(request, combinedSignal);
+      return refusalOf(request, headers) ?? await this.#respondStateless(request, combinedSignal);
     } catch (error) {
       // The client has cancelled the request, and waits for no response.
-      if (either.aborted) return undefined;
-      return failure(id, CODES.internal, errorForOutside(error, "muon.mcp").detail);
+      if (combinedSignal.aborted) return undefined;
+      return errorResponse(id, CODES.internal, errorForOutside(error, "muon.mcp").detail);
     } finally {
-      this.#running.delete(keyOf(id));
+      this.#runningRequests.delete(keyOf(id));
     }
   }
 
@@ -163,9 +181,10 @@ export class McpServer {
         const { protocolVersion } = parameters;
         this.#listeners = undefined;
         return result({
-          protocolVersion: VERSIONS.find((version) => version === protocolVersion) ?? VERSIONS[0],
+          protocolVersion: HANDSHAKE_VERSIONS.find((version) => version === protocolVersion) ??
+            HANDSHAKE_VERSIONS[0],
           capabilities: { tools: { listChanged: this.#notifies } },
-          serverInfo: SERVER,
+          serverInfo: SERVER_INFO,
           instructions: INSTRUCTIONS,
         });
       }
@@ -174,12 +193,14 @@ export class McpServer {
       case "tools/list":
         return result({ tools: await this.#tools.list() });
       case "tools/call": {
-        const { name, arguments: given } = parameters;
-        if (typeof name !== "string") return failure(id, CODES.parameters, "A call needs the name of a tool");
-        return result(await this.#tools.call(name, isObject(given) ? given : {}, signal));
+        const { name, arguments: toolArguments } = parameters;
+        if (typeof name !== "string") {
+          return errorResponse(id, CODES.parameters, "A call needs the name of a tool");
+        }
+        return result(await this.#tools.call(name, isObject(toolArguments) ? toolArguments : {}, signal));
       }
       default:
-        return failure(id, CODES.method, `This server has no ${method}`);
+        return errorResponse(id, CODES.method, `This server has no ${method}`);
     }
   }
 
@@ -187,45 +208,52 @@ export class McpServer {
     const { id, method, parameters } = request;
     const listeners = this.#listeners ??= new Set();
     if (method === "subscriptions/listen" && this.#notifies) {
-      const wanted = Object(parameters.notifications).toolsListChanged === true;
-      if (wanted) listeners.add(id);
-      // The request stays open: its response would end the subscription.
-      const params = { ...subscription(id), notifications: wanted ? { toolsListChanged: true } : {} };
+      const wantsToolChanges = Object(parameters.notifications).toolsListChanged === true;
+      if (wantsToolChanges) listeners.add(id);
+      // Send an acknowledgement instead of a response. The request must stay open, because its response would end the
+      // subscription.
+      const params = {
+        ...subscriptionMetaOf(id),
+        notifications: wantsToolChanges ? { toolsListChanged: true } : {},
+      };
       return { jsonrpc: "2.0", method: "notifications/subscriptions/acknowledged", params };
     }
     const response = method !== "server/discover" ? await this.#respond(request, signal) : {
       jsonrpc: "2.0",
       id,
       result: {
-        supportedVersions: [STATELESS],
+        supportedVersions: [STATELESS_VERSION],
         capabilities: { tools: { listChanged: this.#notifies } },
         instructions: INSTRUCTIONS,
       },
     };
     if (!isObject(response.result)) return response;
-    // The tools depend on who asks, and change at any time.
+    // Forbid caching, because the tools depend on the caller and may change at any time.
     const caching = method === "tools/call" ? {} : { ttlMs: 0, cacheScope: "private" };
     const result = {
       ...response.result,
       ...caching,
       resultType: "complete",
-      _meta: { [`${META}serverInfo`]: SERVER },
+      _meta: { [`${META_PREFIX}serverInfo`]: SERVER_INFO },
     };
     return { ...response, result };
   }
 }
 
-/** Returns the version that a request names. Only those of {@link STATELESS} and later do. */
+/** Returns the protocol version that a request names. Only requests of {@link STATELESS_VERSION} and later name one. */
 function versionOf({ parameters }: McpRequest): unknown {
-  return Object(parameters._meta)[`${META}protocolVersion`];
+  return Object(parameters._meta)[`${META_PREFIX}protocolVersion`];
 }
 
-/** Checks the version of a request, and that its headers, by which a proxy may decide, say what its body does. */
+/**
+ * Returns an error response if a request's version is not supported, or if its headers do not match its body. The
+ * headers must match, because a proxy may make decisions from them.
+ */
 function refusalOf(request: McpRequest, headers: Sender["headers"]): McpMessage | undefined {
   const { id, method, parameters } = request;
   const version = versionOf(request);
-  if (version !== STATELESS) {
-    const data = { supported: [STATELESS, ...VERSIONS], requested: String(version) };
+  if (version !== STATELESS_VERSION) {
+    const data = { supported: [STATELESS_VERSION, ...HANDSHAKE_VERSIONS], requested: String(version) };
     return {
       jsonrpc: "2.0",
       id,
@@ -237,14 +265,16 @@ function refusalOf(request: McpRequest, headers: Sender["headers"]): McpMessage 
     "mcp-method": method,
     ...method === "tools/call" && { "mcp-name": parameters.name },
   };
-  const wrong = headers && Object.entries(expected).find(([name, value]) => headers.get(name) !== value);
-  return wrong && failure(id, CODES.header, `The header ${wrong[0]} must say what the message does`);
+  const mismatchedHeader = headers &&
+    Object.entries(expected).find(([name, value]) => headers.get(name) !== value);
+  return mismatchedHeader &&
+    errorResponse(id, CODES.header, `The header ${mismatchedHeader[0]} must say what the message does`);
 }
 
-function subscription(id: unknown): Json {
-  return { _meta: { [`${META}subscriptionId`]: id } };
+function subscriptionMetaOf(id: unknown): Json {
+  return { _meta: { [`${META_PREFIX}subscriptionId`]: id } };
 }
 
-function failure(id: unknown, code: number, message: string): McpMessage {
+function errorResponse(id: unknown, code: number, message: string): McpMessage {
   return { jsonrpc: "2.0", id, error: { code, message } };
 }

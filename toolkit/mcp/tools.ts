@@ -1,5 +1,5 @@
 /**
- * The exposed methods of the mesh as tools for AI assistants.
+ * Offers the exposed methods of the mesh as tools for AI assistants.
  *
  * @module
  */
@@ -19,15 +19,15 @@ import { type Arguments, argumentsOf } from "./arguments.ts";
 
 /** A tool, as `tools/list` returns it. */
 export interface Tool {
-  /** Its name: `shop_orders_place`. */
+  /** The tool's name, such as `shop_orders_place`. */
   readonly name: string;
-  /** Its name for people: `shop.orders place`. */
+  /** The tool's display name, such as `shop.orders place`. */
   readonly title: string;
-  /** What it does. */
+  /** What the tool does. */
   readonly description: string;
-  /** JSON Schema of its arguments, an object. */
+  /** The JSON Schema of the tool's arguments, which are always an object. */
   readonly inputSchema: Schema;
-  /** What a client may assume of it. */
+  /** Hints for the client about the tool's behaviour, such as whether it is read-only. */
   readonly annotations: {
     readonly readOnlyHint: boolean;
     readonly idempotentHint: boolean;
@@ -40,29 +40,29 @@ export interface Tool {
 export interface ToolResult {
   /** The output, or the error, as text. */
   readonly content: readonly { readonly type: "text"; readonly text: string }[];
-  /** Whether it failed. */
+  /** Whether the tool call failed. */
   readonly isError?: boolean;
 }
 
 /** Options of {@link Tools}. */
 export interface ToolsOptions {
-  /** The services. */
+  /** The registered services and their schemas. */
   readonly catalog: Pick<Catalog, "records" | "describe">;
-  /** Calls them. */
+  /** The mesh through which the services are called. */
   readonly mesh: Pick<Mesh, "call" | "use">;
-  /** Clock for streams that do not end. */
+  /** The clock that limits how long an endless stream is read. */
   readonly clock: Clock;
-  /** Which methods are tools. */
+  /** Decides which methods are offered as tools. */
   readonly exposure: Exposure;
   /** Whether methods that may change something are tools, too. */
   readonly allowChanges: boolean;
-  /** Rejects if the caller may no longer call a method. It is repeated while a tool runs. @default {no check} */
+  /** Rejects if the caller may no longer call a method. The check is repeated while a tool runs. @default {no check} */
   readonly recheck?: (called: Called) => Promise<void>;
-  /** Most characters of a result. A longer one would fill the assistant's context. @default {100_000} */
+  /** The most characters of a result. A longer result would fill the assistant's context. @default {100_000} */
   readonly maxResult?: number | undefined;
 }
 
-interface Method {
+interface ToolMethod {
   readonly tool: Tool;
   readonly service: string;
   readonly endpoint: string;
@@ -70,19 +70,19 @@ interface Method {
   readonly inputOf: Arguments["inputOf"];
 }
 
-/** Most tools in a list. An assistant reads the whole list before each conversation. */
-const MOST_TOOLS = 40;
-/** Most values of a stream that are returned. */
-const MOST_ITEMS = 50;
-const MAX_RESULT = 100_000;
+/** The most tools that are listed directly, because an assistant reads the whole list before each conversation. */
+const MAX_LISTED_TOOLS = 40;
+/** The most values of a stream that are returned. */
+const MAX_STREAM_ITEMS = 50;
+const DEFAULT_MAX_RESULT_LENGTH = 100_000;
 /** How long a stream is read, in ms. */
-const STREAM_TIME = 5_000;
-/** Tools that `find_tool` returns. */
-const FOUND = 10;
-/** Longest name that all clients accept, in characters. */
-const LONGEST_NAME = 64;
+const STREAM_READ_TIME = 5_000;
+/** The most tools that `find_tool` returns. */
+const MAX_SEARCH_RESULTS = 10;
+/** The longest tool name that all clients accept, in characters. */
+const MAX_TOOL_NAME_LENGTH = 64;
 
-const FIND: Tool = {
+const FIND_TOOL: Tool = {
   name: "find_tool",
   title: "Find a tool",
   description:
@@ -96,7 +96,7 @@ const FIND: Tool = {
   annotations: { readOnlyHint: true, idempotentHint: true, destructiveHint: false, openWorldHint: false },
 };
 
-const CALL: Omit<Tool, "annotations"> = {
+const CALL_TOOL: Omit<Tool, "annotations"> = {
   name: "call_tool",
   title: "Call a tool",
   description: "Calls a tool that find_tool has returned.",
@@ -107,7 +107,7 @@ const CALL: Omit<Tool, "annotations"> = {
   },
 };
 
-/** The tools of the mesh as it is now. */
+/** Lists and calls the tools for the services that are currently registered. */
 export class Tools {
   readonly #options: ToolsOptions;
 
@@ -115,17 +115,17 @@ export class Tools {
     this.#options = options;
   }
 
-  /** How many methods are exposed, and left out because they may change something. */
+  /** The number of exposed methods that are not offered as tools, because they may change something. */
   get leftOut(): number {
     return this.#options.allowChanges
       ? 0
-      : this.#exposed().filter(({ endpoint }) => !isReadOnly(endpoint)).length;
+      : this.#exposedMethods().filter(({ endpoint }) => !isReadOnly(endpoint)).length;
   }
 
-  /** Returns all tools; `find_tool` and `call_tool` instead if there are more than 40. */
+  /** Returns all tools. If there are more than 40, returns only `find_tool` and `call_tool` instead. */
   async list(): Promise<readonly Tool[]> {
-    const methods = await this.#methods();
-    if (methods.length <= MOST_TOOLS) return methods.map(({ tool }) => tool);
+    const methods = await this.#toolMethods();
+    if (methods.length <= MAX_LISTED_TOOLS) return methods.map(({ tool }) => tool);
     const readOnlyHint = methods.every(({ tool }) => tool.annotations.readOnlyHint);
     const annotations = {
       readOnlyHint,
@@ -133,36 +133,40 @@ export class Tools {
       destructiveHint: !readOnlyHint,
       openWorldHint: false,
     };
-    return [FIND, { ...CALL, annotations }];
+    return [FIND_TOOL, { ...CALL_TOOL, annotations }];
   }
 
   /**
    * Calls a tool.
    *
-   * @param name Its name.
-   * @param given Its arguments.
+   * @param name The tool's name.
+   * @param args The tool's arguments.
    * @param signal Cancels the call.
    */
-  async call(name: string, given: Schema, signal: AbortSignal): Promise<ToolResult> {
-    const methods = await this.#methods();
-    if (methods.length > MOST_TOOLS) {
-      if (name === FIND.name) return found(methods, String(given.query ?? ""));
-      if (name === CALL.name) {
-        const { name: inner, arguments: rest } = given;
-        return await this.#run(methods, { name: String(inner), given: isObject(rest) ? rest : {}, signal });
+  async call(name: string, args: Schema, signal: AbortSignal): Promise<ToolResult> {
+    const methods = await this.#toolMethods();
+    if (methods.length > MAX_LISTED_TOOLS) {
+      if (name === FIND_TOOL.name) return searchTools(methods, String(args.query ?? ""));
+      if (name === CALL_TOOL.name) {
+        const { name: innerName, arguments: innerArgs } = args;
+        return await this.#run(methods, {
+          name: String(innerName),
+          given: isObject(innerArgs) ? innerArgs : {},
+          signal,
+        });
       }
     }
-    return await this.#run(methods, { name, given, signal });
+    return await this.#run(methods, { name, given: args, signal });
   }
 
   async #run(
-    methods: readonly Method[],
+    methods: readonly ToolMethod[],
     { name, given, signal }: { readonly name: string; readonly given: Schema; readonly signal: AbortSignal },
   ): Promise<ToolResult> {
     const method = methods.find(({ tool }) => tool.name === name);
     if (method === undefined) {
-      return failure(
-        `There is no tool ${name}${methods.length > MOST_TOOLS ? ": look for it with find_tool" : ""}`,
+      return errorResult(
+        `There is no tool ${name}${methods.length > MAX_LISTED_TOOLS ? ": look for it with find_tool" : ""}`,
       );
     }
     const { service, endpoint, inputOf } = method;
@@ -170,15 +174,19 @@ export class Tools {
     try {
       input = inputOf(given);
     } catch (error) {
-      return failure(`invalid_argument: ${MuonError.from(error).detail}`);
+      return errorResult(`invalid_argument: ${MuonError.from(error).detail}`);
     }
-    const { mesh, clock, recheck, maxResult = MAX_RESULT } = this.#options;
+    const { mesh, clock, recheck, maxResult = DEFAULT_MAX_RESULT_LENGTH } = this.#options;
     const refusal = new AbortController();
     const checks = recheck &&
       repeatCheck(clock, () => recheck(method.called), (error) => refusal.abort(error));
     try {
       const call = mesh.call(service, endpoint, input, { credentials: mesh.use(osCredentials) });
-      const { items, ended } = await this.#read(call, AbortSignal.any([signal, refusal.signal]), maxResult);
+      const { items, ended } = await this.#readResults(
+        call,
+        AbortSignal.any([signal, refusal.signal]),
+        maxResult,
+      );
       const text = items.join("\n");
       return {
         content: [{
@@ -199,23 +207,23 @@ export class Tools {
         : errorForOutside(thrown, service);
       const declared = declaredOf(error);
       const data = declared === undefined ? "" : `\n${jsonLine(declared).slice(0, maxResult).toWellFormed()}`;
-      return failure(`${error.status}: ${error.detail}${data}`);
+      return errorResult(`${error.status}: ${error.detail}${data}`);
     } finally {
       checks?.cancel();
     }
   }
 
-  /** Reads the values of a call as texts: one, or some of a stream that may not end. */
-  async #read(
+  /** Reads the results of a call as texts: a single value, or the first values of a stream, which may be endless. */
+  async #readResults(
     call: AsyncIterable<unknown> & { cancel(): void },
     signal: AbortSignal,
     maxResult: number,
   ): Promise<{ readonly items: readonly string[]; readonly ended: boolean }> {
     const items: string[] = [];
     let length = 0;
-    let late = false;
+    let isStopped = false;
     const stop = () => {
-      late = true;
+      isStopped = true;
       call.cancel();
     };
     signal.addEventListener("abort", stop, { once: true });
@@ -223,9 +231,9 @@ export class Tools {
     let timer: { cancel(): void } | undefined;
     try {
       for await (const item of call) {
-        if (items.length === MOST_ITEMS) return { items, ended: false };
-        // The client's own timeout holds until the first value.
-        timer ??= this.#options.clock.after(STREAM_TIME, stop);
+        if (items.length === MAX_STREAM_ITEMS) return { items, ended: false };
+        // Start the stream's time limit at the first value. Until then, the client's own timeout applies.
+        timer ??= this.#options.clock.after(STREAM_READ_TIME, stop);
         const text = textOf(item);
         length += text.length;
         items.push(text);
@@ -233,7 +241,7 @@ export class Tools {
       }
       return { items, ended: true };
     } catch (error) {
-      if ((late && items.length > 0 || items.length === MOST_ITEMS) && !signal.aborted) {
+      if ((isStopped && items.length > 0 || items.length === MAX_STREAM_ITEMS) && !signal.aborted) {
         return { items, ended: false };
       }
       throw error;
@@ -243,9 +251,9 @@ export class Tools {
     }
   }
 
-  #exposed(): readonly { readonly record: ServiceRecord; readonly endpoint: EndpointRecord }[] {
+  #exposedMethods(): readonly { readonly record: ServiceRecord; readonly endpoint: EndpointRecord }[] {
     const { catalog, exposure } = this.#options;
-    // Of several versions, the latest describes the method.
+    // If several versions of a service have a method, use the description from the latest.
     const latest = new Map<string, { readonly record: ServiceRecord; readonly endpoint: EndpointRecord }>();
     for (const record of catalog.records) {
       for (const endpoint of record.endpoints) {
@@ -257,10 +265,10 @@ export class Tools {
     return [...latest.values()];
   }
 
-  async #methods(): Promise<readonly Method[]> {
+  async #toolMethods(): Promise<readonly ToolMethod[]> {
     const { catalog, allowChanges } = this.#options;
-    const methods = this.#exposed().filter(({ endpoint }) => allowChanges || isReadOnly(endpoint));
-    const names = new Set([FIND.name, CALL.name].filter(() => methods.length > MOST_TOOLS));
+    const methods = this.#exposedMethods().filter(({ endpoint }) => allowChanges || isReadOnly(endpoint));
+    const names = new Set([FIND_TOOL.name, CALL_TOOL.name].filter(() => methods.length > MAX_LISTED_TOOLS));
     const described = methods.map(async ({ record, endpoint }) => {
       const description = await catalog.describe(record);
       return { record, endpoint, found: description?.endpoints.find(({ name }) => name === endpoint.name) };
@@ -281,7 +289,7 @@ function methodOf(
     readonly endpoint: EndpointRecord;
     readonly found: EndpointDescription | undefined;
   },
-): Method {
+): ToolMethod {
   const { schema: inputSchema, inputOf } = argumentsOf(endpoint, found);
   const readOnlyHint = isReadOnly(endpoint);
   return {
@@ -309,25 +317,28 @@ function isReadOnly({ metadata }: EndpointRecord): boolean {
 }
 
 function uniqueName(wanted: string, taken: Set<string>): string {
-  let name = wanted.slice(0, LONGEST_NAME);
-  for (let n = 2; taken.has(name); n++) name = `${wanted.slice(0, LONGEST_NAME - 4)}_${n}`;
+  let name = wanted.slice(0, MAX_TOOL_NAME_LENGTH);
+  for (let n = 2; taken.has(name); n++) name = `${wanted.slice(0, MAX_TOOL_NAME_LENGTH - 4)}_${n}`;
   taken.add(name);
   return name;
 }
 
-/** Finds the tools that have the most of some words. */
-function found(methods: readonly Method[], query: string): ToolResult {
+/** Returns the tools whose titles and descriptions contain the most words of the query. */
+function searchTools(methods: readonly ToolMethod[], query: string): ToolResult {
   const words = query.toLowerCase().split(/[^\p{L}\p{N}]+/u).filter((word) => word !== "");
   const scored = methods.map(({ tool }) => {
     const text = `${tool.title} ${tool.description}`.toLowerCase();
     return { tool, score: words.filter((word) => text.includes(word)).length };
   });
-  const best = scored.filter(({ score }) => score > 0).sort((a, b) => b.score - a.score).slice(0, FOUND);
+  const best = scored.filter(({ score }) => score > 0).sort((a, b) => b.score - a.score).slice(
+    0,
+    MAX_SEARCH_RESULTS,
+  );
   if (best.length > 0) {
     return { content: best.map(({ tool }) => ({ type: "text", text: JSON.stringify(tool) })) };
   }
   const services = [...new Set(methods.map(({ service }) => service))].join(", ");
-  return failure(`No tool has one of these words. There are tools of ${services}`);
+  return errorResult(`No tool has one of these words. There are tools of ${services}`);
 }
 
 function textOf(value: unknown): string {
@@ -335,6 +346,6 @@ function textOf(value: unknown): string {
   return typeof value === "string" ? value : jsonLine(value);
 }
 
-function failure(text: string): ToolResult {
+function errorResult(text: string): ToolResult {
   return { content: [{ type: "text", text }], isError: true };
 }

@@ -16,7 +16,7 @@ import { hasCode } from "../../runtime/system/system_error.ts";
 const stopFiles = new WeakMap<ChildProcess, string>();
 
 /**
- * Starts a process that {@link askToStop} can reach.
+ * Starts a child process in such a way that {@link askToStop} can stop it gracefully.
  *
  * @param spawn Starts the process, and adds `variables` to its environment.
  */
@@ -27,44 +27,49 @@ export function stoppable<Child extends ChildProcess>(
   const file = join(tmpdir(), `muon-stop-${randomUUID()}`);
   const child = spawn({ [STOP_FILE]: file });
   stopFiles.set(child, file);
-  // A file that stays in the temporary directory does no harm.
+  // Ignore errors, because a file that is left in the temporary directory does no harm.
   child.once("exit", () => rm(file, () => {}));
   return child;
 }
 
 /**
- * Asks a process to stop: with SIGTERM, or on Windows as `runtime/system/stop_file.ts` describes. On every system, a
- * process that does not listen for the request ends at once.
+ * Requests that a process stop: with SIGTERM, or on Windows through the stop file that `runtime/system/stop_file.ts`
+ * describes. On every system, a process that does not listen for the request ends at once.
  *
- * @param options `afterCtrlC`: the console has sent Ctrl-C to the child, too, so on Windows the child is not killed.
+ * @param options `afterCtrlC` means that the console has already sent Ctrl-C to the child, so on Windows the child is
+ *   not killed.
  */
 export function askToStop(
   child: ChildProcess,
   { afterCtrlC = false }: { readonly afterCtrlC?: boolean } = {},
 ): void {
   const file = stopFiles.get(child);
-  if (file === undefined) return send(child, "SIGTERM");
+  if (file === undefined) return sendSignal(child, "SIGTERM");
   try {
-    // "r+" fails unless the child has created the file.
+    // Write only if the child listens: the flag "r+" fails unless the child has created the file.
     writeFileSync(file, "stop\n", { flag: "r+" });
   } catch {
     if (!afterCtrlC) killProcess(child);
   }
 }
 
-/** Ends a process at once, unless it has ended. */
+/** Kills a process at once, unless it has already exited. */
 export function killProcess(child: ChildProcess): void {
   if (process.platform === "win32" && isRunning(child)) {
-    // Windows has no `exec`, so behind a launcher such as `cmd /c`, the program is a further process.
+    // Kill the whole process tree. Windows has no `exec`, so a program that is started by a launcher such as `cmd /c`
+    // is a separate process.
     const taskkill = join(process.env.SystemRoot ?? "C:\\Windows", "System32", "taskkill.exe");
     const args = ["/pid", String(child.pid), "/t", "/f"];
     if (spawnSync(taskkill, args, { stdio: "ignore", windowsHide: true }).status === 0) return;
   }
-  send(child, "SIGKILL");
+  sendSignal(child, "SIGKILL");
 }
 
-/** On Deno, `child.kill` ignores every call after the first. */
-function send(child: ChildProcess, signal: "SIGTERM" | "SIGKILL"): void {
+/**
+ * Sends a signal to a child that is still running. Uses `process.kill`, because on Deno `child.kill` ignores every call
+ * after the first.
+ */
+function sendSignal(child: ChildProcess, signal: "SIGTERM" | "SIGKILL"): void {
   try {
     if (isRunning(child)) process.kill(child.pid!, signal);
   } catch (error) {

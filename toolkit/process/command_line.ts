@@ -1,6 +1,6 @@
 /**
- * What the commands of `toolkit/` are started with: their flags, and the registry, mesh or service that the command line,
- * variables and the config file choose. Only what a command asks for is loaded.
+ * Parses the command line of a `toolkit/` command, and opens the registry, mesh or service that flags, environment
+ * variables and the config file select. Only the modules that a command uses are loaded.
  *
  * @module
  */
@@ -25,59 +25,68 @@ import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { type Logger, loggerFor } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 
-/** A plugin may have a flag with one of these names, which then wins over that of a command. */
-const YIELDING: readonly string[] = ["worker", "save", "against", "sidecar_concurrency"];
+/** The names of command flags that a plugin may also define. The plugin's flag then takes precedence over the command's. */
+const PLUGIN_OVERRIDABLE_FLAGS: readonly string[] = ["worker", "save", "against", "sidecar_concurrency"];
 
-/** The variables of the flags whose values `--worker` replaces. */
-const CHOSEN_BY_WORKER = /^MUON_(kv|db|(registry|broker|transport)(_address)?)$/i;
+/** Matches the environment variables of the flags whose values `--worker` replaces. */
+const WORKER_REPLACED_VARIABLES = /^MUON_(kv|db|(registry|broker|transport)(_address)?)$/i;
 
 /** Options that override the command line. `undefined` restores the default. */
 export type ServiceOverrides = { readonly [K in keyof ServiceOptions]?: ServiceOptions[K] | undefined };
 
 /** A service that a command runs. */
 export interface CommandService extends Service {
-  /** Its broker, from the start on. */
+  /** The service's broker, which is available even before the service has started. */
   readonly broker: Broker;
 }
 
-/** A command line that was read. Disposing it closes what was opened. */
+/**
+ * A parsed command line, with methods that open the registry, mesh and services that it configures. Disposing it closes
+ * everything that was opened.
+ */
 export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposable {
   /** Values of the command's own flags. */
   readonly flags: OwnFlagValues<F>;
-  /** Words that are no flags. */
+  /** The positional arguments. */
   readonly words: readonly string[];
   /** The words after `--`. */
   readonly afterDashes: readonly string[];
-  /** muon's flags on this command line and the namespace, as variables for another process: `MUON_REGISTRY`. */
+  /**
+   * The muon flags on this command line, and the namespace, as environment variables for a child process, such as
+   * `MUON_REGISTRY`.
+   */
   readonly variables: Readonly<Record<string, string>>;
   /** The options that flags, variables and the config file set. */
   readonly options: ServiceOptions;
   /** The value of `--enable_tls`, if it is set. */
   readonly tlsEnabled?: boolean | undefined;
-  /** What overrides what, and what was given without effect. */
+  /** Notices about settings that override other settings, and about settings that have no effect. */
   readonly notes: readonly string[];
-  /** Warnings about variables with misspelt names. */
+  /** Warnings about environment variables whose names are misspelt. */
   readonly misspelt: readonly string[];
-  /** Clock, random numbers and the machine. */
+  /** The clock, the random number source, and access to the machine. */
   readonly system: System;
   /** Returns a setting of resources, such as `kv`; `undefined` if it is not set. */
   setting(name: string): string | undefined;
   /** Writes to stderr or the log file, with the level and format that the flags set. */
   readonly log: Logger;
-  /** Opens the registry, once. It loads nothing that calls. */
+  /**
+   * Opens the registry on the first call, and then returns the same one. It does not load the code for calling
+   * services.
+   */
   registry(): Promise<Registry>;
-  /** Opens a mesh, once. Only the options of the first call apply. */
+  /** Opens a mesh on the first call, and then returns the same one. Only the options of the first call apply. */
   mesh(options?: Pick<MeshOptions, "callInterceptors" | "limits">): Promise<Mesh>;
-  /** Opens a mesh for calls alone, once. It works while the broker's server is down. */
+  /** Opens a mesh that only makes calls, and then returns the same one. It works even while the broker's server is down. */
   caller(): Promise<Pick<Mesh, "call">>;
-  /** Returns how the mesh would pick a node for a call now. It opens the mesh. */
+  /** Returns how the mesh would pick a node for a call now. Opens the mesh if necessary. */
   explain(call: ExplainRequest): Promise<Decision>;
-  /** The broker of the mesh, which it opens. */
+  /** Returns the mesh's broker. Opens the mesh if necessary. */
   broker(): Promise<Broker>;
   /**
    * Creates a service that uses the same registry, broker and so on.
    *
-   * @param options Beat what the command line says.
+   * @param options Options that override the command line.
    */
   service(options: ServiceOverrides): Promise<CommandService>;
   /**
@@ -87,10 +96,11 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
    */
   keepRegistered(record: ServiceRecord): Promise<AsyncDisposable>;
   /**
-   * Reads the command line of a command that runs within this one, with the same registry and mesh. It accepts only the
+   * Parses the command line of a command that runs within this one, with the same registry and mesh. Accepts only that
    * command's own flags and `--register_ttl`.
    *
-   * @param options `flags`: the command's own. `service`: options of the services that it creates.
+   * @param options `flags` defines the nested command's own flags. `service` has options for the services that it
+   *   creates.
    * @throws {UsageError} If a flag is unknown or a value is wrong.
    */
   nested<const G extends OwnFlags>(
@@ -100,15 +110,17 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
 }
 
 /**
- * Reads a command line.
+ * Parses a command line.
  *
- * @param args Its words, without the command's name.
- * @param options `flags`: the command's own. `serviceFlags`: names of muon's flags for services that it knows beside those
- * of a mesh. `ownVariables`: matches its own flags that variables set, too. `timeoutFlag`: its own flag that sets the timeout
- * of all calls, as `--client_request_timeout` does.
- * `repeats`: whether the first request to a Worker is repeated if it fails.
- * `code`: options for where nothing is said. `system`: time, chance and the machine.
- * @throws {UsageError} That names the flag, variable or file, and what it must be.
+ * @param args The arguments, without the command's name.
+ * @param options `flags` defines the command's own flags. `serviceFlags` names muon's service flags that the command
+ *   accepts in addition to the mesh flags. `ownVariables` matches those of the command's own flags that environment
+ *   variables can also set. `timeoutFlag` names the command's flag that sets the timeout of all calls, as
+ *   `--client_request_timeout` does. `repeats` says whether the first request to a Worker is retried if it fails.
+ *   `code` has the options that apply if no flag, variable or file sets them. `system` provides the clock, random
+ *   numbers and the machine.
+ * @throws {UsageError} If a setting is invalid. The message names the flag, variable or file, and the values that it
+ *   accepts.
  *
  * @example
  * ```ts
@@ -118,7 +130,7 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
  */
 export async function readCommandLine<const F extends OwnFlags>(
   args: readonly string[],
-  { flags, serviceFlags = [], ownVariables, timeoutFlag, repeats, code = {}, system: given }: {
+  { flags, serviceFlags = [], ownVariables, timeoutFlag, repeats, code = {}, system: customSystem }: {
     readonly flags: F;
     readonly serviceFlags?: readonly string[];
     readonly ownVariables?: Pick<RegExp, "test">;
@@ -128,15 +140,17 @@ export async function readCommandLine<const F extends OwnFlags>(
     readonly system?: System;
   },
 ): Promise<CommandLine<F>> {
-  const system = given ?? await systemOfRuntime();
-  const reserved = Object.fromEntries(Object.entries(flags).filter(([name]) => !YIELDING.includes(name)));
+  const system = customSystem ?? await systemOfRuntime();
+  const reserved = Object.fromEntries(
+    Object.entries(flags).filter(([name]) => !PLUGIN_OVERRIDABLE_FLAGS.includes(name)),
+  );
   const catalog = new PluginCatalog({
     platform: system.platform,
     builtIn: BUILT_IN,
     options: code,
     own: reserved,
   });
-  let read = await readSettings(system.platform, {
+  let parsedSettings = await readSettings(system.platform, {
     args,
     scope: "mesh",
     serviceFlags,
@@ -146,61 +160,82 @@ export async function readCommandLine<const F extends OwnFlags>(
     catalog,
     code,
   });
-  for (const name of YIELDING) {
-    if (name in flags && catalog.flags.has(name)) read = { ...read, own: { ...read.own, [name]: undefined } };
+  for (const name of PLUGIN_OVERRIDABLE_FLAGS) {
+    if (name in flags && catalog.flags.has(name)) {
+      parsedSettings = { ...parsedSettings, own: { ...parsedSettings.own, [name]: undefined } };
+    }
   }
-  if (typeof read.own.worker === "string") {
-    const other = Object.keys(asVariables(args)).find((name) => CHOSEN_BY_WORKER.test(name));
-    if (other !== undefined || read.own.proxy_address !== undefined) {
-      const flag = other?.slice("MUON_".length).toLowerCase() ?? "proxy_address";
+  if (typeof parsedSettings.own.worker === "string") {
+    const conflictingVariable = Object.keys(asVariables(args)).find((name) =>
+      WORKER_REPLACED_VARIABLES.test(name)
+    );
+    if (conflictingVariable !== undefined || parsedSettings.own.proxy_address !== undefined) {
+      const flag = conflictingVariable?.slice("MUON_".length).toLowerCase() ?? "proxy_address";
       throw new UsageError(`--worker and --${flag} name different places: leave one out`);
     }
     const { settingsAt } = await import("../../runtime/service/worker/settings.ts");
-    read = await settingsAt(read.own.worker, { settings: read, code, system, mayRestore: true, repeats });
+    parsedSettings = await settingsAt(parsedSettings.own.worker, {
+      settings: parsedSettings,
+      code,
+      system,
+      mayRestore: true,
+      repeats,
+    });
   }
-  const timeout = timeoutFlag === undefined ? undefined : read.own[timeoutFlag];
+  const timeout = timeoutFlag === undefined ? undefined : parsedSettings.own[timeoutFlag];
   const settings = typeof timeout === "number" && timeout > 0
-    ? { ...read, policy: { ...read.policy, timeout } }
-    : read;
+    ? { ...parsedSettings, policy: { ...parsedSettings.policy, timeout } }
+    : parsedSettings;
   const options = withSettings(code, settings);
   const opened: AsyncDisposable[] = [];
   let registry: Promise<Registry> | undefined;
   let mesh: Promise<MeshCore> | undefined;
   let caller: typeof mesh;
-  const openMesh = async (own?: MeshOptions): Promise<MeshCore> => {
-    // A second member of gossip could not listen on the same --gossip_address.
+  const openMesh = async (meshOptions?: MeshOptions): Promise<MeshCore> => {
+    // Reuse the registry that is already open, because a second gossip member could not listen on the same
+    // `--gossip_address`.
     const openedRegistry = await (registry ?? (mesh ?? caller)?.then((first) => first.registry));
     const [{ assembler }, { openMesh }] = await Promise.all([
       import("../../assembler.ts"),
       import("../../runtime/service/connect.ts"),
     ]);
-    const made = await openMesh(assembler, {
+    const openedMesh = await openMesh(assembler, {
       system,
       openedRegistry,
-      options: { ...options, ...own },
+      options: { ...options, ...meshOptions },
       settings,
     });
-    opened.unshift(made);
-    return made;
+    opened.unshift(openedMesh);
+    return openedMesh;
   };
-  /** Creates services, and stops them together with the other parts. */
-  const owner = (parts: AsyncDisposable[], defaults: ServiceOverrides) => ({
-    async service(given: ServiceOverrides) {
+  /**
+   * Returns the methods that create services and dispose them. The services are added to `disposables`, and are stopped
+   * together with its other entries.
+   */
+  const createServiceOwner = (disposables: AsyncDisposable[], defaults: ServiceOverrides) => ({
+    async service(overrides: ServiceOverrides) {
       const [{ assembler }, { ServiceCore }] = await Promise.all([
         import("../../assembler.ts"),
         import("../../runtime/service/service_core.ts"),
       ]);
-      // The address on the command line belongs to the registry on the command line.
-      const own = { ...defaults, ...("registry" in given ? { registryAddress: undefined } : {}), ...given };
-      const service = new ServiceCore(assembler, { ...code, system, ...own } as ServiceOptions, {
+      // If the caller overrides the registry, drop the command line's registry address, because that address belongs to
+      // the command line's registry.
+      const mergedOverrides = {
+        ...defaults,
+        ...("registry" in overrides ? { registryAddress: undefined } : {}),
+        ...overrides,
+      };
+      const service = new ServiceCore(assembler, { ...code, system, ...mergedOverrides } as ServiceOptions, {
         ...settings,
-        options: Object.fromEntries(Object.entries(settings.options).filter(([name]) => !(name in own))),
+        options: Object.fromEntries(
+          Object.entries(settings.options).filter(([name]) => !(name in mergedOverrides)),
+        ),
       });
-      parts.unshift(service);
+      disposables.unshift(service);
       return service;
     },
     async [Symbol.asyncDispose]() {
-      for (const part of parts.splice(0)) await part[Symbol.asyncDispose]();
+      for (const disposable of disposables.splice(0)) await disposable[Symbol.asyncDispose]();
     },
   });
   const line: CommandLine<F> = {
@@ -221,7 +256,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     system,
     setting: (name) => settings.resources.setting(name)?.value,
     registry: () =>
-      registry ??= (mesh ?? caller)?.then((made) => made.registry) ??
+      registry ??= (mesh ?? caller)?.then((openedMesh) => openedMesh.registry) ??
         openRegistry(options, { system, origins: settings.origins }).then(({ registry, closing }) => {
           if (closing !== undefined) opened.push(closing);
           return registry;
@@ -256,14 +291,14 @@ export async function readCommandLine<const F extends OwnFlags>(
       const { register_ttl: registerTtl } = values;
       return {
         ...line,
-        ...owner([], service),
+        ...createServiceOwner([], service),
         flags: values as OwnFlagValues<typeof flags>,
         words,
         afterDashes: [],
         options: typeof registerTtl === "number" && registerTtl > 0 ? { ...options, registerTtl } : options,
       };
     },
-    ...owner(opened, {}),
+    ...createServiceOwner(opened, {}),
   };
   return line;
 }

@@ -1,5 +1,5 @@
 /**
- * Describes errors of `fetch` and sockets in the same words on every runtime.
+ * Describes the errors of `fetch` and of sockets with the same wording on every runtime.
  *
  * @module
  */

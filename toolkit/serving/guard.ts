@@ -1,15 +1,16 @@
 /**
- * Keeps foreign web pages out of the servers of `muon web`, `api`, `mcp` and `sidecar`, and other machines out of those
- * that have no secret.
+ * Protects the servers of `muon web`, `api`, `mcp` and `sidecar` against requests from foreign web pages. A server that
+ * has no secret is also protected against other machines.
  *
- * Any page that a browser has open can send requests to `http://127.0.0.1`. Four checks stop it:
+ * Any page that is open in a browser can send requests to `http://127.0.0.1`. Four checks block such requests:
  *
- * 1. `Host` must be a name of this server. A page whose own name was pointed at 127.0.0.1 (DNS rebinding) sends its own.
- * 2. `Origin` must be the same or allowed, and `Sec-Fetch-Site` must not be foreign, except for a link that a person
- *    follows, and for what an allowed page embeds.
- * 3. What writes must be JSON, unless the server names other types. Browsers send JSON to another origin only after a
- *    preflight request, which is refused.
- * 4. Beyond loopback, a request needs a token or a client certificate.
+ * 1. `Host` must be a name of this server. This stops DNS rebinding: a page whose name was pointed at 127.0.0.1 still
+ *    sends that name.
+ * 2. `Origin` must be this server's or an allowed origin, and `Sec-Fetch-Site` must not be foreign. The exceptions are
+ *    a link that a person follows, and a resource that an allowed page embeds.
+ * 3. A request that writes must be JSON, unless the server allows other content types. Browsers send JSON to another
+ *    origin only after a preflight request, which is refused.
+ * 4. On an address other than loopback, a request needs a token or a client certificate.
  *
  * @module
  */
@@ -22,57 +23,66 @@ import { PAGE_HEADERS, withPagePolicy } from "../../web/routing/page_policy.ts";
 import { Cors, pageHeaders } from "../../runtime/system/cors.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 
-/** How long a browser remembers the token, in s. */
-const REMEMBERED = 30 * 24 * 3600;
+/** How long a browser retains the cookie with the token, in seconds. */
+const TOKEN_COOKIE_MAX_AGE = 30 * 24 * 3600;
 
-/** Who may send requests. */
+/** Options that decide which requests a {@link Guard} accepts. */
 export interface GuardOptions {
-  /** Name of the server, with which its flags begin: `web` has `--web_address`, `--web_host` and `--web_token`. */
+  /** The server's name, which is the prefix of its flags: `web` has `--web_address`, `--web_host` and `--web_token`. */
   readonly name: string;
-  /** Names of this server beside its addresses, without a port, such as `dash.example.com`. @default {[]} */
+  /**
+   * The host names that the server accepts in addition to its addresses, without a port, such as `dash.example.com`.
+   * @default {[]}
+   */
   readonly hosts?: readonly string[];
-  /** Whether every name is served, because the `hosts` of its site have `*`. @default {false} */
+  /** Whether any host name is accepted, because the `hosts` of the server's site include `*`. @default {false} */
   readonly servesAnyHost?: boolean | undefined;
   /**
-   * Origins whose pages may call, such as `https://app.example.com`; `*`: all, without cookies. The handler answers them
-   * with CORS headers.
+   * The origins whose pages may call the server, such as `https://app.example.com`. `*` allows all origins, but without
+   * cookies. The handler adds the CORS headers to its responses.
    *
    * @default {[]}
    */
   readonly origins?: readonly string[];
-  /** Media types of requests that write; `*`: any. @default {["application/json"]} */
+  /** The content types that are allowed in requests that write. `*` allows any type. @default {["application/json"]} */
   readonly types?: readonly string[];
-  /** A secret that each request must show. @default {none} */
+  /** A secret that each request must present. @default {none} */
   readonly token?: string | undefined;
-  /** The flag with which the server learns who calls, for errors; `null`: it has none. @default {`--NAME_token`} */
+  /**
+   * The flag that turns on authentication, to name in error messages. `null` if the server has no such flag.
+   * @default {`--NAME_token`}
+   */
   readonly authFlag?: string | null;
-  /** Whether the handler finds out by itself who calls, so that no token is needed. @default {false} */
+  /** Whether the handler authenticates callers itself, so that no token is needed. @default {false} */
   readonly authenticates?: boolean;
-  /** Whether the handler answers CORS preflights itself. They carry no token, and so pass without. @default {false} */
+  /**
+   * Whether the handler responds to CORS preflight requests itself. Preflights carry no token, so they are let through
+   * without one. @default {false}
+   */
   readonly preflights?: boolean;
   /**
-   * Whether the server is the dashboard, which a proxy may serve at another port or below a path. Its handler takes
-   * only JSON, no WebSocket, and sends no CORS headers.
+   * Whether the server is the dashboard, which a proxy may serve at another port or below a path. The dashboard's
+   * handler accepts only JSON, accepts no WebSocket, and sends no CORS headers.
    *
    * @default {false}
    */
   readonly isDashboard?: boolean;
   /**
-   * Set if the handler is a front door, which decides about pages when it knows the route. With `web`, the door also
-   * chooses all headers of its responses.
+   * Set if the handler is an HTTP entry point that checks the origin of pages itself, once it knows the route. With
+   * `web`, the handler also chooses all the headers of its responses.
    *
-   * @default {the guard does both}
+   * @default {the guard checks origins and adds the security headers}
    */
   readonly door?: "gateway" | "web" | undefined;
 }
 
-/** What a guard reads of a request. */
+/** The parts of a request that a guard reads. */
 export interface GuardedRequest {
   /** HTTP method. */
   readonly method: string;
-  /** Full URL. */
+  /** The full URL. */
   readonly url: string;
-  /** Its headers. */
+  /** The request's headers. */
   readonly headers: {
     /** Returns a header's value; `null` if it is missing. */
     get(name: string): string | null;
@@ -80,7 +90,7 @@ export interface GuardedRequest {
 }
 
 /**
- * Checks requests.
+ * Refuses requests that fail the host, origin, content type or token checks, and adds security headers to responses.
  *
  * @example
  * ```ts
@@ -89,22 +99,22 @@ export interface GuardedRequest {
  * ```
  */
 export class Guard {
-  readonly #names: ReadonlySet<string>;
+  readonly #hostNames: ReadonlySet<string>;
   readonly #cors: Cors;
-  readonly #checksPages: boolean;
-  readonly #types: ReadonlySet<string>;
+  readonly #checksOrigins: boolean;
+  readonly #allowedContentTypes: ReadonlySet<string>;
   readonly #token: string | undefined;
-  readonly #local: boolean;
+  readonly #isLocal: boolean;
   readonly #servesAnyHost: boolean;
   readonly #authenticates: boolean;
-  readonly #preflights: boolean;
-  /** Whether the server has a flag for the origins of pages. */
-  readonly #takesOrigins: boolean;
+  readonly #handlesPreflights: boolean;
+  /** Whether the server has a flag for allowing the origins of other pages. */
+  readonly #hasCorsFlag: boolean;
   readonly #name: string;
   readonly #authFlag: string | null;
   readonly #isDashboard: boolean;
 
-  /** @param options `local`: whether only this machine can reach the server. */
+  /** @param options `local` means that only this machine can reach the server. */
   constructor(
     {
       name,
@@ -127,100 +137,118 @@ export class Guard {
   ) {
     this.#name = name;
     this.#authFlag = authFlag === undefined ? `--${name}_token` : authFlag;
-    this.#local = local;
+    this.#isLocal = local;
     this.#servesAnyHost = servesAnyHost;
     this.#isDashboard = isDashboard;
     this.#authenticates = authenticates;
-    this.#preflights = preflights;
-    this.#takesOrigins = origins !== undefined;
-    this.#names = new Set(hosts.map((name) => name.toLowerCase()));
+    this.#handlesPreflights = preflights;
+    this.#hasCorsFlag = origins !== undefined;
+    this.#hostNames = new Set(hosts.map((name) => name.toLowerCase()));
     this.#cors = new Cors({ origins: origins ?? [], hosts });
-    this.#checksPages = door === undefined;
-    this.#types = new Set(types);
+    this.#checksOrigins = door === undefined;
+    this.#allowedContentTypes = new Set(types);
     this.#token = token;
   }
 
-  /** Returns the response that refuses a request, or that signs a browser in; `undefined`: the request may pass. */
+  /**
+   * Checks a request. Returns `undefined` if the request may pass, and otherwise a response that refuses it or that
+   * signs a browser in.
+   */
   refuse(request: GuardedRequest): Response | undefined {
     const { method, headers } = request;
     const host = hostOf(request);
-    if (host === undefined || !this.#isOwn(host)) {
+    if (host === undefined || !this.#isOwnHost(host)) {
       const name = host?.hostname ?? "";
-      return refusal(
+      return refusalResponse(
         "permission_denied",
         `this server has another name than ${JSON.stringify(name.slice(0, 200))}: open it by its address, ` +
           `or allow the name with --${this.#name}_host`,
       );
     }
-    const verdict = this.#checksPages ? this.#cors.pageOf(method, pageHeaders(request)) : undefined;
+    const verdict = this.#checksOrigins ? this.#cors.pageOf(method, pageHeaders(request)) : undefined;
     if ((verdict === "foreign" && !this.#isProxiedPage(headers)) || verdict === "embedding") {
       const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "another site";
-      return refusal(
+      return refusalResponse(
         "permission_denied",
         `pages of ${JSON.stringify(page.slice(0, 200))} may not use this server` +
-          (this.#takesOrigins ? `: allow them with --${this.#name}_cors` : "") +
+          (this.#hasCorsFlag ? `: allow them with --${this.#name}_cors` : "") +
           (headers.get("sec-fetch-site") === "same-origin"
             ? ". If it is your own page, let your proxy pass on the header Host"
             : ""),
       );
     }
-    const writes = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
+    const isWrite = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
     const type = headers.get("content-type")?.split(";", 1)[0]?.trim().toLowerCase();
-    if (writes && !this.#types.has("*") && !this.#types.has(type ?? "")) {
-      return refusal(
+    if (isWrite && !this.#allowedContentTypes.has("*") && !this.#allowedContentTypes.has(type ?? "")) {
+      return refusalResponse(
         "invalid_argument",
-        `a ${method} request must have the content-type ${[...this.#types].join(" or ")}`,
+        `a ${method} request must have the content-type ${[...this.#allowedContentTypes].join(" or ")}`,
         415,
       );
     }
-    if (this.#preflights && method === "OPTIONS" && headers.get("origin") !== null) return undefined;
+    if (this.#handlesPreflights && method === "OPTIONS" && headers.get("origin") !== null) return undefined;
     return this.#token === undefined
-      ? this.#refuseProxy(headers)
-      : this.#askForToken(request, { host, token: this.#token });
+      ? this.#refuseIfProxied(headers)
+      : this.#checkToken(request, { host, token: this.#token });
   }
 
-  /** Adds the headers that keep other pages away, and this page to its own files. */
+  /**
+   * Adds security headers to a response. They keep other pages from using the response, and restrict a page to its own
+   * files.
+   */
   protect(response: Response, request?: GuardedRequest): Response {
     const headers = new Headers(response.headers);
-    const own = { ...PAGE_HEADERS, ...this.#embedding(request) };
-    for (const [name, value] of Object.entries(own)) if (!headers.has(name)) headers.set(name, value);
+    const securityHeaders = { ...PAGE_HEADERS, ...this.#embeddingHeaders(request) };
+    for (const [name, value] of Object.entries(securityHeaders)) {
+      if (!headers.has(name)) headers.set(name, value);
+    }
     const { status, statusText, body } = response;
     return new Response(body, { status, statusText, headers });
   }
 
-  /** As {@link Guard.protect}, for a response that is not a web `Response` yet. What is no page needs fewer headers. */
-  protectAnswer(answer: BareAnswer, request?: GuardedRequest): BareAnswer {
-    return withPagePolicy(answer, this.#embedding(request));
+  /**
+   * Like {@link Guard.protect}, for a response that is not a web `Response` yet. A response that is not a page gets
+   * fewer headers.
+   */
+  protectAnswer(response: BareAnswer, request?: GuardedRequest): BareAnswer {
+    return withPagePolicy(response, this.#embeddingHeaders(request));
   }
 
-  /** Lets an allowed page load an image, a video or the like. */
-  #embedding(request: GuardedRequest | undefined): Readonly<Record<string, string>> | undefined {
+  /** Returns the header that lets an allowed page embed the response, such as an image or a video. */
+  #embeddingHeaders(request: GuardedRequest | undefined): Readonly<Record<string, string>> | undefined {
     const isEmbedded = (request?.method === "GET" || request?.method === "HEAD") &&
       this.#cors.pageOf(request.method, pageHeaders(request)) === "allowed";
     return isEmbedded ? { "cross-origin-resource-policy": "cross-origin" } : undefined;
   }
 
   /**
-   * A plain proxy replaces `Host`, and over `http://` a browser does not say that a page is the server's own. A page on
-   * another port of that name passes, too, but gains nothing: its browser neither sends JSON nor shows the response.
+   * Whether a request seems to come from the dashboard's own page behind a proxy. A simple proxy replaces `Host`, and
+   * over `http://` a browser sends no `Sec-Fetch-Site`, so only the host name in `Origin` can be checked. A page on
+   * another port of that host passes too, but gains nothing: its browser neither sends JSON nor shows it the response.
    */
   #isProxiedPage(headers: GuardedRequest["headers"]): boolean {
     return this.#isDashboard && headers.get("sec-fetch-site") === null &&
-      this.#names.has(URL.parse(headers.get("origin") ?? "")?.hostname ?? "");
+      this.#hostNames.has(URL.parse(headers.get("origin") ?? "")?.hostname ?? "");
   }
 
-  /** On loopback, no other address is a name of this server. */
-  #isOwn({ host, hostname }: URL): boolean {
+  /**
+   * Whether a host is one of this server's names. A server on loopback accepts an IP address only if it is a loopback
+   * address or is listed in `hosts`.
+   */
+  #isOwnHost({ host, hostname }: URL): boolean {
     const isAddress = hostname.startsWith("[") || /^[\d.]+$/.test(hostname);
-    if (!this.#local || !isAddress) return this.#servesAnyHost || this.#cors.isOwnHost(host);
-    return isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#names.has(hostname);
+    if (!this.#isLocal || !isAddress) return this.#servesAnyHost || this.#cors.isOwnHost(host);
+    return isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#hostNames.has(hostname);
   }
 
-  /** Without a token, everyone whom a proxy lets through could call: they all seem to be on this machine. */
-  #refuseProxy(headers: GuardedRequest["headers"]): Response | undefined {
-    if (!this.#local || this.#authenticates) return undefined;
+  /**
+   * Refuses a request that came through a proxy, if the server is on loopback and has no authentication. Otherwise
+   * everyone who passes the proxy could call, because they all seem to be on this machine.
+   */
+  #refuseIfProxied(headers: GuardedRequest["headers"]): Response | undefined {
+    if (!this.#isLocal || this.#authenticates) return undefined;
     if (headers.get("forwarded") === null && headers.get("x-forwarded-for") === null) return undefined;
-    return refusal(
+    return refusalResponse(
       "unauthenticated",
       this.#authFlag === null
         ? "this server is only for this machine, and cannot be used behind a proxy"
@@ -228,22 +256,23 @@ export class Guard {
     );
   }
 
-  #askForToken(
+  #checkToken(
     { url, method, headers }: GuardedRequest,
     { host, token }: { readonly host: URL; readonly token: string },
   ): Response | undefined {
-    // Browsers send the cookies of a host to all its ports.
+    // Put the port in the cookie's name, because browsers send a host's cookies to all of its ports.
     const cookie = `muon_${this.#name}_${host.port}`;
     const value = encodeURIComponent(token);
     const bearer = headers.get("authorization")?.match(/^Bearer (.+)$/i)?.[1];
     const cookies = headers.get("cookie")?.split("; ") ?? [];
-    if (bearer !== undefined && same(bearer, token)) return undefined;
-    if (cookies.some((each) => same(each, `${cookie}=${value}`))) return undefined;
+    if (bearer !== undefined && secretsEqual(bearer, token)) return undefined;
+    if (cookies.some((each) => secretsEqual(each, `${cookie}=${value}`))) return undefined;
     const { pathname, searchParams, protocol } = new URL(url);
-    const typed = method === "GET" ? searchParams.get("token") : null;
-    if (typed !== null && same(typed, token)) {
-      // The token is not to stay in the address, where others see it.
-      // Only the browser knows the path below which a proxy serves the dashboard, and limits the cookie to that path.
+    const queryToken = method === "GET" ? searchParams.get("token") : null;
+    if (queryToken !== null && secretsEqual(queryToken, token)) {
+      // Redirect, so that the token does not stay in the address bar, where others could see it. For the dashboard, use
+      // a relative location and set no cookie path: only the browser knows the path below which a proxy serves it, and
+      // the browser limits the cookie to that path.
       const isRelative = this.#isDashboard && pathname === "/";
       return new Response(null, {
         status: 303,
@@ -252,37 +281,40 @@ export class Guard {
           "set-cookie":
             `${cookie}=${value}; ${
               isRelative ? "" : "Path=/; "
-            }HttpOnly; SameSite=Lax; Max-Age=${REMEMBERED}` +
+            }HttpOnly; SameSite=Lax; Max-Age=${TOKEN_COOKIE_MAX_AGE}` +
             (protocol === "https:" ? "; Secure" : ""),
         },
       });
     }
     if (headers.get("accept")?.includes("text/html") !== true) {
-      return refusal("unauthenticated", "this server needs its token: authorization: Bearer TOKEN");
+      return refusalResponse("unauthenticated", "this server needs its token: authorization: Bearer TOKEN");
     }
-    return new Response(SIGN_IN, { status: 401, headers: { "content-type": "text/html; charset=utf-8" } });
+    return new Response(SIGN_IN_PAGE, {
+      status: 401,
+      headers: { "content-type": "text/html; charset=utf-8" },
+    });
   }
 }
 
-const SIGN_IN = `<!doctype html><html lang="en"><meta charset="utf-8"><title>muon</title>
+const SIGN_IN_PAGE = `<!doctype html><html lang="en"><meta charset="utf-8"><title>muon</title>
 <meta name="viewport" content="width=device-width"><meta name="color-scheme" content="light dark">
 <h1>muon</h1><form><label>Token <input name="token" type="password" required autofocus></label> <button>Sign in</button></form>
 <p>It is the one that this server was started with.</p></html>`;
 
-/** The name and port that a request was sent to. */
+/** Returns the host name and port that a request was sent to. */
 function hostOf({ headers, url }: GuardedRequest): URL | undefined {
-  // With HTTP/2, Deno has it in the URL alone.
+  // Fall back to the URL, because with HTTP/2, Deno provides no `Host` header.
   const host = headers.get("host") ?? new URL(url).host;
   return /^[\w.:[\]-]+$/.test(host) ? URL.parse(`http://${host}`) ?? undefined : undefined;
 }
 
-/** Compares secrets in a time that says nothing about them. */
-function same(a: string, b: string): boolean {
+/** Compares secrets in constant time, so that timing reveals nothing about them. */
+function secretsEqual(a: string, b: string): boolean {
   const hash = (text: string) => createHash("sha256").update(text).digest();
   return timingSafeEqual(hash(a), hash(b));
 }
 
-function refusal(status: Status, detail: string, code?: number): Response {
+function refusalResponse(status: Status, detail: string, code?: number): Response {
   const error = new MuonError(status, detail, { id: "muon.guard" });
   return Response.json(error, { status: code ?? httpStatus(error) });
 }

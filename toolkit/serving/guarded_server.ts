@@ -33,46 +33,50 @@ import { pathOf } from "../../runtime/rest/front_door.ts";
 import { asksForReadiness, readinessAnswer } from "../../runtime/rest/readiness_probe.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 
-/** Fewest characters of a token. */
-const SHORTEST_TOKEN = 16;
+/** The fewest characters that a token may have. */
+const MIN_TOKEN_LENGTH = 16;
 
 /** A server behind a {@link Guard}. Disposing it closes the port. */
 export interface GuardedServer extends AsyncDisposable {
-  /** Where it is reached: `http://127.0.0.1:8082`. */
+  /** The server's URL, such as `http://127.0.0.1:8082`. */
   readonly url: string;
   /** Stops accepting connections. Resolves when the existing ones are closed, or when the signal is aborted. */
   drain(signal: AbortSignal): Promise<void>;
-  /** Before a drain, lets clients move to the server that replaces this one without losing a request. */
+  /** Lets clients move to the server that replaces this one, without losing a request. Call it before draining. */
   handOver?(signal: AbortSignal, isBrief?: boolean): Promise<void> | undefined;
 }
 
-/** What responds to the requests that a guard lets through. */
+/** The handlers of the requests that a guard lets through. */
 export interface Handlers extends Pick<SiteProtocol, "hasApp" | "native"> {
   /** Responds to a request. */
   readonly fetch: NonNullable<SiteProtocol["fetch"]>;
-  /** Does the same without a web `Request`, which costs less on Node. */
+  /** Responds like `fetch`, but without creating a web `Request`, which is cheaper on Node. */
   readonly answer?: (request: BareRequest, peer: Peer) => BareAnswer | Promise<BareAnswer>;
-  /** Takes the WebSockets that `sockets` does not. */
+  /** Handles the WebSocket upgrades that the option `sockets` does not handle. */
   readonly upgrade?: (request: BareRequest, peer: Peer) => ProxyAnswer | Promise<ProxyAnswer>;
   /**
-   * Returns the result for a `/readyz` that the guard refuses, as a load balancer may ask by any name; `undefined`: the
-   * refusal stays.
+   * Returns the readiness to report for a `/readyz` request that the guard has refused, because a load balancer may use
+   * any host name. If it returns `undefined`, the request stays refused.
    */
   readonly isReady?: () => boolean | undefined;
 }
 
-/** Paths of a server with their own handlers, origins and content types. Its names and its token apply to them, too. */
+/**
+ * A group of a server's paths that has its own handlers, allowed origins and content types. The server's host names and
+ * token still apply.
+ */
 export interface Section extends Handlers, Pick<GuardOptions, "origins" | "types" | "preflights"> {
-  /** Whether a request belongs to it. */
+  /** Whether a request belongs to this section. */
   readonly matches: (head: RequestHead) => boolean;
 }
 
 /**
- * Listens, and passes on the requests that a {@link Guard} lets through.
+ * Listens on an address, and passes the requests that a {@link Guard} accepts to the handlers.
  *
- * @param line Has the machine, the flags for TLS, and the log.
- * @param options `address`: `host:port`.
- * @throws {OptionError} If other machines could reach it, and it has neither a token nor client certificates, or no TLS.
+ * @param line Provides the platform, the TLS flags and the log.
+ * @param options `address` is the `host:port` to listen on.
+ * @throws {OptionError} If other machines could reach the server, and it lacks TLS or has neither a token nor client
+ *   certificates.
  *
  * @example
  * ```ts
@@ -85,20 +89,20 @@ export interface Section extends Handlers, Pick<GuardOptions, "origins" | "types
  */
 export async function serveGuarded(
   line: Pick<CommandLine, "system" | "options" | "tlsEnabled"> & Partial<Pick<CommandLine, "log">>,
-  { address, addressFlag, sockets, hasTypedSockets, section, ops, limits = LIMITS, ...who }:
+  { address, addressFlag, sockets, hasTypedSockets, section, ops, limits = LIMITS, ...serverOptions }:
     & GuardOptions
     & Handlers
     & {
       readonly address: string;
-      /** The flag that sets the address, for errors. @default {`--NAME_address`} */
+      /** The flag that sets the address, to name in error messages. @default {`--NAME_address`} */
       readonly addressFlag?: string;
       /** Limits for connections, and for the time that a request takes to arrive. @default {LIMITS} */
       readonly limits?: Limits;
-      /** Adds the paths for operators, which need no token, and counts the requests. */
+      /** Adds the paths for operators, such as `/healthz`, which need no token. Also counts the requests. */
       readonly ops?: Ops;
-      /** Serves some paths with other rules. */
+      /** A group of paths that is served with different rules. */
       readonly section?: Section | undefined;
-      /** Takes WebSockets of text. */
+      /** Handles WebSockets that carry text messages. */
       readonly sockets?: {
         takesSocket(path: string): boolean;
         socket(socket: MessageSocket, peer: Peer, head: RequestHead): void;
@@ -107,18 +111,18 @@ export async function serveGuarded(
       readonly hasTypedSockets?: boolean;
     },
 ): Promise<GuardedServer> {
-  const { name, hosts = [] } = who;
+  const { name, hosts = [] } = serverOptions;
   const { system: { platform }, log } = line;
-  const { hostname, port, tls } = await checkListening(line, { ...who, address, addressFlag });
+  const { hostname, port, tls } = await checkListening(line, { ...serverOptions, address, addressFlag });
   const local = isLoopback(hostname);
-  const rules = { ...who, local, hosts: local ? hosts : [platform.hostname, ...hosts] };
-  const upgrades = (who.upgrade ?? section?.upgrade) !== undefined;
+  const guardOptions = { ...serverOptions, local, hosts: local ? hosts : [platform.hostname, ...hosts] };
+  const acceptsUpgrades = (serverOptions.upgrade ?? section?.upgrade) !== undefined;
   const { maxMessage } = limits;
-  const listening: SiteHostOptions = {
-    native: who.native,
+  const hostOptions: SiteHostOptions = {
+    native: serverOptions.native,
     hostname,
     port,
-    upgrades,
+    upgrades: acceptsUpgrades,
     exposed: true,
     limits,
     maxMessage,
@@ -129,7 +133,7 @@ export async function serveGuarded(
     }),
     ...(tls === undefined ? {} : { tls }),
   };
-  const host: StoppingHost = await platform.serve(listening)
+  const host: StoppingHost = await platform.serve(hostOptions)
     .catch(
       (cause) => {
         if (!(cause instanceof StartError)) throw cause;
@@ -140,8 +144,9 @@ export async function serveGuarded(
         throw withReason(error, givenReason(cause));
       },
     );
-  // A server without a flag for who calls, as those of `muon dev`, has none for TLS either.
-  const hasFlags = who.authFlag !== null;
+  // Warn only if the server has flags. A server without an authentication flag, such as those of `muon dev`, has no TLS
+  // flags either.
+  const hasFlags = serverOptions.authFlag !== null;
   if (
     hasFlags && tls === undefined && line.options.tls?.cert !== undefined && line.tlsEnabled === undefined
   ) {
@@ -151,20 +156,21 @@ export async function serveGuarded(
     );
   }
   const protocols = [
-    ...section === undefined
-      ? []
-      : [behind(new Guard({ ...rules, ...section, isDashboard: false }), { name, ...section })],
-    behind(new Guard(rules), { ...who, matches: () => true }),
+    ...section === undefined ? [] : [
+      guardedProtocol(new Guard({ ...guardOptions, ...section, isDashboard: false }), { name, ...section }),
+    ],
+    guardedProtocol(new Guard(guardOptions), { ...serverOptions, matches: () => true }),
   ];
   for (const protocol of protocols) {
-    for (const one of ops?.around(protocol, tls === undefined ? "http" : "https") ?? [protocol]) {
-      host.mount(one);
+    for (const mounted of ops?.around(protocol, tls === undefined ? "http" : "https") ?? [protocol]) {
+      host.mount(mounted);
     }
   }
   if (sockets !== undefined) {
-    // These sockets do not come through a door.
-    const guard = new Guard({ ...rules, door: undefined });
-    const plain: Protocol = {
+    // Unset `door`, so that the guard checks origins itself. These sockets bypass the handler that would otherwise
+    // check them.
+    const guard = new Guard({ ...guardOptions, door: undefined });
+    const plainSocketProtocol: Protocol = {
       name,
       subprotocol: "json",
       text: true,
@@ -174,12 +180,12 @@ export async function serveGuarded(
     if (hasTypedSockets) {
       const isTyped = (head: RequestHead): boolean => offersTypedSocket({ get: (name) => head.header(name) });
       host.mount({
-        ...plain,
+        ...plainSocketProtocol,
         subprotocol: TYPED_SOCKET,
-        matches: (head) => isTyped(head) && plain.matches(head),
+        matches: (head) => isTyped(head) && plainSocketProtocol.matches(head),
       });
     }
-    host.mount(plain);
+    host.mount(plainSocketProtocol);
   }
   return {
     url: `${tls === undefined ? "http" : "https"}://${host.addresses[0]}`,
@@ -189,8 +195,8 @@ export async function serveGuarded(
   };
 }
 
-/** Returns the protocol whose handlers get the requests that a guard lets through. */
-function behind(
+/** Returns a protocol that passes only the requests that the guard accepts to the handlers. */
+function guardedProtocol(
   guard: Guard,
   { name, matches, fetch, answer, upgrade, door, hasApp, isReady }:
     & Section
@@ -222,7 +228,7 @@ function behind(
 }
 
 /**
- * Checks that a server may listen on an address, and returns how it does.
+ * Checks that a server may safely listen on an address, and returns the host name, port and TLS options to use.
  *
  * @throws {OptionError} As {@link serveGuarded}.
  */
@@ -242,13 +248,14 @@ export async function checkListening(
       "--tls_cert_file cert.pem --tls_key_file key.pem",
     );
   }
-  // On loopback a certificate is for the calls that this process makes: browsers would not know it by that name.
+  // On loopback, serve no TLS unless it is requested. There the certificate is meant for this process's outgoing calls,
+  // and browsers would not accept it for the loopback name.
   const tls = local && !asksForCertificate && enabled !== true
     ? undefined
     : await checkedOption(() => listenTls(options.tls, { enabled }), "muon help flags");
-  if (token !== undefined && token.length < SHORTEST_TOKEN) {
+  if (token !== undefined && token.length < MIN_TOKEN_LENGTH) {
     throw new OptionError(
-      `--${name}_token must have at least ${SHORTEST_TOKEN} characters`,
+      `--${name}_token must have at least ${MIN_TOKEN_LENGTH} characters`,
       `--${name}_token $(openssl rand -hex 16)`,
     );
   }

@@ -1,5 +1,6 @@
 /**
- * What operators see of the command's servers: `/healthz`, and on request `/metrics`, `/stats` and spans.
+ * Monitoring for the servers of a command: `/healthz`, and if they are enabled, `/metrics`, `/stats` and OpenTelemetry
+ * spans.
  *
  * @module
  */
@@ -17,12 +18,12 @@ import { requestSpans } from "./request_spans.ts";
 import { RequestStats } from "./request_stats.ts";
 import { pathOfUrl, withoutQuery } from "../../runtime/system/request_path.ts";
 
-/** The flag of every command that keeps running. */
+/** Defines the flag `--stats_address`, which every long-running command has. */
 export const STATS_ADDRESS = {
   stats_address: { type: "string", help: "Separate host:port for /healthz, /metrics and /stats" },
 } as const;
 
-/** The flags of a command that has a port. */
+/** Defines the monitoring flags of a command that listens on a port. */
 export const OPS_FLAGS = {
   enable_stats: { type: "boolean", help: "Serve /metrics and /stats to this machine" },
   ...STATS_ADDRESS,
@@ -30,28 +31,34 @@ export const OPS_FLAGS = {
 
 /** Options of {@link openOps}. */
 export interface OpsOptions {
-  /** Has the metrics of the calls that the command makes. */
+  /** The mesh that provides the metrics of the command's outgoing calls. */
   readonly mesh: Pick<Mesh, "metrics">;
-  /** A route that it names wins over the paths for operators. @default {the server has no routes of users} */
+  /**
+   * Finds the user's route for a request. A user's route takes precedence over the monitoring paths.
+   * @default {the server has no routes of users}
+   */
   readonly routeOf?: RouteOf;
 }
 
-/** Watches a server. Disposing it closes the port of `--stats_address`. */
+/** The monitoring of a server. Disposing it closes the port of `--stats_address`. */
 export interface Ops extends AsyncDisposable {
-  /** Returns what to mount in place of the server's protocol. */
+  /**
+   * Returns the protocols to mount instead of the server's own: those of the monitoring paths, and the server's
+   * protocol with its requests observed.
+   */
   around(protocol: Protocol, scheme: "http" | "https"): readonly Protocol[];
 }
 
 const STATS_PATHS: readonly string[] = ["/metrics", "/stats"];
-/** A request with one of these has come through a proxy, though its connection may be local. */
+/** A request with one of these headers has come through a proxy, even if its connection is local. */
 const PROXY_HEADERS: readonly string[] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
 const NO_STORE = { "cache-control": "no-store" };
 
 /**
- * Starts to watch a command, as its flags say.
+ * Starts the monitoring that a command's flags request.
  *
- * @throws {OptionError} If `--stats_address` is no address.
- * @throws {StartError} If it cannot listen there.
+ * @throws {OptionError} If `--stats_address` is not a valid address.
+ * @throws {StartError} If the command cannot listen on `--stats_address`.
  */
 export async function openOps(
   line: Pick<CommandLine, "system" | "log"> & {
@@ -71,27 +78,31 @@ export async function openOps(
       : Response.json(path === "/stats" ? requests : { status: "ok" }, { headers: NO_STORE });
     return request.method === "HEAD" ? new Response(null, response) : response;
   };
-  const at = (paths: readonly string[], { method, path }: RequestHead): boolean =>
+  const isReadOf = (paths: readonly string[], { method, path }: RequestHead): boolean =>
     (method === "GET" || method === "HEAD") && paths.includes(withoutQuery(path));
-  const isFree = ({ path }: RequestHead): boolean => routeOf("GET", withoutQuery(path)) === undefined;
+  const hasNoUserRoute = ({ path }: RequestHead): boolean => routeOf("GET", withoutQuery(path)) === undefined;
 
   const host = address === undefined ? undefined : await listen(line, address);
-  host?.mount({ name: "ops", matches: (head) => at(["/healthz", ...STATS_PATHS], head), fetch: respond });
+  host?.mount({
+    name: "ops",
+    matches: (head) => isReadOf(["/healthz", ...STATS_PATHS], head),
+    fetch: respond,
+  });
   const health: Protocol = {
     name: "ops",
-    matches: (head) => at(["/healthz"], head) && isFree(head),
+    matches: (head) => isReadOf(["/healthz"], head) && hasNoUserRoute(head),
     fetch: respond,
   };
-  const local: Protocol = {
+  const localStats: Protocol = {
     name: "ops",
-    matches: (head) => at(STATS_PATHS, head) && isFree(head),
+    matches: (head) => isReadOf(STATS_PATHS, head) && hasNoUserRoute(head),
     fetch: (request, peer) => isLocal(request, peer) ? respond(request) : new Response(null, { status: 404 }),
   };
   return {
     around(protocol, scheme) {
       if (telemetry !== undefined) protocol = observed(protocol, requestSpans(telemetry, scheme), routeOf);
       if (enabled || host !== undefined) protocol = observed(protocol, requests.count, routeOf);
-      return enabled && host === undefined ? [health, local, protocol] : [health, protocol];
+      return enabled && host === undefined ? [health, localStats, protocol] : [health, protocol];
     },
     [Symbol.asyncDispose]: async () => await host?.[Symbol.asyncDispose](),
   };
@@ -106,7 +117,7 @@ async function listen({ system }: Pick<CommandLine, "system">, address: string):
   });
 }
 
-/** Whether a request came from this machine, was addressed to it, and was not passed on. */
+/** Whether a request came from this machine, was addressed to this machine, and did not pass through a proxy. */
 function isLocal({ headers, url }: Request, peer: Peer): boolean {
   return [peer.address, headers.get("host") ?? new URL(url).host].map(hostOf).every(isLoopback) &&
     !PROXY_HEADERS.some((name) => headers.has(name));

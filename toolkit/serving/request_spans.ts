@@ -1,5 +1,5 @@
 /**
- * Gives each request of a server a span in OpenTelemetry, by its
+ * Creates an OpenTelemetry span for each request of a server, following the
  * {@link https://opentelemetry.io/docs/specs/semconv/http/http-spans/ | conventions for HTTP}.
  *
  * @module
@@ -10,15 +10,18 @@ import { TRACEPARENT, validTraceparent } from "../../runtime/model/trace.ts";
 import type { OpenTelemetry } from "../../runtime/tracing/open_telemetry.ts";
 import type { RequestObserver } from "../../web/routing/request_observer.ts";
 
-/** Others count as `_OTHER`, so that callers cannot create names without limit. */
-const METHODS: readonly string[] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+/**
+ * The HTTP methods that are recorded by name. Any other method is recorded as `_OTHER`, so that callers cannot create
+ * an unlimited number of names.
+ */
+const KNOWN_HTTP_METHODS: readonly string[] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
-/** Returns the observer that creates the spans. The calls that a request causes are below its span. */
+/** Returns the observer that creates the spans. The calls that a request causes become children of its span. */
 export function requestSpans(telemetry: OpenTelemetry, scheme: "http" | "https"): RequestObserver {
   return async ({ request, path, route: name }, respond) => {
     const headers = new Map<string, string>();
     request.headers.forEach((value, key) => headers.set(key, value));
-    const method = METHODS.includes(request.method) ? request.method : undefined;
+    const method = KNOWN_HTTP_METHODS.includes(request.method) ? request.method : undefined;
     const route = name?.slice(name.indexOf("/"));
     const span = telemetry.serve({
       name: [method ?? "HTTP", route ?? []].flat().join(" "),

@@ -12,13 +12,13 @@ import type { RequestObserver } from "../../web/routing/request_observer.ts";
 
 interface RouteStats {
   readonly route: string;
-  /** Numbers of responses, by status. */
+  /** The number of responses for each HTTP status. */
   readonly codes: Map<number, number>;
-  /** Times until their headers. */
+  /** A histogram of the time until the response's headers were ready. */
   readonly latency: Latency;
 }
 
-/** The requests of one server. */
+/** The request statistics of one server. */
 export class RequestStats {
   readonly #clock: Clock;
   readonly #started: number;
@@ -33,9 +33,9 @@ export class RequestStats {
     this.#started = Math.floor(clock.wall() / 1_000);
   }
 
-  /** Counts a response. Requests without a route count as `other`. */
+  /** An observer that counts each response and measures its latency. Requests without a route are counted under `other`. */
   readonly count: RequestObserver = async ({ route = "other" }, respond) => {
-    const began = this.#clock.now();
+    const startedAt = this.#clock.now();
     const { codes, latency } = this.#routes.of(route, true);
     let status = 500;
     try {
@@ -44,7 +44,7 @@ export class RequestStats {
       return response;
     } finally {
       codes.set(status, (codes.get(status) ?? 0) + 1);
-      latency.observe(this.#clock.now() - began);
+      latency.observe(this.#clock.now() - startedAt);
     }
   };
 
