@@ -1,5 +1,5 @@
 /**
- * Runs commands for `muon --proxy_address`, and streams their output back.
+ * Runs the commands that `muon --proxy_address` sends to the sidecar, and streams their output back.
  *
  * @module
  */
@@ -18,7 +18,7 @@ import { fields } from "../dashboard/stats.ts";
 /** Runs the command in a request, and responds with its output. */
 export async function serveCommand(
   request: Request,
-  guest: Guest,
+  remoteUser: Guest,
   recheck: Recheck | undefined,
 ): Promise<BareAnswer> {
   const bytes = await readBody(request, { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" });
@@ -27,7 +27,7 @@ export async function serveCommand(
     throw new TypeError("args must be a list of strings");
   }
   return streamCommand(request, {
-    clock: guest.line.system.clock,
+    clock: remoteUser.line.system.clock,
     width,
     recheck,
     json: args.includes("--json"),
@@ -39,5 +39,5 @@ export async function serveCommand(
       }
       yield utf8(stdin);
     },
-  }, (io) => runAsGuest(args, io, guest));
+  }, (io) => runAsGuest(args, io, remoteUser));
 }

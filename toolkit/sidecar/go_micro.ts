@@ -1,6 +1,6 @@
 /**
- * `/registry` and `/broker` of Go Micro's sidecar, for programs that were written for it.
- * Source: micro/micro at 688a7fc0, `internal/handler/registry.go` and `broker.go`.
+ * Implements the paths `/registry` and `/broker` of Go Micro's sidecar, for programs that were written for that
+ * sidecar. Source: micro/micro at 688a7fc0, `internal/handler/registry.go` and `broker.go`.
  *
  * @module
  */
@@ -30,9 +30,9 @@ import { headersOf } from "../../web/handlers/seed_request.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import { publishingAs } from "../../web/access/publishing.ts";
 
-const READING = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
-const EMPTY: BareAnswer = { status: 200, headers: {}, body: null };
-/** Bytes that may wait in each direction of a socket. Beyond that, it is closed. */
+const READ_BODY_OPTIONS = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
+const EMPTY_RESPONSE: BareAnswer = { status: 200, headers: {}, body: null };
+/** The most bytes that may be buffered in each direction of a socket. Beyond that, the socket is closed. */
 const MAX_BUFFERED = 4 * LIMITS.maxMessage;
 
 interface RegistryQuery {
@@ -58,7 +58,7 @@ export async function registryRequest(
       : await findService(registry, name);
     return { status: 200, headers: { "content-type": "application/json" }, body: JSON.stringify(records) };
   }
-  const record = checkedRecord(JSON_CODEC.decode(await readBody(request, READING)));
+  const record = checkedRecord(JSON_CODEC.decode(await readBody(request, READ_BODY_OPTIONS)));
   const ttl = query.get("ttl");
   if (request.method === "DELETE") await registry.deregister(record);
   else if (ttl === null) {
@@ -67,7 +67,7 @@ export async function registryRequest(
       ttl: parseValue("duration", [ttl], "ttl") as number,
       detached: true,
     });}
-  return EMPTY;
+  return EMPTY_RESPONSE;
 }
 
 /** Sends changes of the registry as `{"Action","Service"}`, starting with a `create` for each record. */
@@ -75,19 +75,22 @@ export function registrySocket(socket: MessageSocket, { registry, query }: Regis
   const closed = new AbortController();
   socket.listen({ message() {}, drain() {}, close: () => closed.abort() });
   closeAfter(socket, async () => {
-    let synced = false;
+    let isSynced = false;
     for await (
       const event of registry.watch({ service: query.get("service") ?? undefined, signal: closed.signal })
     ) {
       if (event.type !== "sync") send(socket, { Action: event.type, Service: event.service });
-      else if (synced) throw new MuonError("aborted", "changes of the registry were missed: connect again");
+      else if (isSynced) throw new MuonError("aborted", "changes of the registry were missed: connect again");
       else for (const record of event.services) send(socket, { Action: "create", Service: record });
-      synced = true;
+      isSynced = true;
     }
   });
 }
 
-/** Serves `POST /broker?topic=NAME`: publishes the body as it is, with the request's headers except `without` and credentials. */
+/**
+ * Serves `POST /broker?topic=NAME`. Publishes the body unchanged, with the request's headers except for credentials and
+ * those listed in `without`.
+ */
 export async function publishRaw(
   request: Request,
   { service, query, publisher, without }: Omit<BrokerQuery, "broker"> & {
@@ -97,14 +100,14 @@ export async function publishRaw(
 ): Promise<BareAnswer> {
   const topic = topicOf(query);
   publisher?.check(topic);
-  const sent = Metadata.from(
+  const requestMetadata = Metadata.from(
     headersOf(request, without).filter(([name]) => name === "content-type" || !isTransport(name)),
   );
-  const body = await readBody(request, READING);
-  const { metadata: given } = await publishingAs(service, sent, publisher?.account);
-  const { metadata, account } = publisher?.account === undefined && hasCredentials(given)
-    ? await service.use(eventCredentials).seal(given, undefined)
-    : { metadata: given, account: publisher?.account };
+  const body = await readBody(request, READ_BODY_OPTIONS);
+  const { metadata: publishedMetadata } = await publishingAs(service, requestMetadata, publisher?.account);
+  const { metadata, account } = publisher?.account === undefined && hasCredentials(publishedMetadata)
+    ? await service.use(eventCredentials).seal(publishedMetadata, undefined)
+    : { metadata: publishedMetadata, account: publisher?.account };
   const header = Object.fromEntries(
     [...metadata].map((
       [name, value],
@@ -112,10 +115,13 @@ export async function publishRaw(
   );
   if (account !== undefined) header[ACCOUNT_HEADER] = account;
   await service.broker.publish(topic, { id: randomUUID(), header, body });
-  return EMPTY;
+  return EMPTY_RESPONSE;
 }
 
-/** Serves `/broker?topic=NAME[&queue=NAME]`: sends events as `{"Header","Body"}`, and publishes what it receives. `keep`: with their credentials. */
+/**
+ * Serves the WebSocket `/broker?topic=NAME[&queue=NAME]`. Sends events as `{"Header","Body"}`, and publishes the
+ * messages that it receives. With `keep`, the sent events retain their credential headers.
+ */
 export function brokerSocket(
   socket: MessageSocket,
   { broker, query, publisher, contentType, keep }: BrokerQuery & {
@@ -136,8 +142,8 @@ export function brokerSocket(
     const topic = topicOf(query);
     await using subscription = await broker.subscribe(topic, ({ message: { header, body } }) => {
       if (received.ended) throw new MuonError("unavailable", "the subscriber has disconnected");
-      const shown = Object.entries(header).filter(([name]) => keep || !isCredential(name));
-      send(socket, { Header: Object.fromEntries(shown), Body: toBase64(body) });
+      const visibleHeaders = Object.entries(header).filter(([name]) => keep || !isCredential(name));
+      send(socket, { Header: Object.fromEntries(visibleHeaders), Body: toBase64(body) });
     }, { queue: query.get("queue") ?? undefined });
     void subscription.closed.then((error) => received.end(error));
     const account = publisher?.account;
@@ -164,7 +170,7 @@ function send(socket: MessageSocket, value: unknown): void {
   throw new MuonError("resource_exhausted", "the client does not read its messages");
 }
 
-/** Closes a socket when its work is over. An error is the last message. */
+/** Runs `work`, and then closes the socket. If `work` fails, its error is sent as the last message. */
 function closeAfter(socket: MessageSocket, work: () => Promise<void>): void {
   work().then(() => socket.close(1000), (error) => {
     socket.send(utf8(`{"error":${errorText(redactedError(error))}}`));

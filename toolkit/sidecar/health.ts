@@ -9,14 +9,20 @@ import { connect } from "node:net";
 import { type Clock, sleep } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";
 
-/** Wait after a failed check, in ms. It doubles, so that a program that starts fast is found fast. */
-const RETRY = { first: 50, longest: 1_000 } as const;
-/** Failed checks in a row after which a healthy program counts as unhealthy. */
-const FAILURES = 2;
+/**
+ * The delay after a failed check, in ms. It starts short and doubles, so that a program that starts quickly is noticed
+ * quickly.
+ */
+const RETRY_BACKOFF = { first: 50, longest: 1_000 } as const;
+/** A healthy program counts as unhealthy after this many failed checks in a row. */
+const UNHEALTHY_THRESHOLD = 2;
 /** How long a program may need to start before its failed checks are reported, in ms. */
-const STARTUP = 5_000;
+const STARTUP_GRACE_PERIOD = 5_000;
 
-/** Checks a program once, until the signal is aborted. Returns what is wrong, or `undefined` if it is healthy. */
+/**
+ * Checks a program's health once; the signal cancels the check. Returns what is wrong, or `undefined` if the program is
+ * healthy.
+ */
 export type HealthCheck = (signal?: AbortSignal) => Promise<string | undefined>;
 
 /** A check that passes if a port accepts connections. */
@@ -50,10 +56,10 @@ export function urlCheck(url: URL): HealthCheck {
 }
 
 /**
- * Checks a program again and again. Yields `undefined` when it becomes healthy, and the problem when it becomes
- * unhealthy or takes long to start.
+ * Checks a program repeatedly. Yields `undefined` when the program becomes healthy. Yields the problem when it becomes
+ * unhealthy, or takes too long to start.
  *
- * @param options `interval`: time between checks of a healthy program, in ms. `signal` ends the checks.
+ * @param options `interval` is the time between checks of a healthy program, in ms. `signal` ends the checks.
  */
 export async function* healthChanges(
   check: HealthCheck,
@@ -74,14 +80,16 @@ export async function* healthChanges(
       if (state !== "healthy") yield undefined;
       state = "healthy";
     } else if (
-      state === "healthy" ? failures >= FAILURES : state === "starting" && clock.now() - started >= STARTUP
+      state === "healthy"
+        ? failures >= UNHEALTHY_THRESHOLD
+        : state === "starting" && clock.now() - started >= STARTUP_GRACE_PERIOD
     ) {
       yield problem;
       state = "unhealthy";
     }
     const wait = failures === 0
       ? interval
-      : Math.min(interval, RETRY.longest, RETRY.first * 2 ** (failures - 1));
+      : Math.min(interval, RETRY_BACKOFF.longest, RETRY_BACKOFF.first * 2 ** (failures - 1));
     await sleep(clock, wait, { signal }).catch(() => {});
   }
 }

@@ -17,7 +17,8 @@ import { fields } from "../dashboard/stats.ts";
 type Json = Readonly<Record<string, unknown>>;
 
 /**
- * Returns an endpoint for each operation `POST /<service>.<Handler>/<Method>`. Callers use no other paths.
+ * Returns an endpoint for each operation `POST /<service>.<Handler>/<Method>`. Other paths are ignored, because callers
+ * never use them.
  *
  * @throws {CommandError} If there is no such operation, or a `$ref` points to nothing in the document.
  */
@@ -48,25 +49,31 @@ export function endpointsOf(document: unknown, service: string): ServiceDefiniti
   );
 }
 
-/** The schema of a request's or response's JSON. It only describes: the program validates its own input. */
+/**
+ * Returns the schema of the JSON body of a request or a response. The schema only describes the body, because the
+ * program validates its own input.
+ */
 function bodySchema(body: unknown, document: unknown): AnySchema | undefined {
   const { $ref } = fields(body);
-  const { content } = typeof $ref === "string" ? resolve($ref, document) : fields(body);
+  const { content } = typeof $ref === "string" ? resolveReference($ref, document) : fields(body);
   const { schema } = fields(fields(content)["application/json"]);
   if (schema === undefined) return undefined;
-  const whole = standalone(fields(schema), document);
+  const jsonSchema = extractSchema(fields(schema), document);
   return {
     "~standard": {
       version: 1,
       vendor: "OpenAPI",
       validate: (value) => value === undefined ? { issues: [{ message: "a value is required" }] } : { value },
-      jsonSchema: { input: () => whole, output: () => whole },
+      jsonSchema: { input: () => jsonSchema, output: () => jsonSchema },
     },
   };
 }
 
-/** Copies a schema out of its document. The schemas that it refers to go into `$defs`. */
-function standalone({ $ref, ...schema }: Json, document: unknown): Json {
+/**
+ * Extracts a schema from its document, so that it is self-contained. The schemas that it refers to are copied into
+ * `$defs`.
+ */
+function extractSchema({ $ref, ...schema }: Json, document: unknown): Json {
   const names = new Map<string, string>();
   const $defs: Record<string, unknown> = {};
   const define = (reference: string): string => {
@@ -74,21 +81,21 @@ function standalone({ $ref, ...schema }: Json, document: unknown): Json {
     if (name === undefined) {
       name = reference.replace("#/components/schemas/", "").replaceAll(/[^\w.-]/g, "_");
       names.set(reference, name);
-      $defs[name] = copy(resolve(reference, document));
+      $defs[name] = copy(resolveReference(reference, document));
     }
     return `#/$defs/${name}`;
   };
-  const copy = (whole: Json): Json =>
-    mapSchema(whole, ({ nullable, ...rest }) => {
+  const copy = (jsonSchema: Json): Json =>
+    mapSchema(jsonSchema, ({ nullable, ...rest }) => {
       const part = typeof rest.$ref === "string" ? { ...rest, $ref: define(rest.$ref) } : rest;
-      // OpenAPI 3.0 says it with a keyword that JSON Schema lacks.
+      // Translate the keyword `nullable` of OpenAPI 3.0, which JSON Schema lacks.
       return nullable === true ? { anyOf: [part, { type: "null" }] } : part;
     });
-  const root = copy(typeof $ref === "string" ? { ...resolve($ref, document), ...schema } : schema);
+  const root = copy(typeof $ref === "string" ? { ...resolveReference($ref, document), ...schema } : schema);
   return names.size === 0 ? root : { ...root, $defs };
 }
 
-function resolve(reference: string, document: unknown): Json {
+function resolveReference(reference: string, document: unknown): Json {
   const [start, ...keys] = reference.split("/").map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
   const found = keys.reduce((value, key) => fields(value)[key], document);
   if (start === "#" && found !== undefined) return fields(found);

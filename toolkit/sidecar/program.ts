@@ -14,31 +14,34 @@ import { Terminated, wrongUse } from "../cli/command.ts";
 import { fileReason } from "../../runtime/system/file_error.ts";
 import { askToStop, killProcess, stoppable } from "../process/child_process.ts";
 
-/** A running program. Disposing it asks it to stop, and kills it after its stop timeout. */
+/** A running program. Disposing it requests that the program stop, and kills the program after its stop timeout. */
 export interface Program extends AsyncDisposable {
-  /** Its exit code. As in a shell, that is 128 plus the signal's number if a signal ended it. */
+  /**
+   * Resolves to the program's exit code. As in a shell, that is 128 plus the signal's number if a signal ended the
+   * program.
+   */
   readonly exited: Promise<number>;
 }
 
 /** Options of {@link startProgram}. */
 export interface ProgramOptions {
-  /** Variables in addition to those of this process. */
+  /** Environment variables to set in addition to those of this process. */
   readonly env: Readonly<Record<string, string>>;
-  /** Where its stdout goes: 1, or 2 for stderr. */
+  /** The file descriptor that receives the program's stdout: 1 for this process's stdout, or 2 for its stderr. */
   readonly output: 1 | 2;
   /** Time between the request to stop and the kill, in ms. */
   readonly stopTimeout: number;
-  /** Clock for that timeout. */
+  /** The clock that measures the stop timeout. */
   readonly clock: Clock;
-  /** The command's signal, which tells Ctrl-C from SIGTERM. */
+  /** The command's abort signal. Its reason distinguishes Ctrl-C from SIGTERM. */
   readonly signal: AbortSignal;
 }
 
 /**
  * Starts a program.
  *
- * @param command Its name and its arguments.
- * @throws {CommandError} If it cannot be started.
+ * @param command The program's name, followed by its arguments.
+ * @throws {CommandError} If the program cannot be started.
  */
 export async function startProgram(
   command: readonly string[],
@@ -57,7 +60,7 @@ export async function startProgram(
     const hint = process.platform === "win32" ? ". A script such as npm needs cmd /c before its name" : "";
     throw wrongUse(`Cannot start ${file}: ${reason}`, `check the command after --${hint}`);
   });
-  // A second Ctrl-C ends this process at once.
+  // Kill the program if this process exits first, as it does at once on a second Ctrl-C.
   process.on("exit", kill);
   return {
     exited,

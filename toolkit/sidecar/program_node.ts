@@ -1,8 +1,9 @@
 /**
- * Makes a program that serves JSON over HTTP a node of a service.
+ * Registers a program that serves JSON over HTTP as a node of a service.
  *
- * The record has the program's address, so calls do not pass through the sidecar. The sidecar runs a service of the same
- * name, which responds to `Debug` calls and receives events. The metadata `sidecar` of the node has its address.
+ * The registry record has the program's address, so calls do not pass through the sidecar. The sidecar runs a service
+ * of the same name, which responds to `Debug` calls and receives events. The node's metadata `sidecar` holds the
+ * address of that service.
  *
  * @module
  */
@@ -27,35 +28,41 @@ import { Turns } from "./turns.ts";
 import type { Workload } from "./workload.ts";
 
 /** How long callers need to learn from the registry that a node has left, in ms. */
-const HANDOVER = 250;
+const DEREGISTRATION_DELAY = 250;
 
 /** Describes a program. */
 export interface ProgramDescription {
-  /** Name of its service. */
+  /** The name of the program's service. */
   readonly name: string;
-  /** Where the sidecar reaches it: `http://127.0.0.1:5000`. */
+  /** The URL at which the sidecar reaches the program, such as `http://127.0.0.1:5000`. */
   readonly url: string;
-  /** Where callers reach it: `host:port`. */
+  /** The `host:port` at which callers reach the program. */
   readonly address: string;
-  /** Its methods, if they are known. */
+  /** The program's methods, if they are known. */
   readonly endpoints: ServiceDefinition["endpoints"];
-  /** The path that receives the events of each topic. */
+  /** For each topic, the program's HTTP path that receives its events. */
   readonly subscriptions: Readonly<Record<string, string>>;
-  /** Most events that it gets at once, of all topics. `undefined`: only the broker limits each topic. */
+  /**
+   * The most events that the program handles at once, across all topics. If `undefined`, only the broker's limit for
+   * each topic applies.
+   */
   readonly concurrency: number | undefined;
   /** Tracks the events and calls that the sidecar sends to the program. */
   readonly workload: Workload;
 }
 
-/** A program as a node. Disposing it deregisters the program, and waits for the events that it is handling. */
+/**
+ * Represents a program as a node. Disposing it deregisters the program, and waits for the events that the program is
+ * handling.
+ */
 export class ProgramNode implements AsyncDisposable {
   readonly #line: CommandLine;
   readonly #program: ProgramDescription;
   readonly #deliveries = new Set<Promise<void>>();
-  readonly #turns: Turns;
+  readonly #deliverySlots: Turns;
   #record: ServiceRecord | undefined;
   #registration: AsyncDisposable | undefined;
-  /** Whether the program has failed its health check. Other nodes then get its stored events. */
+  /** Whether the program has failed its health check. Its stored events are then delivered to other nodes. */
   #isUnhealthy = false;
   /** Resolved while the program is registered. */
   #ready = Promise.withResolvers<void>();
@@ -63,10 +70,13 @@ export class ProgramNode implements AsyncDisposable {
   constructor(line: CommandLine, program: ProgramDescription) {
     this.#line = line;
     this.#program = program;
-    this.#turns = new Turns(program.concurrency ?? Infinity);
+    this.#deliverySlots = new Turns(program.concurrency ?? Infinity);
   }
 
-  /** Creates the service that stands in for the program. Start it before {@link ProgramNode.register}. */
+  /**
+   * Creates the service that handles `Debug` calls and events for the program. Start that service before calling
+   * {@link ProgramNode.register}.
+   */
   async service(options: ServiceOverrides): Promise<CommandService> {
     const { name, url, endpoints, subscriptions, concurrency } = this.#program;
     const registry = withoutOwnRecord(await this.#line.registry(), (record) => this.#record = record);
@@ -93,12 +103,13 @@ export class ProgramNode implements AsyncDisposable {
         Object.fromEntries(methods),
       );
     }
-    // The subscription's timeout would include the wait for a turn.
+    // With a concurrency limit, turn off the subscription's timeout, because it would include the wait for a free slot.
     const limits = concurrency === undefined ? {} : { concurrency, timeout: Infinity };
     for (const [topic, path] of Object.entries(subscriptions)) {
       service.subscribe(topic, async (event, context): Promise<DeliveryResult> => {
         if (await this.#deliver(path, { event, context })) return;
-        // Any other broker would deliver a postponed event to this node again and again.
+        // Leave the attempt uncounted only if the broker is durable and can postpone. Any other broker would deliver
+        // the event to this node again and again.
         const { durable, postpone } = brokerOf(service.broker, topic).can;
         return { retry: 0, counted: !(concurrency !== undefined && durable && postpone) };
       }, { queue: name, ...limits });
@@ -113,17 +124,22 @@ export class ProgramNode implements AsyncDisposable {
    */
   async register(): Promise<void> {
     this.#isUnhealthy = false;
-    this.#registration ??= await this.#line.keepRegistered(withProgram(this.#record!, this.#program.address));
+    this.#registration ??= await this.#line.keepRegistered(
+      withProgramNode(this.#record!, this.#program.address),
+    );
     this.#ready.resolve();
   }
 
-  /** Deregisters a program that is unhealthy. Events go to a ready node, or wait until it is registered again. */
+  /**
+   * Deregisters a program that is unhealthy. Events then go to a ready node, or wait until the program is registered
+   * again.
+   */
   deregister(): Promise<void> {
     this.#isUnhealthy = true;
-    return this.#leave();
+    return this.#removeRegistration();
   }
 
-  async #leave(): Promise<void> {
+  async #removeRegistration(): Promise<void> {
     const registration = this.#registration;
     if (registration === undefined) return;
     this.#registration = undefined;
@@ -134,29 +150,33 @@ export class ProgramNode implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#registration === undefined) return;
     const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#line;
-    await this.#leave();
-    const finished = Promise.allSettled([sleep(clock, HANDOVER), ...this.#deliveries]);
+    await this.#removeRegistration();
+    const finished = Promise.allSettled([sleep(clock, DEREGISTRATION_DELAY), ...this.#deliveries]);
     await untilAborted(finished, AbortSignal.timeout(stopTimeout)).catch(() => {});
   }
 
-  /** Posts an event when it has its turn. Returns `false` if the program is not registered in time. */
+  /**
+   * Posts an event to the program once a concurrency slot is free. Returns `false` if the program is not registered in
+   * time.
+   */
   async #deliver(path: string, delivery: Delivery): Promise<boolean> {
     const { url, workload } = this.#program;
     const { clock } = this.#line.system;
     const { signal, stopping } = delivery.context;
     for (;;) {
       if (this.#registration === undefined) {
-        // Failing now would use up the event's attempts while the program starts.
+        // Wait for the program to be registered. Failing at once would use up the event's attempts while the program
+        // starts.
         using deadline = deadlineIn(clock, EVENT_TIMEOUT);
-        const ended = AbortSignal.any([signal, stopping, deadline.signal]);
-        await untilAborted(this.#ready.promise, ended).catch(() => {});
+        const waitSignal = AbortSignal.any([signal, stopping, deadline.signal]);
+        await untilAborted(this.#ready.promise, waitSignal).catch(() => {});
         if (this.#registration === undefined) return false;
       }
-      using _turn = await this.#turns.take();
+      using _slot = await this.#deliverySlots.take();
       if (this.#registration === undefined) continue;
       using deadline = deadlineIn(clock, EVENT_TIMEOUT);
-      const ended = AbortSignal.any([signal, deadline.signal]);
-      const posted = post(new URL(url + path), delivery, { workload, signal: ended });
+      const waitSignal = AbortSignal.any([signal, deadline.signal]);
+      const posted = postEvent(new URL(url + path), delivery, { workload, signal: waitSignal });
       this.#deliveries.add(posted);
       await posted.finally(() => this.#deliveries.delete(posted));
       return true;
@@ -164,7 +184,7 @@ export class ProgramNode implements AsyncDisposable {
   }
 }
 
-/** Returns an interceptor that adds the sidecar's calls of its own program to the workload. */
+/** Returns an interceptor that counts the sidecar's calls to its own program in the workload. */
 function countingCalls({ url, address, workload }: ProgramDescription): Interceptor {
   const addresses = [address, url.slice("http://".length)];
   return (next) => (call) => {
@@ -185,14 +205,18 @@ interface Delivery {
 }
 
 /** @throws {MuonError} Unless the program responds with 2xx. */
-async function post(
+async function postEvent(
   url: URL,
   { event, context: { metadata, eventId = "", eventKey, uniqueEventId = "", endpoint, values } }: Delivery,
   { workload, signal }: { readonly workload: Workload; readonly signal: AbortSignal },
 ): Promise<void> {
   const headers = new Headers({ "content-type": "application/json" });
-  const about = { "muon-topic": endpoint, "muon-event-id": eventId, "muon-unique-event-id": uniqueEventId };
-  for (const [key, value] of metadata.with(about)) {
+  const eventHeaders = {
+    "muon-topic": endpoint,
+    "muon-event-id": eventId,
+    "muon-unique-event-id": uniqueEventId,
+  };
+  for (const [key, value] of metadata.with(eventHeaders)) {
     if (!isTransport(key)) headers.set(key, encodeValue(value));
   }
   headers.delete("muon-event-key");
@@ -214,12 +238,12 @@ async function post(
   if (!response.ok) throw failure(`returned HTTP ${response.status}`);
 }
 
-/** Replaces the sidecar's own node by the program's. */
-function withProgram(record: ServiceRecord, address: string): ServiceRecord {
-  const own = record.nodes[0]!;
-  const { muon = "", secure, protocol: _, [UNREADY]: _unready, ...labels } = own.metadata;
+/** Returns the record with the sidecar's own node replaced by a node for the program. */
+function withProgramNode(record: ServiceRecord, address: string): ServiceRecord {
+  const sidecarNode = record.nodes[0]!;
+  const { muon = "", secure, protocol: _, [UNREADY]: _unready, ...labels } = sidecarNode.metadata;
   const scheme = muon.split(",").includes("muon.v1") ? "ws" : "http";
-  const sidecar = `${scheme}${secure === "true" ? "s" : ""}://${own.address}`;
+  const sidecar = `${scheme}${secure === "true" ? "s" : ""}://${sidecarNode.address}`;
   const metadata = {
     ...labels,
     muon: "connect",
@@ -227,5 +251,5 @@ function withProgram(record: ServiceRecord, address: string): ServiceRecord {
     secure: "false",
     sidecar,
   };
-  return { ...record, nodes: [{ id: own.id, address, metadata }] };
+  return { ...record, nodes: [{ id: sidecarNode.id, address, metadata }] };
 }

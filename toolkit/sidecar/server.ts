@@ -54,7 +54,7 @@ import type { HealthCheck } from "./health.ts";
 import { calledByName } from "../../web/routing/by_name.ts";
 import { Schemas } from "../../web/gateway/schemas.ts";
 
-/** All that a sidecar serves. */
+/** All the paths that a sidecar serves. */
 export const SIDECAR_PATHS: readonly string[] = [
   "POST /SERVICE/METHOD",
   "POST /publish/TOPIC",
@@ -65,45 +65,51 @@ export const SIDECAR_PATHS: readonly string[] = [
   "GET /health",
 ];
 
-const ID = { id: "muon.sidecar" };
-/** The name that a key or a rule must cover for all that is no call and no event: commands, the registry, sockets. */
-const WHOLE = "muon.sidecar";
-/** The scope that gives a token {@link WHOLE} where no rules apply. */
-const WHOLE_SCOPE = "muon:sidecar";
+const ERROR_OPTIONS = { id: "muon.sidecar" };
+/**
+ * The name that a key or a rule must cover to allow anything other than calls and events: commands, the registry and
+ * WebSockets.
+ */
+const SIDECAR_ACCESS_NAME = "muon.sidecar";
+/** The scope that grants a token access to {@link SIDECAR_ACCESS_NAME} if no rules apply. */
+const SIDECAR_ACCESS_SCOPE = "muon:sidecar";
 
-/** The topic of an event, and who sends it. */
+/** The topic of an event that a client publishes, and the identity of its publisher. */
 interface EventTarget extends RestTarget {
   readonly publisher: EventPublisher | undefined;
 }
 
-/** One client, and what it may do. */
+/** One client of the sidecar, and its permissions. */
 interface Client {
   readonly guest: Guest;
-  /** Headers that do not become metadata. */
+  /** The request headers that are not copied into the call's metadata. */
   readonly without: readonly string[];
-  /** @throws {MuonError} If its key or the rules do not let it use a method, a topic or {@link WHOLE}. */
+  /**
+   * @throws {MuonError} If the client's key or the rules do not allow it to use a method, a topic or
+   *   {@link SIDECAR_ACCESS_NAME}.
+   */
   check(name: string, method?: EndpointRecord): void;
-  /** Repeats the checks that it has passed, with its key, its token and the rules as they are now. */
+  /** Repeats the checks that the client has passed, against the current state of its key, its token and the rules. */
   readonly recheck?: Recheck;
 }
 
 /** Options of {@link SidecarServer}. */
 export interface SidecarServerOptions {
-  /** Calls and publishes. */
+  /** The service through which the sidecar calls methods and publishes events. */
   readonly service: CommandService;
   /** The services of the mesh. */
   readonly catalog: Catalog;
-  /** What clients may do. */
+  /** The permissions that clients have as remote users. */
   readonly guest: Guest;
   /** Origins whose pages may call. */
   readonly origins: readonly string[];
-  /** Headers that do not become metadata, because they hold the sidecar's token. */
+  /** The request headers that are not copied into metadata, because they hold the sidecar's token. */
   readonly secrets: readonly string[];
-  /** Finds out who calls. @default {clients are not told apart} */
+  /** Identifies the caller from the credentials of a request. @default {clients are not told apart} */
   readonly identify?: Identify | undefined;
-  /** Whether only a key that names an audit topic may publish to it. @default {false} */
+  /** Whether publishing to an audit topic requires a key that names that topic. @default {false} */
   readonly guardsAudit?: boolean;
-  /** Checks the program, if there is one. */
+  /** Checks the health of the program, if the sidecar has one. */
   readonly check: HealthCheck | undefined;
 }
 
@@ -112,7 +118,10 @@ export class SidecarServer {
   readonly #options: SidecarServerOptions;
   readonly #policy: DoorPolicy;
   readonly #schemas: Schemas;
-  /** The methods that were called, with their schemas. A change of a service replaces its records. */
+  /**
+   * A cache of the called methods with their schemas. An entry is stale if its records were replaced, which happens
+   * whenever a service changes.
+   */
   readonly #methods = new WeakMap<
     EndpointRecord,
     { records: readonly ServiceRecord[]; target: ExposedMethod }
@@ -124,14 +133,14 @@ export class SidecarServer {
     const { service: mesh, origins, guest: { line: { system: { clock } } } } = options;
     this.#options = options;
     this.#schemas = new Schemas(options.catalog, clock);
-    // The guard in front lets no foreign name through.
+    // Accept any host name here, because the guard in front of this server already refuses foreign names.
     const cors = new Cors({
       origins,
       routesByHost: true,
       setting: "--sidecar_cors",
       methods: "GET, POST, DELETE",
     });
-    this.#policy = { ...ID, cors };
+    this.#policy = { ...ERROR_OPTIONS, cors };
     this.#calls = new RestServer({
       clock,
       limits: LIMITS,
@@ -146,10 +155,12 @@ export class SidecarServer {
 
   /** Responds to a request. */
   async fetch(request: Request, peer: Peer): Promise<Response> {
-    const visit = checkHostAndOrigin(request, this.#policy, { arrival: { peer } });
-    if ("status" in visit) return responseOf(visit);
-    const answer = await this.#route(request, peer).catch((error) => refuse(request, shown(error)));
-    return responseOf({ ...answer, headers: { ...visit.headers, ...answer.headers } });
+    const admitted = checkHostAndOrigin(request, this.#policy, { arrival: { peer } });
+    if ("status" in admitted) return responseOf(admitted);
+    const response = await this.#route(request, peer).catch((error) =>
+      refuse(request, errorForClient(error))
+    );
+    return responseOf({ ...response, headers: { ...admitted.headers, ...response.headers } });
   }
 
   /** Whether a WebSocket can be opened at a path. */
@@ -162,15 +173,15 @@ export class SidecarServer {
   /** Serves a WebSocket. */
   socket(socket: MessageSocket, _peer: Peer, head: RequestHead): void {
     if (this.#options.identify === undefined) {
-      return this.#serveSocket(socket, head, this.#guestOf(undefined));
+      return this.#serveSocket(socket, head, this.#remoteUserOf(undefined));
     }
     this.#clientOf((name) => head.header(name)).then((client) => {
-      client.check(WHOLE);
+      client.check(SIDECAR_ACCESS_NAME);
       const { guest, recheck } = client;
       this.#serveSocket(checkedSocket(socket, guest.line.system.clock, recheck!), head, guest);
     }).catch((error) => {
       socket.listen({ message() {}, drain() {}, close() {} });
-      socket.send(utf8(`{"error":${errorText(shown(error))}}`));
+      socket.send(utf8(`{"error":${errorText(errorForClient(error))}}`));
       socket.close(1008);
     });
   }
@@ -192,12 +203,12 @@ export class SidecarServer {
     }
   }
 
-  /** Waits for running calls. At the signal, ends the streams that are still open. */
+  /** Waits for the running calls to end. When the signal is aborted, ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#calls.drain(signal), this.#events.drain(signal)]);
   }
 
-  #guestOf(caller: Caller | undefined): Guest {
+  #remoteUserOf(caller: Caller | undefined): Guest {
     const { guest, guardsAudit } = this.#options;
     if (caller === undefined && !guardsAudit) return guest;
     const account = caller?.account;
@@ -209,27 +220,27 @@ export class SidecarServer {
 
   async #clientOf(header: (name: string) => string | null): Promise<Client> {
     const { identify, secrets } = this.#options;
-    if (identify === undefined) return { guest: this.#guestOf(undefined), without: secrets, check() {} };
+    if (identify === undefined) return { guest: this.#remoteUserOf(undefined), without: secrets, check() {} };
     const { caller, current } = await identifyAndRemember(identify, header);
-    const guest = this.#guestOf(caller);
+    const guest = this.#remoteUserOf(caller);
     const metadata = metadataOf(caller, header("authorization"));
-    const used: Called[] = [];
+    const checkedCalls: Called[] = [];
     return {
       guest: {
         ...guest,
         exposure: exposureFor(caller, guest.exposure),
         metadata,
-        calls: (called) => used.push(called),
+        calls: (called) => checkedCalls.push(called),
       },
       without: caller.account.secrets ?? [],
       check(name, method = { name: "", request: null, response: null, metadata: {} }) {
         const called = { record: { name }, method };
         checkCaller(caller, called);
-        used.push(called);
+        checkedCalls.push(called);
       },
       async recheck() {
-        const now = await current();
-        for (const called of used) checkCaller(now, called);
+        const currentCaller = await current();
+        for (const called of checkedCalls) checkCaller(currentCaller, called);
       },
     };
   }
@@ -243,11 +254,11 @@ export class SidecarServer {
     switch (`${method} ${path}`) {
       case "GET /health": {
         const problem = await check?.();
-        if (problem !== undefined) throw new MuonError("unavailable", problem, ID);
+        if (problem !== undefined) throw new MuonError("unavailable", problem, ERROR_OPTIONS);
         return { status: 200, headers: {}, body: null };
       }
       case `POST ${COMMAND_PATH}`:
-        client.check(WHOLE);
+        client.check(SIDECAR_ACCESS_NAME);
         return await serveCommand(request, guest, client.recheck);
       case "POST /rpc":
         return await this.#call(request, { peer, client, ...await readRpc(request) });
@@ -258,7 +269,7 @@ export class SidecarServer {
       case "GET /registry":
       case "POST /registry":
       case "DELETE /registry":
-        client.check(WHOLE);
+        client.check(SIDECAR_ACCESS_NAME);
         if (method !== "GET") allowChange(guest, "Changing the registry");
         return await registryRequest(request, { registry: await guest.line.registry(), query });
     }
@@ -267,7 +278,7 @@ export class SidecarServer {
       const detail = `nothing is served at ${method} ${
         path.slice(0, 200)
       }: use POST /SERVICE/METHOD or POST /publish/TOPIC`;
-      throw new MuonError("not_found", detail, ID);
+      throw new MuonError("not_found", detail, ERROR_OPTIONS);
     }
     if (first !== "publish") {
       return await this.#call(request, { peer, client, service: first, endpoint: second });
@@ -294,18 +305,22 @@ export class SidecarServer {
   ): Promise<BareAnswer> {
     const { catalog, guest, service: { registry } } = this.#options;
     const { without, guest: { metadata } } = client;
-    const known = catalog.recordsOf(service);
-    // The service may have started a moment ago.
-    const records = known.length > 0 ? known : await findService(registry, service).catch((error) => {
-      throw error instanceof CommandError ? new MuonError("unavailable", error.message, ID) : error;
-    });
+    const catalogRecords = catalog.recordsOf(service);
+    // Query the registry if the catalog lacks the service, because the service may have started a moment ago.
+    const records = catalogRecords.length > 0
+      ? catalogRecords
+      : await findService(registry, service).catch((error) => {
+        throw error instanceof CommandError
+          ? new MuonError("unavailable", error.message, ERROR_OPTIONS)
+          : error;
+      });
     const record = exposedMethod(guest, { records, method: endpoint });
     client.check(records.at(-1)!.name, record);
     const method = this.#withSchemas(record, records);
-    // Only registered nodes: clients must not reach other hosts through the sidecar.
+    // Accept only the address of a registered node, because clients must not reach other hosts through the sidecar.
     const node = address === undefined ? undefined : findNode(records, address);
-    const ofNode = node && method.versions!.find((version) => version.record.nodes.includes(node));
-    const target = calledByName(await this.#schemas.choose(ofNode ?? method, node), "program");
+    const nodeVersion = node && method.versions!.find((version) => version.record.nodes.includes(node));
+    const target = calledByName(await this.#schemas.choose(nodeVersion ?? method, node), "program");
     return await this.#calls.answer(request, {
       peer,
       match: { target: { ...target, ...node && { node }, recheck: client.recheck }, parameters: {} },
@@ -316,19 +331,21 @@ export class SidecarServer {
   }
 
   #withSchemas(method: EndpointRecord, records: readonly ServiceRecord[]): ExposedMethod {
-    const known = this.#methods.get(method);
+    const cached = this.#methods.get(method);
     if (
-      known?.records.length === records.length && known.records.every((record, at) => record === records[at])
+      cached?.records.length === records.length &&
+      cached.records.every((record, at) => record === records[at])
     ) {
-      return known.target;
+      return cached.target;
     }
     const versions: ExposedMethod[] = [];
     for (const record of records) {
-      const own = record.endpoints.find(({ name }) => name === method.name);
-      if (own !== undefined) exposed(record, own, versions);
+      const versionEndpoint = record.endpoints.find(({ name }) => name === method.name);
+      if (versionEndpoint !== undefined) exposed(record, versionEndpoint, versions);
     }
     const target = versions.at(-1) ?? exposed(records.at(-1)!, method);
-    // Programs in other languages must not get requests that they do not know.
+    // Load schemas only for methods that declare one. Programs in other languages must not get requests that they do
+    // not understand.
     if (method.metadata.schema !== undefined) this.#schemas.load([target]);
     this.#methods.set(method, { records, target });
     return target;
@@ -343,7 +360,7 @@ export class SidecarServer {
       const { id, accepted } = await service.publish(topic, event, { ...options, signal });
       call.reply(JSON_CODEC.encode({ id, accepted }));
     } catch (error) {
-      call.fail(shown(error));
+      call.fail(errorForClient(error));
     }
   }
 }
@@ -351,26 +368,35 @@ export class SidecarServer {
 function checkCaller(caller: Caller, called: Called): void {
   const refusal = caller.refusal(called);
   if (refusal !== undefined) throw refusal;
-  if (called.record.name === WHOLE) checkWhole(caller);
+  if (called.record.name === SIDECAR_ACCESS_NAME) checkSidecarAccess(caller);
 }
 
-/** An issuer gives tokens to customers, too, so a valid one is not enough to read all logs and events. */
-function checkWhole({ account, key, needsRules }: Caller): void {
+/**
+ * Checks that a caller may use commands, the registry and WebSockets. A valid token alone is not enough to read all
+ * logs and events, because an issuer also gives tokens to customers.
+ */
+function checkSidecarAccess({ account, key, needsRules }: Caller): void {
   const isKey = key !== undefined && account.claims === undefined;
-  if (needsRules || isKey || account.scopes?.includes(WHOLE_SCOPE)) return;
+  if (needsRules || isKey || account.scopes?.includes(SIDECAR_ACCESS_SCOPE)) return;
   throw new MuonError(
     account === ANONYMOUS ? "unauthenticated" : "permission_denied",
-    `commands, /registry and WebSockets need a token with the scope ${WHOLE_SCOPE}, a key alone, ` +
-      `or a rule for ${WHOLE} with --sidecar_rules`,
-    ID,
+    `commands, /registry and WebSockets need a token with the scope ${SIDECAR_ACCESS_SCOPE}, a key alone, ` +
+      `or a rule for ${SIDECAR_ACCESS_NAME} with --sidecar_rules`,
+    ERROR_OPTIONS,
   );
 }
 
-/** Converts an error for the client. muon refuses wrong values with a `TypeError` or a `RangeError`. */
-function shown(error: unknown): MuonError {
+/**
+ * Converts an error to the `MuonError` that the client receives. A `TypeError` or a `RangeError` becomes
+ * `invalid_argument`, because muon throws these for invalid values.
+ */
+function errorForClient(error: unknown): MuonError {
   if (error instanceof CommandError) {
-    return new MuonError(error.status, redact(`${error.message} (${error.next})`), ID);
+    return new MuonError(error.status, redact(`${error.message} (${error.next})`), ERROR_OPTIONS);
   }
-  const isWrong = error instanceof TypeError || error instanceof RangeError || error instanceof URIError;
-  return isWrong ? new MuonError("invalid_argument", redact(error.message), ID) : redactedError(error);
+  const isInvalidValue = error instanceof TypeError || error instanceof RangeError ||
+    error instanceof URIError;
+  return isInvalidValue
+    ? new MuonError("invalid_argument", redact(error.message), ERROR_OPTIONS)
+    : redactedError(error);
 }

@@ -1,5 +1,5 @@
 /**
- * The flags of `muon sidecar` that describe its program.
+ * Defines and reads the flags of `muon sidecar` that describe the program behind the sidecar.
  *
  * @module
  */
@@ -19,7 +19,7 @@ import { freePort } from "./program.ts";
 import type { ProgramDescription } from "./program_node.ts";
 import { Workload } from "./workload.ts";
 
-/** The flags, in addition to `--server_name` and `--server_address`. */
+/** The flags that describe the program, in addition to `--server_name` and `--server_address`. */
 export const PROGRAM_FLAGS = {
   healthcheck_url: { type: "string", help: "Path or URL that returns 2xx while the program is healthy" },
   healthcheck_interval: { type: "duration", help: "Time between health checks", default: 5_000 },
@@ -31,13 +31,13 @@ export const PROGRAM_FLAGS = {
   },
 } as const satisfies OwnFlags;
 
-/** What the flags say about the program. */
+/** The program's settings, as read from the flags. */
 export interface ProgramSettings extends ProgramDescription {
-  /** Where it listens. */
+  /** The host and port on which the program listens. */
   readonly listens: { readonly hostname: string; readonly port: number };
-  /** Whether only this machine can call it. */
+  /** Whether only this machine can call the program. */
   readonly local: boolean;
-  /** Checks its health. */
+  /** Checks the program's health. */
   readonly check: HealthCheck;
 }
 
@@ -49,7 +49,8 @@ export interface ProgramSettings extends ProgramDescription {
 export async function readProgramSettings(
   line: CommandLine<typeof PROGRAM_FLAGS>,
 ): Promise<ProgramSettings | undefined> {
-  const { options: { name, address: given, advertise, insecure }, flags, system: { platform } } = line;
+  const { options: { name, address: serverAddress, advertise, insecure }, flags, system: { platform } } =
+    line;
   const { healthcheck_url: healthUrl, sidecar_describe: file, subscribe: subscriptions = {} } = flags;
   const { sidecar_concurrency: concurrency } = flags;
   if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency >= 1)) {
@@ -65,11 +66,11 @@ export async function readProgramSettings(
     );
   }
   if (name === undefined) {
-    if ((given ?? healthUrl ?? file ?? flags.subscribe) === undefined) return undefined;
+    if ((serverAddress ?? healthUrl ?? file ?? flags.subscribe) === undefined) return undefined;
     throw wrongUse("The program needs the name of its service", "--server_name ml.scorer");
   }
-  const { hostname, port: fixed } = parseAddress(given ?? "");
-  if (fixed === 0 && line.afterDashes.length === 0) {
+  const { hostname, port: configuredPort } = parseAddress(serverAddress ?? "");
+  if (configuredPort === 0 && line.afterDashes.length === 0) {
     throw wrongUse(
       `The sidecar does not know where ${name} listens`,
       "--server_address 127.0.0.1:5000, or let the sidecar start it: -- python app.py",
@@ -78,24 +79,24 @@ export async function readProgramSettings(
   const local = isLoopback(hostname) && isLoopback(parseAddress(advertise ?? "").hostname);
   if (!local && insecure !== true) {
     throw wrongUse(
-      `Will not register ${advertise ?? given}: calls go to the program without TLS`,
+      `Will not register ${advertise ?? serverAddress}: calls go to the program without TLS`,
       "--insecure, on a network that you trust",
     );
   }
-  const wrong = Object.entries(subscriptions).find(([, path]) => !path.startsWith("/"));
-  if (wrong !== undefined) {
+  const invalidSubscription = Object.entries(subscriptions).find(([, path]) => !path.startsWith("/"));
+  if (invalidSubscription !== undefined) {
     throw wrongUse(
-      `--subscribe takes a path: current value is ${wrong.join("=")}`,
-      `--subscribe ${wrong[0]}=/events`,
+      `--subscribe takes a path: current value is ${invalidSubscription.join("=")}`,
+      `--subscribe ${invalidSubscription[0]}=/events`,
     );
   }
   if (flags.healthcheck_interval === 0) {
     throw wrongUse("--healthcheck_interval must be more than 0", "--healthcheck_interval 5s");
   }
-  const port = fixed || await freePort();
+  const port = configuredPort || await freePort();
   const withPort = (host: string) => `${host.includes(":") ? `[${host}]` : host}:${port}`;
-  const reached = hostname === "0.0.0.0" ? "127.0.0.1" : hostname === "::" ? "::1" : hostname;
-  const url = `http://${withPort(reached)}`;
+  const reachableHost = hostname === "0.0.0.0" ? "127.0.0.1" : hostname === "::" ? "::1" : hostname;
+  const url = `http://${withPort(reachableHost)}`;
   if (healthUrl !== undefined && !(/^(?:\/|https?:)/.test(healthUrl) && URL.canParse(healthUrl, url))) {
     throw wrongUse(
       `--healthcheck_url must be a path or a URL: current value is ${healthUrl}`,
@@ -103,7 +104,7 @@ export async function readProgramSettings(
     );
   }
   const check = healthUrl === undefined
-    ? portCheck({ hostname: reached, port })
+    ? portCheck({ hostname: reachableHost, port })
     : urlCheck(new URL(healthUrl, url));
   const workload = new Workload(line.system.clock);
   return {
@@ -121,15 +122,15 @@ export async function readProgramSettings(
 }
 
 async function readDocument(file: string): Promise<unknown> {
-  const unreadable = (why: string): Error =>
-    wrongUse(`Cannot read ${file}: ${why}`, "--sidecar_describe openapi.json");
+  const unreadableError = (reason: string): Error =>
+    wrongUse(`Cannot read ${file}: ${reason}`, "--sidecar_describe openapi.json");
   const bytes = await readFile(file).catch((error) => {
-    throw unreadable(fileReason(error));
+    throw unreadableError(fileReason(error));
   });
-  const text = settingsText(bytes, unreadable);
+  const text = settingsText(bytes, unreadableError);
   try {
     return fileJson(text);
   } catch (error) {
-    throw unreadable(`it is not JSON: ${(error as Error).message}`);
+    throw unreadableError(`it is not JSON: ${(error as Error).message}`);
   }
 }

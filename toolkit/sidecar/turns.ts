@@ -4,23 +4,23 @@
  * @module
  */
 
-/** Gives out a limited number of turns, in the order in which they are asked for. */
+/** A semaphore. It grants a limited number of slots, in the order in which they are requested. */
 export class Turns {
   readonly #waiting: (() => void)[] = [];
-  #free: number;
+  #freeSlots: number;
 
   constructor(count: number) {
-    this.#free = count;
+    this.#freeSlots = count;
   }
 
-  /** Waits for a turn. Disposing the result ends it. */
+  /** Waits for a free slot. Disposing the result releases the slot. */
   async take(): Promise<Disposable> {
-    if (this.#free > 0) this.#free--;
+    if (this.#freeSlots > 0) this.#freeSlots--;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     return {
       [Symbol.dispose]: () => {
         const next = this.#waiting.shift();
-        if (next === undefined) this.#free++;
+        if (next === undefined) this.#freeSlots++;
         else next();
       },
     };

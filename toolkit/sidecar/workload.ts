@@ -1,5 +1,5 @@
 /**
- * Tells a program that is busy from one that hangs.
+ * Distinguishes a program that is busy from a program that hangs.
  *
  * @module
  */
@@ -7,16 +7,19 @@
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import type { HealthCheck } from "./health.ts";
 
-/** Timeout of a check that waits behind no request, in ms. */
-const TIMEOUT = 2_000;
-/** How long a program may respond to none of its requests, and still count as busy, in ms. */
-const SILENCE = 10_000;
+/** The timeout of a health check, in ms, if the program is not busy with earlier requests. */
+const HEALTH_CHECK_TIMEOUT = 2_000;
+/** How long a program may go without responding to any request and still count as busy rather than hung, in ms. */
+const MAX_BUSY_SILENCE = 10_000;
 
-/** The events and calls that the sidecar has sent to its program, and that have no response yet. */
+/** Tracks the events and calls that the sidecar has sent to its program, and that have no response yet. */
 export class Workload {
   readonly #clock: Clock;
   readonly #requests = new Set<object>();
-  /** Since when a response is due. A request that fails does not reset it, or new ones would hide a hang. */
+  /**
+   * Since when the sidecar has been waiting for any response. A request that fails without a response does not reset
+   * this time, because new requests would then hide a hang.
+   */
   #silentSince: number | undefined;
 
   constructor(clock: Clock) {
@@ -37,25 +40,25 @@ export class Workload {
   }
 
   /**
-   * Runs a health check, whose timeout begins anew while the program works on earlier requests. The check must still
-   * pass: a program may handle events while its check fails or hangs.
+   * Runs a health check, and extends its timeout while the program works on earlier requests. The check itself must
+   * still pass, because a program may handle events while its check fails or hangs.
    *
    * @param signal Ends the check.
    */
   async check(check: HealthCheck, signal?: AbortSignal): Promise<string | undefined> {
-    const earlier = [...this.#requests];
+    const earlierRequests = [...this.#requests];
     const timeout = new AbortController();
     const abort = (): void => timeout.abort();
-    const wait = (): Timer => {
-      const isBusy = earlier.some((request) => this.#requests.has(request)) &&
-        this.#clock.now() - this.#silentSince! < SILENCE;
-      return this.#clock.after(TIMEOUT, isBusy ? () => timer = wait() : abort);
+    const startTimer = (): Timer => {
+      const isBusy = earlierRequests.some((request) => this.#requests.has(request)) &&
+        this.#clock.now() - this.#silentSince! < MAX_BUSY_SILENCE;
+      return this.#clock.after(HEALTH_CHECK_TIMEOUT, isBusy ? () => timer = startTimer() : abort);
     };
-    let timer = wait();
+    let timer = startTimer();
     signal?.addEventListener("abort", abort);
     try {
       const problem = await check(timeout.signal);
-      // An idle and healthy program does not hang, even if its last request got no response.
+      // An idle program that passes its check is not hanging, even if its last request got no response.
       if (problem === undefined && this.#requests.size === 0) this.#silentSince = undefined;
       return problem;
     } finally {
