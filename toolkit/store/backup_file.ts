@@ -1,5 +1,6 @@
 /**
- * Backups of a store, as lines of JSON: a header, the entries, and a last line that proves that none is missing or changed.
+ * Writes and reads the backup of a store. A backup consists of JSON lines: a header, the entries, and a final checksum
+ * that proves that no line is missing or changed.
  *
  * @module
  */
@@ -15,36 +16,39 @@ import { removeOnInterruption } from "./interruption.ts";
 import { EVERYTHING, isChosen, isPartial, type Selection } from "./selection.ts";
 import { type Copied, namespaceIn, refusal, type Source } from "./transfer.ts";
 
-const START = '{"muon_backup":';
-/** The format of a backup that has only some buckets. */
-const PARTIAL = 2;
+const BACKUP_FILE_PREFIX = '{"muon_backup":';
+/** The format version of a backup that has only some of the buckets. */
+const PARTIAL_BACKUP_FORMAT = 2;
 /** Number of bytes or characters that are read or written at a time. */
-const CHUNK = 2 ** 20;
+const CHUNK_SIZE = 2 ** 20;
 
-/** The header of a backup, and a callback for its progress. */
+/** The data for a backup's header, and a callback for the backup's progress. */
 export interface BackupOptions {
-  /** The store, with its namespace. */
+  /** The store's URL, with its namespace. */
   readonly store: string;
-  /** The time, for people, in ms since the epoch. */
+  /** The time of the backup, in ms since the epoch. It is recorded for human readers. */
   readonly time: number;
   /** The buckets that the source was limited to. @default {all} */
   readonly selection?: Selection;
   /** Aborted when the command is interrupted. @default {none} */
   readonly signal?: AbortSignal;
-  /** Receives the number of entries. */
+  /** Called with the number of entries written so far. */
   readonly progress: (done: number) => void;
 }
 
-/** Passes a backup to `write` piece by piece, and returns the number of its entries. */
+/** Generates a backup, and passes it to `write` in chunks. Returns the number of entries. */
 export async function streamBackup(
   write: (lines: string) => Promise<void> | void,
   source: Source,
-  about: BackupOptions,
+  options: BackupOptions,
 ): Promise<number> {
   const hash = createHash("sha256");
-  const { store, time, selection = EVERYTHING } = about;
-  // An earlier release would take a partial backup for a whole one, and --replace would delete the other buckets.
-  const format = isPartial(selection) ? { muon_backup: PARTIAL, selection } : { muon_backup: 1 };
+  const { store, time, selection = EVERYTHING } = options;
+  // Give a partial backup a higher format version. An earlier release would otherwise treat it as complete, and
+  // `--replace` would delete the other buckets.
+  const format = isPartial(selection)
+    ? { muon_backup: PARTIAL_BACKUP_FORMAT, selection }
+    : { muon_backup: 1 };
   let lines = `${JSON.stringify({ ...format, store, time: new Date(time) })}\n`;
   const flush = async () => {
     hash.update(lines);
@@ -54,11 +58,11 @@ export async function streamBackup(
   let entries = 0;
   for await (const entry of source.entries()) {
     lines += lineOf(entry);
-    about.progress(++entries);
-    if (lines.length >= CHUNK) await flush();
+    options.progress(++entries);
+    if (lines.length >= CHUNK_SIZE) await flush();
   }
   const unique = await source.unique?.() ?? [];
-  // An earlier release skips this line, and restores the rows.
+  // Write the unique fields on a line of their own. An earlier release skips that line, and still restores the rows.
   if (unique.length > 0) lines += `${JSON.stringify({ unique })}\n`;
   lines += `${JSON.stringify({ entries, revision: await source.revision() })}\n`;
   await flush();
@@ -67,51 +71,61 @@ export async function streamBackup(
 }
 
 /**
- * Writes a backup that only this user can read. The file appears when it is complete, and on the disk.
+ * Writes a backup file that only the current user can read. The file appears only once it is complete and flushed to
+ * disk.
  *
  * @returns The number of entries.
- * @throws {MuonError} `failed_precondition`, if it cannot be written, or another kind of file is at the path.
+ * @throws {MuonError} `failed_precondition`, if the file cannot be written, or a file that is not a backup exists at
+ *   the path.
  */
 export async function writeBackup(
   path: string,
   source: Source,
-  about: BackupOptions,
+  options: BackupOptions,
 ): Promise<number> {
-  const failed = (error: NodeJS.ErrnoException): never => {
+  const throwWriteError = (error: NodeJS.ErrnoException): never => {
     throw refusal(`Cannot write ${path}: ${fileReason(error)}`);
   };
-  const start = await startOf(path).catch((error) => error.code === "ENOENT" ? "" : failed(error));
-  if (start !== "" && start !== START) throw refusal(`${path} exists, and is no backup: choose another file`);
-  // A link stays one.
+  const start = await readFilePrefix(path).catch((error) =>
+    error.code === "ENOENT" ? "" : throwWriteError(error)
+  );
+  if (start !== "" && start !== BACKUP_FILE_PREFIX) {
+    throw refusal(`${path} exists, and is no backup: choose another file`);
+  }
+  // If the path is a symbolic link, write to its target, so that the link is preserved.
   const target = await realpath(path).catch(() => path);
-  const partial = `${target}.${about.time}.partial`;
-  using _removal = removeOnInterruption(about.signal, partial);
-  const file = await open(partial, "wx", 0o600).catch(failed);
+  const temporaryPath = `${target}.${options.time}.partial`;
+  using _removal = removeOnInterruption(options.signal, temporaryPath);
+  const file = await open(temporaryPath, "wx", 0o600).catch(throwWriteError);
   try {
-    const entries = await streamBackup((lines) => file.appendFile(lines).catch(failed), source, about);
-    await file.sync().catch(failed);
-    // Windows may refuse to rename a file that is open.
-    await file.close().catch(failed);
-    await rename(partial, target).catch(failed);
+    const entries = await streamBackup(
+      (lines) => file.appendFile(lines).catch(throwWriteError),
+      source,
+      options,
+    );
+    await file.sync().catch(throwWriteError);
+    // Close the file first, because Windows may refuse to rename an open file.
+    await file.close().catch(throwWriteError);
+    await rename(temporaryPath, target).catch(throwWriteError);
     return entries;
   } finally {
     await file.close();
-    await rm(partial, { force: true });
+    await rm(temporaryPath, { force: true });
   }
 }
 
 /**
- * Opens a backup. Reading its entries fails with `failed_precondition` if it is damaged, at the latest after the last one.
- * Its revision is known after that.
+ * Opens a backup as a source of entries. If the backup is damaged, reading fails with `failed_precondition`, at the
+ * latest after the last entry. The backup's revision is known only after all entries have been read.
  *
- * @param name What errors call the backup.
+ * @param name The name of the backup in error messages.
  */
 export function backupSource(path: string, name: string = path): Source {
   let selection = EVERYTHING;
   let store = "";
   let revision = 0;
   let unique: readonly DbField[] = [];
-  const unreadable = (error: NodeJS.ErrnoException): never => {
+  const throwReadError = (error: NodeJS.ErrnoException): never => {
     throw refusal(`Cannot read ${name}: ${fileReason(error)}`);
   };
   return {
@@ -125,29 +139,29 @@ export function backupSource(path: string, name: string = path): Source {
       isStore: false,
     }),
     async *entries() {
-      if (await startOf(path).catch(unreadable) !== START) {
+      if (await readFilePrefix(path).catch(throwReadError) !== BACKUP_FILE_PREFIX) {
         throw refusal(`${name} is no backup of muon store`);
       }
-      const file = await open(path).catch(unreadable);
+      const file = await open(path).catch(throwReadError);
       try {
         const hash = createHash("sha256");
-        let whole = false;
+        let isChecksumValid = false;
         let cause = "";
         for await (const bytes of linesOf(file)) {
           cause ||= editorChangeOf(bytes);
-          const line: Line | undefined = whole ? undefined : parseLine(bytes);
-          whole = line?.sha256 !== undefined && line.sha256 === toHex(hash.digest());
-          if (line === undefined || line.sha256 !== undefined && !whole) break;
-          if (whole) continue;
+          const line: BackupLine | undefined = isChecksumValid ? undefined : parseLine(bytes);
+          isChecksumValid = line?.sha256 !== undefined && line.sha256 === toHex(hash.digest());
+          if (line === undefined || line.sha256 !== undefined && !isChecksumValid) break;
+          if (isChecksumValid) continue;
           hash.update(bytes);
-          checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL);
+          checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL_BACKUP_FORMAT);
           store = String(line.store ?? store);
           selection = line.selection ?? selection;
           unique = line.unique ?? unique;
           if (line.entry !== undefined) yield line.entry;
           else revision = line.revision ?? revision;
         }
-        if (!whole) throw refusal(`The backup ${name} is damaged or incomplete${cause}`);
+        if (!isChecksumValid) throw refusal(`The backup ${name} is damaged or incomplete${cause}`);
       } finally {
         await file.close();
       }
@@ -155,22 +169,25 @@ export function backupSource(path: string, name: string = path): Source {
   };
 }
 
-/** A value that is UTF-8 stays readable. */
+/**
+ * Returns the JSON line for an entry. A value that is valid UTF-8 is written as readable text, and any other value as
+ * base64.
+ */
 function lineOf({ key, value, revision, expires }: Copied): string {
   let readable: string | undefined;
   try {
     readable = text(value);
   } catch {
-    // It is written as base64.
+    // The value is not UTF-8, so it is written as base64.
   }
-  // Decoding drops a byte order mark.
+  // Also use base64 if the value may begin with a byte order mark, because decoding drops that mark.
   const content = readable !== undefined && value[0] !== 0xef
     ? { text: readable }
     : { base64: toBase64(value) };
   return `${JSON.stringify({ key, revision, expires, ...content })}\n`;
 }
 
-interface Line {
+interface BackupLine {
   readonly muon_backup?: number;
   readonly store?: unknown;
   readonly selection?: Selection;
@@ -180,37 +197,42 @@ interface Line {
   readonly sha256?: string;
 }
 
-function parseLine(bytes: Uint8Array): Line | undefined {
+function parseLine(bytes: Uint8Array): BackupLine | undefined {
   try {
     const line = JSON.parse(text(bytes));
     if (line.unique?.some(({ table, field }: DbField) => !isName(table) || !isField(field))) return undefined;
     if (line.key === undefined) return line;
     const { key, revision, expires } = line;
     const value = typeof line.text === "string" ? utf8(line.text) : fromBase64(line.base64);
-    const fits = typeof key === "string" && Number.isFinite(revision) && Number.isFinite(expires ?? 0);
-    return fits ? { entry: { key, revision, expires, value } } : undefined;
+    const isValid = typeof key === "string" && Number.isFinite(revision) && Number.isFinite(expires ?? 0);
+    return isValid ? { entry: { key, revision, expires, value } } : undefined;
   } catch {
     return undefined;
   }
 }
 
-async function startOf(path: string): Promise<string> {
-  // To open a pipe would wait for its other end.
+async function readFilePrefix(path: string): Promise<string> {
+  // Check the file's type first, because opening a pipe would block until a writer opens it too.
   if (!(await stat(path)).isFile()) throw new Error("a backup must be a file or a pipe");
   const file = await open(path);
   try {
-    const { buffer, bytesRead } = await file.read(new Uint8Array(START.length), 0, START.length, 0);
+    const { buffer, bytesRead } = await file.read(
+      new Uint8Array(BACKUP_FILE_PREFIX.length),
+      0,
+      BACKUP_FILE_PREFIX.length,
+      0,
+    );
     return String.fromCharCode(...buffer.subarray(0, bytesRead));
   } finally {
     await file.close();
   }
 }
 
-/** Returns the lines with their ends, and then what follows the last one. */
+/** Yields each line including its line ending, and then any bytes after the last line ending. */
 async function* linesOf(file: FileHandle): AsyncGenerator<Uint8Array, void> {
   const parts: Uint8Array[] = [];
   for (;;) {
-    const { buffer, bytesRead } = await file.read(new Uint8Array(CHUNK), 0, CHUNK, null);
+    const { buffer, bytesRead } = await file.read(new Uint8Array(CHUNK_SIZE), 0, CHUNK_SIZE, null);
     if (bytesRead === 0) break;
     let rest = buffer.subarray(0, bytesRead);
     for (let end; (end = rest.indexOf(0x0a) + 1) > 0; rest = rest.subarray(end)) {
@@ -221,7 +243,10 @@ async function* linesOf(file: FileHandle): AsyncGenerator<Uint8Array, void> {
   if (parts.length > 0) yield concat(parts);
 }
 
-/** Names a change that editors and git make to a line, and that breaks the checksum. Returns an empty text if there is none. */
+/**
+ * Returns a hint if a line shows a change that editors or git typically make, and that breaks the checksum. Otherwise
+ * returns an empty string.
+ */
 function editorChangeOf(line: Uint8Array): string {
   if (line.at(-2) === 0x0d) return ": its lines end with CRLF. Convert them to LF";
   return line.length === 1 && line[0] === 0x0a ? ": it has an empty line. Remove that line" : "";

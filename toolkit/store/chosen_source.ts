@@ -1,5 +1,5 @@
 /**
- * Reads some buckets of a store or a backup.
+ * Restricts a store or a backup to the buckets that `--buckets` and `--except` select.
  *
  * @module
  */
@@ -7,22 +7,28 @@
 import { groupOf, isChosen, isPartial, matches, type Selection } from "./selection.ts";
 import { refusal, type Source, type TransferContext } from "./transfer.ts";
 
-/** Most names of buckets in a message. */
-const MAX_NAMES = 20;
-/** This name is no mistake, even if no store has entries of muon. */
-const OWN_BUCKETS = "muon.*";
-/** The keys of the events that wait in a store's outbox. */
-const WAITING_EVENTS = /^muon\.outbox(\.(for|later|refused))?\//;
+/** The most bucket names that a message lists. */
+const MAX_LISTED_BUCKETS = 20;
+/** The pattern for muon's internal buckets. It is always accepted in `--except`, even if no store has such entries. */
+const INTERNAL_BUCKETS_PATTERN = "muon.*";
+/** Matches the keys of the events that wait in a store's outbox. */
+const OUTBOX_EVENT_KEY = /^muon\.outbox(\.(for|later|refused))?\//;
 
 /** Options of {@link chosenSource}. */
 export interface ChoiceOptions extends Pick<TransferContext, "note"> {
-  /** Whether a bucket that is named, or the whole choice, may be empty. Otherwise that is taken for a mistake. */
+  /**
+   * Whether a named bucket, or the whole selection, may be empty. Otherwise an empty one is treated as a mistake in the
+   * names.
+   */
   readonly allowsEmpty: boolean;
-  /** Lists the buckets of the store that is written to. @default {the entries go to a backup} */
+  /** Lists the buckets of the target store. @default {the entries go to a backup} */
   readonly groupsOfTarget?: (() => Promise<ReadonlySet<string>>) | undefined;
 }
 
-/** Returns a part of a source. Reading it fails after the last entry if a name is unknown, or if no entry is chosen. */
+/**
+ * Returns a source with only the selected buckets. Reading it fails after the last entry if a bucket's name is unknown,
+ * or if no entry is selected.
+ */
 export function chosenSource(source: Source, selection: Selection, options: ChoiceOptions): Source {
   if (!isPartial(selection)) return source;
   const { origin } = source;
@@ -37,14 +43,14 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
     async *entries() {
       const groups = new Set<string>();
       let isEmpty = true;
-      let leavesEvents = false;
+      let omitsOutboxEvents = false;
       for await (const entry of source.entries()) {
         groups.add(groupOf(entry.key));
         if (isChosen(selection, entry.key)) {
           isEmpty = false;
           yield entry;
         } else {
-          leavesEvents ||= WAITING_EVENTS.test(entry.key);
+          omitsOutboxEvents ||= OUTBOX_EVENT_KEY.test(entry.key);
         }
       }
       if (isChecked) return;
@@ -52,7 +58,7 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
       if (isEmpty && !options.allowsEmpty) {
         throw refusal("--except leaves out all entries. Correct the names, or add --force");
       }
-      if (leavesEvents) options.note("The events that wait in muon.outbox are left out");
+      if (omitsOutboxEvents) options.note("The events that wait in muon.outbox are left out");
       isChecked = true;
     },
   };
@@ -72,14 +78,17 @@ async function checkNames(
   };
   for (const name of missingIn(groups, buckets)) refuse(notInSource(name));
 
-  const unknown = missingIn(groups, except).filter((name) => name !== OWN_BUCKETS);
+  const unknown = missingIn(groups, except).filter((name) => name !== INTERNAL_BUCKETS_PATTERN);
   if (groupsOfTarget === undefined) {
-    // A backup that has a bucket too many destroys nothing, and must not fail because that bucket is empty today.
+    // Only warn when writing a backup. An extra bucket in a backup destroys nothing, and the backup must not fail
+    // because an excluded bucket happens to be empty.
     for (const name of unknown) note(notInSource(name));
   } else if (unknown.length > 0) {
-    const all = new Set([...groups, ...await groupsOfTarget()]);
-    for (const name of missingIn(all, unknown)) {
-      refuse(`Neither the source nor the target has entries in ${name}. Their buckets are: ${listOf(all)}`);
+    const allGroups = new Set([...groups, ...await groupsOfTarget()]);
+    for (const name of missingIn(allGroups, unknown)) {
+      refuse(
+        `Neither the source nor the target has entries in ${name}. Their buckets are: ${listOf(allGroups)}`,
+      );
     }
   }
 }
@@ -89,6 +98,6 @@ function missingIn(groups: ReadonlySet<string>, names: readonly string[]): strin
 }
 
 function listOf(groups: ReadonlySet<string>): string {
-  const names = [...groups].sort().slice(0, MAX_NAMES).join(", ") || "none";
-  return groups.size > MAX_NAMES ? `${names}, …` : names;
+  const names = [...groups].sort().slice(0, MAX_LISTED_BUCKETS).join(", ") || "none";
+  return groups.size > MAX_LISTED_BUCKETS ? `${names}, …` : names;
 }

@@ -1,25 +1,26 @@
 /**
- * What `muon store` must still do when it is interrupted. A `finally` block comes too late for that: a second signal
- * ends the process at once, and programs such as `timeout` send two.
+ * Runs the cleanup that `muon store` needs when it is interrupted. A `finally` block would run too late: a second
+ * signal ends the process at once, and programs such as `timeout` send two signals.
  *
  * @module
  */
 
 import { rmSync } from "node:fs";
 
-/** Runs an action at the moment of an interruption, until the result is disposed. */
+/** Runs an action synchronously when the signal is aborted. Disposing the result unregisters the action. */
 export function onInterruption(signal: AbortSignal | undefined, action: () => void): Disposable {
   signal?.addEventListener("abort", action);
   return { [Symbol.dispose]: () => signal?.removeEventListener("abort", action) };
 }
 
-/** Removes a file or folder at the moment of an interruption, until the result is disposed. */
+/** Removes a file or folder synchronously when the signal is aborted. Disposing the result cancels the removal. */
 export function removeOnInterruption(signal: AbortSignal | undefined, path: string): Disposable {
   return onInterruption(signal, () => {
     try {
       rmSync(path, { recursive: true, force: true });
     } catch {
-      // An error in a listener would end the process before the caller's own attempt to remove the path.
+      // Ignore the error. Thrown from a listener, it would end the process before the caller's own attempt to remove
+      // the path.
     }
   });
 }

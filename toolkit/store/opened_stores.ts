@@ -1,5 +1,5 @@
 /**
- * Opens the stores that `muon store` names.
+ * Opens the stores whose URLs are given to `muon store`.
  *
  * @module
  */
@@ -13,23 +13,26 @@ import type { Kv } from "../../os/store/kv.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import type { TargetStore } from "./workflows.ts";
 
-/** What can be known of a store without using it. */
+/** The facts about a store that can be learned without creating or changing it. */
 export interface InspectedStore {
-  /** Its URL without the password. */
+  /** The store's URL without the password. */
   readonly url: string;
-  /** Whether its file or tables exist. */
+  /** Whether the store's file or tables exist. */
   readonly isCreated: boolean;
-  /** Whether it can list its keys. A cache cannot. */
+  /** Whether the store can list its keys. A cache cannot. */
   readonly canList: boolean;
 }
 
-/** Creates the bare driver of a store. A store that is opened reads at once, and so creates its tables. */
+/** Creates only the driver of a store. Opening the full store would read from it at once, and so create its tables. */
 const drivers: Resource<(url: string, kind: StoreKind) => Promise<Kv>> = {
   name: "drivers of stores",
   open: (context) => (url, { kind, ...choice }) => context.plugin<Kv>(kind, { ...choice, url }),
 };
 
-/** The stores that the command has opened. It publishes none of their events: it may have another broker than the services. */
+/**
+ * The stores that the command has opened. The command does not publish their outbox events, because it may use a
+ * different broker than the services.
+ */
 export class OpenedStores implements AsyncDisposable {
   readonly #mesh: Mesh;
   readonly #opened = new Map<string, TargetStore>();
@@ -39,22 +42,23 @@ export class OpenedStores implements AsyncDisposable {
     this.#mesh = mesh;
   }
 
-  /** Looks at a store, and creates nothing. */
-  async inspect(given: string, namespace: string): Promise<InspectedStore> {
-    const url = storeUrl(given);
+  /** Returns information about a store, without creating the store. */
+  async inspect(rawUrl: string, namespace: string): Promise<InspectedStore> {
+    const url = storeUrl(rawUrl);
     const kv = await this.#mesh.use(drivers)(url, kindOf(url, namespace));
-    // Not closed yet, as a program's own plugin may return the same object again.
+    // Close the driver only at the end, because a user's own plugin may return the same object when the store is opened
+    // later.
     this.#closers.push(() => kv[Symbol.asyncDispose]());
     return {
-      url: shown(url, namespace),
+      url: displayUrl(url, namespace),
       isCreated: await kv.isCreated?.() ?? true,
       canList: kv.can.list !== false,
     };
   }
 
   /** Opens a store, and creates it if it is missing. */
-  async open(given: string, namespace: string): Promise<TargetStore> {
-    const url = storeUrl(given);
+  async open(rawUrl: string, namespace: string): Promise<TargetStore> {
+    const url = storeUrl(rawUrl);
     const key = `${namespace} ${url}`;
     if (!this.#opened.has(key)) {
       const store = this.#mesh.use(stores).create(url, kindOf(url, namespace));
@@ -64,11 +68,11 @@ export class OpenedStores implements AsyncDisposable {
       const kv = await store.open();
       if (kv.can.list === false) {
         const message = `${
-          shown(url, namespace)
+          displayUrl(url, namespace)
         } cannot list its keys, so it cannot be backed up, restored or copied`;
         throw new MuonError("unimplemented", message, { id: "muon.kv" });
       }
-      this.#opened.set(key, { kv, url: shown(url, namespace), store });
+      this.#opened.set(key, { kv, url: displayUrl(url, namespace), store });
     }
     return this.#opened.get(key)!;
   }
@@ -78,7 +82,10 @@ export class OpenedStores implements AsyncDisposable {
   }
 }
 
-/** Whether a word is the URL of a store. The name of a file may have a colon, too, as in a time of day. */
+/**
+ * Whether an argument is the URL of a store rather than a file name. A colon alone does not decide that, because a file
+ * name may contain a time of day.
+ */
 export function isStoreUrl(word: string): boolean {
   const [, scheme = "", slashes] = /^([\w+-]{2,}):(\/\/)?/.exec(storeUrl(word)) ?? [];
   return slashes !== undefined || [KV, DB].some(({ builtIn }) => Object.hasOwn(builtIn, scheme));
@@ -89,6 +96,6 @@ function kindOf(url: string, namespace: string): StoreKind {
   return { ...Object.hasOwn(DB.builtIn, name) && !Object.hasOwn(KV.builtIn, name) ? DB : KV, namespace };
 }
 
-function shown(url: string, namespace: string): string {
+function displayUrl(url: string, namespace: string): string {
   return namespace === "" ? redact(url) : `${redact(url)} (namespace ${namespace})`;
 }

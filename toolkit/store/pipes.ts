@@ -1,5 +1,5 @@
 /**
- * Backups that go to a pipe, or come from a pipe. The name `-` stands for the standard output or input.
+ * Writes backups to pipes, and reads them from pipes. The name `-` stands for standard output or standard input.
  *
  * @module
  */
@@ -23,7 +23,10 @@ export interface StandardStreams {
   readonly signal: AbortSignal;
 }
 
-/** Whether a name stands for something that can only be read or written from its beginning to its end. */
+/**
+ * Whether a name refers to something that can only be read or written sequentially: `-`, a named pipe or a character
+ * device.
+ */
 export async function isPipe(name: string): Promise<boolean> {
   return name === "-" ||
     await stat(name).then((found) => found.isFIFO() || found.isCharacterDevice(), () => false);
@@ -35,14 +38,20 @@ export async function openPipe(
   streams: StandardStreams,
 ): Promise<AsyncDisposable & { write(text: string): Promise<void> | void }> {
   if (name === "-") return { write: (text) => streams.out(text), async [Symbol.asyncDispose]() {} };
-  const failed = (error: NodeJS.ErrnoException): never => {
+  const throwWriteError = (error: NodeJS.ErrnoException): never => {
     throw refusal(`Cannot write ${name}: ${fileReason(error)}`);
   };
-  const pipe = await open(name, "a").catch(failed);
-  return { write: (text) => pipe.appendFile(text).catch(failed), [Symbol.asyncDispose]: () => pipe.close() };
+  const pipe = await open(name, "a").catch(throwWriteError);
+  return {
+    write: (text) => pipe.appendFile(text).catch(throwWriteError),
+    [Symbol.asyncDispose]: () => pipe.close(),
+  };
 }
 
-/** Creates a folder that only this user can read. It is removed when the result is disposed, or at an interruption. */
+/**
+ * Creates a temporary folder that only the current user can read. The folder is removed when the result is disposed, or
+ * when the command is interrupted.
+ */
 export async function temporaryFolder(
   signal: AbortSignal,
 ): Promise<AsyncDisposable & { readonly path: string }> {
@@ -57,7 +66,10 @@ export async function temporaryFolder(
   };
 }
 
-/** Copies a pipe to a temporary file that only this user can read: a restore reads its backup twice. */
+/**
+ * Copies a pipe's content to a temporary file that only the current user can read, because a restore must read its
+ * backup twice.
+ */
 export async function spool(
   name: string,
   streams: StandardStreams,

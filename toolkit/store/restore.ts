@@ -1,6 +1,6 @@
 /**
- * The whole of a restore or a copy. If the services of the target cannot be stopped, the target refuses them from the first
- * write until the end, also after an interruption.
+ * Runs a complete restore or copy. If the target's services cannot be stopped, the target locks them out from the first
+ * write until the restore ends, even across an interruption.
  *
  * @module
  */
@@ -22,9 +22,12 @@ import {
 import { addUniqueFields } from "./unique_fields.ts";
 import { type TargetStore, transferWithWorkflows } from "./workflows.ts";
 
-/** A Worker notes the times of its jobs from its first request on, so these entries do not make its store a used one. */
-const JOBS = "muon.jobs/";
-const RUNS = "muon.flow/";
+/**
+ * The key prefix of job times, which are ignored when checking that the target is empty. A Worker records them from its
+ * first request on, so they do not mean that its store is in use.
+ */
+const JOBS_KEY_PREFIX = "muon.jobs/";
+const RUNS_KEY_PREFIX = "muon.flow/";
 
 /** Writes the entries, the runs and the unique fields of a source to any store. */
 export function restore(source: Source, target: TargetStore, options: TransferOptions): Promise<Transferred> {
@@ -47,32 +50,34 @@ async function restoreLive(
 ): Promise<Transferred> {
   const { live, url } = target;
   const { existing, signal, note } = options;
-  // A restore with the same id writes over all that the interrupted restore has left, and over nothing else.
-  const keys = await hashOfKeys(source, target, options);
-  const id = `${existing} ${keys}`;
+  // The restore's ID depends on the source's keys. So a restore with the same ID overwrites everything that the
+  // interrupted restore wrote, and nothing else.
+  const keysHash = await hashOfKeys(source, target, options);
+  const id = `${existing} ${keysHash}`;
   const origin = createHash("sha256").update(source.origin?.().name ?? id).digest("hex");
   const covers = (key: string): boolean => source.covers?.(key) ?? true;
-  const unfinished = await live.restoring(options);
+  const unfinishedId = await live.restoring(options);
   const record = await readRecord(target, options);
   const { found } = record;
-  const earlier = unfinished !== undefined && found?.ids.includes(unfinished) ? found : undefined;
-  const mayGoOn = [undefined, id, `refuse ${keys}`].includes(unfinished) ||
+  const earlier = unfinishedId !== undefined && found?.ids.includes(unfinishedId) ? found : undefined;
+  const mayContinue = [undefined, id, `refuse ${keysHash}`].includes(unfinishedId) ||
     (existing === "replace" && !source.isPartial?.()) ||
-    (earlier?.origin === origin && mayHaveOtherKeys(earlier, source, options));
-  if (!mayGoOn) {
+    (earlier?.origin === origin && mayContinueWithOtherKeys(earlier, source, options));
+  if (!mayContinue) {
     throw refusal(
       `Another restore into ${url} has not ended. Repeat that command, or restore all buckets with --replace`,
     );
   }
-  const check = async (): Promise<void> => {
-    if (existing === "refuse" && unfinished === undefined) {
-      await checkEmpty(target, options, (key) => !key.startsWith(JOBS) && covers(key));
+  const checkTargetIsEmpty = async (): Promise<void> => {
+    if (existing === "refuse" && unfinishedId === undefined) {
+      await checkEmpty(target, options, (key) => !key.startsWith(JOBS_KEY_PREFIX) && covers(key));
     }
   };
   try {
-    await check();
+    await checkTargetIsEmpty();
   } catch (error) {
-    // The record stays if the command has not learned that the store is open again.
+    // The target may be non-empty because this same restore has already finished. Its record remains if the command was
+    // interrupted before it learned that the store was open again.
     const hasEnded = found?.since !== undefined && found.origin === origin && found.ids.includes(id);
     if (!hasEnded || Object(error).status !== "failed_precondition") throw error;
     await record.remove();
@@ -80,71 +85,87 @@ async function restoreLive(
     return { entries: 0, expired: 0, deleted: 0 };
   }
 
-  let isHeld = unfinished !== undefined;
+  let areServicesLockedOut = unfinishedId !== undefined;
   const warn = (): void => {
-    if (isHeld) note(`The Worker cannot use ${url} until a restore has ended`);
+    if (areServicesLockedOut) note(`The Worker cannot use ${url} until a restore has ended`);
   };
-  const end = async (): Promise<void> => {
+  const endRestore = async (): Promise<void> => {
     await live.endRestore(id, options);
-    isHeld = false;
+    areServicesLockedOut = false;
     await record.remove();
   };
-  const hasLeftovers = existing !== "replace" && earlier?.ids.some((other) => !other.endsWith(keys));
-  const hold = async (): Promise<void> => {
-    // The record comes first and has both ids, so that it fits the mark wherever the command is interrupted.
+  const hasLeftovers = existing !== "replace" && earlier?.ids.some((other) => !other.endsWith(keysHash));
+  const lockOutServices = async (): Promise<void> => {
+    // Save the record first, with both the old and the new ID. It then matches the ID that the store holds for the
+    // unfinished restore, wherever the command is interrupted.
     const ids = [...new Set([...earlier?.ids ?? [], id])];
     const next = { ids, origin, existing, since: earlier?.since };
     await record.save(next);
-    isHeld = true;
+    areServicesLockedOut = true;
     await live.beginRestore(id, options);
-    // A service may have written since the first check.
-    await check().catch(async (error) => {
+    // Check again, because a service may have written since the first check.
+    await checkTargetIsEmpty().catch(async (error) => {
       await live.endRestore(id);
-      isHeld = false;
+      areServicesLockedOut = false;
       throw error;
     });
     const since = next.since ?? await record.save(next);
     if (hasLeftovers) {
-      // The check of runs also rewrites those that the target had before, and it mends those that are left over.
-      const isKept = (key: string): boolean => earlier?.existing !== "refuse" && key.startsWith(RUNS);
+      // Do not delete workflow runs, unless the target began empty. The repair of runs also rewrites those that the
+      // target had before, so their revisions prove nothing, and it repairs any run that is left over.
+      const isPreserved = (key: string): boolean =>
+        earlier?.existing !== "refuse" && key.startsWith(RUNS_KEY_PREFIX);
       await deleteWhere(
         target,
         options,
-        ({ key, revision }) => revision > since && covers(key) && !isKept(key),
+        ({ key, revision }) => revision > since && covers(key) && !isPreserved(key),
       );
     }
     await record.save({ ...next, ids: [id], since });
   };
   using _warning = onInterruption(signal, warn);
   try {
-    // Rows that the source no longer has could fail the check of unique fields.
-    if (hasLeftovers) await hold();
+    // Delete the leftovers of earlier attempts first, because rows that the source no longer has could fail the check
+    // of unique fields.
+    if (hasLeftovers) await lockOutServices();
     const result = await writeAll(source, target, {
       ...options,
       existing: existing === "refuse" ? "overwrite" : existing,
       async beforeWrites() {
-        if (!hasLeftovers) await hold();
+        if (!hasLeftovers) await lockOutServices();
         await options.beforeWrites?.();
       },
     });
-    await end();
+    await endRestore();
     return result;
   } catch (error) {
-    // The entries are complete, and the owner needs the store to remove the duplicates.
-    if (notUniqueField(Object(error).cause) !== undefined) await end();
+    // If only a unique field has duplicates, end the restore anyway. All entries are written, and the owner needs
+    // access to the store to remove the duplicates.
+    if (notUniqueField(Object(error).cause) !== undefined) await endRestore();
     else if (!signal.aborted) warn();
     throw error;
   }
 }
 
-/** Whether a command with the origin of an interrupted restore leaves no bucket half written, whatever keys it has now. */
-function mayHaveOtherKeys(earlier: RestoreRecord, source: Source, { existing }: TransferOptions): boolean {
+/**
+ * Whether an interrupted restore may be continued from the same origin although the source's keys have changed. That is
+ * allowed only if no bucket can be left half written.
+ */
+function mayContinueWithOtherKeys(
+  earlier: RestoreRecord,
+  source: Source,
+  { existing }: TransferOptions,
+): boolean {
   if (existing === "replace" || earlier.existing === "refuse") return true;
-  // What --force has overwritten cannot come back, so it may be deleted only if the same store has deleted it.
+  // Entries that `--force` has overwritten cannot be recovered. So they may be deleted as leftovers only if the source
+  // is the same store, which has then deleted them too.
   return existing === earlier.existing && source.origin?.().isStore === true;
 }
 
-/** Also refuses a key at which each attempt would fail, after the store was closed. */
+/**
+ * Returns a hash of all the source's keys. Also refuses a key that is too long for the target, because every attempt
+ * would fail at that key after the services had been locked out.
+ */
 async function hashOfKeys(
   source: Source,
   { live, url }: { readonly live: LiveStore; readonly url: string },

@@ -1,6 +1,7 @@
 /**
- * What a restore into a Worker notes about itself, so that the same command can finish it although the source has changed.
- * It is an entry that no release copies or counts, because the object's own mark must stay as earlier releases expect it.
+ * The record that a restore into a Worker stores about itself, so that the same command can finish the restore even if
+ * the source has changed. The record is a separate entry that no release copies or counts, because the object's own
+ * marker of an unfinished restore must keep the format that earlier releases expect.
  *
  * @module
  */
@@ -12,41 +13,47 @@ import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { PROBES, type TransferOptions } from "./transfer.ts";
 
-const KEY = `${PROBES}restore`;
+const RESTORE_RECORD_KEY = `${PROBES}restore`;
 
 /** A restore or a copy that has begun. */
 export interface RestoreRecord {
-  /** The ids of the attempts whose entries the store may have. The record counts only if the mark is among them. */
+  /**
+   * The IDs of the attempts whose entries the store may contain. The record is valid only if the ID of the store's
+   * unfinished restore is among them.
+   */
   readonly ids: readonly string[];
-  /** A hash of the source's name and of the chosen buckets. */
+  /** A hash of the source's name and of the selected buckets. */
   readonly origin: string;
-  /** What the last attempt does with the target's entries. */
+  /** How the last attempt treats the entries that already exist in the target. */
   readonly existing: TransferOptions["existing"];
-  /** The attempts have written all entries with a higher revision, and no others. @default {they have written none} */
+  /**
+   * The revision at which the restore began. The attempts wrote all the entries with a higher revision, and no others.
+   * @default {they have written none}
+   */
   readonly since?: number | undefined;
 }
 
-/** The record in a store. */
+/** Access to the restore record in a store. */
 export interface StoredRecord {
-  /** What the store had at first. */
+  /** The record that the store had when it was first read. */
   readonly found: RestoreRecord | undefined;
   /**
-   * Replaces the record, and returns its revision. From then on, the writes of earlier attempts fail, also those that are
-   * still on their way.
+   * Replaces the record, and returns its revision. From then on, the writes of earlier attempts fail, including those
+   * that are still in flight.
    *
-   * @throws {MuonError} `aborted`, if another restore has replaced it.
+   * @throws {MuonError} `aborted`, if another restore has replaced the record.
    */
   save(record: RestoreRecord): Promise<number>;
-  /** Removes the record after the end of the restore. A record that stays does no harm, so this never fails. */
+  /** Removes the record after the restore has ended. Never fails, because a leftover record does no harm. */
   remove(): Promise<void>;
 }
 
-/** Reads the record of a store. */
+/** Reads a store's restore record. */
 export async function readRecord(
   { kv, live }: { readonly kv: Kv; readonly live: LiveStore },
   { signal }: TransferOptions,
 ): Promise<StoredRecord> {
-  const entry = await kv.get(KEY, { signal });
+  const entry = await kv.get(RESTORE_RECORD_KEY, { signal });
   const found = entry && JSON.parse(text(entry.value));
   checkFormat("the record of a restore", found?.format);
   let revision = entry?.revision ?? 0;
@@ -54,15 +61,16 @@ export async function readRecord(
     found,
     async save(record) {
       const value = utf8(JSON.stringify({ format: 1, ...record }));
-      const saved = await kv.commit([{ key: KEY, value, revision }], { signal });
+      const saved = await kv.commit([{ key: RESTORE_RECORD_KEY, value, revision }], { signal });
       if (saved === undefined) {
         throw new MuonError("aborted", "Another restore has written to the store meanwhile", {
           id: "muon.kv",
         });
       }
-      live.fence({ key: KEY, revision: saved });
+      live.fence({ key: RESTORE_RECORD_KEY, revision: saved });
       return revision = saved;
     },
-    remove: () => kv.commit([{ key: KEY, value: null, revision }], { signal }).then(() => {}, () => {}),
+    remove: () =>
+      kv.commit([{ key: RESTORE_RECORD_KEY, value: null, revision }], { signal }).then(() => {}, () => {}),
   };
 }

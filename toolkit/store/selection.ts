@@ -1,20 +1,20 @@
 /**
- * The buckets and tables that a backup, a restore or a copy is about.
+ * Selects the buckets and tables that a backup, a restore or a copy covers.
  *
  * @module
  */
 
 import { partOf } from "../../os/store/abilities.ts";
 
-/** The values of `--buckets` and `--except`. A name that ends in `*` stands for all names that begin so. */
+/** The values of `--buckets` and `--except`. A name that ends in `*` matches all names with that prefix. */
 export interface Selection {
-  /** Only these buckets; empty: all. */
+  /** The buckets to include. If the list is empty, all are included. */
   readonly buckets: readonly string[];
-  /** Not these buckets. */
+  /** The buckets to exclude. */
   readonly except: readonly string[];
 }
 
-/** Chooses each bucket. */
+/** The selection of all buckets. */
 export const EVERYTHING: Selection = { buckets: [], except: [] };
 
 /** Whether a selection may leave out a bucket. */
@@ -22,17 +22,20 @@ export function isPartial({ buckets, except }: Selection): boolean {
   return buckets.length + except.length > 0;
 }
 
-/** Returns the name by which a key is chosen. A part of muon stays whole: `muon.config.log` belongs to `muon.config`. */
+/**
+ * Returns the name by which a key is selected, usually that of its bucket. The buckets of one muon feature form one
+ * group: `muon.config.log` belongs to `muon.config`.
+ */
 export function groupOf(key: string): string {
   return partOf(key) ?? key.split("/", 1)[0]!;
 }
 
-/** Whether a name of a {@link Selection} stands for a result of {@link groupOf}. */
+/** Whether a name or pattern in a {@link Selection} matches a result of {@link groupOf}. */
 export function matches(name: string, group: string): boolean {
   return name.endsWith("*") ? group.startsWith(name.slice(0, -1)) : group === name;
 }
 
-/** Whether a selection has a key. */
+/** Whether a selection includes a key. */
 export function isChosen({ buckets, except }: Selection, key: string): boolean {
   const group = groupOf(key);
   const isNamed = (name: string): boolean => matches(name, group);

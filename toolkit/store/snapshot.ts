@@ -1,6 +1,6 @@
 /**
- * Reads the entries of one moment from a store whose services go on writing. The pages and their later changes wait in two
- * temporary files, both in the order of their keys, so the memory does not grow with the store.
+ * Takes a consistent snapshot of a store while its services keep writing. The pages of entries, and the later changes
+ * to them, go to two temporary files that are sorted by key. So memory use does not grow with the size of the store.
  *
  * @module
  */
@@ -13,24 +13,30 @@ import { backupSource, writeBackup } from "./backup_file.ts";
 import { temporaryFolder } from "./pipes.ts";
 import type { Copied, TransferContext } from "./transfer_types.ts";
 
-/** The size of the changes that are kept in memory, and what each counts beside its key and its value, in bytes. */
-const CHANGES = { bytes: 16 * 2 ** 20, overhead: 256 } as const;
+/**
+ * The most bytes of changes that are buffered in memory, and the overhead that is counted for each change in addition
+ * to its key and value.
+ */
+const CHANGE_BUFFER = { bytes: 16 * 2 ** 20, overhead: 256 } as const;
 
-/** The entries of a store. Disposing it removes the files. */
+/** A snapshot of a store's entries. Disposing it removes its temporary files. */
 export interface Snapshot extends AsyncDisposable {
-  /** Whether some changes were not known, so that the entries are from different moments. */
+  /** Whether some changes were unknown, so that the entries are not all from the same moment. */
   readonly lacksChanges: boolean;
-  /** Reads the entries, each time anew. */
+  /** Reads the entries. Each call starts again from the first entry. */
   entries(): AsyncIterable<Copied>;
 }
 
 /** What {@link takeSnapshot} needs. */
 export interface SnapshotContext extends TransferContext {
-  /** Receives the number of entries. */
+  /** Called with the number of entries read so far. */
   readonly progress: (done: number) => void;
 }
 
-/** Returns `undefined` if the store belongs to an earlier release, or if the files cannot be written. */
+/**
+ * Takes a snapshot of a store that is in use. Returns `undefined` if the store runs an earlier release, or if the
+ * temporary files cannot be written.
+ */
 export async function takeSnapshot(live: LiveStore, context: SnapshotContext): Promise<Snapshot | undefined> {
   const { signal, note } = context;
   let folder: Awaited<ReturnType<typeof temporaryFolder>> | undefined;
@@ -65,19 +71,19 @@ async function writeFiles(
       time: 0,
       progress: path === files.pages ? progress : () => {},
     });
-  const recent = new Map<string, Copied>();
+  const bufferedChanges = new Map<string, Copied>();
   let bytes = 0;
-  let hasFile = false;
+  let hasChangesFile = false;
   let lacksChanges = false;
   const changes = (): AsyncIterable<Copied> =>
     overlay(
-      hasFile ? backupSource(files.changes).entries() : [],
-      [...recent.values()].sort((a, b) => byUtf8(a.key, b.key)),
+      hasChangesFile ? backupSource(files.changes).entries() : [],
+      [...bufferedChanges.values()].sort((a, b) => byUtf8(a.key, b.key)),
     );
   await write(files.pages, async function* () {
     for await (const page of pages) {
       const now = clock.wall();
-      const copied = ({ key, value, revision, ttl }: KvDumped): Copied => ({
+      const toCopied = ({ key, value, revision, ttl }: KvDumped): Copied => ({
         key,
         value,
         revision,
@@ -85,25 +91,25 @@ async function writeFiles(
       });
       lacksChanges ||= page.lacksChanges;
       for (const entry of page.changed) {
-        // The value may be a view that would keep the whole response in memory.
-        recent.set(entry.key, copied({ ...entry, value: new Uint8Array(entry.value) }));
-        bytes += entry.key.length + entry.value.length + CHANGES.overhead;
+        // Copy the value, because it may be a view that would keep the whole response in memory.
+        bufferedChanges.set(entry.key, toCopied({ ...entry, value: new Uint8Array(entry.value) }));
+        bytes += entry.key.length + entry.value.length + CHANGE_BUFFER.overhead;
       }
-      if (bytes >= CHANGES.bytes) {
+      if (bytes >= CHANGE_BUFFER.bytes) {
         await write(files.changes, changes);
-        hasFile = true;
-        recent.clear();
+        hasChangesFile = true;
+        bufferedChanges.clear();
         bytes = 0;
       }
-      yield* page.entries.map(copied);
+      yield* page.entries.map(toCopied);
     }
   });
-  const moment = clock.wall();
+  const snapshotTime = clock.wall();
   return {
     lacksChanges,
     async *entries() {
       for await (const entry of overlay(backupSource(files.pages).entries(), changes())) {
-        if ((entry.expires ?? Infinity) > moment) yield entry;
+        if ((entry.expires ?? Infinity) > snapshotTime) yield entry;
       }
     },
   };
@@ -111,24 +117,28 @@ async function writeFiles(
 
 type Entries = AsyncIterable<Copied> | Iterable<Copied>;
 
-/** Merges two sequences that are in the order of their keys. Of two entries with one key, the newer remains. */
+/** Merges two sequences that are sorted by key. If both have a key, the entry from `newer` is used. */
 async function* overlay(older: Entries, newer: Entries): AsyncGenerator<Copied, void> {
-  const rest = (async function* (): AsyncGenerator<Copied, undefined> {
+  const newerEntries = (async function* (): AsyncGenerator<Copied, undefined> {
     yield* newer;
   })();
   try {
-    let next = (await rest.next()).value;
+    let next = (await newerEntries.next()).value;
     for await (const entry of older) {
       let isReplaced = false;
-      for (; next !== undefined && byUtf8(next.key, entry.key) <= 0; next = (await rest.next()).value) {
+      for (
+        ;
+        next !== undefined && byUtf8(next.key, entry.key) <= 0;
+        next = (await newerEntries.next()).value
+      ) {
         isReplaced = next.key === entry.key;
         yield next;
       }
       if (!isReplaced) yield entry;
     }
     if (next !== undefined) yield next;
-    yield* rest;
+    yield* newerEntries;
   } finally {
-    await rest.return(undefined);
+    await newerEntries.return(undefined);
   }
 }

@@ -19,21 +19,28 @@ import { checkUniqueFields, uniqueFieldsOf } from "./unique_fields.ts";
 
 export type { Copied, OpenStore, Source, TransferContext, TransferOptions };
 
-/** The command's own keys, such as those with which it learns a store's revision. */
+/** The key prefix of the command's temporary entries, such as those that it writes to learn a store's revision. */
 export const PROBES = "muon.probe/";
-/** Events are published in the order of their revisions. */
-const EVENTS = "muon.outbox";
-/** Limits of the writes that are under way at a time: their number, and their bytes. */
-const BATCH = { writes: 128, bytes: 8 * 2 ** 20 } as const;
-/** How long a store may be silent, in ms. */
-const PATIENCE = 60_000;
-/** Most stores count in µs since 1970. A target that is behind by no more than this is waited for. */
-const CLOCKS = { since: 1e15, skew: 5_000_000, pause: 150 } as const;
+/**
+ * The key prefix of outbox events. Their order must be preserved, because events are published in the order of their
+ * revisions.
+ */
+const OUTBOX_KEY_PREFIX = "muon.outbox";
+/** Limits on the writes that are in flight at the same time: their number, and their total bytes. */
+const WRITE_BATCH_LIMITS = { writes: 128, bytes: 8 * 2 ** 20 } as const;
+/** How long a store may make no progress before an operation fails, in ms. */
+const STORE_IDLE_TIMEOUT = 60_000;
+/**
+ * Most stores use the time in µs since 1970 as their revision; a revision above `since` is taken for such a time. If
+ * the target is behind by less than `skew` µs, the transfer waits for it to catch up, plus `pause` ms.
+ */
+const CLOCK_REVISIONS = { since: 1e15, skew: 5_000_000, pause: 150 } as const;
 
 /**
- * Returns the entries of a store, without locks: their holders' tokens would not be valid in another store.
+ * Returns a store's entries as a source. Locks are omitted, because their holders' tokens would not be valid in another
+ * store.
  *
- * @param snapshot Is read in the place of the store.
+ * @param snapshot If given, the entries are read from this snapshot instead of from the store.
  * @throws {MuonError} `failed_precondition`, if the store cannot tell when entries expire, unless `withoutExpiries` is set.
  */
 export function storeSource(
@@ -54,42 +61,42 @@ export function storeSource(
       yield { key, value, revision, expires: ttl && Math.ceil(clock.wall() + ttl) };
     }
   };
-  let highest = 0;
+  let highestRevision = 0;
   return {
     async *entries() {
       for await (const entry of snapshot?.entries() ?? dump()) {
         signal.throwIfAborted();
-        highest = Math.max(highest, entry.revision);
+        highestRevision = Math.max(highestRevision, entry.revision);
         if (isData(entry.key)) yield entry;
       }
     },
     origin: () => ({ name: url, namespace: namespaceIn(url), isStore: true }),
     unique: () => uniqueFieldsOf(kv),
     revision: () =>
-      probe(store, context).catch((error) => {
+      probeRevision(store, context).catch((error) => {
         signal.throwIfAborted();
         note(
           `${url} takes no write, so tokens of locks that are released may be higher than is known: ${
             MuonError.from(error).detail
           }`,
         );
-        return highest;
+        return highestRevision;
       }),
   };
 }
 
-/** Returns the namespace in the `url` of an {@link OpenStore}, which is also in the header of its backups. */
+/** Returns the namespace that is named in the `url` of an {@link OpenStore}. The header of a backup has the same URL. */
 export function namespaceIn(url: string): string {
   return / \(namespace ([^ ]+)\)$/.exec(url)?.[1] ?? "";
 }
 
-/** What {@link transfer} has done, in entries. */
+/** The numbers of entries that {@link transfer} has written, skipped and deleted. */
 export interface Transferred {
-  /** Written to the target. */
+  /** The number of entries written to the target. */
   readonly entries: number;
-  /** Left out, because they have expired. */
+  /** The number of entries skipped because they had expired. */
   readonly expired: number;
-  /** Deleted from the target. */
+  /** The number of entries deleted from the target. */
   readonly deleted: number;
 }
 
@@ -111,33 +118,36 @@ export async function transfer(
     });
   }
   const covers = (key: string): boolean => isData(key) && (source.covers?.(key) ?? true);
-  const unfit = new Set<string>();
+  const unsupportedBuckets = new Set<string>();
   let total = 0;
   for await (const { key, value } of source.entries()) {
     signal.throwIfAborted();
     total++;
-    if (!keeps(target.kv, key)) unfit.add(groupOf(key));
+    if (!keeps(target.kv, key)) unsupportedBuckets.add(groupOf(key));
     if (value.length <= target.kv.can.maxValue) continue;
     throw refusal(
       `The value of ${key} has ${value.length} bytes, and ${target.url} takes at most ${target.kv.can.maxValue}`,
     );
   }
-  if (unfit.size > 0) throw cannotKeep(target, [...unfit].sort().join());
+  if (unsupportedBuckets.size > 0) {
+    throw unsupportedBucketsError(target, [...unsupportedBuckets].sort().join());
+  }
   if (existing === "refuse") await checkEmpty(target, options, covers);
   if (total === 0 && existing === "replace") {
     throw refusal(`The source has no entries: --replace would only empty ${target.url}`);
   }
-  const inTheWay = await checkUniqueFields(source, target, options);
-  // Such a store grants no tokens, and one revision says nothing about those of other keys.
-  if (target.kv.can.revisions !== "key") await checkTokens(await source.revision(), target, options);
+  const conflictingKeys = await checkUniqueFields(source, target, options);
+  // Skip the check of fencing tokens for a store with per-key revisions. It grants no tokens, and one key's revision
+  // says nothing about those of other keys.
+  if (target.kv.can.revisions !== "key") await checkFencingTokens(await source.revision(), target, options);
 
   const result = { entries: 0, expired: 0, deleted: 0 };
-  const writer = new Writer(target.kv, options);
-  const kept = new Set<string>();
+  const writer = new BatchWriter(target.kv, options);
+  const writtenKeys = new Set<string>();
   const write = async ({ key, value, expires }: Copied) => {
     const ttl = expires === undefined ? undefined : expires - clock.wall();
     if (ttl !== undefined && ttl <= 0) return void result.expired++;
-    if (existing === "replace") kept.add(key);
+    if (existing === "replace") writtenKeys.add(key);
     await writer.add({ key, value, ...(ttl === undefined ? {} : { ttl }) });
     progress(++result.entries, total);
   };
@@ -147,20 +157,20 @@ export async function transfer(
   signal.throwIfAborted();
   using _warning = onInterruption(signal, () => options.note(advice));
   try {
-    for (const key of inTheWay) await writer.add({ key, value: null });
+    for (const key of conflictingKeys) await writer.add({ key, value: null });
     await writer.flush();
     for await (const entry of source.entries()) {
-      if (entry.key.startsWith(EVENTS)) events.push(entry);
+      if (entry.key.startsWith(OUTBOX_KEY_PREFIX)) events.push(entry);
       else await write(entry);
     }
-    // After the values that they tell of, and one by one.
+    // Write the outbox events last, after the values that they report on, and one at a time, to preserve their order.
     for (const event of events.sort((a, b) => a.revision - b.revision)) {
       await writer.flush().then(() => write(event));
     }
     await writer.flush();
     if (existing !== "replace") return result;
-    result.deleted = [...inTheWay].filter((key) => !kept.has(key)).length;
-    result.deleted += await deleteWhere(target, options, ({ key }) => covers(key) && !kept.has(key));
+    result.deleted = [...conflictingKeys].filter((key) => !writtenKeys.has(key)).length;
+    result.deleted += await deleteWhere(target, options, ({ key }) => covers(key) && !writtenKeys.has(key));
     return result;
   } catch (cause) {
     if (signal.aborted) throw cause;
@@ -178,7 +188,7 @@ export async function deleteWhere(
   context: TransferContext,
   isChosen: (entry: KvEntry) => boolean,
 ): Promise<number> {
-  const writer = new Writer(kv, context);
+  const writer = new BatchWriter(kv, context);
   let deleted = 0;
   for await (const entry of kv.list("", { signal: context.signal })) {
     if (!isData(entry.key) || !isChosen(entry)) continue;
@@ -189,7 +199,7 @@ export async function deleteWhere(
   return deleted;
 }
 
-function cannotKeep({ kv, url }: OpenStore, buckets: string): MuonError {
+function unsupportedBucketsError({ kv, url }: OpenStore, buckets: string): MuonError {
   const message =
     `${url} ${weaknessOf(kv.can)}, so it cannot keep ${buckets}. Add --except ${buckets}, and ` +
     "write those entries to another store with --buckets";
@@ -201,14 +211,14 @@ export async function hasEntries(store: OpenStore, context: TransferContext): Pr
   return await firstKey(store, context, isData) !== undefined;
 }
 
-/** Returns the buckets in which a store has entries, by the names with which they are chosen. */
+/** Returns the buckets in which a store has entries, under the names by which they are selected. */
 export async function groupsIn(store: OpenStore, context: TransferContext): Promise<ReadonlySet<string>> {
   return new Set((await countsIn(store, context)).keys());
 }
 
-/** Returns the number of entries in each of those buckets. */
+/** Returns the number of entries in each bucket of a store, under the names by which buckets are selected. */
 export function countsIn({ kv }: OpenStore, context: TransferContext): Promise<ReadonlyMap<string, number>> {
-  return inTime(context, async (signal, progressed) => {
+  return withIdleTimeout(context, async (signal, progressed) => {
     const groups = new Map<string, number>();
     for await (const { key } of kv.list("", { signal, progressed })) {
       if (isData(key)) groups.set(groupOf(key), (groups.get(groupOf(key)) ?? 0) + 1);
@@ -225,8 +235,11 @@ export async function heldLocks({ kv }: OpenStore, { signal }: TransferContext):
     .length;
 }
 
-/** Each write is a commit of its own, which every store can do. Stores combine those that arrive together. */
-class Writer {
+/**
+ * Writes entries in concurrent batches. Each write is a separate commit, which every store supports. Stores combine the
+ * commits that arrive together.
+ */
+class BatchWriter {
   readonly #kv: Kv;
   readonly #context: TransferContext;
   #steps: KvStep[] = [];
@@ -239,14 +252,16 @@ class Writer {
 
   async add(step: KvStep): Promise<void> {
     this.#bytes += step.value?.length ?? 0;
-    if (this.#steps.push(step) >= BATCH.writes || this.#bytes >= BATCH.bytes) await this.flush();
+    if (this.#steps.push(step) >= WRITE_BATCH_LIMITS.writes || this.#bytes >= WRITE_BATCH_LIMITS.bytes) {
+      await this.flush();
+    }
   }
 
   async flush(): Promise<void> {
     const steps = this.#steps.splice(0);
     this.#bytes = 0;
-    // A signal for each: Node warns of more than ten listeners on one.
-    await inTime(
+    // Give each commit its own signal, because Node warns about more than ten listeners on one signal.
+    await withIdleTimeout(
       this.#context,
       (signal, progressed) =>
         Promise.all(
@@ -274,22 +289,26 @@ export async function checkEmpty(
 function firstKey(
   { kv }: OpenStore,
   context: TransferContext,
-  counts: (key: string) => boolean,
+  isRelevant: (key: string) => boolean,
 ): Promise<string | undefined> {
-  return inTime(context, async (signal, progressed) => {
+  return withIdleTimeout(context, async (signal, progressed) => {
     for await (const { key } of kv.list("", { signal, progressed })) {
-      if (counts(key)) return key;
+      if (isRelevant(key)) return key;
       progressed();
     }
     return undefined;
   });
 }
 
-async function checkTokens(granted: number, target: OpenStore, options: TransferOptions): Promise<void> {
-  let next = await probe(target, options);
-  if (next <= granted && next > CLOCKS.since && granted - next < CLOCKS.skew) {
-    await sleep(options.system.clock, (granted - next) / 1_000 + CLOCKS.pause, options);
-    next = await probe(target, options);
+async function checkFencingTokens(
+  granted: number,
+  target: OpenStore,
+  options: TransferOptions,
+): Promise<void> {
+  let next = await probeRevision(target, options);
+  if (next <= granted && next > CLOCK_REVISIONS.since && granted - next < CLOCK_REVISIONS.skew) {
+    await sleep(options.system.clock, (granted - next) / 1_000 + CLOCK_REVISIONS.pause, options);
+    next = await probeRevision(target, options);
   }
   if (next >= granted) return;
   const problem = `Fencing tokens and revisions would go back from ${granted} to ${next} in ${target.url}`;
@@ -299,35 +318,37 @@ async function checkTokens(granted: number, target: OpenStore, options: Transfer
   options.note(problem);
 }
 
-/** Returns the revision of a write to a store. */
-function probe({ kv }: OpenStore, context: TransferContext): Promise<number> {
+/** Returns a store's current revision, by writing a temporary entry and deleting it again. */
+function probeRevision({ kv }: OpenStore, context: TransferContext): Promise<number> {
   const key = PROBES + uuid(context.system.entropy);
-  return inTime(context, async (signal) => {
-    const revision = await kv.commit([{ key, value: new Uint8Array(), ttl: PATIENCE }], { signal });
+  return withIdleTimeout(context, async (signal) => {
+    const revision = await kv.commit([{ key, value: new Uint8Array(), ttl: STORE_IDLE_TIMEOUT }], { signal });
     await kv.commit([{ key, value: null }], { signal });
     return revision!;
   });
 }
 
-/** Waits for work until it has reported no progress for too long. */
-async function inTime<T>(
+/** Runs `work`, and fails with `unavailable` if `work` reports no progress for too long. */
+async function withIdleTimeout<T>(
   { system: { clock }, signal }: TransferContext,
   work: (signal: AbortSignal, progressed: () => void) => Promise<T>,
 ): Promise<T> {
-  const silence = new AbortController();
-  let heard = clock.now();
+  const idleController = new AbortController();
+  let lastProgressAt = clock.now();
   const check = (): void => {
-    const left = heard + PATIENCE - clock.now();
-    if (left > 0) timer = clock.after(left, check, { background: false });
-    else silence.abort();
+    const remainingTime = lastProgressAt + STORE_IDLE_TIMEOUT - clock.now();
+    if (remainingTime > 0) timer = clock.after(remainingTime, check, { background: false });
+    else idleController.abort();
   };
-  let timer = clock.after(PATIENCE, check, { background: false });
-  const either = AbortSignal.any([signal, silence.signal]);
+  let timer = clock.after(STORE_IDLE_TIMEOUT, check, { background: false });
+  const combinedSignal = AbortSignal.any([signal, idleController.signal]);
   try {
-    return await untilAborted(work(either, () => heard = clock.now()), either);
+    return await untilAborted(work(combinedSignal, () => lastProgressAt = clock.now()), combinedSignal);
   } catch (error) {
-    if (!silence.signal.aborted) throw error;
-    throw new MuonError("unavailable", `A store has not responded within ${PATIENCE} ms`, { id: "muon.kv" });
+    if (!idleController.signal.aborted) throw error;
+    throw new MuonError("unavailable", `A store has not responded within ${STORE_IDLE_TIMEOUT} ms`, {
+      id: "muon.kv",
+    });
   } finally {
     timer.cancel();
   }
@@ -337,7 +358,7 @@ function isData(key: string): boolean {
   return !key.startsWith(`${LOCKS}/`) && !key.startsWith(PROBES);
 }
 
-/** Returns the error for a check that has failed. */
+/** Returns the `failed_precondition` error for a check that has failed. */
 export function refusal(message: string): MuonError {
   return new MuonError("failed_precondition", message, { id: "muon.kv" });
 }

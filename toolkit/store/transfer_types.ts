@@ -8,38 +8,44 @@ import type { DbField } from "../../os/store/db.ts";
 import type { Kv, KvEntry } from "../../os/store/kv.ts";
 import type { System } from "../../runtime/system/platform.ts";
 
-/** An entry on its way. */
+/** An entry that is being transferred, with its absolute expiry time. */
 export interface Copied extends KvEntry {
-  /** When it expires, in ms since the epoch; `undefined`: never. */
+  /** When the entry expires, in ms since the epoch, or `undefined` if it never does. */
   readonly expires: number | undefined;
 }
 
-/** A store or a backup. */
+/** The source of a transfer: a store or a backup. */
 export interface Source {
-  /** Reads its entries, each time anew. */
+  /** Reads the source's entries. Each call starts again from the first entry. */
   entries(): AsyncIterable<Copied>;
-  /** Returns a revision above all fencing tokens that it has granted. */
+  /** Returns a revision above all the fencing tokens that the source has granted. */
   revision(): Promise<number>;
-  /** Returns the unique fields of its tables. Known after its entries were read. @default {none} */
+  /**
+   * Returns the unique fields of the source's tables. They are known only after the entries have been read.
+   * @default {none}
+   */
   unique?(): Promise<readonly DbField[]>;
   /**
-   * Whether it stands for the bucket of a key, so that a transfer may refuse or delete that key in the target. Known after
-   * its entries were read. @default {it stands for all buckets}
+   * Whether the source covers a key's bucket. Only in such buckets may a transfer refuse or delete the target's
+   * existing keys. Known only after the entries have been read. @default {it covers all buckets}
    */
   readonly covers?: ((key: string) => boolean) | undefined;
-  /** Whether `covers` refuses any key, once the entries have been read. @default {false} */
+  /** Whether `covers` excludes any key. Known only after the entries have been read. @default {false} */
   isPartial?(): boolean;
-  /** Says where the entries come from, once they have been read. @default {that is not known} */
+  /** Returns where the entries come from. Known only after they have been read. @default {the origin is unknown} */
   readonly origin?: (() => Origin) | undefined;
 }
 
 /** Where the entries of a source come from. */
 export interface Origin {
-  /** The store or the file, with the chosen buckets. It stays the same when the entries change. */
+  /** The name of the store or the file, with the selected buckets. It stays the same when the entries change. */
   readonly name: string;
-  /** The namespace of the store that had the entries; empty: none. */
+  /** The namespace of the store that held the entries. Empty if that store had no namespace. */
   readonly namespace: string;
-  /** Whether it is a store. Under the name of a file, there may later be the backup of another store. */
+  /**
+   * Whether the origin is a store rather than a file. A file is less reliable, because its name may later refer to the
+   * backup of another store.
+   */
   readonly isStore: boolean;
 }
 
@@ -47,17 +53,17 @@ export interface Origin {
 export interface OpenStore {
   /** The store. */
   readonly kv: Kv;
-  /** Its URL without the password. */
+  /** The store's URL without the password. */
   readonly url: string;
 }
 
-/** What all steps need. */
+/** The dependencies that all steps of a transfer need. */
 export interface TransferContext {
-  /** Clock and ids. */
+  /** The clock, and the randomness for IDs. */
   readonly system: Pick<System, "clock" | "entropy">;
-  /** Ends the transfer. */
+  /** Cancels the transfer. */
   readonly signal: AbortSignal;
-  /** Told what people should know. */
+  /** Called with notices and warnings for the user. */
   readonly note: (text: string) => void;
 }
 
@@ -69,6 +75,6 @@ export interface TransferOptions extends TransferContext {
   readonly allowLowerTokens: boolean;
   /** Awaited after all checks, and before the first entry is written. @default {nothing} */
   readonly beforeWrites?: () => Promise<void>;
-  /** Told how many entries are written, of how many. */
+  /** Called with the number of entries written so far, and their total number. */
   readonly progress: (done: number, total: number) => void;
 }

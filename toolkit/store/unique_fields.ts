@@ -1,5 +1,5 @@
 /**
- * What a restore or a copy does for the unique fields of tables.
+ * Checks and recreates the unique fields of tables during a restore or a copy.
  *
  * @module
  */
@@ -18,9 +18,11 @@ export async function uniqueFieldsOf(kv: Kv & Partial<Db>): Promise<readonly DbF
 }
 
 /**
- * Checks that a transfer leaves no duplicate in a unique field of the source or the target. It keeps the keys of one
- * table in memory at a time. A source that is no snapshot may break its own rule, and then passes if the target lacks
- * that rule: {@link addUniqueFields} reports the duplicates, and no row is lost.
+ * Checks that a transfer would leave no duplicate in a field that is unique in the source or the target. Holds the keys
+ * of one table in memory at a time.
+ *
+ * A source that is not a snapshot may violate its own unique constraint. It then passes this check if the target lacks
+ * that constraint: {@link addUniqueFields} reports the duplicates later, and no row is lost.
  *
  * @returns The keys of the target's rows that must be deleted first, because the source gives one of their values to
  * another row. The transfer would overwrite or delete each of these rows anyway.
@@ -31,13 +33,17 @@ export async function checkUniqueFields(
   target: OpenStore,
   options: TransferOptions,
 ): Promise<ReadonlySet<string>> {
-  const all = [...await source.unique?.() ?? [], ...await uniqueFieldsOf(target.kv)];
-  const inTheWay = new Set<string>();
-  for (const unique of new Map(all.map((one) => [`${one.table}/${one.field}`, one])).values()) {
+  const uniqueFields = [...await source.unique?.() ?? [], ...await uniqueFieldsOf(target.kv)];
+  const conflictingKeys = new Set<string>();
+  for (
+    const unique of new Map(
+      uniqueFields.map((uniqueField) => [`${uniqueField.table}/${uniqueField.field}`, uniqueField]),
+    ).values()
+  ) {
     if (source.covers?.(`${unique.table}/`) === false) continue;
-    for (const key of await checkField(unique, { source, target }, options)) inTheWay.add(key);
+    for (const key of await checkField(unique, { source, target }, options)) conflictingKeys.add(key);
   }
-  return inTheWay;
+  return conflictingKeys;
 }
 
 /** Makes the unique fields of the source unique in the target, after the entries were written. */
@@ -47,7 +53,7 @@ export async function addUniqueFields(
   { note }: TransferContext,
 ): Promise<void> {
   const db: Partial<Db> = target.kv;
-  const broken: MuonError[] = [];
+  const duplicateErrors: MuonError[] = [];
   for (const { table, field } of await source.unique?.() ?? []) {
     const problem = `${target.url} has all entries, but does not keep ${field} of the table ${table} unique`;
     if (db.addUnique === undefined) note(problem);
@@ -55,11 +61,11 @@ export async function addUniqueFields(
       const { status, detail } = MuonError.from(cause);
       const error = new MuonError(status, `${problem}. ${detail}`, { id: "muon.db", cause });
       if (notUniqueField(cause) === undefined) throw error;
-      broken.push(error);
+      duplicateErrors.push(error);
     });
   }
-  for (const { detail } of broken.slice(1)) note(detail);
-  if (broken.length > 0) throw broken[0];
+  for (const { detail } of duplicateErrors.slice(1)) note(detail);
+  if (duplicateErrors.length > 0) throw duplicateErrors[0];
 }
 
 async function checkField(
@@ -67,33 +73,34 @@ async function checkField(
   { source, target }: { readonly source: Source; readonly target: OpenStore },
   { system: { clock }, existing, signal }: TransferOptions,
 ): Promise<string[]> {
-  /** The keys of the rows that will have a value, by its hash. */
-  const holders = new Map<string | undefined, string[]>();
-  const hold = (hash: string | undefined, key: string): void => {
-    if (holders.has(hash)) holders.get(hash)!.push(key);
-    else if (hash !== undefined) holders.set(hash, [key]);
+  /** For the hash of each value of the field, the keys of the rows that will have that value. */
+  const keysByValueHash = new Map<string | undefined, string[]>();
+  const addKey = (hash: string | undefined, key: string): void => {
+    if (keysByValueHash.has(hash)) keysByValueHash.get(hash)!.push(key);
+    else if (hash !== undefined) keysByValueHash.set(hash, [key]);
   };
   const written = new Set<string>();
   for await (const entry of source.entries()) {
     signal.throwIfAborted();
     if (bucketOf(entry.key) !== table || (entry.expires ?? Infinity) <= clock.wall()) continue;
     written.add(entry.key);
-    hold(hashOf(entry, field), entry.key);
+    addKey(hashOf(entry, field), entry.key);
   }
-  const hasRule = (fields: readonly DbField[] = []): boolean =>
+  const hasConstraint = (fields: readonly DbField[] = []): boolean =>
     fields.some((unique) => unique.table === table && unique.field === field);
-  const breaksOwnRule = holders.values().some((keys) => keys.length > 1) && hasRule(await source.unique?.());
-  if (breaksOwnRule && !hasRule(await uniqueFieldsOf(target.kv))) return [];
-  const inTheWay: string[] = [];
+  const violatesOwnConstraint = keysByValueHash.values().some((keys) => keys.length > 1) &&
+    hasConstraint(await source.unique?.());
+  if (violatesOwnConstraint && !hasConstraint(await uniqueFieldsOf(target.kv))) return [];
+  const conflictingKeys: string[] = [];
   for await (const entry of target.kv.list(`${table}/`, { signal })) {
     const hash = hashOf(entry, field);
-    if (existing !== "replace" && !written.has(entry.key)) hold(hash, entry.key);
-    else if (holders.get(hash)?.includes(entry.key) === false) inTheWay.push(entry.key);
+    if (existing !== "replace" && !written.has(entry.key)) addKey(hash, entry.key);
+    else if (keysByValueHash.get(hash)?.includes(entry.key) === false) conflictingKeys.push(entry.key);
   }
-  const groups = [...holders.values()].filter((keys) => keys.length > 1);
-  if (groups.length === 0) return inTheWay;
-  const { status, detail, id, details } = notUniqueError({ table, field }, groups);
-  const advice = breaksOwnRule
+  const duplicateGroups = [...keysByValueHash.values()].filter((keys) => keys.length > 1);
+  if (duplicateGroups.length === 0) return conflictingKeys;
+  const { status, detail, id, details } = notUniqueError({ table, field }, duplicateGroups);
+  const advice = violatesOwnConstraint
     ? `. To write all rows first, run muon store drop_unique ${table} ${field}`
     : "";
   throw new MuonError(status, `${target.url} would get duplicates. ${detail}${advice}`, { id, details });

@@ -1,5 +1,6 @@
 /**
- * Finds the entries of a restore or a copy that belong to the place which they come from.
+ * Warns about entries in a restore or a copy that are tied to the environment that they come from: signing keys, and
+ * outbox events for another broker.
  *
  * @module
  */
@@ -8,17 +9,20 @@ import { BUCKET, SECRETS, SIGNING_KEY } from "../../os/auth/layout.ts";
 import { brokerIn, OUTBOX } from "../../os/outbox/outbox_entries.ts";
 import type { Source } from "./transfer_types.ts";
 
-/** Where the entries go. */
+/** The store that the entries are written to. */
 export interface Destination {
-  /** Its namespace; empty: none. */
+  /** The store's namespace. Empty if it has none. */
   readonly namespace: string;
   /** The name of the command's broker. With `--worker`, that is the Worker's broker. */
   readonly broker: string;
-  /** Whether it is the store of a Worker, which `muon events` cannot reach. */
+  /** Whether the destination is a Worker's store, which `muon events` cannot reach. */
   readonly isWorker: boolean;
 }
 
-/** Returns the same source, and the warnings about it, which are known after its entries were read. */
+/**
+ * Wraps a source, and adds a method that returns warnings about its entries. The warnings are known only after the
+ * entries have been read.
+ */
 export function withWarnings(source: Source, destination: Destination): Source & { warnings(): string[] } {
   const brokers = new Set<string>();
   let hasSigningKey = false;
@@ -34,10 +38,10 @@ export function withWarnings(source: Source, destination: Destination): Source &
     },
     warnings() {
       const { namespace = destination.namespace } = source.origin?.() ?? {};
-      const others = [...brokers].filter((broker) => broker !== destination.broker);
+      const otherBrokers = [...brokers].filter((broker) => broker !== destination.broker);
       return [
         ...hasSigningKey && namespace !== destination.namespace ? [keyWarning(namespace)] : [],
-        ...others.map((broker) => eventWarning(broker, destination)),
+        ...otherBrokers.map((broker) => eventWarning(broker, destination)),
       ];
     },
   };
@@ -49,9 +53,9 @@ function keyWarning(namespace: string): string {
     `Unless the application moves, write to an empty store with --except ${BUCKET}`;
 }
 
-function eventWarning(other: string, { broker, isWorker }: Destination): string {
-  const start = `Events in the outbox wait for the broker ${other}`;
-  const command = `muon events --reassign '${other}'`;
+function eventWarning(otherBroker: string, { broker, isWorker }: Destination): string {
+  const start = `Events in the outbox wait for the broker ${otherBroker}`;
+  const command = `muon events --reassign '${otherBroker}'`;
   return isWorker
     ? `${start}, so the Worker does not publish them. Run ${command} --to '${broker}' on a store outside of a Worker ` +
       "that has these entries, and bring them here again with --replace"

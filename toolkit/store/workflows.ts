@@ -1,5 +1,5 @@
 /**
- * What a restore or a copy does for workflows: it checks that the target can keep them, and mends their runs.
+ * Handles workflows during a restore or a copy: checks that the target can store them, and repairs their runs.
  *
  * @module
  */
@@ -19,42 +19,42 @@ import {
   type Transferred,
 } from "./transfer.ts";
 
-/** A store that can take workflows. */
+/** An open store that a transfer can write workflow runs to. */
 export interface TargetStore extends OpenStore {
-  /** The same store, as a workflow uses it. */
+  /** The same store, through the interface that workflows use. */
   readonly store: Store;
 }
 
-/** As `transfer`, and leaves no run stuck. */
+/** Like `transfer`, but also repairs the workflow runs afterwards, so that no run is left stuck. */
 export async function transferWithWorkflows(
   source: Source,
   target: TargetStore,
   options: TransferOptions,
 ): Promise<Transferred> {
   const { system: { clock }, signal, note } = options;
-  const found = new Map<string, Keys>();
-  const checked: Source = {
+  const keysByWorkflow = new Map<string, Keys>();
+  const checkedSource: Source = {
     ...source,
     async *entries() {
       for await (const entry of source.entries()) {
         const [, service, member] = /^muon\.flow\/\w+\/([^/]+)\/([^/]+)\//.exec(entry.key) ?? [];
-        if (service !== undefined && !found.has(`${service} ${member}`)) {
+        if (service !== undefined && !keysByWorkflow.has(`${service} ${member}`)) {
           checkTarget(target);
-          found.set(`${service} ${member}`, new Keys(service, idOf(member!)));
+          keysByWorkflow.set(`${service} ${member}`, new Keys(service, idOf(member!)));
         }
         yield entry;
       }
     },
   };
-  const result = await transfer(checked, target, options);
-  for (const [name, keys] of found) {
+  const result = await transfer(checkedSource, target, options);
+  for (const [name, keys] of keysByWorkflow) {
     const warn = (): void =>
       note(`The runs of ${name} are not checked, so some may be stuck: repeat the command with --force`);
     using _warning = onInterruption(signal, warn);
     const repairs = await mendRuns(new RunStore(target.store, keys), {
       now: Math.floor(clock.wall()),
       signal,
-      onLoss: (id, what) => note(`${name} ${id}: ${what}`),
+      onLoss: (id, loss) => note(`${name} ${id}: ${loss}`),
     }).catch((error) => {
       if (!signal.aborted) warn();
       throw error;
