@@ -8,7 +8,10 @@ import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { fields } from "./stats.ts";
 
-/** Asks one node of each version. A node that cannot tell, such as an older one, adds no routes. */
+/**
+ * Returns a service's routes, by querying one node of each version. A node that cannot report routes, such as an older
+ * node, contributes none.
+ */
 export async function appRoutesOf(
   line: CommandLine,
   service: string,
@@ -16,9 +19,11 @@ export async function appRoutesOf(
 ): Promise<readonly string[]> {
   const access = { caller: await line.mesh(), system: line.system };
   const records = await access.caller.registry.getService(service, { signal });
-  const places = records.flatMap((record) => record.nodes.slice(0, 1).map((node) => ({ record, node })));
+  const targets = records.flatMap((record) => record.nodes.slice(0, 1).map((node) => ({ record, node })));
   const responses = await Promise.all(
-    places.map((place) => callAsOwner(access, place, { endpoint: "Debug.Routes", signal }).catch(() => ({}))),
+    targets.map((target) =>
+      callAsOwner(access, target, { endpoint: "Debug.Routes", signal }).catch(() => ({}))
+    ),
   );
   return [...new Set(responses.flatMap((response) => fields(response).routes ?? []).map(String))];
 }

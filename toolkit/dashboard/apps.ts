@@ -1,8 +1,10 @@
 /**
- * Go Micro's web proxy: `/shop/cart` of `muon web` is `/cart` of the service `NAMESPACE.shop`.
+ * A web proxy like Go Micro's: `muon web` forwards the path `/shop/cart` to the path `/cart` of the service
+ * `NAMESPACE.shop`.
  *
- * A page on the dashboard's origin could use the dashboard's API, and call every service. So the pages of apps get a port
- * of their own. The dashboard's port sends browsers there, and whatever else it passes on is sandboxed.
+ * The pages of web apps are served on a separate port, because a page on the dashboard's origin could use the
+ * dashboard's API to call every service. The dashboard's port redirects browsers to that port, and sandboxes every
+ * other app response that it forwards.
  *
  * @module
  */
@@ -18,13 +20,13 @@ import { type Section, serveGuarded } from "../serving/guarded_server.ts";
 import type { Ops } from "../serving/ops.ts";
 import { MuonError } from "../../mod.ts";
 
-/** Options of {@link serveApps}. The names and the token are the dashboard's. */
+/** Options of {@link serveApps}. `name` and `token` are the same as the dashboard's. */
 export interface AppsOptions extends Pick<GuardOptions, "name" | "token"> {
   /** `host:port` for the pages of apps. */
   readonly address: string;
-  /** Names by which browsers reach it. */
+  /** The host names by which browsers reach the apps' port. */
   readonly hosts: readonly string[];
-  /** Begins the names of the apps' services. */
+  /** The prefix of the names of the apps' services. */
   readonly namespace: string;
   /** Origins whose pages may call the apps. */
   readonly origins: readonly string[];
@@ -34,27 +36,39 @@ export interface AppsOptions extends Pick<GuardOptions, "name" | "token"> {
 
 /** The running proxy. Disposing it closes its port. */
 export interface Apps extends AsyncDisposable {
-  /** Where the pages of apps are. */
+  /** The URL at which the pages of apps are served. */
   readonly url: string;
-  /** The paths of apps on the dashboard's port. */
+  /** Handles the requests for apps that arrive on the dashboard's port. */
   readonly section: Section;
 }
 
-/** A path whose first part can name an app. The dashboard's own have a dot, or are below `/-/` or `/packages/`. */
+/**
+ * Matches a path whose first segment can be the name of an app. The dashboard's own paths contain a dot, or are below
+ * `/-/` or `/packages/`.
+ */
 const APP_PATH = /^\/(?!packages\/)[a-zA-Z0-9][\w-]*(?:[/?]|$)/;
 
-/** Headers of an app that sets none. Those of the dashboard would block its inline scripts and its forms. */
+/**
+ * The default headers of an app's response. The dashboard's stricter headers would block the app's inline scripts and
+ * forms.
+ */
 const APP_HEADERS = { "content-security-policy": "frame-ancestors 'self'", "referrer-policy": "same-origin" };
 
 /** Opens the port for the pages of apps. */
 export async function serveApps(line: CommandLine, options: AppsOptions): Promise<Apps> {
   const { namespace, origins, hosts, token } = options;
   const { log, system: { clock } } = line;
-  const pass = proxy({ exposure: exposureOf("*"), namespace, strip: true, ca: line.options.tls?.ca, log });
+  const proxyToApp = proxy({
+    exposure: exposureOf("*"),
+    namespace,
+    strip: true,
+    ca: line.options.tls?.ca,
+    log,
+  });
   const handler: GatewayHandler = async (unrouted) => {
     const admit = async (name: string) => withoutToken(await unrouted.admit(name), { ...unrouted, token });
-    const answer = await pass({ ...unrouted, admit });
-    if (answer !== undefined) return { ...answer, headers: { ...APP_HEADERS, ...answer.headers } };
+    const response = await proxyToApp({ ...unrouted, admit });
+    if (response !== undefined) return { ...response, headers: { ...APP_HEADERS, ...response.headers } };
     const service = seedService(unrouted.path, namespace).slice(0, 200);
     const detail = service.endsWith(".")
       ? `the path names no web app: /NAME leads to the service ${namespace}.NAME`
@@ -63,7 +77,7 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
   };
   const gateway = await openGateway({
     mesh: await line.mesh(),
-    // No methods: only the apps' own routes.
+    // Expose no service methods. This gateway only proxies the apps' own routes.
     expose: { allows: () => false },
     cors: origins,
     corsFlag: "--web_cors",
@@ -71,14 +85,14 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
     clock,
     log,
   }, { hosts });
-  const served = {
+  const appHandlers = {
     origins,
     types: ["*"],
     preflights: true,
     fetch: (request, peer) => gateway.fetch(request, { peer }),
     upgrade: (request, peer) => gateway.upgrade(request, peer),
   } satisfies Omit<Section, "matches">;
-  const server = await serveGuarded(line, { ...options, ...served, addressFlag: "--web_apps_address" })
+  const server = await serveGuarded(line, { ...options, ...appHandlers, addressFlag: "--web_apps_address" })
     .catch(async (error) => {
       await gateway[Symbol.asyncDispose]();
       throw error;
@@ -87,12 +101,14 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
   return {
     url,
     section: {
-      ...served,
+      ...appHandlers,
       matches: ({ path }) =>
         APP_PATH.test(path) &&
         gateway.catalog.recordsOf(seedService(path.split("?", 1)[0]!, namespace)).length > 0,
       fetch: async (request, peer) =>
-        opensPage(request) ? redirect(request, url) : sandboxed(await served.fetch(request, peer)),
+        isPageNavigation(request)
+          ? redirect(request, url)
+          : sandboxed(await appHandlers.fetch(request, peer)),
     },
     async [Symbol.asyncDispose]() {
       await server[Symbol.asyncDispose]();
@@ -101,13 +117,16 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
   };
 }
 
-/** Whether a browser opens a page. Over plain HTTP beyond loopback, it sends no `Sec-Fetch-*`. */
-function opensPage({ method, headers }: Request): boolean {
+/**
+ * Whether the request is a browser's navigation to a page. Also checks `Upgrade-Insecure-Requests`, because over plain
+ * HTTP a browser sends `Sec-Fetch-*` only to loopback addresses.
+ */
+function isPageNavigation({ method, headers }: Request): boolean {
   return method === "GET" &&
     (headers.get("sec-fetch-mode") === "navigate" || headers.has("upgrade-insecure-requests"));
 }
 
-/** Sends a browser to the same name and path at the port of `to`. */
+/** Redirects a browser to the same host name and path, on the port of the URL `to`. */
 function redirect({ url, headers }: Request, to: string): Response {
   const { host, pathname, search } = new URL(url);
   const { hostname } = new URL(`http://${headers.get("host") ?? host}`);
@@ -115,23 +134,31 @@ function redirect({ url, headers }: Request, to: string): Response {
   return new Response(null, { status: 307, headers: { location: target.href, "cache-control": "no-store" } });
 }
 
-/** If a browser shows this response after all, it runs no script, and has no origin. */
-function sandboxed({ body, status, headers: given }: Response): Response {
-  const headers = new Headers(given);
+/**
+ * Adds the `sandbox` policy to a response. If a browser shows the response as a page, that page runs no script and has
+ * no origin.
+ */
+function sandboxed({ body, status, headers: originalHeaders }: Response): Response {
+  const headers = new Headers(originalHeaders);
   headers.append("content-security-policy", "sandbox");
   return new Response(body, { status, headers });
 }
 
-/** Keeps the dashboard's token from the app. Browsers send the cookies of a host to all its ports. */
+/**
+ * Removes the dashboard's token from a request that is proxied to an app. Browsers send a host's cookies to all of its
+ * ports.
+ */
 function withoutToken(
-  passed: Passed,
+  forwarding: Passed,
   { request: { headers }, token }: Pick<Unrouted, "request"> & { readonly token: string | undefined },
 ): Passed {
-  const cookie = headers.get("cookie")?.split(/; */).filter((one) => !one.startsWith("muon_web_")).join("; ");
-  const isToken = token !== undefined && headers.get("authorization")?.endsWith(` ${token}`);
+  const cookie = headers.get("cookie")?.split(/; */).filter((pair) => !pair.startsWith("muon_web_")).join(
+    "; ",
+  );
+  const hasDashboardToken = token !== undefined && headers.get("authorization")?.endsWith(` ${token}`);
   return {
-    ...passed,
-    without: [...passed.without, "cookie", ...isToken ? ["authorization"] : []],
-    added: { ...passed.added, ...cookie && { cookie } },
+    ...forwarding,
+    without: [...forwarding.without, "cookie", ...hasDashboardToken ? ["authorization"] : []],
+    added: { ...forwarding.added, ...cookie && { cookie } },
   };
 }

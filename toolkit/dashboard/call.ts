@@ -1,5 +1,5 @@
 /**
- * Makes the calls that somebody tries out on the page.
+ * Makes the test calls that a user sends from the dashboard's page.
  *
  * @module
  */
@@ -17,30 +17,31 @@ import { redactedError } from "../../web/gateway/outside_error.ts";
 import { fields } from "./stats.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
-/** Columns of a value on the page. */
-const WIDTH = 48;
+/** The line width, in columns, for the JSON values that the page shows. */
+const JSON_WIDTH = 48;
 
-/** One line of the response: what happened. */
+/** An event in a test call. Each event is sent to the page as one line of the response. */
 export type CallEvent =
   /** How the node was picked. */
   | { readonly decision: Decision }
-  /** A value, as JSON for people. */
+  /** A value that the endpoint returned, as readable JSON. */
   | { readonly value: string }
-  /** The name of a declared error, which follows, and its data as JSON for people. */
+  /** The name of a declared error, and its data as readable JSON. The error itself follows in the final event. */
   | { readonly declared: { readonly type: string; readonly data?: string } }
-  /** The end: why it failed, how long it took in ms, and the trace's id. */
+  /** The final event: the error if the call failed, the call's duration in ms, and the ID of its trace. */
   | { readonly error?: unknown; readonly ms: number; readonly trace: string };
 
 /**
- * Calls an endpoint, and responds with a {@link CallEvent} a line, as they come.
+ * Calls an endpoint, and streams the response as one {@link CallEvent} per line.
  *
- * @param asked `service`, `endpoint`, `input`; `inputs` for a stream; `node`: the beginning of its id; `token`: replaces
- * that of this process; `asJson`: sends JSON, from which the node restores dates and bytes.
+ * @param request The page's request. It has `service`, `endpoint`, and `input` (or `inputs`, for a stream). `node` is a
+ *   prefix of the ID of the node to call. `token` replaces this process's token. `asJson` sends JSON, from which the
+ *   node restores dates and bytes.
  * @param signal Cancels the call.
- * @throws {MuonError} `invalid_argument`, if something is missing.
+ * @throws {MuonError} `invalid_argument`, if a field of the request is missing or invalid.
  */
-export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSignal): Promise<Response> {
-  const { service, endpoint, input, inputs, node, asJson, token = "" } = fields(asked);
+export async function tryCall(line: CommandLine, request: unknown, signal: AbortSignal): Promise<Response> {
+  const { service, endpoint, input, inputs, node, asJson, token = "" } = fields(request);
   if (typeof service !== "string" || typeof endpoint !== "string") {
     throw new MuonError("invalid_argument", "service and endpoint must be texts");
   }
@@ -49,45 +50,45 @@ export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSi
   }
   const bearer = token.trim().replace(/^Bearer +/i, "");
   const mesh = await line.mesh();
-  const chosen = typeof node === "string" && node !== ""
+  const nodeOptions = typeof node === "string" && node !== ""
     ? toNode(findNode(await findService(mesh.registry, service, signal), node))
     : {};
   const trace = toHex(randomBytes(16));
-  // A sampled trace: all services record what they do for it, so that the page can show it.
+  // Mark the trace as sampled, so that all services record their spans and the page can show the trace.
   const metadata = { traceparent: `00-${trace}-${toHex(randomBytes(8))}-01` };
   const { clock } = line.system;
-  const left = new AbortController();
+  const clientDisconnect = new AbortController();
 
   async function* run(): AsyncGenerator<CallEvent> {
     const started = clock.now();
     const decisions: Decision[] = [];
-    const news = function* () {
+    const drainDecisions = function* () {
       for (const decision of decisions.splice(0)) yield { decision };
     };
     let error: unknown;
     try {
-      const sent = Array.isArray(inputs) ? eachOf(inputs) : input;
-      const call = mesh.call(service as string, endpoint as string, sent, {
-        ...chosen,
+      const callInput = Array.isArray(inputs) ? toAsyncIterable(inputs) : input;
+      const call = mesh.call(service as string, endpoint as string, callInput, {
+        ...nodeOptions,
         ...asJson === true && { contentType: "application/json" },
         ...bearer === ""
           ? tokenFor(mesh, service as string)
           : { credentials: () => ({ authorization: `Bearer ${bearer}` }) },
         metadata,
-        signal: AbortSignal.any([signal, left.signal]),
+        signal: AbortSignal.any([signal, clientDisconnect.signal]),
         explain: (decision) => void decisions.push(decision),
       });
       for await (const value of call) {
-        yield* news();
-        yield { value: jsonText(value ?? null, WIDTH) };
+        yield* drainDecisions();
+        yield { value: jsonText(value ?? null, JSON_WIDTH) };
       }
     } catch (thrown) {
       error = redactedError(thrown);
     }
-    yield* news();
+    yield* drainDecisions();
     const { type, data } = declaredOf(error) ?? {};
     if (type !== undefined) {
-      yield { declared: { type, ...data !== undefined && { data: jsonText(data, WIDTH) } } };
+      yield { declared: { type, ...data !== undefined && { data: jsonText(data, JSON_WIDTH) } } };
     }
     yield { ...(error === undefined ? {} : { error }), ms: clock.now() - started, trace };
   }
@@ -101,7 +102,7 @@ export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSi
       else controller.enqueue(encoder.encode(`${jsonLine(value)}\n`));
     },
     cancel() {
-      left.abort();
+      clientDisconnect.abort();
     },
   });
   return new Response(body, {
@@ -110,13 +111,13 @@ export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSi
 }
 
 /**
- * Returns the options that send this process's token, if it has one. The services of `muon os` get no credentials: the
- * key file would make every visitor of the page their owner.
+ * Returns the call options that send this process's token, if it has one. Calls to the services of `muon os` get no
+ * credentials, because the key file would give every visitor of the page the owner's rights.
  */
 export function tokenFor(mesh: Mesh, service: string): CallOptions {
   return isOsService(service) ? {} : { credentials: mesh.use(osCredentials) };
 }
 
-async function* eachOf(values: readonly unknown[]): AsyncGenerator<unknown> {
+async function* toAsyncIterable(values: readonly unknown[]): AsyncGenerator<unknown> {
   for (const value of values) yield await Promise.resolve(value);
 }

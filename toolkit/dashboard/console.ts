@@ -1,5 +1,6 @@
 /**
- * Runs the commands that people type on the page. They are the same as in the shell of `muon bot`.
+ * Runs the commands that users type into the dashboard's console. They are the same commands as in the shell of `muon
+ * bot`.
  *
  * @module
  */
@@ -13,15 +14,17 @@ import { exposureOf } from "../../web/routing/exposure.ts";
 import { fields } from "./stats.ts";
 
 /**
- * Runs a command, and responds with its output. A command that may change something ends with `confirm` instead.
+ * Runs a command, and streams its output as the response. An unconfirmed command that may change something is not run:
+ * its response ends with a `confirm` message, so that the page can ask the user.
  *
- * @param asked `text`; `width` in columns; `confirmed`: whether it may change something.
+ * @param input The body of the page's request: the command's `text`, the output's `width` in columns, and `confirmed`,
+ *   which allows the command to make changes.
  * @throws {MuonError} `invalid_argument`, if there is no text.
  */
-export function runInConsole(line: CommandLine, request: Request, asked: unknown): Response {
-  const { text, width, confirmed } = fields(asked);
+export function runInConsole(line: CommandLine, request: Request, input: unknown): Response {
+  const { text, width, confirmed } = fields(input);
   if (typeof text !== "string") throw new MuonError("invalid_argument", "text must be a command");
-  const client = {
+  const clientOptions = {
     clock: line.system.clock,
     width,
     json: false,
@@ -29,13 +32,13 @@ export function runInConsole(line: CommandLine, request: Request, asked: unknown
     colour: false,
     input: noStdin,
   };
-  const { body, headers } = streamCommand(request, client, (io, send) =>
+  const { body, headers } = streamCommand(request, clientOptions, (io, send) =>
     new Bot({
       line,
       exposure: exposureOf("*", { areInMesh: true }),
       changes: confirmed === true,
       callsAreChanges: true,
-      confirm: (what) => send({ confirm: what, code: 1 }),
+      confirm: (action) => send({ confirm: action, code: 1 }),
       report: (error) => line.log.error("a command on the page failed", { error }),
     }).run(text, io));
   return new Response(body as BodyInit, { headers });

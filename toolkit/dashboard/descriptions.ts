@@ -1,5 +1,6 @@
 /**
- * What services take and return: from `Debug.Describe`, or, where a node has none, from its record.
+ * Fetches and caches the input and output types of services. They come from `Debug.Describe`, or from the registry
+ * record if a node lacks that endpoint.
  *
  * @module
  */
@@ -16,67 +17,80 @@ import { callTo } from "./targets.ts";
 import { withMethods } from "../../web/gateway/unlisted_methods.ts";
 
 /** How long a node has to respond, in ms. */
-const PATIENCE = 2_000;
-/** Versions that are asked at a time. */
-const AT_ONCE = 8;
+const DESCRIBE_TIMEOUT = 2_000;
+/** The most service versions that are queried at the same time. */
+const MAX_CONCURRENT_QUERIES = 8;
 
-/** Asks each version of a service once what it takes and returns. */
+/** A cache of the input and output types of each service version. Each version is queried once. */
 export class Descriptions {
   readonly #line: Pick<CommandLine, "mesh">;
-  readonly #known = new Map<string, VersionDetails>();
-  readonly #asked = new Set<string>();
+  readonly #detailsByVersion = new Map<string, VersionDetails>();
+  readonly #pendingVersions = new Set<string>();
   #records: readonly ServiceRecord[] = [];
 
   constructor(line: Pick<CommandLine, "mesh">) {
     this.#line = line;
   }
 
-  /** Takes note of the services there are, and asks the new ones. */
+  /**
+   * Updates the cache to the services that are registered: drops the versions that are gone, and starts to query the
+   * new ones.
+   */
   look(records: readonly ServiceRecord[]): void {
-    const isKnown = this.#asked.size === 0 && this.#known.size >= records.length &&
+    const isUpToDate = this.#pendingVersions.size === 0 && this.#detailsByVersion.size >= records.length &&
       records.every((record, at) => record === this.#records[at]);
-    if (isKnown) return;
+    if (isUpToDate) return;
     this.#records = records;
-    const keys = new Set(records.map(keyOf));
-    for (const key of this.#known.keys()) if (!keys.has(key)) this.#known.delete(key);
+    const keys = new Set(records.map(versionKeyOf));
+    for (const key of this.#detailsByVersion.keys()) if (!keys.has(key)) this.#detailsByVersion.delete(key);
     for (const record of records) {
-      const key = keyOf(record);
-      if (this.#known.has(key) || this.#asked.has(key) || this.#asked.size >= AT_ONCE) continue;
-      this.#asked.add(key);
-      void this.#ask(record).then(({ details, isFinal }) => {
-        if (isFinal) this.#known.set(key, details);
-        this.#asked.delete(key);
+      const key = versionKeyOf(record);
+      if (
+        this.#detailsByVersion.has(key) || this.#pendingVersions.has(key) ||
+        this.#pendingVersions.size >= MAX_CONCURRENT_QUERIES
+      ) continue;
+      this.#pendingVersions.add(key);
+      void this.#fetchDetails(record).then(({ details, isFinal }) => {
+        if (isFinal) this.#detailsByVersion.set(key, details);
+        this.#pendingVersions.delete(key);
       });
     }
   }
 
-  /** All versions of a service; none if it is not there. */
+  /** Returns the details of all versions of a service, or an empty list if the service is not registered. */
   async of(name: string): Promise<readonly VersionDetails[]> {
     const records = this.#records.filter((record) => record.name === name);
     return await Promise.all(
-      records.map(async (record) => this.#known.get(keyOf(record)) ?? (await this.#ask(record)).details),
+      records.map(async (record) =>
+        this.#detailsByVersion.get(versionKeyOf(record)) ?? (await this.#fetchDetails(record)).details
+      ),
     );
   }
 
-  /** A subscription to a topic, of this service or of any. */
+  /** Returns a cached subscription to a topic: from `service` if it is given, and otherwise from any service. */
   subscription(topic: string, service?: string): SubscriptionDetails | undefined {
     for (const record of this.#records) {
       if (service !== undefined && record.name !== service) continue;
-      const found = this.#known.get(keyOf(record))?.subscriptions.find((each) => each.topic === topic);
+      const found = this.#detailsByVersion.get(versionKeyOf(record))?.subscriptions.find((each) =>
+        each.topic === topic
+      );
       if (found !== undefined) return found;
     }
     return undefined;
   }
 
-  /** `isFinal` is false if a node did not respond, as while it restarts. The record says much less than the node. */
-  async #ask(
+  /**
+   * Fetches the details of a service version. `isFinal` is false if a node did not respond, as during a restart. Such a
+   * result is not cached, because it comes from the registry record, which has far less detail.
+   */
+  async #fetchDetails(
     record: ServiceRecord,
   ): Promise<{ readonly details: VersionDetails; readonly isFinal: boolean }> {
     const mesh = await this.#line.mesh();
     let isFinal = true;
     const { description } = await describeNodes(record, async ([node]) => {
-      const options = { ...callTo(node!), timeout: PATIENCE };
-      // Go Micro's nodes have no such endpoint.
+      const options = { ...callTo(node!), timeout: DESCRIBE_TIMEOUT };
+      // Tolerate a failure, because Go Micro's nodes have no `Debug.Describe` endpoint.
       const found = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options).catch(
         (thrown) => {
           const { status } = MuonError.from(thrown);
@@ -86,14 +100,14 @@ export class Descriptions {
       );
       return Array.isArray(found?.endpoints) ? found : undefined;
     });
-    const list = (value: unknown) => Array.isArray(value) ? value.map(fields) : [];
-    const described = list(description?.endpoints);
-    const subscriptions = list(description?.subscriptions);
+    const asObjectList = (value: unknown) => Array.isArray(value) ? value.map(fields) : [];
+    const endpointDescriptions = asObjectList(description?.endpoints);
+    const subscriptions = asObjectList(description?.subscriptions);
     const uses = Array.isArray(description?.uses) ? description.uses.map(String) : [];
     const details = {
       version: record.version,
       methods: methodsOf([withMethods(record, description)]).map((method) =>
-        detailsOf(method, described.find(({ name }) => name === method.name))
+        detailsOf(method, endpointDescriptions.find(({ name }) => name === method.name))
       ),
       subscriptions: subscriptions.map(({ topic, queue = "", event }) => ({
         topic: String(topic),
@@ -106,26 +120,26 @@ export class Descriptions {
   }
 }
 
-/** Whether a method changes nothing. */
+/** Whether a method is declared read-only. */
 export function reads({ metadata }: EndpointRecord): boolean {
   return metadata.readOnly === "true";
 }
 
-function detailsOf(method: EndpointRecord, described: Schema | undefined): MethodDetails {
+function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefined): MethodDetails {
   const { name: endpoint, metadata: { kind, stream }, request, response } = method;
-  const input = described === undefined ? schemaOf(request) : fields(described.input);
+  const input = endpointDescription === undefined ? schemaOf(request) : fields(endpointDescription.input);
   return {
     endpoint,
     member: memberOf(method),
     kind: kind ?? (stream === "true" ? "server" : "unary"),
-    description: typeof described?.description === "string" ? described.description : "",
+    description: typeof endpointDescription?.description === "string" ? endpointDescription.description : "",
     reads: reads(method),
     input: Object.keys(input).length === 0 ? null : input,
     takes: typeText(input),
-    returns: typeText(described === undefined ? schemaOf(response) : described.output),
+    returns: typeText(endpointDescription === undefined ? schemaOf(response) : endpointDescription.output),
   };
 }
 
-function keyOf({ name, version, endpoints, nodes }: ServiceRecord): string {
+function versionKeyOf({ name, version, endpoints, nodes }: ServiceRecord): string {
   return `${name} ${version} ${nodes.length > 0} ${endpoints.map(({ metadata }) => metadata.schema).join()}`;
 }

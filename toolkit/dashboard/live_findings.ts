@@ -10,65 +10,82 @@ import { type Check, CHECKS } from "../cli/checks.ts";
 import type { Finding, Survey, Watching } from "../cli/findings.ts";
 import type { Counted } from "./stats.ts";
 
-/** A check that asks runs every so many ms at most, and for at most this share of the time. */
-const ASKING = { every: 5_000, share: 0.05 } as const;
-/** How often the counts of the nodes are kept, in ms. Differences to the older of two copies span up to a minute. */
-const KEEP_COUNTS = 30_000;
+/**
+ * Limits on a check that queries nodes or stores. It runs at most once in `every` ms, and for at most the fraction
+ * `share` of the time.
+ */
+const QUERY_CHECK_LIMITS = { every: 5_000, share: 0.05 } as const;
+/**
+ * How often the snapshots of the nodes' counters are rotated, in ms. Two snapshots are retained, so the older one is up
+ * to a minute old.
+ */
+const COUNTER_SNAPSHOT_INTERVAL = 30_000;
 
 /** The last result of a check. */
-interface Result {
+interface CheckState {
   findings: readonly Finding[];
-  /** When the check may run again, in ms on the steady clock. */
+  /** When the check may run again, in ms on the monotonic clock. */
   due: number;
-  /** The nodes that were registered when it last ran. */
+  /** The IDs of the nodes that were registered when the check last ran. */
   deployment?: string;
 }
 
-/** The current findings. A slow check delays neither the other checks nor the pages. */
+/**
+ * Holds the latest findings of the checks of `muon doctor`, and reruns the checks. A slow check delays neither the
+ * other checks nor the pages.
+ */
 export class LiveFindings {
   readonly #clock: Clock;
-  readonly #results = new Map<Check, Result>(CHECKS.map((check) => [check, { findings: [], due: 0 }]));
-  #counts = { older: new Map<string, Counted>(), newer: new Map<string, Counted>(), until: 0 };
+  readonly #checkStates = new Map<Check, CheckState>(
+    CHECKS.map((check) => [check, { findings: [], due: 0 }]),
+  );
+  #counterSnapshots = { older: new Map<string, Counted>(), newer: new Map<string, Counted>(), until: 0 };
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** What each node had counted up to a minute ago, by the node's id. */
+  /** The counters of each node as they were up to a minute ago, by node ID. */
   get earlier(): ReadonlyMap<string, Counted> {
-    return this.#counts.older;
+    return this.#counterSnapshots.older;
   }
 
-  /** Starts the checks that are due, and returns the latest findings that are not well. */
-  look(seen: Omit<Survey, "watching">, read: Omit<Watching, "earlier">): readonly Finding[] {
-    this.#keepCounts(seen);
-    const survey: Survey = { ...seen, watching: { ...read, earlier: this.earlier } };
-    const deployment = survey.registered.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(" ");
-    // Asked about one resource, a node of an earlier release would run the checks of all its resources.
-    const current = new Set(
-      seen.answers.flatMap(({ node, value }) => value?.recent === undefined ? [] : [node]),
+  /** Starts the checks that are due, and returns the latest findings that report a problem. */
+  look(polled: Omit<Survey, "watching">, eventReadings: Omit<Watching, "earlier">): readonly Finding[] {
+    this.#snapshotCounters(polled);
+    const snapshot: Survey = { ...polled, watching: { ...eventReadings, earlier: this.earlier } };
+    const deployment = snapshot.registered.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(" ");
+    // Run the checks of cost `deployed` only on nodes of a recent muon release. When queried about one resource, a node
+    // of an earlier release would run the checks of all its resources.
+    const recentReleaseNodes = new Set(
+      polled.answers.flatMap(({ node, value }) => value?.recent === undefined ? [] : [node]),
     );
-    const ofCurrent = { ...survey, records: seen.records.filter(({ nodes }) => current.has(nodes[0]!)) };
-    for (const [check, result] of this.#results) {
+    const recentReleaseSnapshot = {
+      ...snapshot,
+      records: polled.records.filter(({ nodes }) => recentReleaseNodes.has(nodes[0]!)),
+    };
+    for (const [check, result] of this.#checkStates) {
       if (result.due > this.#clock.now() || (check.cost === "deployed" && result.deployment === deployment)) {
         continue;
       }
       result.deployment = deployment;
-      void this.#run(check, { result, survey: check.cost === "deployed" ? ofCurrent : survey });
+      void this.#run(check, { result, survey: check.cost === "deployed" ? recentReleaseSnapshot : snapshot });
     }
-    return [...this.#results.values()].flatMap(({ findings }) => findings).filter(({ ok }) => ok !== true);
+    return [...this.#checkStates.values()].flatMap(({ findings }) => findings).filter(({ ok }) =>
+      ok !== true
+    );
   }
 
   async #run(
     { find, cost }: Check,
-    { result, survey }: { readonly result: Result; readonly survey: Survey },
+    { result, survey: snapshot }: { readonly result: CheckState; readonly survey: Survey },
   ): Promise<void> {
-    const began = this.#clock.now();
+    const startedAt = this.#clock.now();
     result.due = Infinity;
     try {
-      const found = find(survey);
-      // The findings of a free check are part of this look.
-      result.findings = found instanceof Promise ? await found : found;
+      const findings = find(snapshot);
+      // Do not await a synchronous result, so that the findings of a `free` check are included in the current poll.
+      result.findings = findings instanceof Promise ? await findings : findings;
     } catch (error) {
       result.findings = [{
         ok: "warn",
@@ -78,17 +95,23 @@ export class LiveFindings {
       delete result.deployment;
     }
     const now = this.#clock.now();
-    result.due = cost === "free" ? 0 : now + Math.max(ASKING.every, (now - began) / ASKING.share);
+    result.due = cost === "free"
+      ? 0
+      : now + Math.max(QUERY_CHECK_LIMITS.every, (now - startedAt) / QUERY_CHECK_LIMITS.share);
   }
 
-  #keepCounts({ answers }: Pick<Survey, "answers">): void {
+  #snapshotCounters({ answers }: Pick<Survey, "answers">): void {
     const now = this.#clock.now();
-    if (this.#counts.until <= now) {
-      this.#counts = { older: this.#counts.newer, newer: new Map(), until: now + KEEP_COUNTS };
+    if (this.#counterSnapshots.until <= now) {
+      this.#counterSnapshots = {
+        older: this.#counterSnapshots.newer,
+        newer: new Map(),
+        until: now + COUNTER_SNAPSHOT_INTERVAL,
+      };
     }
-    for (const kept of [this.#counts.older, this.#counts.newer]) {
+    for (const counters of [this.#counterSnapshots.older, this.#counterSnapshots.newer]) {
       for (const { node, value } of answers) {
-        if (value !== undefined && !kept.has(node.id)) kept.set(node.id, value);
+        if (value !== undefined && !counters.has(node.id)) counters.set(node.id, value);
       }
     }
   }

@@ -6,30 +6,33 @@
 
 import { isObject } from "../../runtime/model/record/record.ts";
 
-/** Most characters of one field, and of all fields of a line. */
-const LONGEST = { field: 600, all: 3_000 } as const;
-/** Objects that are nested more deeply stay JSON. */
-const DEEPEST = 5;
+/** The most characters that are shown of one field, and of all the fields of a log line together. */
+const MAX_LENGTH = { field: 600, all: 3_000 } as const;
+/** The deepest level at which a nested object is split into separate fields. Deeper objects are shown as JSON. */
+const MAX_FLATTEN_DEPTH = 5;
 
 type Field = readonly [name: string, value: unknown];
 
-/** Returns a line `name=value` for each field. Stacks come last, so that they do not displace the cause of an error. */
+/**
+ * Returns one `name=value` line for each field. Stack traces come last, so that truncation does not cut off the cause
+ * of an error.
+ */
 export function fieldsText(fields: readonly Field[]): string {
   const isStack = ([name]: Field): number => Number(name.endsWith(".stack"));
-  const lines = fields.flatMap((field) => flattened(field, 0))
+  const lines = fields.flatMap((field) => flattenField(field, 0))
     .sort((a, b) => isStack(a) - isStack(b))
     .map(([name, value]) =>
-      cut(`${name}=${typeof value === "string" ? value : JSON.stringify(value)}`, LONGEST.field)
+      truncate(`${name}=${typeof value === "string" ? value : JSON.stringify(value)}`, MAX_LENGTH.field)
     );
-  return cut(lines.join("\n"), LONGEST.all);
+  return truncate(lines.join("\n"), MAX_LENGTH.all);
 }
 
-function flattened([name, value]: Field, depth: number): readonly Field[] {
-  const inner = isObject(value) && depth < DEEPEST ? Object.entries(value) : [];
-  if (inner.length === 0) return [[name, value]];
-  return inner.flatMap(([key, part]) => flattened([`${name}.${key}`, part], depth + 1));
+function flattenField([name, value]: Field, depth: number): readonly Field[] {
+  const entries = isObject(value) && depth < MAX_FLATTEN_DEPTH ? Object.entries(value) : [];
+  if (entries.length === 0) return [[name, value]];
+  return entries.flatMap(([key, part]) => flattenField([`${name}.${key}`, part], depth + 1));
 }
 
-function cut(text: string, length: number): string {
+function truncate(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length)}…` : text;
 }

@@ -10,66 +10,76 @@ import type { Finding } from "../cli/findings.ts";
 import type { Backlog } from "../inspect/backlog.ts";
 
 /**
- * One message to the pages, each second. A part that has not changed since the message before is left out; the first
- * message to a page has all of them.
+ * The message that the server sends to the dashboard's pages each second. A field that has not changed since the
+ * previous message is omitted. The first message to a page has all fields.
  */
 export interface Update {
-  /** When it was made, in ms since the epoch. */
+  /** When the update was created, in ms since the epoch. */
   readonly time: number;
-  /** The registry; how long it has been unreachable, in ms; and why it cannot be read at all. */
+  /**
+   * The state of the registry. `away` is how long it has been unreachable, in ms. `error` is the reason if it cannot be
+   * read at all.
+   */
   readonly registry?: { readonly name: string; readonly away: number; readonly error?: string };
   /** All services, by name. */
   readonly services?: readonly ServiceView[];
   /** All nodes, by service and id. */
   readonly nodes?: readonly NodeView[];
-  /** How many nodes are asked, where there are too many to ask all. `null`: all. */
+  /**
+   * If there are too many nodes to poll them all: how many are polled (`asked`) out of how many (`of`). `null` if all
+   * nodes are polled.
+   */
   readonly sample?: { readonly asked: number; readonly of: number } | null;
   /**
-   * What happened in this second, by service, and by service and endpoint with a space between. `""`: all services. The
-   * deliveries of events are apart from the calls, with `events` in place of an endpoint.
+   * The traffic of the last second. A key is a service's name, or a service and an endpoint separated by a space. The
+   * name `""` stands for all services. Event deliveries are counted separately from calls, with `events` in place of
+   * the endpoint.
    */
   readonly points?: Readonly<Record<string, Point>>;
-  /** The points of the last two minutes, the oldest first. Only in the first message. */
+  /** The `points` of the last two minutes, oldest first. Only the first message to a page has this field. */
   readonly history?: readonly Readonly<Record<string, Point>>[];
-  /** Who calls whom, over the last ten seconds. */
+  /** The traffic between services during the last ten seconds. */
   readonly edges?: readonly Edge[];
-  /** Topics of events. */
+  /** The event topics, with their publishers and handlers. */
   readonly topics?: readonly TopicView[];
-  /** Dead letters, the latest first. `null`: they cannot be read. */
+  /** The dead letters, latest first. `null` if they cannot be read. */
   readonly letters?: readonly ListedLetter[] | null;
-  /** The events that wait. `null`: they cannot be counted. */
+  /** Counts of the events that are waiting for delivery. `null` if they cannot be counted. */
   readonly backlog?: Omit<Backlog, "unread"> | null;
-  /** What `muon doctor` would report, without what is well. */
+  /** The problems that `muon doctor` would report. Checks that pass are omitted. */
   readonly findings?: readonly Finding[];
-  /** Requests that are new or have changed. */
+  /** The request traces that are new or have changed. */
   readonly traces?: readonly Trace[];
   /** New log lines, the oldest first. */
   readonly lines?: readonly Line[];
 }
 
-/** Calls a second, failed ones a second, and the median and the slowest 1 % in ms; `null` where there were no calls. */
+/**
+ * One second's data point in a chart: calls per second, failed calls per second, and the median and 99th percentile of
+ * latency in ms. The latencies are `null` if there were no calls.
+ */
 export type Point = readonly [rate: number, errors: number, p50: number | null, p99: number | null];
 
 /** A service in all its versions. */
 export interface ServiceView {
   readonly name: string;
   readonly versions: readonly string[];
-  /** Its metadata, as `owner`. */
+  /** The service's metadata, such as `owner`. */
   readonly metadata: Readonly<Record<string, string>>;
   readonly methods: readonly MethodView[];
-  /** Topics that it subscribes to. */
+  /** The topics that the service subscribes to. */
   readonly topics: readonly string[];
 }
 
-/** A method, as the registry has it. */
+/** A method, as the registry describes it. */
 export interface MethodView {
-  /** `Orders.Place` */
+  /** The endpoint's name in the registry, such as `Orders.Place`. */
   readonly endpoint: string;
-  /** `place` */
+  /** The method's name on a client, such as `place`. */
   readonly member: string;
-  /** Whether it changes nothing, so that it is called without asking. */
+  /** Whether the method is read-only. The page calls a read-only method without asking for confirmation. */
   readonly reads: boolean;
-  /** `POST /orders`. @default {it has no route} */
+  /** The method's HTTP route, such as `POST /orders`. @default {it has no route} */
   readonly route?: string;
 }
 
@@ -77,72 +87,78 @@ export interface MethodView {
 export interface NodeView {
   readonly service: string;
   readonly version: string;
-  /** Its id in the registry. */
+  /** The node's ID in the registry. */
   readonly id: string;
-  /** Its id for people: as short as it can be. */
+  /** The node's ID for display, abbreviated as far as possible. */
   readonly short: string;
   readonly address: string;
-  /** Metadata that is its own, as `zone`. */
+  /** The metadata that is specific to this node, such as `zone`. */
   readonly labels: Readonly<Record<string, string>>;
-  /** Whether it is a program behind a sidecar, whose calls are not counted. */
+  /** Whether the node is a program behind a sidecar. The calls to such a program are not counted. */
   readonly sidecar?: boolean;
-  /** `ok`; `down`: it does not respond; `plain`: it responds, but has no statistics; `unknown`: it is not asked. */
+  /**
+   * The result of polling the node. `ok`: it reports statistics. `down`: it does not respond. `plain`: it responds, but
+   * has no statistics. `unknown`: it is not polled.
+   */
   readonly state: "ok" | "down" | "plain" | "unknown";
-  /** Why it is down. */
+  /** Why the node is down. */
   readonly error?: string;
-  /** Its failing checks, with their reasons if it was asked. @default {it is ready} */
+  /** The node's failing health checks, with their reasons if the node was polled. @default {it is ready} */
   readonly unready?: string;
-  /** When it started, in s since the epoch. */
+  /** When the node started, in seconds since the epoch. */
   readonly started?: number;
-  /** Calls that run now. */
+  /** The number of calls in progress. */
   readonly inflight?: number;
-  /** Resident memory of its process, in bytes. */
+  /** The resident memory of the node's process, in bytes. */
   readonly memory?: number;
-  /** Its calls and deliveries in the last minute, and how many of them failed. */
+  /** The number of calls and event deliveries that the node handled in the last minute, and how many of them failed. */
   readonly recent?: { readonly requests: number; readonly errors: number };
 }
 
-/** Calls from one service to another, or events that one publishes and another handles. */
+/**
+ * An edge in the service graph: the calls from one service to another, or the events that one service publishes and
+ * another handles.
+ */
 export interface Edge {
-  /** Name of the service; empty: from outside. */
+  /** The name of the calling or publishing service. Empty if the traffic comes from outside the services. */
   readonly from: string;
   readonly to: string;
-  /** Topic of the events. @default {calls} */
+  /** The topic of the events. @default {the edge stands for calls} */
   readonly topic?: string;
-  /** How many a second. */
+  /** Calls or events per second. */
   readonly rate: number;
-  /** How many fail a second. */
+  /** Failures per second. */
   readonly errors: number;
 }
 
-/** A topic. */
+/** An event topic, with its publishers, handlers and traffic. */
 export interface TopicView {
   readonly topic: string;
   readonly publishers: readonly string[];
   readonly handlers: readonly { readonly service: string; readonly queue: string }[];
-  /** Events a second. */
+  /** Events per second. */
   readonly rate: number;
-  /** Deliveries that fail a second. */
+  /** Failed deliveries per second. */
   readonly errors: number;
-  /** An event as a type. */
+  /** The schema of the topic's events, written as a TypeScript type. */
   readonly type: string;
 }
 
-/** A request through all services that it passed. */
+/** The trace of one request, with spans from all the services that it passed through. */
 export interface Trace {
   readonly id: string;
   readonly spans: readonly SpanView[];
 }
 
-/** A call or an event as one process saw it. */
+/** A call or an event, as one process recorded it. */
 export interface SpanView extends Omit<Span, "trace" | "peer" | "attempts" | "payload"> {
-  /** Whether the call failed because of its caller. */
+  /** Whether the call failed through the caller's fault. */
   readonly isMistake?: true;
-  /** Whether its input and output were recorded. */
+  /** Whether the call's input and output were recorded. */
   readonly hasPayload?: true;
 }
 
-/** The input and output of a call, as JSON for people. A stream has several values. */
+/** The input and output of a call, as readable JSON. A stream has several values. */
 export type PayloadView = Readonly<
   Record<"input" | "output", { readonly values: readonly string[]; readonly isCut: boolean }>
 >;
@@ -153,9 +169,12 @@ export interface Line {
   readonly level: string;
   readonly message: string;
   readonly service: string;
-  /** Short id of the node. */
+  /** The abbreviated ID of the node that wrote the line. */
   readonly node: string;
-  /** Its other fields, each on a line as `key=value`. Those of an object are named by their path: `error.cause.code`. */
+  /**
+   * The remaining fields, one `key=value` per line. A field of a nested object is named by its path, such as
+   * `error.cause.code`.
+   */
   readonly fields: string;
   readonly trace?: string;
 }
@@ -163,18 +182,18 @@ export interface Line {
 /** A JSON Schema. */
 export type Schema = Readonly<Record<string, unknown>>;
 
-/** A method for the page of its service. */
+/** The details of a method, as its service's page shows them. */
 export interface MethodDetails {
   readonly endpoint: string;
   readonly member: string;
   /** Which side streams: `server`, `client`, `bidi` or `unary`. */
   readonly kind: string;
   readonly description: string;
-  /** Whether it changes nothing. */
+  /** Whether the method is read-only. */
   readonly reads: boolean;
-  /** JSON Schema of its input; `null`: nothing is known of it. */
+  /** The JSON Schema of the method's input, or `null` if it is unknown. */
   readonly input: Schema | null;
-  /** Its input and output as types. */
+  /** The method's input (`takes`) and output (`returns`), written as TypeScript types. */
   readonly takes: string;
   readonly returns: string;
 }
@@ -184,7 +203,7 @@ export interface VersionDetails {
   readonly version: string;
   readonly methods: readonly MethodDetails[];
   readonly subscriptions: readonly SubscriptionDetails[];
-  /** Names of the resources that it uses, such as databases. */
+  /** The names of the resources that this version uses, such as databases. */
   readonly uses: readonly string[];
 }
 
@@ -192,7 +211,7 @@ export interface VersionDetails {
 export interface SubscriptionDetails {
   readonly topic: string;
   readonly queue: string;
-  /** An event as a type. */
+  /** The schema of the topic's events, written as a TypeScript type. */
   readonly type: string;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Looks at all services once a second, while somebody looks at the pages.
+ * Polls all services once a second while a dashboard page is open.
  *
  * @module
  */
@@ -31,23 +31,29 @@ import { Traces } from "./traces.ts";
 import { sumOf, Traffic } from "./traffic.ts";
 import { nodesOf, servicesOf } from "./views.ts";
 
-/** Time between two looks, in ms. */
-const INTERVAL = 1_000;
+/** The time between two polls, in ms. */
+const POLL_INTERVAL = 1_000;
 /** How long a node has to respond, in ms. */
-const PATIENCE = 900;
-/** Looks between two readings of the dead letters: if their number has changed, and always. */
-const LETTERS = { every: 5, always: 30 } as const;
-/** The waiting events are counted every so many ms at most, and for at most this share of the time. */
-const BACKLOG = { every: 5_000, share: 0.05 } as const;
+const NODE_TIMEOUT = 900;
+/**
+ * How often the dead letters are read, in polls: after `every` polls if their number has changed, and after `always`
+ * polls in any case.
+ */
+const DEAD_LETTER_READ_POLLS = { every: 5, always: 30 } as const;
+/**
+ * Limits on counting the waiting events. They are counted at most once in `every` ms, and for at most the fraction
+ * `share` of the time.
+ */
+const BACKLOG_READ_LIMITS = { every: 5_000, share: 0.05 } as const;
 const NO_BACKLOG = { queues: [], scheduled: [], outboxes: [] } as const;
-/** Log lines that are kept. */
-const LINES = 500;
-/** How long it goes on when the last page is closed, in ms: somebody may load it again. */
-const GRACE = 3_000;
+/** The most log lines that are retained. */
+const MAX_LOG_LINES = 500;
+/** How long polling continues after the last page is closed, in ms, because the user may only be reloading the page. */
+const IDLE_STOP_DELAY = 3_000;
 
 /**
- * Looks at all services, and tells everyone who listens. It asks each node once a second however many listen, and none if
- * nobody does.
+ * Polls all services, and sends updates to its listeners. Each node is polled once a second, however many listeners
+ * there are. Without listeners, no node is polled.
  *
  * @example
  * ```ts
@@ -56,7 +62,7 @@ const GRACE = 3_000;
  * ```
  */
 export class Monitor implements AsyncDisposable {
-  /** What the services take and return. */
+  /** The input and output types of the services. */
   readonly descriptions: Descriptions;
   /** The inputs and outputs of the latest calls. */
   readonly payloads: KeptPayloads = new KeptPayloads();
@@ -64,38 +70,44 @@ export class Monitor implements AsyncDisposable {
   readonly requests: KeptRequests;
   readonly #line: LineWithTimeout;
   readonly #listeners = new Set<(update: string) => void>();
-  /** The parts that pages have. */
-  #sent = new Map<string, { readonly part: unknown; readonly text: string }>();
+  /** The latest value of each field of {@link Update} that was sent to the pages, and its JSON text. */
+  #sentFields = new Map<string, { readonly part: unknown; readonly text: string }>();
   #history: Readonly<Record<string, Point>>[] = [];
-  /** When it last looked, in ms on the steady clock; 0: not yet. */
-  #looked = 0;
-  /** Log lines that were not sent yet, and those that were. */
-  #lines: Line[] = [];
-  #log: readonly Line[] = [];
-  #letters: { readonly size: number; readonly views: Update["letters"] } = { size: 0, views: [] };
-  /** The events that wait, and when to count them again. */
+  /** When the last poll ended, in ms on the monotonic clock. 0 before the first poll. */
+  #lastPolledAt = 0;
+  /** The log lines that have not been sent to the pages yet. `#sentLines` holds those that have been sent. */
+  #unsentLines: Line[] = [];
+  #sentLines: readonly Line[] = [];
+  #deadLetters: { readonly size: number; readonly views: Update["letters"] } = { size: 0, views: [] };
+  /** The counts of waiting events, and the time (`stale`) at which to count them again. */
   #backlog: { readonly view: Required<Update>["backlog"]; readonly stale: number } = {
     view: NO_BACKLOG,
     stale: 0,
   };
-  /** The latest readings of both, also while they run or if they have failed. */
-  #read: { letters: Promise<LetterList>; backlog: Promise<Backlog> } = {
+  /** The latest reads of the dead letters and of the backlog. A read may still be in progress, or may have failed. */
+  #latestReads: { letters: Promise<LetterList>; backlog: Promise<Backlog> } = {
     letters: Promise.resolve({ latest: [], topics: [] }),
     backlog: Promise.resolve({ ...NO_BACKLOG, unread: [] }),
   };
   #findings: LiveFindings;
-  /** Nodes that do not show their backlog. They would log each request. */
-  readonly #denying = new Set<string>();
+  /**
+   * The IDs of the nodes that refused to show their backlog. They are not queried again, because they would log each
+   * refused request.
+   */
+  readonly #nodesDenyingBacklog = new Set<string>();
   #records: readonly ServiceRecord[] = [];
   #services: readonly ServiceView[] = [];
   #series = new Series();
   #traffic = new Traffic();
   #traces = new Traces();
-  #stop: AbortController | undefined;
-  #leaving: Timer | undefined;
+  #stopController: AbortController | undefined;
+  #idleStopTimer: Timer | undefined;
   #running: Promise<void> = Promise.resolve();
 
-  /** @param requests Gets the requests that nodes have recorded. A gateway is no node, and adds its own. */
+  /**
+   * @param requests Receives the HTTP requests that nodes have recorded. A gateway is not a node, so it adds its
+   *   requests to this store itself.
+   */
   constructor(line: CommandLine, requests: KeptRequests = new KeptRequests()) {
     this.requests = requests;
     this.#line = line as LineWithTimeout;
@@ -104,49 +116,49 @@ export class Monitor implements AsyncDisposable {
   }
 
   /**
-   * Calls back with an {@link Update} as JSON, now and each second.
+   * Calls `listener` with an {@link Update} as JSON, at once and then every second.
    *
-   * @returns Ends it when it is disposed.
+   * @returns An object that removes the listener when it is disposed.
    */
   listen(listener: (update: string) => void): Disposable {
-    this.#leaving?.cancel();
-    if (this.#stop === undefined) this.#start();
-    else if (this.#looked > 0) listener(this.#everything());
+    this.#idleStopTimer?.cancel();
+    if (this.#stopController === undefined) this.#startPolling();
+    else if (this.#lastPolledAt > 0) listener(this.#fullUpdate());
     this.#listeners.add(listener);
     return {
       [Symbol.dispose]: () => {
         this.#listeners.delete(listener);
         if (this.#listeners.size > 0) return;
-        this.#leaving?.cancel();
-        this.#leaving = this.#line.system.clock.after(GRACE, () => this.#end());
+        this.#idleStopTimer?.cancel();
+        this.#idleStopTimer = this.#line.system.clock.after(IDLE_STOP_DELAY, () => this.#stopPolling());
       },
     };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#leaving?.cancel();
+    this.#idleStopTimer?.cancel();
     this.#listeners.clear();
-    this.#end();
+    this.#stopPolling();
     await this.#running;
   }
 
-  #start(): void {
-    this.#stop = new AbortController();
-    const { signal } = this.#stop;
-    this.#running = this.#running.then(() => this.#run(signal)).catch((error) => {
+  #startPolling(): void {
+    this.#stopController = new AbortController();
+    const { signal } = this.#stopController;
+    this.#running = this.#running.then(() => this.#pollUntilStopped(signal)).catch((error) => {
       const { detail } = redactedError(error);
       this.#send({ time: this.#line.system.clock.wall(), registry: { name: "", away: 0, error: detail } });
     });
   }
 
-  #end(): void {
-    this.#stop?.abort();
-    this.#stop = undefined;
+  #stopPolling(): void {
+    this.#stopController?.abort();
+    this.#stopController = undefined;
   }
 
-  async #run(signal: AbortSignal): Promise<void> {
+  async #pollUntilStopped(signal: AbortSignal): Promise<void> {
     const { clock } = this.#line.system;
-    this.#forget();
+    this.#reset();
     const registry = await this.#line.registry();
     await using cache = createCachedRegistry({ registry, system: this.#line.system });
     const recordings = new Recordings(this.#line, {
@@ -159,13 +171,13 @@ export class Monitor implements AsyncDisposable {
         },
         request: (request) => this.requests.add(request),
         payload: (span, payload) => this.payloads.add(span, payload),
-        line: (line) => void this.#lines.push(line),
+        line: (line) => void this.#unsentLines.push(line),
       },
     });
     for (let round = 0; !signal.aborted; round++) {
       const started = clock.now();
       try {
-        await this.#look(cache, { signal, round, recordings });
+        await this.#poll(cache, { signal, round, recordings });
       } catch (error) {
         if (signal.aborted) return;
         const failure = redactedError(error);
@@ -175,26 +187,29 @@ export class Monitor implements AsyncDisposable {
           findings: [registryFailure(registry, failure)],
         });
       }
-      const left = INTERVAL - (clock.now() - started);
-      await sleep(clock, Math.max(INTERVAL / 4, left), { signal }).catch(() => {});
+      const remainingTime = POLL_INTERVAL - (clock.now() - started);
+      await sleep(clock, Math.max(POLL_INTERVAL / 4, remainingTime), { signal }).catch(() => {});
     }
   }
 
-  /** Begins anew: nobody has looked for a while, and the next difference would be of all that time. */
-  #forget(): void {
-    this.#looked = 0;
-    this.#denying.clear();
-    this.#sent = new Map();
+  /**
+   * Discards all collected data before polling restarts. Otherwise the first difference between counters would cover
+   * the whole time without polling.
+   */
+  #reset(): void {
+    this.#lastPolledAt = 0;
+    this.#nodesDenyingBacklog.clear();
+    this.#sentFields = new Map();
     this.#history = [];
-    this.#lines = [];
-    this.#log = [];
+    this.#unsentLines = [];
+    this.#sentLines = [];
     this.#findings = new LiveFindings(this.#line.system.clock);
     this.#series = new Series();
     this.#traffic = new Traffic();
     this.#traces = new Traces();
   }
 
-  async #look(
+  async #poll(
     registry: CachedRegistry,
     { signal, round, recordings }: {
       readonly signal: AbortSignal;
@@ -207,191 +222,217 @@ export class Monitor implements AsyncDisposable {
     names.delete(BROKER_SERVICE);
     const records = (await Promise.all([...names].sort().map((name) => registry.getService(name)))).flat()
       .filter((record) => !isDatabase(record));
-    const places = records.flatMap((record) => record.nodes.map((node): Place => ({ record, node })));
-    const asked = sample(places);
+    const registeredNodes = records.flatMap((record) =>
+      record.nodes.map((node): Place => ({ record, node }))
+    );
+    const polledNodes = sample(registeredNodes);
     const mesh = await this.#line.mesh();
-    const looks = await Promise.all(asked.map((place) => this.#ask(mesh, place, signal)));
+    const responses = await Promise.all(
+      polledNodes.map((target) => this.#fetchNodeStats(mesh, target, signal)),
+    );
     if (signal.aborted) return;
-    this.#count(looks, places);
+    this.#recordCounters(responses, registeredNodes);
     this.descriptions.look(records);
-    if (!isSame(records, this.#records)) {
+    if (!areSameRecords(records, this.#records)) {
       this.#records = records;
       this.#services = servicesOf(records);
     }
-    const nodes = nodesOf(places, looks, this.#findings.earlier);
-    const ids = new Map(nodes.map(({ short }, at) => [places[at]!.node, short]));
-    recordings.look(looks.filter(({ value }) => value !== undefined), ids);
+    const nodes = nodesOf(registeredNodes, responses, this.#findings.earlier);
+    const ids = new Map(nodes.map(({ short }, at) => [registeredNodes[at]!.node, short]));
+    recordings.look(responses.filter(({ value }) => value !== undefined), ids);
     const topics = this.#traffic.topics(records, this.descriptions);
-    if (round % LETTERS.every === 0) {
-      // A broker on a server may not know that the number of dead letters has changed.
-      const always = round % LETTERS.always === 0 || topics.some(({ errors }) => errors > 0);
-      // A slow node must not delay the update.
-      void this.#readLetters(asked, { always, signal });
+    if (round % DEAD_LETTER_READ_POLLS.every === 0) {
+      // Read even if the count is unchanged, because the client of an external broker may not know that the number of
+      // dead letters has changed.
+      const isForced = round % DEAD_LETTER_READ_POLLS.always === 0 || topics.some(({ errors }) => errors > 0);
+      // Do not await the read, because a slow node must not delay the update.
+      void this.#readDeadLetters(polledNodes, { always: isForced, signal });
     }
-    if (this.#backlog.stale <= clock.now()) void this.#readBacklog(asked, signal);
-    const answers = looks.filter(({ record }) => hasProtocol(record));
+    if (this.#backlog.stale <= clock.now()) void this.#readBacklog(polledNodes, signal);
+    const muonResponses = responses.filter(({ record }) => hasProtocol(record));
     const findings = this.#findings.look({
       line: this.#line,
       registry,
       registered: records.filter(hasProtocol),
-      records: answers.filter((answer) => isAlive(answer) && !this.#denying.has(answer.node.id))
+      records: muonResponses.filter((response) =>
+        isAlive(response) && !this.#nodesDenyingBacklog.has(response.node.id)
+      )
         .map(({ record, node }) => ({ ...record, nodes: [node] })),
-      answers,
+      answers: muonResponses,
       ids,
       signal,
-    }, this.#read);
+    }, this.#latestReads);
     const points = this.#series.take();
     this.#history = [...this.#history, points].slice(-KEPT);
     this.#send({
       time: clock.wall(),
-      registry: { name: registry.name, away: Math.round(registry.away / INTERVAL) * INTERVAL },
+      registry: { name: registry.name, away: Math.round(registry.away / POLL_INTERVAL) * POLL_INTERVAL },
       services: this.#services,
       nodes,
-      sample: asked.length < places.length ? { asked: asked.length, of: places.length } : null,
+      sample: polledNodes.length < registeredNodes.length
+        ? { asked: polledNodes.length, of: registeredNodes.length }
+        : null,
       points,
       edges: this.#traffic.edges(topics),
       topics,
-      letters: this.#letters.views,
+      letters: this.#deadLetters.views,
       backlog: this.#backlog.view,
       findings,
       traces: this.#traces.take(),
-      lines: this.#lines.splice(0).sort((a, b) => a.time < b.time ? -1 : 1),
+      lines: this.#unsentLines.splice(0).sort((a, b) => a.time < b.time ? -1 : 1),
     });
   }
 
-  /** Reads the dead letters again soon, even if their number stays the same. */
+  /** Makes the monitor read the dead letters again soon, even if their number stays the same. */
   lettersChanged(): void {
-    this.#letters = { ...this.#letters, size: NaN };
+    this.#deadLetters = { ...this.#deadLetters, size: NaN };
   }
 
-  /** Reads the dead letters, if their number has changed. A broker that fails does not keep services from being shown. */
-  async #readLetters(
-    places: readonly Place[],
-    { always, signal }: { readonly always: boolean; readonly signal: AbortSignal },
+  /**
+   * Reads the dead letters, if their number may have changed. Errors are caught, so that the services are still shown
+   * if the broker fails.
+   */
+  async #readDeadLetters(
+    polledNodes: readonly Place[],
+    { always: isForced, signal }: { readonly always: boolean; readonly signal: AbortSignal },
   ): Promise<void> {
     try {
       const broker = await this.#line.broker();
       const { size = 0 } = broker.deadLetters ?? {};
-      if (brokersIn(broker).every(({ can }) => can.durable) && !always && size === this.#letters.size) return;
-      const records = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
-      const reading = readDeadLetters(this.#line, { records, signal, timeout: PATIENCE, most: 100 });
-      this.#read.letters = reading;
+      if (brokersIn(broker).every(({ can }) => can.durable) && !isForced && size === this.#deadLetters.size) {
+        return;
+      }
+      const records = polledNodes.map(({ record, node }) => ({ ...record, nodes: [node] }));
+      const reading = readDeadLetters(this.#line, { records, signal, timeout: NODE_TIMEOUT, most: 100 });
+      this.#latestReads.letters = reading;
       const { latest, unread, unreadBrokers } = await reading;
       const isUnknown = latest.length === 0 && unread.length + unreadBrokers.length > 0;
-      // A broker that comes back may have letters, although the number is the same.
-      this.#letters = {
+      // If a broker could not be read, store `NaN` to force another read. Once it is reachable, it may have dead
+      // letters although the count is unchanged.
+      this.#deadLetters = {
         size: unreadBrokers.length > 0 ? NaN : size,
         views: isUnknown ? null : latest.toReversed(),
       };
     } catch {
-      this.#letters = { size: 0, views: null };
+      this.#deadLetters = { size: 0, views: null };
     }
   }
 
-  async #readBacklog(places: readonly Place[], signal: AbortSignal): Promise<void> {
+  async #readBacklog(polledNodes: readonly Place[], signal: AbortSignal): Promise<void> {
     const { clock } = this.#line.system;
-    const began = clock.now();
+    const startedAt = clock.now();
     this.#backlog = { ...this.#backlog, stale: Infinity };
-    const records = places.filter(({ node }) => !this.#denying.has(node.id)).map(({ record, node }) => ({
+    const records = polledNodes.filter(({ node }) => !this.#nodesDenyingBacklog.has(node.id)).map((
+      { record, node },
+    ) => ({
       ...record,
       nodes: [node],
     }));
-    this.#read.backlog = readBacklog(this.#line, { records, signal });
-    const view = await this.#read.backlog.then(
+    this.#latestReads.backlog = readBacklog(this.#line, { records, signal });
+    const view = await this.#latestReads.backlog.then(
       ({ unread, unreadBrokers: _, stranded: _stranded, ...view }) => {
         for (const { node, error } of unread) {
-          if (error.status === "permission_denied") this.#denying.add(node.id);
+          if (error.status === "permission_denied") this.#nodesDenyingBacklog.add(node.id);
         }
         return view;
       },
       () => null,
     );
-    const pause = view === null ? 0 : (clock.now() - began) / BACKLOG.share;
-    this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG.every, pause) };
+    const pause = view === null ? 0 : (clock.now() - startedAt) / BACKLOG_READ_LIMITS.share;
+    this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG_READ_LIMITS.every, pause) };
   }
 
-  async #ask(mesh: Mesh, place: Place, signal: AbortSignal): Promise<NodeAnswer<Counted>> {
-    const { record, node } = place;
+  async #fetchNodeStats(mesh: Mesh, target: Place, signal: AbortSignal): Promise<NodeAnswer<Counted>> {
+    const { record, node } = target;
     try {
-      const how = { ...callTo(node), timeout: PATIENCE, signal };
-      // A look waits for its slowest node, so a response may be as old as that.
+      const options = { ...callTo(node), timeout: NODE_TIMEOUT, signal };
+      // Report the timeout as the call's duration. A poll waits for its slowest node, so a response may be that old
+      // when it is used.
       return {
-        ...place,
-        value: readStats(await mesh.call(record.name, "Debug.Stats", undefined, how)),
-        ms: PATIENCE,
+        ...target,
+        value: readStats(await mesh.call(record.name, "Debug.Stats", undefined, options)),
+        ms: NODE_TIMEOUT,
       };
     } catch (error) {
-      return { ...place, error: redactedError(error), ms: PATIENCE };
+      return { ...target, error: redactedError(error), ms: NODE_TIMEOUT };
     }
   }
 
-  #count(looks: readonly NodeAnswer<Counted>[], places: readonly Place[]): void {
+  #recordCounters(responses: readonly NodeAnswer<Counted>[], registeredNodes: readonly Place[]): void {
     const now = this.#line.system.clock.now();
-    const seconds = Math.max(0.1, (now - this.#looked) / 1_000);
-    this.#looked = now;
-    const all = Map.groupBy(places, ({ record }) => record.name);
-    const asked = Map.groupBy(looks, ({ record }) => record.name);
+    const seconds = Math.max(0.1, (now - this.#lastPolledAt) / 1_000);
+    this.#lastPolledAt = now;
+    const nodesByService = Map.groupBy(registeredNodes, ({ record }) => record.name);
+    const responsesByService = Map.groupBy(responses, ({ record }) => record.name);
     const processes = new Set<string>();
-    for (const look of looks) {
-      const { record: { name }, node, value: counted } = look;
-      if (counted === undefined) continue;
-      const share = all.get(name)!.length / asked.get(name)!.length;
-      for (const [endpoint, counts] of counted.endpoints) {
+    for (const response of responses) {
+      const { record: { name }, node, value: stats } = response;
+      if (stats === undefined) continue;
+      const sampleScale = nodesByService.get(name)!.length / responsesByService.get(name)!.length;
+      for (const [endpoint, counts] of stats.endpoints) {
         const to = ["", name, `${name} ${endpoint}`];
-        this.#series.add(`${node.id} ${endpoint}`, counts, { to, seconds, buckets: counted.buckets, share });
+        this.#series.add(`${node.id} ${endpoint}`, counts, {
+          to,
+          seconds,
+          buckets: stats.buckets,
+          share: sampleScale,
+        });
       }
-      if (counted.site !== undefined) {
-        const how = { to: ["", name], seconds, buckets: [], share };
-        this.#series.add(`${node.id} site`, { ...counted.site, latency: [] }, how);
+      if (stats.site !== undefined) {
+        const options = { to: ["", name], seconds, buckets: [], share: sampleScale };
+        this.#series.add(`${node.id} site`, { ...stats.site, latency: [] }, options);
       }
-      const deliveries: Counts = { ...sumOf(counted.handled), latency: [] };
+      const deliveries: Counts = { ...sumOf(stats.handled), latency: [] };
       this.#series.add(`${node.id} events`, deliveries, {
         to: [" events", `${name} events`],
         seconds,
         buckets: [],
-        share,
+        share: sampleScale,
       });
-      // Services of one process share what it calls: count it once.
-      const process = processOf(look);
-      this.#traffic.add(look, counted, { time: now, share, shared: processes.has(process) });
+      // Count the outgoing calls of a process only once, because the services in one process share those counters.
+      const process = processOf(response);
+      this.#traffic.add(response, stats, { time: now, share: sampleScale, shared: processes.has(process) });
       processes.add(process);
     }
   }
 
-  /** Sends what is new. */
+  /** Sends the fields of an update that have changed to all listeners. */
   #send({ time, points = {}, traces = [], lines = [], ...parts }: Update): void {
-    const news: Record<string, string> = { time: String(time), points: JSON.stringify(points) };
-    if (traces.length > 0) news.traces = JSON.stringify(traces);
-    if (lines.length > 0) news.lines = JSON.stringify(lines.slice(-LINES));
-    this.#log = [...this.#log, ...lines].slice(-LINES);
+    const changedFields: Record<string, string> = { time: String(time), points: JSON.stringify(points) };
+    if (traces.length > 0) changedFields.traces = JSON.stringify(traces);
+    if (lines.length > 0) changedFields.lines = JSON.stringify(lines.slice(-MAX_LOG_LINES));
+    this.#sentLines = [...this.#sentLines, ...lines].slice(-MAX_LOG_LINES);
     for (const [name, part] of Object.entries(parts)) {
-      const before = this.#sent.get(name);
-      if (before?.part === part) continue;
+      const previous = this.#sentFields.get(name);
+      if (previous?.part === part) continue;
       const text = JSON.stringify(part);
-      this.#sent.set(name, { part, text });
-      if (before?.text !== text) news[name] = text;
+      this.#sentFields.set(name, { part, text });
+      if (previous?.text !== text) changedFields[name] = text;
     }
-    const update = joined(news);
+    const update = joinAsJsonObject(changedFields);
     for (const listener of this.#listeners) listener(update);
   }
 
-  /** Everything, for a page that has just been opened. */
-  #everything(): string {
-    return joined({
-      ...Object.fromEntries(Array.from(this.#sent, ([name, { text }]) => [name, text])),
+  /** Returns an update with all fields, as JSON, for a page that has just been opened. */
+  #fullUpdate(): string {
+    return joinAsJsonObject({
+      ...Object.fromEntries(Array.from(this.#sentFields, ([name, { text }]) => [name, text])),
       time: String(this.#line.system.clock.wall()),
       history: JSON.stringify(this.#history),
       traces: JSON.stringify(this.#traces.latest),
-      lines: JSON.stringify(this.#log),
+      lines: JSON.stringify(this.#sentLines),
     });
   }
 }
 
-/** Whether nothing was registered or has left: the cache keeps records that do not change. */
-function isSame(a: readonly ServiceRecord[], b: readonly ServiceRecord[]): boolean {
+/**
+ * Whether two lists hold the same record objects, which means that no node has registered or left. The registry cache
+ * reuses the objects of unchanged records.
+ */
+function areSameRecords(a: readonly ServiceRecord[], b: readonly ServiceRecord[]): boolean {
   return a.length === b.length && a.every((record, at) => record === b[at]);
 }
 
-function joined(parts: Readonly<Record<string, string>>): string {
+function joinAsJsonObject(parts: Readonly<Record<string, string>>): string {
   return `{${Object.entries(parts).map(([name, text]) => `"${name}":${text}`).join(",")}}`;
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps the inputs and outputs that nodes have recorded. They outlive a node's restart, so that a call can be sent again
- * after an edit. A page fetches only the payload that it shows.
+ * Stores the inputs and outputs of calls that nodes have recorded. They outlive a node's restart, so that a call can be
+ * sent again after the code is edited. A page fetches only the payload that it shows.
  *
  * @module
  */
@@ -11,44 +11,51 @@ import { readJson } from "../../runtime/util/json.ts";
 import type { PayloadView } from "./model.ts";
 import { fields } from "./stats.ts";
 
-/** How many payloads are kept. */
-const KEPT = 1_000;
-/** Most characters of an input or output. Any program can be a node, and send anything. */
-const LONGEST = 8_000;
-/** Columns of a value on the page. */
-const WIDTH = 64;
+/** The most payloads that are stored. */
+const MAX_PAYLOADS = 1_000;
+/**
+ * The most characters of an input or an output. The limit is needed because any program can register as a node and send
+ * anything.
+ */
+const MAX_PAYLOAD_LENGTH = 8_000;
+/** The line width, in columns, for the JSON values that the page shows. */
+const JSON_WIDTH = 64;
 
-/** The latest payloads, by the id of their span. */
+/** Stores the latest payloads by the ID of their span. */
 export class KeptPayloads {
-  readonly #kept = new Map<string, Readonly<Record<keyof PayloadView, RecordedValues>>>();
+  readonly #payloadsBySpan = new Map<string, Readonly<Record<keyof PayloadView, RecordedValues>>>();
 
-  /** Adds what a node has sent. */
+  /** Stores a payload that a node has sent. */
   add(span: string, payload: unknown): void {
     const { input, output } = fields(payload);
-    this.#kept.set(span, { input: bounded(input), output: bounded(output) });
-    if (this.#kept.size > KEPT) this.#kept.delete(this.#kept.keys().next().value!);
+    this.#payloadsBySpan.set(span, { input: limitLength(input), output: limitLength(output) });
+    if (this.#payloadsBySpan.size > MAX_PAYLOADS) {
+      this.#payloadsBySpan.delete(this.#payloadsBySpan.keys().next().value!);
+    }
   }
 
-  /** Returns a payload for people; `null` if it is no longer known. */
+  /** Returns a span's payload as readable JSON, or `null` if it is no longer stored. */
   of(span: string): PayloadView | null {
-    const payload = this.#kept.get(span);
-    return payload === undefined ? null : { input: shown(payload.input), output: shown(payload.output) };
+    const payload = this.#payloadsBySpan.get(span);
+    return payload === undefined
+      ? null
+      : { input: formatValues(payload.input), output: formatValues(payload.output) };
   }
 }
 
-function bounded(values: unknown): RecordedValues {
+function limitLength(values: unknown): RecordedValues {
   const { text, isCut } = fields(values);
-  return typeof text === "string" && text.length <= LONGEST
+  return typeof text === "string" && text.length <= MAX_PAYLOAD_LENGTH
     ? { text, isCut: isCut === true }
     : { text: "", isCut: true };
 }
 
-function shown({ text, isCut }: RecordedValues): PayloadView["input"] {
+function formatValues({ text, isCut }: RecordedValues): PayloadView["input"] {
   const values = text.split("\n").filter((line) => line !== "").map((line) => {
     try {
-      return jsonText(readJson(line), WIDTH);
+      return jsonText(readJson(line), JSON_WIDTH);
     } catch {
-      return `${line}…`; // The line was cut.
+      return `${line}…`; // The line was truncated, so it is not valid JSON.
     }
   });
   return { values, isCut };

@@ -1,5 +1,5 @@
 /**
- * Turns counters, which only grow, into what happened each second.
+ * Converts the nodes' cumulative counters into rates per second.
  *
  * @module
  */
@@ -8,83 +8,93 @@ import { quantile } from "../cli/view/duration.ts";
 import type { Point } from "./model.ts";
 import type { Counts } from "./stats.ts";
 
-/** Points that are kept: two minutes. */
+/** The number of data points that are retained: one a second for two minutes. */
 export const KEPT = 120;
-/** Looks over which latencies and rates are taken: in one second, the slowest 1 % of a few calls is a single call. */
-const WINDOW = 10;
+/**
+ * The number of polls over which latencies and rates are computed. One second is too short: with few calls, the slowest
+ * 1 % would be a single call.
+ */
+const WINDOW_POLLS = 10;
 
-/** The difference of a counter to the last look. A process that started again counts from 0. */
-function grown(now: number, before: number): number {
+/**
+ * Returns how much a counter has grown since the last poll. A lower value means that the process has restarted and
+ * counts from 0.
+ */
+function counterIncrease(now: number, before: number): number {
   return now >= before ? now - before : now;
 }
 
-/** Adds up what several nodes counted, by a key such as `shop.orders Orders.Place`. */
+/** Sums the counters of several nodes into one data point per poll, for each key such as `shop.orders Orders.Place`. */
 export class Series {
-  readonly #before = new Map<string, Counts>();
+  readonly #previousCounts = new Map<string, Counts>();
   readonly #latencies = new Map<string, (readonly number[])[]>();
-  #now = new Map<string, { rate: number; errors: number; latency: number[] }>();
-  #seen = new Set<string>();
+  #currentSums = new Map<string, { rate: number; errors: number; latency: number[] }>();
+  #seenCounters = new Set<string>();
   #buckets: readonly number[] = [];
 
   /**
    * Adds the counts of one node.
    *
-   * @param from The counter: node and endpoint.
-   * @param how `to`: the keys that it is added to. `seconds` since the last look. `share`: how many nodes it stands for.
+   * @param counterId Identifies the counter by its node and endpoint.
+   * @param options `to` has the keys that the counts are added to. `seconds` is the time since the last poll. `share`
+   *   is the number of nodes that this node represents, if only a sample is polled.
    */
-  add(from: string, counts: Counts, how: {
+  add(counterId: string, counts: Counts, options: {
     readonly to: readonly string[];
     readonly seconds: number;
     readonly buckets: readonly number[];
     readonly share: number;
   }): void {
-    const before = this.#before.get(from);
-    this.#before.set(from, counts);
-    this.#seen.add(from);
-    if (how.buckets.length > 0) this.#buckets = how.buckets;
+    const before = this.#previousCounts.get(counterId);
+    this.#previousCounts.set(counterId, counts);
+    this.#seenCounters.add(counterId);
+    if (options.buckets.length > 0) this.#buckets = options.buckets;
     if (before === undefined) return;
-    const factor = how.share / how.seconds;
-    const latency = counts.latency.map((count, at) => grown(count, before.latency[at] ?? 0));
-    for (const key of how.to) {
-      let sum = this.#now.get(key);
-      if (sum === undefined) this.#now.set(key, sum = { rate: 0, errors: 0, latency: [] });
-      sum.rate += grown(counts.requests, before.requests) * factor;
-      sum.errors += grown(counts.errors, before.errors) * factor;
+    const factor = options.share / options.seconds;
+    const latency = counts.latency.map((count, at) => counterIncrease(count, before.latency[at] ?? 0));
+    for (const key of options.to) {
+      let sum = this.#currentSums.get(key);
+      if (sum === undefined) this.#currentSums.set(key, sum = { rate: 0, errors: 0, latency: [] });
+      sum.rate += counterIncrease(counts.requests, before.requests) * factor;
+      sum.errors += counterIncrease(counts.errors, before.errors) * factor;
       for (const [at, count] of latency.entries()) sum.latency[at] = (sum.latency[at] ?? 0) + count;
     }
   }
 
-  /** Ends a look. Returns a point for each key with calls. */
+  /** Ends the current poll, and returns a data point for each key that had calls. */
   take(): Record<string, Point> {
     const points: Record<string, Point> = {};
-    for (const key of new Set([...this.#now.keys(), ...this.#latencies.keys()])) {
-      const { rate, errors, latency } = this.#now.get(key) ?? { rate: 0, errors: 0, latency: [] };
-      const recent = [...this.#latencies.get(key) ?? [], latency].slice(-WINDOW);
-      const all = latencySum(recent);
-      const time = (q: number) => rounded(quantile(all, this.#buckets, q) ?? null);
-      if (all.some((count) => count > 0)) this.#latencies.set(key, recent);
+    for (const key of new Set([...this.#currentSums.keys(), ...this.#latencies.keys()])) {
+      const { rate, errors, latency } = this.#currentSums.get(key) ?? { rate: 0, errors: 0, latency: [] };
+      const recent = [...this.#latencies.get(key) ?? [], latency].slice(-WINDOW_POLLS);
+      const histogram = sumHistograms(recent);
+      const latencyAt = (q: number) => rounded(quantile(histogram, this.#buckets, q) ?? null);
+      if (histogram.some((count) => count > 0)) this.#latencies.set(key, recent);
       else this.#latencies.delete(key);
       if (rate > 0 || this.#latencies.has(key)) {
-        points[key] = [rounded(rate), rounded(errors), time(0.5), time(0.99)];
+        points[key] = [rounded(rate), rounded(errors), latencyAt(0.5), latencyAt(0.99)];
       }
     }
-    this.#now = new Map();
-    for (const from of this.#before.keys()) if (!this.#seen.has(from)) this.#before.delete(from);
-    this.#seen = new Set();
+    this.#currentSums = new Map();
+    for (const counterId of this.#previousCounts.keys()) {
+      if (!this.#seenCounters.has(counterId)) this.#previousCounts.delete(counterId);
+    }
+    this.#seenCounters = new Set();
     return points;
   }
 }
 
-/** How many there are a second, and how many of them fail. */
+/** A rate of calls or events per second, and how many of them fail per second. */
 export interface Rate {
   readonly rate: number;
   readonly errors: number;
-  /** How many there were in the whole time that was looked at. */
+  /** The total number of calls or events in the time window that the rate covers. */
   readonly count: number;
 }
 
 /**
- * Adds up what several nodes counted, by names such as those of caller and callee, as rates over the last ten seconds.
+ * Sums the counters of several nodes into rates over the last ten seconds. The rates are grouped by names, such as
+ * those of the caller and the callee.
  *
  * @example
  * ```ts
@@ -94,18 +104,19 @@ export interface Rate {
  * ```
  */
 export class Rates<N extends string> {
-  readonly #looks = new Map<
+  readonly #readings = new Map<
     string,
     { readonly time: number; readonly requests: number; readonly errors: number }[]
   >();
-  #now = new Map<string, Readonly<Record<N, string>> & Rate>();
+  #currentSums = new Map<string, Readonly<Record<N, string>> & Rate>();
   #time = -Infinity;
 
   /**
-   * Adds a look at a counter.
+   * Adds one reading of a counter.
    *
-   * @param how `node` that has the counter. `time` of the look, in ms: a later one begins a new sum. `before`: when the node was
-   * looked at before; a counter that is new since then began at 0. `share`: how many nodes it stands for.
+   * @param options `node` is the node that has the counter. `time` is the time of the poll, in ms; a new time starts
+   *   new sums. `before` is the time of the node's previous poll; a counter that has appeared since then started at 0.
+   *   `share` is the number of nodes that this node represents.
    */
   add(
     names: Readonly<Record<N, string>>,
@@ -117,19 +128,19 @@ export class Rates<N extends string> {
       readonly share: number;
     },
   ): void {
-    if (time !== this.#time) this.#begin(time);
+    if (time !== this.#time) this.#beginPoll(time);
     const key = Object.values(names).join(" ");
     const counter = `${node} ${key}`;
-    let looks = this.#looks.get(counter) ??
+    let readings = this.#readings.get(counter) ??
       (before === undefined ? [] : [{ time: before, requests: 0, errors: 0 }]);
-    // The process has started again.
-    if (looks.length > 0 && looks.at(-1)!.requests > requests) looks = [];
-    looks = [...looks, { time, requests, errors }].slice(-WINDOW - 1);
-    this.#looks.set(counter, looks);
-    const [first] = looks;
+    // A counter that went down means that the process has restarted, so discard the earlier readings.
+    if (readings.length > 0 && readings.at(-1)!.requests > requests) readings = [];
+    readings = [...readings, { time, requests, errors }].slice(-WINDOW_POLLS - 1);
+    this.#readings.set(counter, readings);
+    const [first] = readings;
     const factor = time > first!.time ? share * 1_000 / (time - first!.time) : 0;
-    const { rate, errors: failing, count } = this.#now.get(key) ?? { rate: 0, errors: 0, count: 0 };
-    this.#now.set(key, {
+    const { rate, errors: failing, count } = this.#currentSums.get(key) ?? { rate: 0, errors: 0, count: 0 };
+    this.#currentSums.set(key, {
       ...names,
       rate: rate + (requests - first!.requests) * factor,
       errors: failing + (errors - first!.errors) * factor,
@@ -137,25 +148,29 @@ export class Rates<N extends string> {
     });
   }
 
-  /** The sums of the last look. */
+  /** The summed rates of the latest poll. */
   get all(): readonly (Readonly<Record<N, string>> & Rate)[] {
-    return [...this.#now.values()];
+    return [...this.#currentSums.values()];
   }
 
-  #begin(time: number): void {
-    for (const [key, looks] of this.#looks) if (looks.at(-1)!.time < this.#time) this.#looks.delete(key);
+  #beginPoll(time: number): void {
+    for (const [key, readings] of this.#readings) {
+      if (readings.at(-1)!.time < this.#time) this.#readings.delete(key);
+    }
     this.#time = time;
-    this.#now = new Map();
+    this.#currentSums = new Map();
   }
 }
 
-function latencySum(all: readonly (readonly number[])[]): readonly number[] {
+function sumHistograms(histograms: readonly (readonly number[])[]): readonly number[] {
   const sum: number[] = [];
-  for (const counts of all) for (const [at, count] of counts.entries()) sum[at] = (sum[at] ?? 0) + count;
+  for (const counts of histograms) {
+    for (const [at, count] of counts.entries()) sum[at] = (sum[at] ?? 0) + count;
+  }
   return sum;
 }
 
-/** A number with three digits: pages show no more. */
+/** Rounds a number to three significant digits, because the pages show no more. */
 export function rounded<T extends number | null>(value: T): T {
   return value === null ? value : Number(value.toPrecision(3)) as T;
 }

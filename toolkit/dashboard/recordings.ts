@@ -1,5 +1,5 @@
 /**
- * Follows what the nodes record: their calls, events and log lines.
+ * Streams the calls, events and log lines that the nodes record.
  *
  * @module
  */
@@ -13,14 +13,14 @@ import { fieldsText } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
 import { type Place, processOf } from "./targets.ts";
 
-/** How often a node sends what is new, in ms: pages are updated once a second. */
-const INTERVAL = 900;
-/** How many earlier calls, events and log lines to read of each node. */
-const LATEST = 500;
-/** Fields of a log line that have their own place. */
-const PLACED = new Set(["time", "level", "message", "service", "trace"]);
+/** How often a node sends its new records, in ms. It is just under the second between two updates of the pages. */
+const SEND_INTERVAL = 900;
+/** How many earlier calls, events and log lines are read from each node when its stream opens. */
+const INITIAL_RECORD_COUNT = 500;
+/** The fields of a log line that have their own property in {@link Line}, and so are not listed among its other fields. */
+const STANDARD_LOG_FIELDS = new Set(["time", "level", "message", "service", "trace"]);
 
-/** Who gets what was recorded. */
+/** The callbacks that receive what the nodes have recorded. */
 export interface Recorded {
   /** Called for each call or event, with the id of its trace. */
   span(trace: string, span: SpanView): void;
@@ -32,42 +32,45 @@ export interface Recorded {
   line(line: Line): void;
 }
 
-/** Opens a stream to each process, and keeps it open. */
+/** Keeps a stream of recordings open to each process. */
 export class Recordings {
   readonly #line: Pick<CommandLine, "mesh" | "system">;
-  readonly #to: Recorded;
+  readonly #receiver: Recorded;
   readonly #signal: AbortSignal;
-  readonly #open = new Map<string, AbortController>();
-  /** Processes that record nothing, or not for this one. */
-  readonly #silent = new Set<string>();
+  readonly #openStreams = new Map<string, AbortController>();
+  /**
+   * The processes that responded to the stream request with an error: they record nothing, or deny access to the
+   * dashboard. They are not requested again.
+   */
+  readonly #refusingProcesses = new Set<string>();
 
-  /** @param how `signal` ends all streams. */
+  /** @param options `to` receives the recordings. Aborting `signal` ends all streams. */
   constructor(
     line: Pick<CommandLine, "mesh" | "system">,
-    how: { readonly to: Recorded; readonly signal: AbortSignal },
+    options: { readonly to: Recorded; readonly signal: AbortSignal },
   ) {
     this.#line = line;
-    this.#to = how.to;
-    this.#signal = how.signal;
+    this.#receiver = options.to;
+    this.#signal = options.signal;
   }
 
-  /** Follows these nodes, and no others. */
-  look(places: readonly Place[], names: ReadonlyMap<Place["node"], string>): void {
-    const processes = new Map(places.map((place) => [processOf(place), place]));
-    for (const [process, stop] of this.#open) if (!processes.has(process)) stop.abort();
-    for (const [process, place] of processes) {
-      if (this.#open.has(process) || this.#silent.has(process)) continue;
+  /** Opens streams to the processes of these nodes, and closes the streams to all other processes. */
+  look(targets: readonly Place[], names: ReadonlyMap<Place["node"], string>): void {
+    const processes = new Map(targets.map((target) => [processOf(target), target]));
+    for (const [process, stop] of this.#openStreams) if (!processes.has(process)) stop.abort();
+    for (const [process, target] of processes) {
+      if (this.#openStreams.has(process) || this.#refusingProcesses.has(process)) continue;
       const stop = new AbortController();
-      this.#open.set(process, stop);
-      void this.#follow(place, {
-        name: names.get(place.node) ?? "",
+      this.#openStreams.set(process, stop);
+      void this.#follow(target, {
+        name: names.get(target.node) ?? "",
         signal: AbortSignal.any([stop.signal, this.#signal]),
       })
         .catch((thrown) => {
           const { answered } = MuonError.from(thrown);
-          if (answered) this.#silent.add(process);
+          if (answered) this.#refusingProcesses.add(process);
         })
-        .finally(() => this.#open.delete(process));
+        .finally(() => this.#openStreams.delete(process));
     }
   }
 
@@ -76,29 +79,35 @@ export class Recordings {
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<void> {
     const access = { caller: await this.#line.mesh(), system: this.#line.system };
-    const request = { latest: LATEST, follow: true, interval: INTERVAL, payloads: true };
+    const request = { latest: INITIAL_RECORD_COUNT, follow: true, interval: SEND_INTERVAL, payloads: true };
     for await (
       const { calls, spans, lines, requests = [] } of recordingOf(access, { record, node }, {
         request,
         signal,
       })
     ) {
-      for (const each of [...calls, ...spans]) if (!isOwn(each.endpoint)) this.#add(each);
-      for (const each of requests) this.#to.request(each);
-      for (const each of lines) if (!isOwn(each.method)) this.#to.line(lineOf(each, { record, name }));
+      for (const each of [...calls, ...spans]) if (!isDebugEndpoint(each.endpoint)) this.#add(each);
+      for (const each of requests) this.#receiver.request(each);
+      for (const each of lines) {
+        if (!isDebugEndpoint(each.method)) this.#receiver.line(lineOf(each, { record, name }));
+      }
     }
   }
 
   #add({ payload, ...span }: Span): void {
     const hasPayload = payload !== undefined && span.id !== undefined;
-    if (hasPayload) this.#to.payload(span.id!, payload);
+    if (hasPayload) this.#receiver.payload(span.id!, payload);
     const isMistake = (span.kind === "client" || span.kind === "server") && isCallersMistake(span.status);
-    this.#to.span(span.trace, { ...span, ...hasPayload && { hasPayload }, ...isMistake && { isMistake } });
+    this.#receiver.span(span.trace, {
+      ...span,
+      ...hasPayload && { hasPayload },
+      ...isMistake && { isMistake },
+    });
   }
 }
 
-/** Whether an endpoint is one that tools call, as this one does. */
-function isOwn(endpoint: unknown): boolean {
+/** Whether an endpoint is a `Debug.*` endpoint, which tools such as the dashboard call. */
+function isDebugEndpoint(endpoint: unknown): boolean {
   return typeof endpoint === "string" && endpoint.startsWith("Debug.");
 }
 
@@ -107,14 +116,14 @@ function lineOf(
   { record, name }: { readonly record: ServiceRecord; readonly name: string },
 ): Line {
   const text = (value: unknown) => typeof value === "string" ? value : JSON.stringify(value) ?? "";
-  const others = Object.entries(line).filter(([key]) => !PLACED.has(key));
+  const otherFields = Object.entries(line).filter(([key]) => !STANDARD_LOG_FIELDS.has(key));
   return {
     time: text(line.time),
     level: text(line.level),
     message: text(line.message),
     service: typeof line.service === "string" ? line.service : record.name,
     node: name,
-    fields: fieldsText(others),
+    fields: fieldsText(otherFields),
     ...(typeof line.trace === "string" ? { trace: line.trace } : {}),
   };
 }

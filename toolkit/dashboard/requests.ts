@@ -1,5 +1,5 @@
 /**
- * Keeps the latest HTTP requests of the site, which its gateway or its own process has recorded.
+ * Stores the latest HTTP requests to the site, as recorded by the gateway or by the site's own process.
  *
  * @module
  */
@@ -7,47 +7,65 @@
 import type { RecordedRequest, Span } from "../../runtime/model/span.ts";
 import { fields } from "./stats.ts";
 
-/** How many requests are kept. */
-const KEPT = 300;
-/** How many accounts are kept. Calls without a request have one, too. */
-const ACCOUNTS = 3_000;
-/** Most characters of a text. Any program can be a node, and send anything. */
-const LONGEST = 200;
+/** The most requests that are stored. */
+const MAX_REQUESTS = 300;
+/**
+ * The most accounts that are stored. There are more accounts than requests, because calls without an HTTP request also
+ * have an account.
+ */
+const MAX_ACCOUNTS = 3_000;
+/**
+ * The most characters of a text field. The limit is needed because any program can register as a node and send
+ * anything.
+ */
+const MAX_TEXT_LENGTH = 200;
 
-/** The latest requests, and the accounts that guards have found for their calls. */
+/** Stores the latest HTTP requests, and the accounts that guards identified for the calls of those requests. */
 export class KeptRequests {
-  /** The oldest first. */
+  /** The stored requests, oldest first. */
   #requests: RecordedRequest[] = [];
-  /** By trace and service, as a further call of a trace may have another account. A call's span may arrive before or after its request. */
+  /**
+   * The account of each call, by trace and service, because another call in the same trace may have a different
+   * account. Accounts are stored separately, because a call's span may arrive before or after its request.
+   */
   readonly #accounts = new Map<string, string>();
 
-  /** Adds what a process has sent. A node sends its requests again whenever a page begins to look. */
+  /**
+   * Stores a request that a process has sent, unless it is a duplicate. A node sends its requests again whenever the
+   * dashboard resumes polling.
+   */
   add(sent: unknown): void {
     const { id, start, ms, verb, path, status, service, member, account, trace } = fields(sent);
     const request: RecordedRequest = {
-      id: textOf(id) ?? "",
+      id: truncatedText(id) ?? "",
       start: Number(start) || 0,
       ms: Number(ms) || 0,
-      verb: textOf(verb) ?? "",
-      path: textOf(path) ?? "",
+      verb: truncatedText(verb) ?? "",
+      path: truncatedText(path) ?? "",
       status: Number(status) || 0,
-      service: textOf(service),
-      member: textOf(member),
-      account: textOf(account),
-      trace: textOf(trace),
+      service: truncatedText(service),
+      member: truncatedText(member),
+      account: truncatedText(account),
+      trace: truncatedText(trace),
     };
-    if (this.#requests.some((known) => known.id === request.id)) return;
-    this.#requests = [...this.#requests, request].sort((a, b) => a.start - b.start).slice(-KEPT);
+    if (this.#requests.some((stored) => stored.id === request.id)) return;
+    this.#requests = [...this.#requests, request].sort((a, b) => a.start - b.start).slice(-MAX_REQUESTS);
   }
 
-  /** Notes the account of a call. */
+  /** Records the account of a call. */
   addAccount({ trace, service, account }: Pick<Span, "trace" | "service" | "account">): void {
     if (typeof account !== "string") return;
-    this.#accounts.set(accountKey({ trace: textOf(trace), service: textOf(service) }), textOf(account)!);
-    if (this.#accounts.size > ACCOUNTS) this.#accounts.delete(this.#accounts.keys().next().value!);
+    this.#accounts.set(
+      accountKey({ trace: truncatedText(trace), service: truncatedText(service) }),
+      truncatedText(account)!,
+    );
+    if (this.#accounts.size > MAX_ACCOUNTS) this.#accounts.delete(this.#accounts.keys().next().value!);
   }
 
-  /** The requests, the latest first. A guard knows the user, where the gateway may only know a partner's key. */
+  /**
+   * The stored requests, latest first. The account from a guard takes precedence, because a guard knows the user, while
+   * the gateway may know only a partner's key.
+   */
   get latest(): readonly RecordedRequest[] {
     return this.#requests.toReversed().map((request) => ({
       ...request,
@@ -60,6 +78,6 @@ function accountKey({ trace, service }: Pick<RecordedRequest, "trace" | "service
   return `${trace} ${service}`;
 }
 
-function textOf(value: unknown): string | undefined {
-  return typeof value === "string" ? value.slice(0, LONGEST) : undefined;
+function truncatedText(value: unknown): string | undefined {
+  return typeof value === "string" ? value.slice(0, MAX_TEXT_LENGTH) : undefined;
 }

@@ -1,5 +1,5 @@
 /**
- * What `muon web` serves: the page, what it shows, and what it does.
+ * The HTTP handler of `muon web`. It serves the page's files, the data that the page shows, and the page's actions.
  *
  * @module
  */
@@ -29,12 +29,15 @@ import type { Monitor } from "./monitor.ts";
 import { pageFile } from "../../web/static/page_files.ts";
 import { fields } from "./stats.ts";
 
-/** Largest body of a request, in bytes. */
-const LARGEST = 4_194_304;
-/** Updates that wait for a slow page. It is cut off then, connects again, and gets everything anew. */
-const WAITING = 30;
+/** The largest request body, in bytes. */
+const MAX_BODY_SIZE = 4_194_304;
+/**
+ * The most updates that are queued for a slow page. Beyond that, its stream is closed; the page then reconnects and
+ * receives the full state.
+ */
+const MAX_QUEUED_UPDATES = 30;
 
-/** What the routes need. */
+/** The dependencies of the dashboard's routes. */
 export interface WebServerOptions {
   readonly line: CommandLine;
   readonly monitor: Monitor;
@@ -43,55 +46,61 @@ export interface WebServerOptions {
 type Route = (request: Request, url: URL) => Response | Promise<Response>;
 
 /**
- * Creates the handler of all requests. Everything but the page's files is below `/-/`, which is no name of a service.
+ * Creates the handler of all requests. All paths except the page's files are below `/-/`, because no service is named `-`.
  *
  * | path | does |
  * | --- | --- |
  * | `GET /-/live` | an event stream of {@link Update}s |
- * | `GET /-/service?name=` | what the service takes and returns |
+ * | `GET /-/service?name=` | the input and output types of the service |
  * | `GET /-/resources?name=` | the state of its resources, for each version |
  * | `GET /-/routes?name=` | the routes of its `service.app` |
  * | `GET /-/payload?span=` | the input and output of a recorded call |
  * | `GET /-/requests` | the latest HTTP requests of the site under `muon dev` |
- * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
+ * | `POST /-/call` | calls a method, and streams the events of the call, one JSON object per line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
- * | `GET /-/later?topic=&id=` | the next events for later |
- * | `POST /-/deliver` | delivers an event for later now: `{"topic","id"}` |
+ * | `GET /-/later?topic=&id=` | the next delayed events |
+ * | `POST /-/deliver` | delivers a delayed event now: `{"topic","id"}` |
  * | `GET /-/workflows` | the workflows, each with its summary |
  * | `POST /-/runs` | lists, shows or changes runs: `service`, and the input of `Debug.Workflows`. The action `values` decodes an export |
  * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
  */
 export function webServer({ line, monitor }: WebServerOptions): (request: Request) => Promise<Response> {
   const routes: Readonly<Record<string, Route>> = {
-    "GET /-/live": (request) => live(monitor, request.signal),
+    "GET /-/live": (request) => streamUpdates(monitor, request.signal),
     "GET /-/service": async (_, url) =>
-      json(await monitor.descriptions.of(url.searchParams.get("name") ?? "")),
+      jsonResponse(await monitor.descriptions.of(url.searchParams.get("name") ?? "")),
     "GET /-/resources": async ({ signal }, url) => {
       const records = await (await line.registry()).getService(url.searchParams.get("name") ?? "", {
         signal,
       });
-      return json(await Promise.all(records.map((record) => readUsage(line, record, signal))));
+      return jsonResponse(await Promise.all(records.map((record) => readUsage(line, record, signal))));
     },
     "GET /-/routes": async ({ signal }, url) =>
-      json(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
-    "GET /-/payload": (_, url) => json(monitor.payloads.of(url.searchParams.get("span") ?? "")),
-    "GET /-/requests": () => json(monitor.requests.latest),
+      jsonResponse(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
+    "GET /-/payload": (_, url) => jsonResponse(monitor.payloads.of(url.searchParams.get("span") ?? "")),
+    "GET /-/requests": () => jsonResponse(monitor.requests.latest),
     "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
     "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
     "POST /-/redrive": async (request) => {
       const { id } = fields(await bodyOf(request));
       const records = await recordsOf(await line.registry());
-      const { again, letters: [skipped] = [], notRemoved: [left] = [], unread, unreadBrokers, otherQueues } =
-        await redriveDeadLetters(line, {
-          records,
-          id: String(id),
-          signal: request.signal,
-        });
+      const {
+        again,
+        letters: [skipped] = [],
+        notRemoved: [unremovedLetter] = [],
+        unread,
+        unreadBrokers,
+        otherQueues,
+      } = await redriveDeadLetters(line, {
+        records,
+        id: String(id),
+        signal: request.signal,
+      });
       monitor.lettersChanged();
       const failed = unread[0] ?? unreadBrokers[0];
       if (failed !== undefined && (again === 0 || id === "all")) throw failed.error;
-      if (left !== undefined) throw new MuonError("failed_precondition", left.reason);
+      if (unremovedLetter !== undefined) throw new MuonError("failed_precondition", unremovedLetter.reason);
       if (skipped !== undefined) {
         throw new MuonError(
           "failed_precondition",
@@ -107,23 +116,25 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
         );
       }
       if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);
-      return json({ again });
+      return jsonResponse({ again });
     },
     "GET /-/later": async ({ signal }, url) => {
       const { topic, id } = Object.fromEntries(url.searchParams);
       const records = await recordsOf(await line.registry());
-      return json(await readLater(line, { topic, id }, { records, signal }));
+      return jsonResponse(await readLater(line, { topic, id }, { records, signal }));
     },
     "POST /-/deliver": async (request) => {
       const { topic, id } = fields(await bodyOf(request));
       const records = await recordsOf(await line.registry());
-      return json({ topic: await deliverEventNow(line, { topic, id }, { records, signal: request.signal }) });
+      return jsonResponse({
+        topic: await deliverEventNow(line, { topic, id }, { records, signal: request.signal }),
+      });
     },
     "GET /-/workflows": async ({ signal }) =>
-      json(await new WorkflowNodes(line, signal).overview(await recordsOf(await line.registry()))),
-    "POST /-/runs": async (request) => await askAboutRuns(line, await bodyOf(request), request.signal),
+      jsonResponse(await new WorkflowNodes(line, signal).overview(await recordsOf(await line.registry()))),
+    "POST /-/runs": async (request) => await forwardRunsRequest(line, await bodyOf(request), request.signal),
     "GET /-/registry": async (_, url) => await listRegistry(line, url.searchParams.get("service")),
-    "POST /-/rpc": async (request) => await rpc(line, await bodyOf(request), request.signal),
+    "POST /-/rpc": async (request) => await handleRpc(line, await bodyOf(request), request.signal),
   };
   return async (request) => {
     const url = new URL(request.url);
@@ -146,29 +157,30 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
   };
 }
 
-/** Sends an update each second, until the page is closed. */
-function live(monitor: Monitor, left: AbortSignal): Response {
+/** Returns an event stream that sends an update each second, until the page is closed. */
+function streamUpdates(monitor: Monitor, disconnectSignal: AbortSignal): Response {
   const encoder = new TextEncoder();
-  let listening: Disposable | undefined;
+  let subscription: Disposable | undefined;
   const end = () => {
-    listening?.[Symbol.dispose]();
-    listening = undefined;
+    subscription?.[Symbol.dispose]();
+    subscription = undefined;
   };
   const body = new ReadableStream<Uint8Array>({
     start(controller) {
-      listening = monitor.listen((update) => {
+      subscription = monitor.listen((update) => {
         try {
-          if ((controller.desiredSize ?? 0) > -WAITING) {
+          if ((controller.desiredSize ?? 0) > -MAX_QUEUED_UPDATES) {
             return controller.enqueue(encoder.encode(`data: ${update}\n\n`));
           }
           controller.close();
         } catch {
-          // The page has left, and its stream does not know yet.
+          // The page has disconnected, but the stream's `cancel` has not been called yet.
         }
         end();
       });
-      // Not every runtime cancels the body of a response whose client has left.
-      left.addEventListener("abort", end, { once: true });
+      // Also stop when the request is aborted, because not every runtime cancels the body of a response whose client
+      // has disconnected.
+      disconnectSignal.addEventListener("abort", end, { once: true });
     },
     cancel: end,
   });
@@ -178,18 +190,20 @@ function live(monitor: Monitor, left: AbortSignal): Response {
   });
 }
 
-/** Passes a request on to a node of the workflow, which checks its fields. */
-async function askAboutRuns(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
+/** Forwards a request about runs to a node that has the workflow. The node validates the request's fields. */
+async function forwardRunsRequest(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
   const { service, workflow, ...request } = fields(body);
   const nodes = new WorkflowNodes(line, signal);
-  const known = await nodes.named(
+  const foundWorkflow = await nodes.named(
     await findService(await line.registry(), String(service), signal),
     String(workflow),
   );
-  if (request.action !== "values") return json(await nodes.ask(known, request as unknown as OperatorRequest));
-  const values = valuesOf(await nodes.ask(known, { ...request, action: "export" }));
-  // As text, because a browser would round the large integers of JSON.
-  return json(
+  if (request.action !== "values") {
+    return jsonResponse(await nodes.ask(foundWorkflow, request as unknown as OperatorRequest));
+  }
+  const values = valuesOf(await nodes.ask(foundWorkflow, { ...request, action: "export" }));
+  // Send the values as text, because a browser would round large integers when it parses JSON.
+  return jsonResponse(
     values.map(({ value, ...rest }) => ({
       ...rest,
       text: value === undefined ? undefined : jsonText(value),
@@ -197,21 +211,24 @@ async function askAboutRuns(line: CommandLine, body: unknown, signal: AbortSigna
   );
 }
 
-/** Go Micro's `/registry`: the names of all services, or the records of one. */
+/** Serves Go Micro's `/registry`: the names of all services, or the records of one service. */
 async function listRegistry(line: CommandLine, service: string | null): Promise<Response> {
   const registry = await line.registry();
   if (service !== null) {
     const records = await registry.getService(service);
     if (records.length === 0) throw new MuonError("not_found", `No node of service "${service}" is known`);
-    return json({ services: records });
+    return jsonResponse({ services: records });
   }
   const names = new Set((await registry.listServices()).map(({ name }) => name));
   names.delete(BROKER_SERVICE);
-  return json({ services: [...names].sort().map((name) => ({ name })) });
+  return jsonResponse({ services: [...names].sort().map((name) => ({ name })) });
 }
 
-/** Go Micro's `/rpc`: `{"service","method","request","address"}`. The request may be JSON within a text. */
-async function rpc(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
+/**
+ * Serves Go Micro's `/rpc`, whose body is `{"service","method","request","address"}`. `request` may also be a string
+ * that contains JSON.
+ */
+async function handleRpc(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
   const { service, endpoint, method = endpoint, request, address } = fields(body);
   if (typeof service !== "string" || typeof method !== "string") {
     throw new MuonError("invalid_argument", "service and method must be texts", { id: "go.micro.rpc" });
@@ -221,11 +238,13 @@ async function rpc(line: CommandLine, body: unknown, signal: AbortSignal): Promi
   const node = typeof address === "string" && address !== ""
     ? toNode(findNode(await findService(mesh.registry, service, signal), address))
     : {};
-  return json(await mesh.call(service, method, input, { ...node, ...tokenFor(mesh, service), signal }));
+  return jsonResponse(
+    await mesh.call(service, method, input, { ...node, ...tokenFor(mesh, service), signal }),
+  );
 }
 
 async function bodyOf(request: Request): Promise<unknown> {
-  const text = looseText(await readBody(request, { limit: LARGEST, what: "input", id: "muon.web" }));
+  const text = looseText(await readBody(request, { limit: MAX_BODY_SIZE, what: "input", id: "muon.web" }));
   try {
     return readJson(text);
   } catch (error) {
@@ -233,7 +252,7 @@ async function bodyOf(request: Request): Promise<unknown> {
   }
 }
 
-function json(value: unknown): Response {
+function jsonResponse(value: unknown): Response {
   return new Response(jsonLine(value ?? null), {
     headers: { "content-type": "application/json", "cache-control": "no-store" },
   });

@@ -1,5 +1,5 @@
 /**
- * Reads what `Debug.Stats` returns. A program in another language may return anything.
+ * Parses the response of `Debug.Stats` defensively, because a program in another language may return anything.
  *
  * @module
  */
@@ -10,51 +10,57 @@ import type { SiteReport } from "../../runtime/model/site_stats.ts";
 import type { RecentStats } from "../../runtime/server/debug.ts";
 import { failingText } from "../inspect/failing_checks.ts";
 
-/** Most endpoints, and rows of traffic, that are read of one node. */
-const MOST = 500;
+/** The most endpoints, and the most rows of traffic, that are read from one node's response. */
+const MAX_ROWS = 500;
 
 /** Counts of one endpoint since the node started. */
 export interface Counts {
   readonly requests: number;
-  /** Without the mistakes of callers, which say nothing about the service. */
+  /**
+   * The number of failed calls. Calls that failed through the caller's fault are excluded, because they say nothing
+   * about the service's health.
+   */
   readonly errors: number;
-  /** Calls by how long they took; empty: the node does not count that. */
+  /** The latency histogram: the number of calls in each bucket. Empty if the node does not measure latency. */
   readonly latency: readonly number[];
 }
 
-/** Says who has sent the calls or events of a row. */
+/** Identifies the service that sent the calls or events in a row of traffic. */
 interface Sender {
-  /** Another service in the node's process. @default {the node's own service} */
+  /** The sending service, if it is another service in the node's process. @default {the node's own service} */
   readonly from?: string;
 }
 
-/** The calls of an endpoint or the deliveries of a topic, with its `name`. */
+/** The totals of an endpoint's calls or a topic's deliveries. `name` is the endpoint or the topic. */
 type NamedTotals = RecentTotals & { readonly name: string };
 
-/** How a service does now on one node. */
+/** The recent activity of a service on one node. */
 export interface Recent extends Pick<RecentStats, "jobs" | "ignoredConfigs" | "unsharedFiles"> {
   readonly calls: readonly NamedTotals[];
   readonly events: readonly NamedTotals[];
 }
 
-/** What a node counted since it started. */
+/** The statistics of a node. The counters are totals since the node started. */
 export interface Counted {
-  /** Start of the process, in s since the epoch. */
+  /** When the process started, in seconds since the epoch. */
   readonly started: number | undefined;
-  /** The node's time, in s since the epoch. @default {it does not say} */
+  /** The current time on the node, in seconds since the epoch. @default {the node does not report it} */
   readonly timestamp?: number;
-  /** For how long the node has not reached its registry, in s. @default {it reaches it} */
+  /** How long the node has been unable to reach its registry, in seconds. @default {the registry is reachable} */
   readonly registryAway?: number;
-  /** Resident memory of the process, in bytes. @default {it does not say} */
+  /** The resident memory of the process, in bytes. @default {the node does not report it} */
   readonly memory?: number;
-  /** Its last minute. @default {it does not count that} */
+  /** The node's activity in the last minute. @default {the node does not count that} */
   readonly recent?: Recent;
-  /** What its site has responded without a method. @default {it has no site, or does not count that} */
+  /**
+   * Counts of the HTTP requests that the node's site served without calling a method.
+   * @default {the node has no site, or does not count that}
+   */
   readonly site?: SiteReport & { readonly recent: RecentTotals };
   readonly inflight: number;
   /** The failing checks with their reasons. @default {the node is ready} */
   readonly unready?: string;
-  /** Upper bounds of {@link Counts.latency}, in s. */
+  /** The upper bounds of the buckets of {@link Counts.latency}, in seconds. */
   readonly buckets: readonly number[];
   readonly endpoints: ReadonlyMap<string, Counts>;
   readonly calls: readonly (Stats["traffic"]["calls"][number] & Sender)[];
@@ -62,106 +68,111 @@ export interface Counted {
   readonly handled: readonly Stats["traffic"]["handled"][number][];
 }
 
-/** Reads a response. What is missing or wrong counts as nothing. */
+/** Parses a response of `Debug.Stats`. A field that is missing or malformed is treated as zero or empty. */
 export function readStats(value: unknown): Counted {
   const stats = fields(value);
   const traffic = fields(stats.traffic);
-  const endpoints = Object.entries(fields(stats.endpoints)).slice(0, MOST).map(
-    ([name, given]): [string, Counts] => {
-      const { requests, errors, latency } = fields(given);
+  const endpoints = Object.entries(fields(stats.endpoints)).slice(0, MAX_ROWS).map(
+    ([name, raw]): [string, Counts] => {
+      const { requests, errors, latency } = fields(raw);
       return [name, {
-        requests: count(requests),
-        errors: count(count(errors) - count(fields(stats.mistakes)[name])),
-        latency: list(fields(latency).counts).map(count),
+        requests: asCount(requests),
+        errors: asCount(asCount(errors) - asCount(fields(stats.mistakes)[name])),
+        latency: asList(fields(latency).counts).map(asCount),
       }];
     },
   );
-  const rows = <K extends string>(given: unknown, names: readonly K[]) =>
-    list(given).map(fields).flatMap((row) => {
+  const rows = <K extends string>(raw: unknown, names: readonly K[]) =>
+    asList(raw).map(fields).flatMap((row) => {
       const texts = names.map((name): [K, unknown] => [name, row[name]]);
-      if (texts.some(([, text]) => typeof text !== "string")) return [];
+      if (texts.some(([, asText]) => typeof asText !== "string")) return [];
       const named = Object.fromEntries(texts) as Record<K, string>;
       return [{
         ...named,
         ...typeof row.from === "string" && { from: row.from },
-        requests: count(row.requests),
-        errors: count(count(row.errors) - count(row.mistakes)),
+        requests: asCount(row.requests),
+        errors: asCount(asCount(row.errors) - asCount(row.mistakes)),
       }];
     });
   const unready = failingText(stats.unready);
   return {
     ...unready !== undefined && { unready },
     ...typeof stats.timestamp === "number" && { timestamp: stats.timestamp },
-    ...count(stats.registryAway) > 0 && { registryAway: count(stats.registryAway) },
-    ...count(stats.memory) > 0 && { memory: count(stats.memory) },
+    ...asCount(stats.registryAway) > 0 && { registryAway: asCount(stats.registryAway) },
+    ...asCount(stats.memory) > 0 && { memory: asCount(stats.memory) },
     ...stats.recent !== undefined && { recent: readRecent(fields(stats.recent)) },
     ...stats.site !== undefined && { site: readSite(fields(stats.site)) },
-    started: count(stats.started) || undefined,
-    inflight: count(stats.inflight),
-    buckets: list(stats.buckets).map(count),
+    started: asCount(stats.started) || undefined,
+    inflight: asCount(stats.inflight),
+    buckets: asList(stats.buckets).map(asCount),
     endpoints: new Map(endpoints),
-    calls: rows(list(traffic.calls).flatMap(bySender), ["service", "endpoint"]),
-    published: rows(list(traffic.published).flatMap(ownEvents).flatMap(bySender), ["topic"]),
+    calls: rows(asList(traffic.calls).flatMap(splitBySender), ["service", "endpoint"]),
+    published: rows(asList(traffic.published).flatMap(withoutRelayedEvents).flatMap(splitBySender), [
+      "topic",
+    ]),
     handled: rows(traffic.handled, ["service", "topic", "queue"]),
   };
 }
 
 function readTotals(row: Readonly<Record<string, unknown>>): RecentTotals {
   return {
-    requests: count(row.requests),
-    errors: count(row.errors),
-    timeouts: count(row.timeouts),
-    refused: count(row.refused),
-    slow: count(row.slow),
+    requests: asCount(row.requests),
+    errors: asCount(row.errors),
+    timeouts: asCount(row.timeouts),
+    refused: asCount(row.refused),
+    slow: asCount(row.slow),
   };
 }
 
 function readSite(site: Readonly<Record<string, unknown>>): NonNullable<Counted["site"]> {
   return {
-    requests: count(site.requests),
-    errors: count(site.errors),
+    requests: asCount(site.requests),
+    errors: asCount(site.errors),
     recent: readTotals(fields(site.recent)),
-    recentCalls: count(site.recentCalls),
+    recentCalls: asCount(site.recentCalls),
   };
 }
 
 function readRecent(
   { calls, events, jobs, ignoredConfigs, unsharedFiles }: Readonly<Record<string, unknown>>,
 ): Recent {
-  const totals = (given: unknown, key: string): NamedTotals[] =>
-    list(given).map(fields).map((row) => ({ name: text(row[key]), ...readTotals(row) }))
+  const totals = (raw: unknown, key: string): NamedTotals[] =>
+    asList(raw).map(fields).map((row) => ({ name: asText(row[key]), ...readTotals(row) }))
       .filter(({ requests }) => requests > 0);
   return {
     calls: totals(calls, "endpoint"),
     events: totals(events, "topic"),
-    jobs: list(jobs).map(fields).map(({ method, name, time, status }) => (
-      { method: text(method), name: text(name), time: count(time), status: text(status) || "ok" }
+    jobs: asList(jobs).map(fields).map(({ method, name, time, status }) => (
+      { method: asText(method), name: asText(name), time: asCount(time), status: asText(status) || "ok" }
     )),
-    ignoredConfigs: list(ignoredConfigs).map(text),
-    ...unsharedFiles !== undefined && { unsharedFiles: list(unsharedFiles).map(text) },
+    ignoredConfigs: asList(ignoredConfigs).map(asText),
+    ...unsharedFiles !== undefined && { unsharedFiles: asList(unsharedFiles).map(asText) },
   };
 }
 
 /**
- * Returns the latest calls and deliveries of a node. If the node does not count its last minute, they are those since
- * an earlier look, or else since its start.
+ * Returns a node's recent calls and deliveries. If the node does not count its last minute, returns those since the
+ * `earlier` statistics, or else since the node started.
  */
 export function recentOf(now: Counted, earlier: Counted | undefined): Pick<Recent, "calls" | "events"> {
   if (now.recent !== undefined) return now.recent;
   type Sum = Pick<Counts, "requests" | "errors">;
-  const grown = (name: string, { requests, errors }: Sum, before: Sum | undefined): NamedTotals[] => {
-    const more = {
-      requests: count(requests - (before?.requests ?? 0)),
-      errors: count(errors - (before?.errors ?? 0)),
+  const increaseSince = (name: string, { requests, errors }: Sum, before: Sum | undefined): NamedTotals[] => {
+    const increase = {
+      requests: asCount(requests - (before?.requests ?? 0)),
+      errors: asCount(errors - (before?.errors ?? 0)),
     };
-    // A call is counted when it arrives, and its error when it ends.
-    more.requests = Math.max(more.requests, more.errors);
-    return more.requests === 0 ? [] : [{ name, ...more, timeouts: 0, refused: 0, slow: 0 }];
+    // Report at least as many requests as errors. A call is counted when it arrives and its error when it ends, so
+    // errors can outnumber calls.
+    increase.requests = Math.max(increase.requests, increase.errors);
+    return increase.requests === 0 ? [] : [{ name, ...increase, timeouts: 0, refused: 0, slow: 0 }];
   };
   return {
-    calls: [...now.endpoints].flatMap(([name, counts]) => grown(name, counts, earlier?.endpoints.get(name))),
+    calls: [...now.endpoints].flatMap(([name, counts]) =>
+      increaseSince(name, counts, earlier?.endpoints.get(name))
+    ),
     events: now.handled.flatMap((row) =>
-      grown(
+      increaseSince(
         row.topic,
         row,
         earlier?.handled.find(({ topic, queue }) => topic === row.topic && queue === row.queue),
@@ -170,20 +181,20 @@ export function recentOf(now: Counted, earlier: Counted | undefined): Pick<Recen
   };
 }
 
-/** Counts an event of an outbox for the process that wrote it, and not for the process that relayed it. */
-function ownEvents(row: unknown): readonly unknown[] {
+/** Attributes an outbox's events to the process that wrote them, and not to the process that relayed them. */
+function withoutRelayedEvents(row: unknown): readonly unknown[] {
   const { topic, requests, errors, relayed, written, shares } = fields(row);
-  const own = count(requests) - count(relayed) + count(written);
-  return own > 0 ? [{ topic, requests: own, errors, shares }] : [];
+  const publishedCount = asCount(requests) - asCount(relayed) + asCount(written);
+  return publishedCount > 0 ? [{ topic, requests: publishedCount, errors, shares }] : [];
 }
 
-/** Splits a row into the shares of the process's other services, and the rest. */
-function bySender(row: unknown): readonly unknown[] {
-  const { shares: given, mistakes, ...whole } = fields(row);
-  const shares = list(given).map(fields);
+/** Splits a row of traffic by sender: one row for each other service in the process, and one for the remainder. */
+function splitBySender(row: unknown): readonly unknown[] {
+  const { shares: raw, mistakes, ...whole } = fields(row);
+  const shares = asList(raw).map(fields);
   if (shares.length === 0) return [row];
   const rest = (of: "requests" | "errors") =>
-    shares.reduce((left, share) => left - count(share[of]), count(whole[of]));
+    shares.reduce((remainder, share) => remainder - asCount(share[of]), asCount(whole[of]));
   return [
     ...shares.map(({ from, requests, errors }) => ({ ...whole, from, requests, errors })),
     ...rest("requests") > 0
@@ -192,20 +203,20 @@ function bySender(row: unknown): readonly unknown[] {
   ];
 }
 
-/** The fields of an object; none, if it is something else. */
+/** Returns a value as an object with unknown fields, or an empty object if the value is not an object. */
 export function fields(value: unknown): Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null ? value as Record<string, unknown> : {};
 }
 
-function list(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value.slice(0, MOST) : [];
+function asList(value: unknown): readonly unknown[] {
+  return Array.isArray(value) ? value.slice(0, MAX_ROWS) : [];
 }
 
-function text(value: unknown): string {
+function asText(value: unknown): string {
   return typeof value === "string" ? value : "";
 }
 
-function count(value: unknown): number {
+function asCount(value: unknown): number {
   // Go's int64 arrives as a bigint.
   const number = typeof value === "bigint" ? Number(value) : value;
   return typeof number === "number" && number > 0 && number < Infinity ? number : 0;

@@ -1,5 +1,5 @@
 /**
- * Finds the nodes to ask, and asks them.
+ * Selects the nodes that the dashboard polls.
  *
  * @module
  */
@@ -8,15 +8,18 @@ import type { Place } from "../../os/nodes/places.ts";
 
 export { callTo, type Place, processOf } from "../../os/nodes/places.ts";
 
-/** Above this number of nodes, only some of each service are asked. */
-const ASKED = 50;
+/** With more nodes than this, only a sample of each service's nodes is polled. */
+const MAX_POLLED_NODES = 50;
 
-/** The nodes to ask: all, or as many of each service as there is room for, always the same ones, and at least one. */
-export function sample(places: readonly Place[]): readonly Place[] {
-  if (places.length <= ASKED) return places;
-  const services = Map.groupBy(places, ({ record }) => record.name);
-  const each = Math.max(1, Math.floor(ASKED / services.size));
+/**
+ * Returns the nodes to poll. If there are too many to poll them all, returns an equal number from each service: at
+ * least one, and always the same nodes.
+ */
+export function sample(allNodes: readonly Place[]): readonly Place[] {
+  if (allNodes.length <= MAX_POLLED_NODES) return allNodes;
+  const services = Map.groupBy(allNodes, ({ record }) => record.name);
+  const nodesPerService = Math.max(1, Math.floor(MAX_POLLED_NODES / services.size));
   return [...services.values()].flatMap((nodes) =>
-    nodes.toSorted((a, b) => a.node.id < b.node.id ? -1 : 1).slice(0, each)
+    nodes.toSorted((a, b) => a.node.id < b.node.id ? -1 : 1).slice(0, nodesPerService)
   );
 }

@@ -1,112 +1,128 @@
 /**
- * Puts together what the processes recorded of each request.
+ * Assembles the spans that different processes have recorded into one trace per request.
  *
  * @module
  */
 
 import type { SpanView, Trace } from "./model.ts";
 
-/** Requests that are kept; a quarter more before the oldest are forgotten. */
-const KEPT = 1_000;
-/** Most spans of one request. */
-const MOST_SPANS = 300;
-/** Requests that a new page gets. */
-const FIRST = 200;
-/** Looks after which a request is shown although its first handler still runs. */
-const PATIENCE = 10;
-/** New requests a second that pages get, of each kind: people read no more. */
-const NEWS = { failed: 10, slow: 5, latest: 10 } as const;
+/** The number of traces that are retained. The oldest are evicted once there are a quarter more than this. */
+const MAX_TRACES = 1_000;
+/** The most spans that are stored for one trace. */
+const MAX_SPANS_PER_TRACE = 300;
+/** The most traces that a newly opened page receives. */
+const INITIAL_TRACE_COUNT = 200;
+/** After this many polls, a trace is shown even though its first handler is still running. */
+const MAX_WAIT_POLLS = 10;
+/** The most new traces of each kind that are sent to the pages per second. People cannot read more. */
+const MAX_NEW_TRACES_PER_POLL = { failed: 10, slow: 5, latest: 10 } as const;
 
-/** The latest requests. */
+/** Stores the latest traces, and selects those that are sent to the pages. */
 export class Traces {
-  readonly #all = new Map<string, SpanView[]>();
-  #changed = new Set<string>();
-  /** Requests that are not shown yet, with how often they were looked at. */
-  readonly #waiting = new Map<string, number>();
-  readonly #shown = new Set<string>();
-  #unnamed = 0;
-  /** Requests that began before are forgotten, in ms since the epoch. Other processes may still send their parts. */
-  #forgotten = 0;
+  readonly #spansByTrace = new Map<string, SpanView[]>();
+  #changedIds = new Set<string>();
+  /** The traces that have not been sent to the pages yet, with the number of polls that each has waited. */
+  readonly #pendingTraces = new Map<string, number>();
+  readonly #sentIds = new Set<string>();
+  #anonymousTraceCount = 0;
+  /**
+   * The start of the latest evicted trace, in ms since the epoch. Spans that began up to then start no new trace,
+   * because other processes may still send parts of evicted traces.
+   */
+  #evictedUntil = 0;
 
-  /** Adds what a process recorded. */
+  /** Adds a span that a process has recorded. */
   add(trace: string, span: SpanView): void {
-    const id = trace === "" ? `-${++this.#unnamed}` : trace;
-    let spans = this.#all.get(id);
+    const id = trace === "" ? `-${++this.#anonymousTraceCount}` : trace;
+    let spans = this.#spansByTrace.get(id);
     if (spans === undefined) {
-      if (span.start <= this.#forgotten) return;
-      this.#all.set(id, spans = []);
+      if (span.start <= this.#evictedUntil) return;
+      this.#spansByTrace.set(id, spans = []);
     }
-    const known = spans.findIndex((other) =>
+    const existingIndex = spans.findIndex((other) =>
       other.kind === span.kind && other.start === span.start && other.endpoint === span.endpoint &&
       other.id === span.id
     );
-    if (known < 0 && spans.length < MOST_SPANS) spans.push(span);
-    // A failed call arrives twice, and only one copy has the payload.
-    else if (known >= 0 && span.hasPayload) spans[known] = span;
+    if (existingIndex < 0 && spans.length < MAX_SPANS_PER_TRACE) spans.push(span);
+    // Prefer the copy with the payload. The span of a failed call arrives twice, and only one copy has the payload.
+    else if (existingIndex >= 0 && span.hasPayload) spans[existingIndex] = span;
     else return;
-    this.#changed.add(id);
-    if (this.#all.size > KEPT * 1.25) this.#forget();
+    this.#changedIds.add(id);
+    if (this.#spansByTrace.size > MAX_TRACES * 1.25) this.#evictOldest();
   }
 
-  /** The requests that pages get now: those that they have and that changed, and some of the new ones. */
+  /**
+   * Returns the traces to send to the pages in this poll: those already sent that have changed, and a selection of the
+   * new ones.
+   */
   take(): readonly Trace[] {
-    const known = [...this.#changed].filter((id) => this.#shown.has(id));
-    const fresh: string[] = [];
-    for (const [id, looks] of this.#waiting) {
-      if (looks < PATIENCE && !isWhole(this.#all.get(id)!)) this.#waiting.set(id, looks + 1);
-      else {
-        this.#waiting.delete(id);
-        fresh.unshift(id);
+    const updatedIds = [...this.#changedIds].filter((id) => this.#sentIds.has(id));
+    const newIds: string[] = [];
+    for (const [id, pollsWaited] of this.#pendingTraces) {
+      if (pollsWaited < MAX_WAIT_POLLS && !hasRootSpan(this.#spansByTrace.get(id)!)) {
+        this.#pendingTraces.set(id, pollsWaited + 1);
+      } else {
+        this.#pendingTraces.delete(id);
+        newIds.unshift(id);
       }
     }
-    for (const id of this.#changed) {
-      // Each process sends its part at its own time: wait for the next look.
-      if (!this.#shown.has(id) && !fresh.includes(id) && !this.#waiting.has(id)) this.#waiting.set(id, 0);
+    for (const id of this.#changedIds) {
+      // Hold a new trace until the next poll, because each process sends its spans at a different time.
+      if (!this.#sentIds.has(id) && !newIds.includes(id) && !this.#pendingTraces.has(id)) {
+        this.#pendingTraces.set(id, 0);
+      }
     }
-    this.#changed = new Set();
-    const failed = fresh.filter((id) => this.#all.get(id)!.some(({ status }) => status !== "ok"));
-    const slow = fresh.toSorted((a, b) => this.#time(b) - this.#time(a));
+    this.#changedIds = new Set();
+    const failed = newIds.filter((id) => this.#spansByTrace.get(id)!.some(({ status }) => status !== "ok"));
+    const slow = newIds.toSorted((a, b) => this.#durationOf(b) - this.#durationOf(a));
     const chosen = [
-      ...failed.slice(0, NEWS.failed),
-      ...slow.slice(0, NEWS.slow),
-      ...fresh.slice(0, NEWS.latest),
-      // A developer looks for one particular call.
-      ...fresh.filter((id) => this.#all.get(id)!.some(({ hasPayload }) => hasPayload)).slice(0, FIRST),
+      ...failed.slice(0, MAX_NEW_TRACES_PER_POLL.failed),
+      ...slow.slice(0, MAX_NEW_TRACES_PER_POLL.slow),
+      ...newIds.slice(0, MAX_NEW_TRACES_PER_POLL.latest),
+      // Also send the traces that have recorded payloads, because a developer looks for one particular call.
+      ...newIds.filter((id) => this.#spansByTrace.get(id)!.some(({ hasPayload }) => hasPayload)).slice(
+        0,
+        INITIAL_TRACE_COUNT,
+      ),
     ];
-    for (const id of chosen) this.#shown.add(id);
-    return [...new Set([...known, ...chosen])].map((id) => this.#trace(id));
+    for (const id of chosen) this.#sentIds.add(id);
+    return [...new Set([...updatedIds, ...chosen])].map((id) => this.#traceOf(id));
   }
 
-  /** The latest requests that pages have, for a new page. */
+  /** The latest traces that were sent to the pages. A newly opened page receives these. */
   get latest(): readonly Trace[] {
-    return [...this.#shown].slice(-FIRST).map((id) => this.#trace(id));
+    return [...this.#sentIds].slice(-INITIAL_TRACE_COUNT).map((id) => this.#traceOf(id));
   }
 
-  #trace(id: string): Trace {
-    return { id, spans: this.#all.get(id)!.toSorted((a, b) => a.start - b.start) };
+  #traceOf(id: string): Trace {
+    return { id, spans: this.#spansByTrace.get(id)!.toSorted((a, b) => a.start - b.start) };
   }
 
-  #time(id: string): number {
-    return Math.max(...this.#all.get(id)!.map(({ ms }) => ms));
+  #durationOf(id: string): number {
+    return Math.max(...this.#spansByTrace.get(id)!.map(({ ms }) => ms));
   }
 
-  #forget(): void {
+  #evictOldest(): void {
     const startOf = (spans: readonly SpanView[]) => Math.min(...spans.map(({ start }) => start));
-    const sorted = [...this.#all].map(([id, spans]) => ({ id, start: startOf(spans) })).sort((a, b) =>
-      a.start - b.start
-    );
-    for (const { id, start } of sorted.slice(0, -KEPT)) {
-      this.#all.delete(id);
-      this.#changed.delete(id);
-      this.#waiting.delete(id);
-      this.#shown.delete(id);
-      this.#forgotten = start;
+    const sorted = [...this.#spansByTrace].map(([id, spans]) => ({ id, start: startOf(spans) })).sort((
+      a,
+      b,
+    ) => a.start - b.start);
+    for (const { id, start } of sorted.slice(0, -MAX_TRACES)) {
+      this.#spansByTrace.delete(id);
+      this.#changedIds.delete(id);
+      this.#pendingTraces.delete(id);
+      this.#sentIds.delete(id);
+      this.#evictedUntil = start;
     }
   }
 }
 
-/** Whether the first span is known: a call that a handler made is recorded before the handler has ended. */
-function isWhole(spans: readonly SpanView[]): boolean {
+/**
+ * Whether the trace has its root span. The root may arrive last, because the calls that a handler makes are recorded
+ * before the handler ends.
+ */
+function hasRootSpan(spans: readonly SpanView[]): boolean {
   const first = spans.reduce((a, b) => b.start < a.start ? b : a);
   return first.from === undefined;
 }

@@ -1,5 +1,5 @@
 /**
- * Who calls whom, and who publishes and handles which events, from what each node counted.
+ * Derives from the nodes' counters which services call each other, and which publish and handle which events.
  *
  * @module
  */
@@ -12,13 +12,14 @@ import type { Counted } from "./stats.ts";
 import type { Place } from "./targets.ts";
 
 /**
- * Calls that no known service made are shown from this share of all calls, and this number: callers and callees are not asked
- * at the same moment, and callers count a call once that they tried twice.
+ * Calls that no known service made are shown as coming from outside only if they reach both this share of a service's
+ * calls and this number. Small differences are normal: callers and callees are not polled at the same moment, and a
+ * caller counts a retried call only once.
  */
-const OUTSIDE = { share: 0.15, least: 5 } as const;
+const OUTSIDE_CALLS_THRESHOLD = { share: 0.15, least: 5 } as const;
 
-/** Most links that are known from spans. */
-const MOST_TRACED = 2_000;
+/** The most connections between services that are remembered from spans. */
+const MAX_TRACED_CONNECTIONS = 2_000;
 
 /** Adds up the traffic between services. */
 export class Traffic {
@@ -26,67 +27,76 @@ export class Traffic {
   readonly #inbound = new Rates<"to">();
   readonly #published = new Rates<"service" | "topic">();
   readonly #handled = new Rates<"service" | "topic" | "queue">();
-  /** When each node was looked at last, in ms. */
-  readonly #seen = new Map<string, number>();
-  /** Services whose nodes count what they call and publish. Those on the edge do not. */
-  readonly #counting = new Set<string>();
-  /** Who has called a service or published to a topic, as spans say. */
-  readonly #traced = new Map<
+  /** When each node was last polled, in ms. */
+  readonly #lastPolledAt = new Map<string, number>();
+  /**
+   * The services whose nodes count their outgoing calls and published events. Services on edge platforms do not count
+   * them.
+   */
+  readonly #countingServices = new Set<string>();
+  /** The connections that spans have revealed: which service has called which service, or published to which topic. */
+  readonly #tracedConnections = new Map<
     string,
     { readonly from: string; readonly to: string; readonly isTopic: boolean }
   >();
   #time = 0;
 
   /**
-   * Adds what one node counted.
+   * Adds the statistics of one node.
    *
-   * @param how `time` in ms. `share`: how many nodes it stands for. `shared`: its process was added already, so that its calls
-   * are known.
+   * @param options `time` is the time of the poll, in ms. `share` is the number of nodes that this node represents.
+   *   `shared` means that another node of the same process was already added, so its outgoing calls and events are
+   *   already counted.
    */
   add(
     { record: { name: service }, node: { id: node } }: Place,
     { endpoints, calls, published, handled, site }: Counted,
-    { shared, ...how }: { readonly time: number; readonly share: number; readonly shared: boolean },
+    { shared, ...options }: { readonly time: number; readonly share: number; readonly shared: boolean },
   ): void {
-    if (how.time !== this.#time) {
-      for (const [each, time] of this.#seen) if (time < this.#time) this.#seen.delete(each);
-      this.#time = how.time;
+    if (options.time !== this.#time) {
+      for (const [each, time] of this.#lastPolledAt) if (time < this.#time) this.#lastPolledAt.delete(each);
+      this.#time = options.time;
     }
-    const at = { ...how, node, before: this.#seen.get(node) };
-    this.#seen.set(node, how.time);
-    if (calls.length + published.length > 0) this.#counting.add(service);
-    this.#inbound.add({ to: service }, sumOf([...endpoints.values(), ...site ? [site] : []]), at);
+    const reading = { ...options, node, before: this.#lastPolledAt.get(node) };
+    this.#lastPolledAt.set(node, options.time);
+    if (calls.length + published.length > 0) this.#countingServices.add(service);
+    this.#inbound.add({ to: service }, sumOf([...endpoints.values(), ...site ? [site] : []]), reading);
     for (const row of handled) {
       const { topic, queue } = row;
-      this.#handled.add({ service, topic, queue }, row, at);
+      this.#handled.add({ service, topic, queue }, row, reading);
     }
     if (shared) return;
     const senderOf = ({ from = service }: { readonly from?: string }) => from;
-    for (const [from, made] of Map.groupBy(calls, senderOf)) {
-      for (const [to, rows] of Map.groupBy(made, (call) => call.service)) {
-        this.#calls.add({ from, to }, sumOf(rows), at);
+    for (const [from, senderCalls] of Map.groupBy(calls, senderOf)) {
+      for (const [to, rows] of Map.groupBy(senderCalls, (call) => call.service)) {
+        this.#calls.add({ from, to }, sumOf(rows), reading);
       }
     }
-    for (const [from, sent] of Map.groupBy(published, senderOf)) {
-      for (const [topic, rows] of Map.groupBy(sent, (row) => row.topic)) {
-        this.#published.add({ service: from, topic }, sumOf(rows), at);
+    for (const [from, senderEvents] of Map.groupBy(published, senderOf)) {
+      for (const [topic, rows] of Map.groupBy(senderEvents, (row) => row.topic)) {
+        this.#published.add({ service: from, topic }, sumOf(rows), reading);
       }
     }
   }
 
-  /** Notes who made a call or published an event. Spans are sampled, so they give no rate. */
+  /** Records which service made a call or published an event. Spans are sampled, so no rate can be derived from them. */
   trace({ kind, service, endpoint, from = "", store }: SpanView): void {
-    if (store || (kind !== "client" && kind !== "producer") || this.#traced.size >= MOST_TRACED) return;
-    const link = kind === "client"
+    if (
+      store || (kind !== "client" && kind !== "producer") ||
+      this.#tracedConnections.size >= MAX_TRACED_CONNECTIONS
+    ) return;
+    const connection = kind === "client"
       ? { from, to: service, isTopic: false }
       : { from: service, to: endpoint, isTopic: true };
-    if (link.from !== "") this.#traced.set(`${kind} ${link.from} ${link.to}`, link);
+    if (connection.from !== "") {
+      this.#tracedConnections.set(`${kind} ${connection.from} ${connection.to}`, connection);
+    }
   }
 
-  /** The links of the services that count nothing. */
-  #uncounted(isTopic: boolean): { readonly from: string; readonly to: string }[] {
-    return [...this.#traced.values()].filter((link) =>
-      link.isTopic === isTopic && !this.#counting.has(link.from)
+  /** Returns the connections, known from spans, of the services that do not count their outgoing traffic. */
+  #uncountedConnections(isTopic: boolean): { readonly from: string; readonly to: string }[] {
+    return [...this.#tracedConnections.values()].filter((connection) =>
+      connection.isTopic === isTopic && !this.#countingServices.has(connection.from)
     );
   }
 
@@ -105,11 +115,11 @@ export class Traffic {
       }
     }
     const published = Map.groupBy(this.#published.all, ({ topic }) => topic);
-    const traced = Map.groupBy(this.#uncounted(true), ({ to }) => to);
+    const traced = Map.groupBy(this.#uncountedConnections(true), ({ to }) => to);
     return [...new Set([...handlers.keys(), ...published.keys()])].sort().map((topic) => {
       const publishers = published.get(topic) ?? [];
       const handled = this.#handled.all.filter((each) => each.topic === topic);
-      const sent = publishers.reduce((sum, { rate }) => sum + rate, 0);
+      const publishRate = publishers.reduce((sum, { rate }) => sum + rate, 0);
       return {
         topic,
         publishers: [
@@ -117,23 +127,26 @@ export class Traffic {
           ...traced.get(topic)?.map(({ from }) => from) ?? [],
         ],
         handlers: [...handlers.get(topic)?.values() ?? []],
-        // Somebody who is no service may publish, too.
-        rate: rounded(Math.max(sent, ...handled.map(({ rate }) => rate))),
+        // Also consider the handlers' rates, because a program that is not a service may publish too.
+        rate: rounded(Math.max(publishRate, ...handled.map(({ rate }) => rate))),
         errors: rounded(handled.reduce((sum, { errors }) => sum + errors, 0)),
         type: descriptions.subscription(topic)?.type ?? "any",
       };
     });
   }
 
-  /** Calls and events between services, and calls from outside. */
+  /** Returns the edges of the service map: calls and events between services, and calls from outside. */
   edges(topics: readonly TopicView[]): readonly Edge[] {
     const calls = this.#calls.all.filter(({ from, to }) => from !== to);
-    const known = Map.groupBy(calls, ({ to }) => to);
+    const callsByCallee = Map.groupBy(calls, ({ to }) => to);
     const outside = this.#inbound.all.flatMap(({ to, ...all }): Edge[] => {
-      const from = known.get(to) ?? [];
+      const from = callsByCallee.get(to) ?? [];
       const sum = (of: "rate" | "count") => from.reduce((sum, call) => sum + call[of], 0);
-      const rest = all.count - sum("count");
-      if (from.length > 0 && rest < Math.max(OUTSIDE.least, all.count * OUTSIDE.share)) return [];
+      const unexplainedCount = all.count - sum("count");
+      if (
+        from.length > 0 &&
+        unexplainedCount < Math.max(OUTSIDE_CALLS_THRESHOLD.least, all.count * OUTSIDE_CALLS_THRESHOLD.share)
+      ) return [];
       const rate = Math.max(0, all.rate - sum("rate"));
       return all.count === 0 ? [] : [{ from: "", to, rate, errors: Math.min(rate, all.errors) }];
     });
@@ -151,7 +164,7 @@ export class Traffic {
         }))
       )
     );
-    const traced = this.#uncounted(false).filter(({ from, to }) => from !== to)
+    const traced = this.#uncountedConnections(false).filter(({ from, to }) => from !== to)
       .map(({ from, to }): Edge => ({ from, to, rate: 0, errors: 0 }));
     return [...outside, ...calls, ...traced, ...events].map(({ from, to, topic, rate, errors }: Edge) => ({
       from,

@@ -1,5 +1,5 @@
 /**
- * Registry records as the pages show them.
+ * Converts registry records to the views that the pages show.
  *
  * @module
  */
@@ -15,8 +15,8 @@ import type { NodeView, ServiceView } from "./model.ts";
 import { type Counted, recentOf } from "./stats.ts";
 import type { Place } from "./targets.ts";
 
-/** Metadata of nodes that muon and Go Micro write; the rest are labels. */
-const NOT_LABELS = new Set([
+/** The keys of node metadata that muon and Go Micro write. All other keys are shown as labels. */
+const BUILT_IN_METADATA_KEYS = new Set([
   "muon",
   "secure",
   "muon_event_schemas",
@@ -31,7 +31,7 @@ const NOT_LABELS = new Set([
   "sidecar",
 ]);
 
-/** The services of some records. */
+/** Returns a view of each service in the records, with its versions merged. */
 export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceView[] {
   return [...Map.groupBy(records, ({ name }) => name)].map(([name, versions]) => ({
     name,
@@ -54,54 +54,54 @@ export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceV
 }
 
 /**
- * The nodes of all services, with what those said that were asked.
+ * Returns a view of each node, including the statistics of the nodes that were polled.
  *
- * @param earlier What each node had counted up to a minute ago, by the node's id.
+ * @param earlier The statistics of each node as they were up to a minute ago, by node ID.
  */
 export function nodesOf(
-  places: readonly Place[],
-  answers: readonly NodeAnswer<Counted>[],
+  registeredNodes: readonly Place[],
+  responses: readonly NodeAnswer<Counted>[],
   earlier: ReadonlyMap<string, Counted>,
 ): readonly NodeView[] {
-  const said = new Map(answers.map((answer) => [answer.node, answer]));
-  const names = new Map(
-    [...Map.groupBy(places, ({ record }) => record.name).values()].flatMap((nodes) => [
+  const responsesByNode = new Map(responses.map((response) => [response.node, response]));
+  const shortIdsByNode = new Map(
+    [...Map.groupBy(registeredNodes, ({ record }) => record.name).values()].flatMap((nodes) => [
       ...shortIds([...new Set(nodes.map(({ record }) => record))]),
     ]),
   );
-  return places.map(({ record, node }) => {
-    const answer = said.get(node);
-    const counted = answer?.value;
-    const state = answer === undefined
+  return registeredNodes.map(({ record, node }) => {
+    const response = responsesByNode.get(node);
+    const stats = response?.value;
+    const state = response === undefined
       ? "unknown"
-      : counted !== undefined
+      : stats !== undefined
       ? "ok"
-      : isAlive(answer)
+      : isAlive(response)
       ? "plain"
       : "down";
-    const unready = state === "down" ? undefined : counted?.unready ?? node.metadata[UNREADY];
+    const unready = state === "down" ? undefined : stats?.unready ?? node.metadata[UNREADY];
     const labels = Object.entries(node.metadata).filter(([key, value]) =>
-      !NOT_LABELS.has(key) && record.metadata[key] !== value
+      !BUILT_IN_METADATA_KEYS.has(key) && record.metadata[key] !== value
     );
     return {
       service: record.name,
       version: record.version,
       id: node.id,
-      short: names.get(node)!,
+      short: shortIdsByNode.get(node)!,
       address: node.address,
       labels: Object.fromEntries(labels),
       ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
       ...(unready === undefined ? {} : { unready }),
-      ...(state === "down" ? { error: reasonOf(answer!.error!) } : {}),
-      ...(counted === undefined ? {} : numbersOf(counted, earlier.get(node.id) ?? counted)),
+      ...(state === "down" ? { error: reasonOf(response!.error!) } : {}),
+      ...(stats === undefined ? {} : statisticsFieldsOf(stats, earlier.get(node.id) ?? stats)),
     };
   });
 }
 
-function numbersOf(counted: Counted, earlier: Counted): Partial<NodeView> {
-  const { started, inflight, memory, site } = counted;
-  const { calls, events } = recentOf(counted, earlier);
+function statisticsFieldsOf(stats: Counted, earlier: Counted): Partial<NodeView> {
+  const { started, inflight, memory, site } = stats;
+  const { calls, events } = recentOf(stats, earlier);
   const { requests, errors } = sumOfTotals([...calls, ...events, ...site ? [site.recent] : []]);
   return { started, inflight, memory: memory && rounded(memory), recent: { requests, errors } };
 }

@@ -1,22 +1,23 @@
 /**
- * Requests to `muon web` whose errors a page shows.
+ * Sends requests to the server of `muon web`, and returns failures as values that a page can show.
  *
  * @module
  */
 
 import { useEffect, useState } from "./preact.js";
 
-/** Pause between two reads, in ms. Each makes a node ask its store. */
-const PAUSE = 3_000;
-/** After a slow read, such as a count of many runs, the pause is so many times as long as that read. */
-const REST = 10;
+/** The pause between two polls, in ms. Each poll makes a node query its store. */
+const POLL_INTERVAL = 3_000;
+/** After a slow poll, such as a count of many runs, the pause is this many times as long as the poll took. */
+const SLOW_POLL_PAUSE_FACTOR = 10;
 
 /**
  * Sends a request, with POST if it has a body. Never rejects.
  *
  * @param {string} path
  * @param {object} [body]
- * @returns {Promise<{ value?: unknown, error?: string, isPassing?: boolean }>} `isPassing`: whether a later try may succeed.
+ * @returns {Promise<{ value?: unknown, error?: string, isPassing?: boolean }>} `isPassing` means that the error is
+ *   transient, so a retry may succeed.
  */
 export async function ask(path, body) {
   try {
@@ -30,29 +31,32 @@ export async function ask(path, body) {
 }
 
 /**
- * Repeats a request while its page is visible. `refresh` repeats it at once.
+ * A hook that repeats a request while the browser tab is visible, and returns the latest result. `refresh` repeats the
+ * request at once.
  *
  * @template T
  * @param {string} path
  * @param {object} [body]
- * @param {number} [least] The shortest pause between two reads, in ms.
+ * @param {number} [minPause] The shortest pause between two polls, in ms.
  * @returns {{ value?: T, error?: string, refresh: () => void }}
  */
-export function useAsked(path, body, least = PAUSE) {
+export function useAsked(path, body, minPause = POLL_INTERVAL) {
   const [result, setResult] = useState({});
   const [round, setRound] = useState(0);
   useEffect(() => {
-    let isOpen = true;
+    let isActive = true;
     (async () => {
-      while (isOpen) {
-        const began = performance.now();
-        const found = document.hidden ? undefined : await ask(path, body);
-        if (isOpen && found !== undefined) setResult(found);
-        const pause = found?.error ? PAUSE : Math.max(least, REST * (performance.now() - began));
+      while (isActive) {
+        const startedAt = performance.now();
+        const response = document.hidden ? undefined : await ask(path, body);
+        if (isActive && response !== undefined) setResult(response);
+        const pause = response?.error
+          ? POLL_INTERVAL
+          : Math.max(minPause, SLOW_POLL_PAUSE_FACTOR * (performance.now() - startedAt));
         await new Promise((resolve) => setTimeout(resolve, pause));
       }
     })();
-    return () => isOpen = false;
+    return () => isActive = false;
   }, [path, JSON.stringify(body), round]);
   return { ...result, refresh: () => setRound((before) => before + 1) };
 }

@@ -1,5 +1,5 @@
 /**
- * The events that wait in queues and outboxes.
+ * Shows the events that are waiting in queues and outboxes.
  *
  * @module
  */
@@ -12,14 +12,14 @@ import { Table } from "./table.js";
 
 /** @param {{ state: State }} props */
 export function Backlog({ state: { backlog, time } }) {
-  const since = (/** @type {number | undefined} */ oldest) =>
+  const ageOf = (/** @type {number | undefined} */ oldest) =>
     oldest === undefined ? "–" : age((time - oldest) / 1_000);
-  const { queues = [], scheduled = [], outboxes = [], left } = backlog ?? {};
+  const { queues = [], scheduled = [], outboxes = [], left: leftover } = backlog ?? {};
   const lanes = outboxes.flatMap(({ name, lanes }) => lanes.map((lane) => ({ name, ...lane })));
   const notes = [
     ...scheduled.map(({ topic, count: events }) => `${topic} has ${count(events, "event")} for later.`),
-    ...left?.queues.map(({ topic, queue, waiting }) =>
-      `${left.path} still has ${count(waiting, "event")} of ${topic} for ${queue}.`
+    ...leftover?.queues.map(({ topic, queue, waiting }) =>
+      `${leftover.path} still has ${count(waiting, "event")} of ${topic} for ${queue}.`
     ) ?? [],
   ];
   return html`
@@ -44,7 +44,7 @@ export function Backlog({ state: { backlog, time } }) {
                   <td>${queue || "–"}</td>
                   <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
                   <td class="number">${number(waiting)}</td>
-                  <td class="number">${since(oldest)}</td>
+                  <td class="number">${ageOf(oldest)}</td>
                 </tr>
               `
             )}
@@ -69,7 +69,7 @@ export function Backlog({ state: { backlog, time } }) {
                   <td><b>${name}</b></td>
                   <td>${broker}</td>
                   <td class="number">${number(waiting)}</td>
-                  <td class="number">${since(oldest)}</td>
+                  <td class="number">${ageOf(oldest)}</td>
                   <td class="number wide">${number(scheduled)}</td>
                 </tr>
               `

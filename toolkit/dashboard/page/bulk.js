@@ -1,5 +1,6 @@
 /**
- * Retries, resumes or cancels all runs that fit a filter: their count, a question, progress and a summary.
+ * Retries, resumes or cancels all workflow runs that match a filter. Counts the runs, asks for confirmation, shows the
+ * progress, and ends with a summary.
  *
  * @module
  */
@@ -15,16 +16,16 @@ import { html, useEffect, useState } from "./preact.js";
  * @typedef {object} Progress
  * @property {"counting" | "asking" | "changing" | "over"} phase
  * @property {readonly SelectedRun[]} runs
- * @property {number} at How many of the runs have an outcome.
+ * @property {number} at How many of the runs have been processed.
  * @property {BulkOutcome} outcome
  * @property {string} [error]
  */
 
 /** The most runs that a node changes for one request. */
-const MOST_CHANGED = 100;
-/** The pauses before a request is repeated, in ms. A node may be on its way in a deploy. */
-const PAUSES = [500, 2_000, 5_000];
-/** The words for each action: as a request, and when it is done. */
+const MAX_RUNS_PER_REQUEST = 100;
+/** The pauses before each retry of a request, in ms. A node may be restarting during a deployment. */
+const RETRY_DELAYS = [500, 2_000, 5_000];
+/** The labels of each action: the imperative for its button, and the past tense for its summary. */
 export const VERBS = {
   retry: ["Retry", "Retried"],
   resume: ["Resume", "Resumed"],
@@ -34,8 +35,8 @@ export const VERBS = {
 const runsText = (/** @type {number} */ count) => `${count} ${count === 1 ? "run" : "runs"}`;
 
 /** @param {object} request */
-async function askPatiently(request) {
-  for (const pause of PAUSES) {
+async function requestWithRetries(request) {
+  for (const pause of RETRY_DELAYS) {
     const result = await ask("-/runs", request);
     if (!result.isPassing) return result;
     await new Promise((resolve) => setTimeout(resolve, pause));
@@ -48,7 +49,7 @@ async function askPatiently(request) {
  * @param {BulkOutcome} part
  * @returns {BulkOutcome}
  */
-function added(before, { done, skipped, refused }) {
+function mergeOutcomes(before, { done, skipped, refused }) {
   const byReason = new Map(before.refused.map((refusal) => [refusal.reason, refusal]));
   for (const refusal of refused) {
     const earlier = byReason.get(refusal.reason);
@@ -73,51 +74,59 @@ export function Bulk({ action, filter, changed, close }) {
       outcome: { done: 0, skipped: 0, refused: [] },
     }),
   );
-  const { phase, runs, at, outcome, error } = progress;
+  const { phase, runs, at: processedCount, outcome, error } = progress;
   const [isStopping, setStopping] = useState(false);
-  // Each round sends one request. So nothing further is sent when the person stops, or leaves the page.
+  // Each run of the effect below sends one request. So no further request is sent once the user stops the action or
+  // leaves the page.
   const [after, setAfter] = useState(/** @type {string | undefined} */ (undefined));
   useEffect(() => {
     if (phase !== "counting" && phase !== "changing") return;
     if (isStopping) return setProgress({ ...progress, phase: "over" });
-    let isOpen = true;
-    const some = runs.slice(at, at + MOST_CHANGED);
-    const request = phase === "counting" ? { action: "select", for: action, after } : { action, runs: some };
-    askPatiently({ ...filter, ...request }).then(({ value, error }) => {
-      if (!isOpen) return;
+    let isActive = true;
+    const batch = runs.slice(processedCount, processedCount + MAX_RUNS_PER_REQUEST);
+    const request = phase === "counting" ? { action: "select", for: action, after } : { action, runs: batch };
+    requestWithRetries({ ...filter, ...request }).then(({ value, error }) => {
+      if (!isActive) return;
       if (error !== undefined) setProgress({ ...progress, phase: "over", error });
       else if (phase === "counting") {
         const { runs: found, next } = /** @type {Selection} */ (value);
         setProgress({ ...progress, runs: [...runs, ...found], phase: next ? "counting" : "asking" });
         setAfter(next);
       } else {
-        const isLast = at + some.length === runs.length;
-        const sum = added(outcome, /** @type {BulkOutcome} */ (value));
-        setProgress({ runs, at: at + some.length, outcome: sum, phase: isLast ? "over" : "changing" });
+        const isLast = processedCount + batch.length === runs.length;
+        const sum = mergeOutcomes(outcome, /** @type {BulkOutcome} */ (value));
+        setProgress({
+          runs,
+          at: processedCount + batch.length,
+          outcome: sum,
+          phase: isLast ? "over" : "changing",
+        });
         if (isLast) changed();
       }
     });
-    return () => isOpen = false;
-  }, [phase, at, after]);
+    return () => isActive = false;
+  }, [phase, processedCount, after]);
 
-  // The button of a group may be far above this question.
+  // Scroll the confirmation into view, because the button that opened it, in a group of runs, may be far above it.
   useEffect(() => void document.querySelector(".runs .question")?.scrollIntoView({ block: "nearest" }), []);
 
-  const [verb, past] = VERBS[action];
-  const closing = (/** @type {string} */ text) =>
+  const [verb, pastTense] = VERBS[action];
+  const closeButton = (/** @type {string} */ text) =>
     html`<button type="button" onClick=${close}>${text}</button>`;
   const confirm = () => setProgress({ ...progress, phase: "changing" });
   const [content, buttons] = phase === "counting"
-    ? [html`<p>Counting: ${runsText(runs.length)} so far…</p>`, closing("Stop")]
+    ? [html`<p>Counting: ${runsText(runs.length)} so far…</p>`, closeButton("Stop")]
     : phase === "changing"
     ? [
-      html`<label>${at} of ${runsText(runs.length)} <progress max=${runs.length} value=${at} /></label>`,
+      html`<label>${processedCount} of ${
+        runsText(runs.length)
+      } <progress max=${runs.length} value=${processedCount} /></label>`,
       html`<button type="button" disabled=${isStopping} onClick=${() => setStopping(true)}>Stop</button>`,
     ]
     : phase === "over"
-    ? [summaryOf(progress, past), closing("Close")]
+    ? [summaryOf(progress, pastTense), closeButton("Close")]
     : runs.length === 0
-    ? [html`<p>There is no run to ${action} that fits the filter.</p>`, closing("Close")]
+    ? [html`<p>There is no run to ${action} that fits the filter.</p>`, closeButton("Close")]
     : [
       html`
         <p>
@@ -127,7 +136,7 @@ export function Bulk({ action, filter, changed, close }) {
       `,
       [
         html`<button type="button" class="main" onClick=${confirm}>${verb} ${runsText(runs.length)}</button>`,
-        closing("Change nothing"),
+        closeButton("Change nothing"),
       ],
     ];
   return html`
@@ -141,17 +150,18 @@ export function Bulk({ action, filter, changed, close }) {
 
 /**
  * @param {Progress} progress
- * @param {string | undefined} past
+ * @param {string | undefined} pastTense
  */
-function summaryOf({ runs, at, outcome: { done, skipped, refused } }, past) {
+function summaryOf({ runs, at: processedCount, outcome: { done, skipped, refused } }, pastTense) {
   const refusal = (/** @type {Refusal} */ { count, reason, ids }) =>
     html`<p class="broken">${count} refused: ${reason} <small>${ids.join(", ")}${
       count > ids.length && ", …"
     }</small></p>`;
   return html`
-    <p><b>${past} ${done} of ${runsText(runs.length)}</b></p>
+    <p><b>${pastTense} ${done} of ${runsText(runs.length)}</b></p>
     ${skipped > 0 && html`<p>${skipped} skipped: no longer what was counted</p>`}
     ${refused.map(refusal)}
-    ${at < runs.length && html`<p>${runs.length - at} left: repeat the action to go on</p>`}
+    ${processedCount < runs.length &&
+      html`<p>${runs.length - processedCount} left: repeat the action to go on</p>`}
   `;
 }

@@ -1,5 +1,6 @@
 /**
- * Calls a method: its form, the response as it comes, and why it went to that node.
+ * The panel that calls a method. It shows the input form, the response as it arrives, and why the call went to its
+ * node.
  *
  * @module
  */
@@ -15,11 +16,11 @@ import { Why } from "./why.js";
 /** @import { MethodDetails, PayloadView } from "../model.ts" */
 /** @import { State } from "./state.js" */
 
-/** Values of a stream that stay on the page. */
-const SHOWN = 200;
+/** The most values of a stream that the page shows. */
+const MAX_SHOWN_VALUES = 200;
 
-/** Methods that somebody has agreed to call, although they may change something. */
-const agreed = new Set();
+/** The methods that may change something, and whose call the user has already confirmed. */
+const confirmedMethods = new Set();
 
 /**
  * @typedef {{
@@ -42,37 +43,41 @@ export function CallPanel({ state, service, method, recorded }) {
   const [token, setToken] = useState("");
   const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
   const [running, setRunning] = useState(/** @type {AbortController | undefined} */ (undefined));
-  const [isAsking, setAsking] = useState(false);
+  const [isConfirming, setConfirming] = useState(false);
   useEffect(() => () => running?.abort(), [running]);
 
   const call = async () => {
-    agreed.add(`${service} ${endpoint}`);
-    setAsking(false);
+    confirmedMethods.add(`${service} ${endpoint}`);
+    setConfirming(false);
     const stop = new AbortController();
     setRunning(stop);
     /** @type {Result} */
-    let now = { values: [], count: 0 };
-    setResult(now);
+    let currentResult = { values: [], count: 0 };
+    setResult(currentResult);
     try {
-      const given = recorded === undefined ? value : exactJson(text);
-      const sent = { [takesStream ? "inputs" : "input"]: given, asJson: recorded !== undefined };
-      for await (const event of post("-/call", { service, endpoint, node, token, ...sent }, stop.signal)) {
-        now = event.value === undefined
-          ? { ...now, ...event }
-          : { ...now, count: now.count + 1, values: [...now.values, event.value].slice(-SHOWN) };
-        setResult(now);
+      const inputValue = recorded === undefined ? value : exactJson(text);
+      const inputFields = { [takesStream ? "inputs" : "input"]: inputValue, asJson: recorded !== undefined };
+      for await (
+        const event of post("-/call", { service, endpoint, node, token, ...inputFields }, stop.signal)
+      ) {
+        currentResult = event.value === undefined ? { ...currentResult, ...event } : {
+          ...currentResult,
+          count: currentResult.count + 1,
+          values: [...currentResult.values, event.value].slice(-MAX_SHOWN_VALUES),
+        };
+        setResult(currentResult);
       }
     } catch (error) {
       if (!stop.signal.aborted) {
-        setResult({ ...now, error: { status: "unavailable", detail: error.message } });
+        setResult({ ...currentResult, error: { status: "unavailable", detail: error.message } });
       }
     }
     setRunning(undefined);
   };
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault();
-    if (method.reads || agreed.has(`${service} ${endpoint}`)) void call();
-    else setAsking(true);
+    if (method.reads || confirmedMethods.has(`${service} ${endpoint}`)) void call();
+    else setConfirming(true);
   };
   const nodes = nodesOf(state, service);
   const schema = input === null ? undefined : plain(input, input);
@@ -120,18 +125,18 @@ export function CallPanel({ state, service, method, recorded }) {
             value=${token} onInput=${(/** @type {any} */ { target }) => setToken(target.value)} />
           <small id="field-token-hint">Optional. Sent as a bearer token to this method only, and not kept.</small>
         </div>
-        ${isAsking
+        ${isConfirming
           ? html`
             <${Question} verb="call" onYes=${call}
               onNo=${() =>
-                setAsking(false)}>${member} may change something. Call it? You are asked only once.<//>
+                setConfirming(false)}>${member} may change something. Call it? You are asked only once.<//>
           `
           : html`
             <div class="actions">
               ${running === undefined
                 ? html`<button class="main">Call</button>`
                 : html`<button type="button" onClick=${() => running.abort()}>Stop</button>`}
-              ${recorded === undefined && html`<${Copy} text=${
+              ${recorded === undefined && html`<${CopyButton} text=${
                 commandOf(
                   { service, member, node },
                   takesStream ? undefined : value,
@@ -141,25 +146,25 @@ export function CallPanel({ state, service, method, recorded }) {
           `}
       </form>
       ${result !== undefined &&
-        html`<${Response} state=${state} result=${result} isRunning=${running !== undefined} />`}
+        html`<${CallResponse} state=${state} result=${result} isRunning=${running !== undefined} />`}
     </section>
   `;
 }
 
 /**
- * Asks before something is called that may change something.
+ * Asks the user to confirm an action that may change something.
  *
  * @param {{ verb: string, children: any, onYes: () => void, onNo: () => void }} props
  */
 export function Question({ verb, children, onYes, onNo }) {
-  const yes = useRef(/** @type {HTMLButtonElement | null} */ (null));
-  // Before the question is painted, so that a quick second Enter reaches the button.
-  useLayoutEffect(() => yes.current?.focus(), []);
+  const yesButton = useRef(/** @type {HTMLButtonElement | null} */ (null));
+  // Focus the button before the question is painted, so that a quick second Enter reaches the button.
+  useLayoutEffect(() => yesButton.current?.focus(), []);
   return html`
     <div class="question" role="group" aria-label="Please confirm">
       <p>${children}</p>
       <div class="actions">
-        <button type="button" class="main" ref=${yes} onClick=${onYes}>Yes, ${verb} it</button>
+        <button type="button" class="main" ref=${yesButton} onClick=${onYes}>Yes, ${verb} it</button>
         <button type="button" onClick=${onNo}>No</button>
       </div>
     </div>
@@ -167,7 +172,7 @@ export function Question({ verb, children, onYes, onNo }) {
 }
 
 /** @param {{ state: State, result: Result, isRunning: boolean }} props */
-function Response({ state, result, isRunning }) {
+function CallResponse({ state, result, isRunning }) {
   const { values, count, error, declared, decision, ms, trace } = result;
   const list = useRef(/** @type {HTMLElement | null} */ (null));
   useEffect(() => {
@@ -207,7 +212,7 @@ function Response({ state, result, isRunning }) {
 }
 
 /**
- * JSON with its names and values told apart.
+ * Shows JSON, with different colours for keys and for string values.
  *
  * @param {{ text: string }} props
  */
@@ -221,7 +226,7 @@ export function Json({ text }) {
 }
 
 /** @param {{ text: string, children: any }} props */
-function Copy({ text, children }) {
+function CopyButton({ text, children }) {
   const [isCopied, setCopied] = useState(false);
   const copy = async () => {
     await navigator.clipboard.writeText(text);
@@ -234,7 +239,7 @@ function Copy({ text, children }) {
 }
 
 /**
- * The call as a command for a shell.
+ * Returns the `muon call` shell command that makes the same call.
  *
  * @param {{ readonly service: string, readonly member: string, readonly node?: string }} method
  * @param {unknown} input
@@ -255,7 +260,7 @@ export function commandOf({ service, member, node = "" }, input) {
 }
 
 /**
- * Sends JSON, and reads a response with a JSON object a line as it comes.
+ * Posts a JSON body, and yields each line of the response, parsed as JSON, as it arrives.
  *
  * @param {string} path
  * @param {unknown} body

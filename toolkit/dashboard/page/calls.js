@@ -1,5 +1,5 @@
 /**
- * The latest calls, and each of them through all services.
+ * Lists the latest calls, and shows the trace of one call through all services.
  *
  * @module
  */
@@ -18,8 +18,8 @@ import { shortId, Why } from "./why.js";
 /** @import { State } from "./state.js" */
 /** @import { Row } from "./waterfall.js" */
 
-/** Calls in the list. */
-const SHOWN = 40;
+/** The most calls that the list shows. */
+const MAX_SHOWN_CALLS = 40;
 
 /** @typedef {"latest" | "failed" | "slowest"} Order */
 
@@ -27,27 +27,31 @@ const SHOWN = 40;
 export function Calls({ state, id }) {
   const [order, setOrder] = useState(/** @type {Order} */ ("latest"));
   const [service, setService] = useState("");
-  const passes = (/** @type {Trace} */ { spans }) =>
+  const matchesService = (/** @type {Trace} */ { spans }) =>
     service === "" || spans.some((span) => span.service === service);
-  const all = latestTraces(state).filter(passes).map((trace) => ({ trace, first: rowsOf(trace)[0] }));
+  const all = latestTraces(state).filter(matchesService).map((trace) => ({ trace, first: rowsOf(trace)[0] }));
   const sorted = order === "latest"
     ? all
     : order === "failed"
     ? all.filter(({ trace }) => trace.spans.some(({ status }) => status !== "ok"))
     : all.toSorted((a, b) => b.first.ms - a.first.ms);
-  const { held, hold } = useHeld(sorted.slice(0, SHOWN).map(({ trace }) => trace), `${order} ${service}`);
-  // Without a choice, the first one stays: a page that changes each second cannot be read.
-  const initial = useRef(/** @type {string | undefined} */ (undefined));
-  initial.current ??= (held.find((trace) => originOf(trace) !== undefined) ?? held[0])?.id;
-  const chosen = id ?? initial.current;
-  const trace = chosen === undefined ? undefined : state.traces.get(chosen);
+  const { held, hold } = useHeld(
+    sorted.slice(0, MAX_SHOWN_CALLS).map(({ trace }) => trace),
+    `${order} ${service}`,
+  );
+  // Until the user selects a call, keep showing the call that was shown first. Details that changed every second could
+  // not be read.
+  const defaultTraceId = useRef(/** @type {string | undefined} */ (undefined));
+  defaultTraceId.current ??= (held.find((trace) => originOf(trace) !== undefined) ?? held[0])?.id;
+  const selectedId = id ?? defaultTraceId.current;
+  const trace = selectedId === undefined ? undefined : state.traces.get(selectedId);
   return html`
     <div class=${`columns calls ${id === undefined ? "" : "opened"}`}>
       <section class="panel" ...${hold}>
         <header>
           <h2>Calls</h2>
           <${ServiceFilter} state=${state} value=${service} onChange=${(/** @type {string} */ name) => {
-            initial.current = undefined;
+            defaultTraceId.current = undefined;
             setService(name);
           }} />
           <div class="choice" role="group" aria-label="Which calls">
@@ -61,7 +65,7 @@ export function Calls({ state, id }) {
         </header>
         <${CallTable} state=${state} traces=${held} chosen=${trace} isNarrow />
       </section>
-      ${trace !== undefined && html`<${Details} key=${trace.id} state=${state} trace=${trace} />`}
+      ${trace !== undefined && html`<${TraceDetails} key=${trace.id} state=${state} trace=${trace} />`}
       ${id !== undefined && trace === undefined && html`
         <section class="panel welcome">
           <h2>This call is no longer known</h2>
@@ -73,18 +77,18 @@ export function Calls({ state, id }) {
 }
 
 /**
- * Keeps a list as it is while somebody points at it or has the focus in it: else rows move away under the pointer.
+ * A hook that freezes a list while the pointer or the focus is in it. Otherwise rows would move away under the pointer.
  *
  * @template T
- * @param {T} now
- * @param {unknown} key The list begins anew when this changes.
+ * @param {T} currentValue
+ * @param {unknown} key The list is refreshed when this value changes, even while it is frozen.
  */
-export function useHeld(now, key) {
-  const [isHeld, setHeld] = useState(false);
-  const last = useRef({ value: now, key });
-  if (!isHeld || last.current.key !== key) last.current = { value: now, key };
-  const [yes, no] = [() => setHeld(true), () => setHeld(false)];
-  const hold = { onMouseEnter: yes, onMouseLeave: no, onFocusIn: yes, onFocusOut: no };
+export function useHeld(currentValue, key) {
+  const [isFrozen, setFrozen] = useState(false);
+  const last = useRef({ value: currentValue, key });
+  if (!isFrozen || last.current.key !== key) last.current = { value: currentValue, key };
+  const [freeze, unfreeze] = [() => setFrozen(true), () => setFrozen(false)];
+  const hold = { onMouseEnter: freeze, onMouseLeave: unfreeze, onFocusIn: freeze, onFocusOut: unfreeze };
   return { held: last.current.value, hold };
 }
 
@@ -123,7 +127,7 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
             </td>
             ${!isNarrow && html`
               <td class="wide strip">
-                <${Strip} rows=${rows} />
+                <${MiniWaterfall} rows=${rows} />
               </td>
             `}
             <td class="number">${duration(ms)}</td>
@@ -137,25 +141,31 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
   `;
 }
 
-/** The detail of a call that is ok names a declared error. @param {{ status: string, detail?: string, isMistake?: boolean }} props */
+/**
+ * Shows a call's status. If the status is `ok`, `detail` may hold the name of a declared error, which is shown instead.
+ * @param {{ status: string, detail?: string, isMistake?: boolean }} props
+ */
 function Status({ status, detail, isMistake }) {
   return status === "ok"
     ? detail || "ok"
     : html`<span class=${isMistake ? "tag mistake" : "tag broken"}>${status}</span>`;
 }
 
-/** Red is for the failures of a service. @param {Row["span"]} span */
+/**
+ * Returns the CSS class of a span. Only a service's own failure is red, and a caller's mistake is not.
+ * @param {Row["span"]} span
+ */
 function colourOf({ status, isMistake }) {
   return status === "ok" || isMistake ? "" : "broken";
 }
 
-/** The end of the last row, in ms. @param {readonly Row[]} rows */
+/** Returns the time at which the last row ends, in ms. @param {readonly Row[]} rows */
 function endOf(rows) {
   return Math.max(0.1, ...rows.map(({ start, ms }) => start + ms));
 }
 
 /** @param {{ rows: readonly Row[] }} props */
-function Strip({ rows }) {
+function MiniWaterfall({ rows }) {
   const end = endOf(rows);
   return html`
     <svg viewBox="0 0 200 16" preserveAspectRatio="none" aria-hidden="true">
@@ -170,28 +180,30 @@ function Strip({ rows }) {
 }
 
 /** @param {{ state: State, trace: Trace }} props */
-function Details({ state, trace }) {
+function TraceDetails({ state, trace }) {
   const rows = rowsOf(trace);
   const end = endOf(rows);
   const origin = originOf(trace);
-  const failed = rows.find(({ span, handler }) => span === origin || handler === origin);
+  const failedRow = rows.find(({ span, handler }) => span === origin || handler === origin);
   const slowest = rows.filter(({ span }) => span.decision).toSorted((a, b) => b.ms - a.ms)[0];
-  const [openAt, setOpen] = useState(/** @type {number | undefined} */ (undefined));
-  const recorded = [origin && failed, ...rows].find((row) => row?.handler?.hasPayload);
-  const open = openAt === undefined ? recorded ?? (failed?.span.decision ? failed : slowest) : rows[openAt];
+  const [openRowIndex, setOpen] = useState(/** @type {number | undefined} */ (undefined));
+  const rowWithPayload = [origin && failedRow, ...rows].find((row) => row?.handler?.hasPayload);
+  const openRow = openRowIndex === undefined
+    ? rowWithPayload ?? (failedRow?.span.decision ? failedRow : slowest)
+    : rows[openRowIndex];
   const lines = state.lines.filter((line) => line.trace === trace.id);
   const [{ span: first, ms }] = rows;
-  const short = (/** @type {string} */ name) => withoutPrefix(state, name);
+  const shortName = (/** @type {string} */ name) => withoutPrefix(state, name);
   return html`
     <section class="panel details" aria-label="One call">
       <header>
-        <h2>${short(first.service)} ${memberOf(state, first)}</h2>
+        <h2>${shortName(first.service)} ${memberOf(state, first)}</h2>
         <span>${clock(first.start)}, ${duration(ms)}</span>
         <code title="Trace">${trace.id.slice(0, 8)}</code>
       </header>
       ${origin !== undefined && html`
         <p class="origin">
-          <b class=${colourOf(origin)}>It failed in ${short(origin.service)} ${memberOf(
+          <b class=${colourOf(origin)}>It failed in ${shortName(origin.service)} ${memberOf(
             state,
             origin,
           )}:</b> ${origin.detail ?? origin.status}
@@ -204,11 +216,11 @@ function Details({ state, trace }) {
           const name = span.kind === "producer"
             ? "publishes"
             : span.kind === "consumer"
-            ? `${short(span.service)} on`
-            : short(span.service);
+            ? `${shortName(span.service)} on`
+            : shortName(span.service);
           return html`
             <li key=${at}>
-              <button type="button" aria-pressed=${row.span === open?.span} onClick=${() => setOpen(at)}>
+              <button type="button" aria-pressed=${row.span === openRow?.span} onClick=${() => setOpen(at)}>
                 <span class="name" style=${{ paddingLeft: `${Math.min(depth, 8) * 14}px` }}>
                   <span>${name} </span>${span.kind === "client" || span.kind === "server"
                     ? memberOf(state, span)
@@ -227,21 +239,23 @@ function Details({ state, trace }) {
         })}
       </ol>
       <p class="keys"><span class="key handler">in the handler</span><span class="key waiting">on the way</span></p>
-      ${open !== undefined && html`
+      ${openRow !== undefined && html`
         <div class="chosen-span">
-          <h3>${short(open.span.service)} ${memberOf(state, open.span)}</h3>
+          <h3>${shortName(openRow.span.service)} ${memberOf(state, openRow.span)}</h3>
           <p>
-            <span class=${colourOf(open.span)}>${open.status === "ok" && open.detail ||
-              open.status}</span>
-            ${open.span.node &&
-              html`${" "}on node <code>${shortId(open.span.service, open.span.node)}</code>`}
-            ${open.span.from && `, called by ${short(open.span.from)}`}
+            <span class=${colourOf(openRow.span)}>${openRow.status === "ok" && openRow.detail ||
+              openRow.status}</span>
+            ${openRow.span.node &&
+              html`${" "}on node <code>${shortId(openRow.span.service, openRow.span.node)}</code>`}
+            ${openRow.span.from && `, called by ${shortName(openRow.span.from)}`}
           </p>
         </div>
-        ${open.handler?.hasPayload &&
-          html`<${Payload} key=${open.handler.id} state=${state} span=${open.handler} />`}
-        ${open.span.decision &&
-          html`<${Why} decision=${open.span.decision} by=${short(open.span.from ?? "") || "The caller"} />`}
+        ${openRow.handler?.hasPayload &&
+          html`<${Payload} key=${openRow.handler.id} state=${state} span=${openRow.handler} />`}
+        ${openRow.span.decision &&
+          html`<${Why} decision=${openRow.span.decision} by=${
+            shortName(openRow.span.from ?? "") || "The caller"
+          } />`}
       `}
       ${lines.length > 0 && html`
         <div class="trace-log">

@@ -10,48 +10,52 @@ import { KEPT } from "./state.js";
 
 /** @import { Point } from "../model.ts" */
 
-/** What a point has: calls, failed calls, median, slowest 1 %. */
+/**
+ * Indexes into a `Point`: calls per second, failed calls per second, and the 99th percentile of latency. Index 2 is the
+ * median.
+ */
 export const RATE = 0, ERRORS = 1, P99 = 3;
 
 /**
- * A path through the points; gaps where there is no value. The newest point is at the right edge.
+ * Returns an SVG path through the points, with gaps where a point has no value. The newest point is at the right edge.
  *
  * @param {readonly Point[]} points
- * @param {{ readonly of: 0 | 1 | 2 | 3, readonly top: number, readonly width: number, readonly height: number }} how
+ * @param {{ readonly of: 0 | 1 | 2 | 3, readonly top: number, readonly width: number, readonly height: number }}
+ *   options
  */
 export function pathOf(points, { of, top, width, height }) {
   let path = "";
-  let isOpen = false;
+  let isDrawing = false;
   for (const [at, point] of points.entries()) {
     const value = point[of];
     if (value === null) {
-      isOpen = false;
+      isDrawing = false;
       continue;
     }
     const x = (at + KEPT - points.length) / (KEPT - 1) * width;
-    path += `${isOpen ? "L" : "M"}${x.toFixed(1)} ${(height - value / top * height).toFixed(1)}`;
-    isOpen = true;
+    path += `${isDrawing ? "L" : "M"}${x.toFixed(1)} ${(height - value / top * height).toFixed(1)}`;
+    isDrawing = true;
   }
   return path;
 }
 
 /** @param {readonly Point[]} points @param {0 | 1 | 2 | 3} of */
-function highest(points, of) {
+function maxOf(points, of) {
   return Math.max(0, ...points.map((point) => point[of] ?? 0));
 }
 
 /**
- * A small chart without axes.
+ * A sparkline: a small chart without axes.
  *
  * @param {{ points: readonly Point[], of?: 0 | 1 | 2 | 3, label: string }} props
  */
 export function Spark({ points, of = RATE, label }) {
-  const top = highest(points, of) * 1.15 || 1;
+  const top = maxOf(points, of) * 1.15 || 1;
   const line = pathOf(points, { of, top, width: 120, height: 30 });
   const start = (KEPT - points.length) / (KEPT - 1) * 120;
   return html`
     <svg class=${`spark ${
-      of === ERRORS && highest(points, of) > 0 ? "broken" : ""
+      of === ERRORS && maxOf(points, of) > 0 ? "broken" : ""
     }`} viewBox="0 -1 120 32" preserveAspectRatio="none" role="img"
       aria-label=${label}>
       ${of !== P99 && html`<path class="area" d=${`${line}L120 30L${start} 30Z`} />`}
@@ -61,33 +65,33 @@ export function Spark({ points, of = RATE, label }) {
 }
 
 /**
- * Calls and events a second, and how long the slowest calls took, over two minutes.
+ * A chart of the last two minutes: calls and events per second, and the latency of the slowest 1% of calls.
  *
  * @param {{ points: readonly Point[] }} props
  */
 export function Traffic({ points }) {
-  const [rate, slow] = [highest(points, RATE), highest(points, P99)];
+  const [maxRate, maxP99] = [maxOf(points, RATE), maxOf(points, P99)];
   const size = { width: 600, height: 120 };
-  const calls = pathOf(points, { of: RATE, top: rate * 1.1 || 1, ...size });
-  const failed = highest(points, ERRORS) > 0
-    ? pathOf(points, { of: ERRORS, top: rate * 1.1 || 1, ...size })
+  const calls = pathOf(points, { of: RATE, top: maxRate * 1.1 || 1, ...size });
+  const failed = maxOf(points, ERRORS) > 0
+    ? pathOf(points, { of: ERRORS, top: maxRate * 1.1 || 1, ...size })
     : "";
   const start = (KEPT - points.length) / (KEPT - 1) * 600;
   return html`
     <figure class="traffic">
       <svg viewBox="0 0 600 120" preserveAspectRatio="none" role="img"
-        aria-label=${`Up to ${number(rate)} calls and events a second; the slowest 1% took up to ${
-          duration(slow)
+        aria-label=${`Up to ${number(maxRate)} calls and events a second; the slowest 1% took up to ${
+          duration(maxP99)
         }`}>
         <path class="grid" d="M0 .5H600M0 60H600M0 119.5H600" />
         <path class="area" d=${`${calls}L600 120L${start} 120Z`} />
         <path class="calls" d=${calls} />
         <path class="failed" d=${failed} />
-        <path class="slow" d=${pathOf(points, { of: P99, top: slow * 1.1 || 1, ...size })} />
+        <path class="slow" d=${pathOf(points, { of: P99, top: maxP99 * 1.1 || 1, ...size })} />
       </svg>
       <figcaption>
-        <span class="key calls">calls and events, up to ${number(rate)}/s</span>
-        <span class="key slow">slowest 1%, up to ${duration(slow)}</span>
+        <span class="key calls">calls and events, up to ${number(maxRate)}/s</span>
+        <span class="key slow">slowest 1%, up to ${duration(maxP99)}</span>
         ${failed !== "" && html`<span class="key failed">failed</span>`}
         <span class="end">last 2 minutes</span>
       </figcaption>

@@ -7,14 +7,14 @@
 import { post, Question } from "./call_panel.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
 
-/** Characters of output that stay on the page. */
-const KEPT = 100_000;
+/** The most characters of output that the page retains. */
+const MAX_OUTPUT_LENGTH = 100_000;
 /** Width of a character of the output, in px. */
-const CHARACTER = 7.6;
+const CHARACTER_WIDTH = 7.6;
 const EXAMPLES = ["list", "health", "stats", "doctor", "help"];
 
-/** @type {string[]} The commands so far, the latest first. */
-const earlier = [];
+/** @type {string[]} The history of commands, latest first. */
+const commandHistory = [];
 
 /** @typedef {{ text: string, output: string, code?: number, confirm?: string }} Run */
 
@@ -23,7 +23,7 @@ export function Console() {
   const [running, setRunning] = useState(/** @type {AbortController | undefined} */ (undefined));
   const input = useRef(/** @type {any} */ (null));
   const output = useRef(/** @type {HTMLElement | null} */ (null));
-  const recalled = useRef(-1);
+  const historyIndex = useRef(-1);
   useEffect(() => () => running?.abort(), [running]);
   useLayoutEffect(() => input.current.focus(), []);
   useEffect(() => output.current?.scrollTo(0, run?.code === undefined ? 1e9 : 0), [run]);
@@ -32,24 +32,24 @@ export function Console() {
     running?.abort();
     const stop = new AbortController();
     setRunning(stop);
-    if (earlier[0] !== text) earlier.unshift(text);
-    recalled.current = -1;
+    if (commandHistory[0] !== text) commandHistory.unshift(text);
+    historyIndex.current = -1;
     input.current.value = "";
     input.current.focus();
     /** @type {Run} */
-    let now = { text, output: "" };
-    setRun(now);
-    const width = Math.max(80, Math.floor(input.current.form.clientWidth / CHARACTER) - 8);
+    let currentRun = { text, output: "" };
+    setRun(currentRun);
+    const width = Math.max(80, Math.floor(input.current.form.clientWidth / CHARACTER_WIDTH) - 8);
     try {
       for await (
         const { out = "", err = "", ...end } of post("-/command", { text, width, confirmed }, stop.signal)
       ) {
-        // `--watch` clears the terminal before each table.
-        const screen = (now.output + out + err).split("\x1b[H\x1b[2J").pop() ?? "";
-        setRun(now = { ...now, ...end, output: screen.slice(-KEPT) });
+        // Keep only the output since the last "clear screen" sequence, which `--watch` writes before each table.
+        const screen = (currentRun.output + out + err).split("\x1b[H\x1b[2J").pop() ?? "";
+        setRun(currentRun = { ...currentRun, ...end, output: screen.slice(-MAX_OUTPUT_LENGTH) });
       }
     } catch (error) {
-      if (!stop.signal.aborted) setRun({ ...now, output: now.output + error.message, code: 1 });
+      if (!stop.signal.aborted) setRun({ ...currentRun, output: currentRun.output + error.message, code: 1 });
     }
     setRunning((latest) => latest === stop ? undefined : latest);
   };
@@ -62,8 +62,8 @@ export function Console() {
     const step = { ArrowUp: 1, ArrowDown: -1 }[event.key];
     if (step === undefined) return;
     event.preventDefault();
-    recalled.current = Math.max(-1, Math.min(earlier.length - 1, recalled.current + step));
-    input.current.value = earlier[recalled.current] ?? "";
+    historyIndex.current = Math.max(-1, Math.min(commandHistory.length - 1, historyIndex.current + step));
+    input.current.value = commandHistory[historyIndex.current] ?? "";
   };
   const decline = () => {
     setRun(undefined);

@@ -1,5 +1,5 @@
 /**
- * The page `/docs` of `muon api`: what can be called, with a form for each, from `/openapi.json`.
+ * The `/docs` page of `muon api`. It lists the operations in `/openapi.json`, each with a form for calling it.
  *
  * @module
  */
@@ -11,8 +11,8 @@ import { html, render, useState } from "./preact.js";
 /** @typedef {{ verb: string, path: string, operation: Json, root: Json }} Endpoint */
 /** @typedef {{ status: string, text: string, isError: boolean, file?: { url: string, name: string } }} Result */
 
-/** Most characters of a response that are shown. */
-const SHOWN = 100_000;
+/** The most characters of a response that are shown. */
+const MAX_SHOWN_LENGTH = 100_000;
 
 /** @param {{ document: Json }} props */
 function Docs({ document }) {
@@ -58,41 +58,44 @@ function Operation({ verb, path, operation, root, token }) {
   const json = requestBody?.content["application/json"];
   const body = json && plain(json.schema, root);
   const takesFile = requestBody !== undefined && json === undefined;
-  const schemaOf = (/** @type {Json} */ one) => one.schema ?? one.content?.["application/json"]?.schema;
+  const schemaOf = (/** @type {Json} */ parameter) =>
+    parameter.schema ?? parameter.content?.["application/json"]?.schema;
   const fields = {
     type: "object",
-    properties: Object.fromEntries(parameters.map((/** @type {Json} */ one) => [one.name, schemaOf(one)])),
-    required: parameters.filter((/** @type {Json} */ one) => one.required).map((/** @type {Json} */ one) =>
-      one.name
+    properties: Object.fromEntries(
+      parameters.map((/** @type {Json} */ parameter) => [parameter.name, schemaOf(parameter)]),
     ),
+    required: parameters.filter((/** @type {Json} */ parameter) => parameter.required).map((
+      /** @type {Json} */ parameter,
+    ) => parameter.name),
   };
-  const [given, setGiven] = useState(() => initial(fields, root));
-  const [sent, setSent] = useState(() => body && initial(body, root));
+  const [parameterValues, setParameterValues] = useState(() => initial(fields, root));
+  const [bodyValue, setBodyValue] = useState(() => body && initial(body, root));
   const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
   const send = async (/** @type {Event} */ event) => {
     event.preventDefault();
     setResult({ status: "waiting for the response", text: "", isError: false });
-    const url = addressOf(path, parameters, /** @type {Json} */ (given));
-    setResult(await call(url, { verb, body: sent, token }));
+    const url = requestUrlOf(path, parameters, /** @type {Json} */ (parameterValues));
+    setResult(await sendRequest(url, { verb, body: bodyValue, token }));
   };
   const hasFields = body?.type === "object" && body.properties !== undefined;
   return html`
     <details class="operation">
       <summary><b>${verb}</b> <code>${path}</code> <small>${summary}</small></summary>
       <form onSubmit=${send}>
-        <${Fields} name=${operationId} schema=${fields} root=${root} value=${given} onChange=${setGiven} />
+        <${Fields} name=${operationId} schema=${fields} root=${root} value=${parameterValues} onChange=${setParameterValues} />
         ${body &&
           (hasFields
-            ? html`<${Fields} name=${`${operationId}-body`} schema=${body} root=${root} value=${sent} onChange=${setSent} />`
+            ? html`<${Fields} name=${`${operationId}-body`} schema=${body} root=${root} value=${bodyValue} onChange=${setBodyValue} />`
             : html`
-              <${Field} name=${`${operationId}-body`} label="body" schema=${body} root=${root} value=${sent}
-                isRequired=${true} onChange=${setSent} />
+              <${Field} name=${`${operationId}-body`} label="body" schema=${body} root=${root} value=${bodyValue}
+                isRequired=${true} onChange=${setBodyValue} />
             `)}
         ${takesFile && html`
           <div class="field">
             <label for=${`${operationId}-file`}>body</label>
             <input id=${`${operationId}-file`} type="file"
-              onChange=${(/** @type {any} */ event) => setSent(event.target.files[0])} />
+              onChange=${(/** @type {any} */ event) => setBodyValue(event.target.files[0])} />
           </div>
         `}
         <div class="actions"><button class="main">Send</button></div>
@@ -107,29 +110,29 @@ function Operation({ verb, path, operation, root, token }) {
   `;
 }
 
-/** @param {string} path @param {readonly Json[]} parameters @param {Json} given */
-function addressOf(path, parameters, given) {
+/** @param {string} path @param {readonly Json[]} parameters @param {Json} parameterValues */
+function requestUrlOf(path, parameters, parameterValues) {
   const query = new URLSearchParams();
-  let filled = path;
-  for (const { name, in: place } of parameters) {
-    const value = given[name];
+  let filledPath = path;
+  for (const { name, in: location } of parameters) {
+    const value = parameterValues[name];
     if (value === undefined) continue;
-    if (place === "path") filled = filled.replace(`{${name}}`, encodeURIComponent(value));
+    if (location === "path") filledPath = filledPath.replace(`{${name}}`, encodeURIComponent(value));
     else query.append(name, typeof value === "object" ? JSON.stringify(value) : value);
   }
-  return query.size === 0 ? filled : `${filled}?${query}`;
+  return query.size === 0 ? filledPath : `${filledPath}?${query}`;
 }
 
 /**
  * @param {string} url
- * @param {{ verb: string, body: unknown, token: string }} how
+ * @param {{ verb: string, body: unknown, token: string }} options
  * @returns {Promise<Result>}
  */
-async function call(url, { verb, body, token }) {
+async function sendRequest(url, { verb, body, token }) {
   try {
     const isFile = body instanceof File;
-    // Relative, as a proxy may serve the gateway under a prefix.
-    const response = await fetch(server + url, {
+    // Use a relative URL, because a proxy may serve the gateway under a path prefix.
+    const response = await fetch(serverUrl + url, {
       method: verb,
       headers: {
         ...(body !== undefined &&
@@ -139,7 +142,7 @@ async function call(url, { verb, body, token }) {
       ...(body !== undefined && { body: isFile ? body : JSON.stringify(body) }),
       signal: AbortSignal.timeout(30_000),
     });
-    const file = await fileOf(response);
+    const file = await downloadOf(response);
     return {
       status: `${verb} ${url}: ${response.status}`,
       text: file === undefined ? await textOf(response) : "",
@@ -151,23 +154,33 @@ async function call(url, { verb, body, token }) {
   }
 }
 
-/** Reads a response that has the name of a file, or is no text. @param {Response} response */
-async function fileOf(response) {
+/**
+ * Returns a download link for a response that has a file name or is not text. Returns `undefined` for any other
+ * response.
+ *
+ * @param {Response} response
+ */
+async function downloadOf(response) {
   const disposition = response.headers.get("content-disposition") ?? "";
   const [, encoded, plain] = /filename\*=UTF-8''(\S+)|filename="([^"]+)"$/.exec(disposition) ?? [];
   const name = encoded === undefined ? plain : decodeURIComponent(encoded);
   if (name === undefined && /^text\/|json|^$/.test(response.headers.get("content-type") ?? "")) {
     return undefined;
   }
-  // With its own type, a file that someone has uploaded could be opened as a page of this origin.
+  // Replace the content type. With its original type, a file that someone uploaded could be opened as a page of this
+  // origin.
   const content = new Blob([await response.blob()], { type: "application/octet-stream" });
   return { url: URL.createObjectURL(content), name: name ?? "download" };
 }
 
-/** Reads a response; of a stream that does not end, what comes in the first seconds. @param {Response} response */
+/**
+ * Reads the text of a response. A stream that does not end is read only for the first few seconds.
+ *
+ * @param {Response} response
+ */
 async function textOf(response) {
   if (response.headers.get("content-type")?.startsWith("application/json")) {
-    return JSON.stringify(await response.json(), null, 2).slice(0, SHOWN);
+    return JSON.stringify(await response.json(), null, 2).slice(0, MAX_SHOWN_LENGTH);
   }
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   const timer = setTimeout(() => reader?.cancel(), 5_000);
@@ -175,7 +188,7 @@ async function textOf(response) {
   for (;;) {
     const { done = true, value = "" } = await reader?.read() ?? {};
     text += value;
-    if (!done && text.length < SHOWN) continue;
+    if (!done && text.length < MAX_SHOWN_LENGTH) continue;
     clearTimeout(timer);
     void reader?.cancel();
     return text;
@@ -184,7 +197,7 @@ async function textOf(response) {
 
 const response = await fetch("openapi.json");
 /** @type {Json} */
-const described = await response.json();
+const openApiDocument = await response.json();
 /** @type {string} */
-const server = described.servers?.[0]?.url ?? ".";
-render(html`<${Docs} document=${described} />`, document.body);
+const serverUrl = openApiDocument.servers?.[0]?.url ?? ".";
+render(html`<${Docs} document=${openApiDocument} />`, document.body);

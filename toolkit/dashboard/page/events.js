@@ -1,5 +1,5 @@
 /**
- * Topics of events, and dead letters.
+ * The Events page: topics, queues, dead letters and delayed events.
  *
  * @module
  */
@@ -16,7 +16,7 @@ import { Table } from "./table.js";
 /** @param {{ state: State }} props */
 export function Events({ state }) {
   const { topics } = state;
-  const links = (/** @type {readonly string[]} */ names) =>
+  const serviceLinks = (/** @type {readonly string[]} */ names) =>
     names.map((name, at) =>
       html`${at > 0 && ", "}<a href=${`#/services/${name}`}>${withoutPrefix(state, name)}</a>`
     );
@@ -37,10 +37,14 @@ export function Events({ state }) {
             ${topics.map(({ topic, publishers, handlers, rate, errors, type }) =>
               html`
                 <tr key=${topic}>
-                  <td class="topic"><b>${breakable(topic)}</b></td>
-                  <td class="wide">${publishers.length === 0 ? "no service yet" : links(publishers)}</td>
+                  <td class="topic"><b>${withWrapPoints(topic)}</b></td>
+                  <td class="wide">${publishers.length === 0
+                    ? "no service yet"
+                    : serviceLinks(publishers)}</td>
                   <td>
-                    ${handlers.length === 0 ? "no service" : links(handlers.map(({ service }) => service))}
+                    ${handlers.length === 0
+                      ? "no service"
+                      : serviceLinks(handlers.map(({ service }) => service))}
                     ${handlers.some(({ queue }) => queue !== "") && html`
                       <small> queue ${[...new Set(handlers.map(({ queue }) => queue).filter(Boolean))].join(
                         ", ",
@@ -57,34 +61,46 @@ export function Events({ state }) {
         `}
     </section>
     <${Backlog} state=${state} />
-    <${Letters} state=${state} />
+    <${DeadLetters} state=${state} />
     <${Later} now=${state.time} />
   `;
 }
 
-/** Lets a name or JSON wrap after its punctuation, instead of within a word. @param {string} text */
-function breakable(text) {
+/**
+ * Lets a name or a JSON text wrap after its punctuation, instead of within a word.
+ *
+ * @param {string} text
+ */
+function withWrapPoints(text) {
   return text.split(/(?<=[.,]|":)/).map((part) => html`${part}<wbr />`);
 }
 
-/** Several letters may share an event, and several events an id. Nodes of earlier releases know fewer ids. */
+/**
+ * Returns the most specific ID of a dead letter. Several dead letters may hold the same event, and several events may
+ * share an `id`. Nodes of earlier releases report only the less specific IDs.
+ */
 const idOf = (/** @type {{ id: string, uniqueId?: string, letterId?: string }} */ letter) =>
   letter.letterId ?? letter.uniqueId ?? letter.id;
 
-/** An event that fails again is a new dead letter with the same id. */
+/**
+ * Returns a key for a dead letter. It includes the time, because an event that fails again becomes a new dead letter
+ * with the same ID.
+ */
 const keyOf = (/** @type {{ id: string, time: number }} */ letter) => `${idOf(letter)} ${letter.time}`;
 
 /** @param {{ state: State }} props */
-function Letters({ state: { letters } }) {
+function DeadLetters({ state: { letters } }) {
   const [error, setError] = useState("");
-  const [sent, setSent] = useState(/** @type {ReadonlySet<string>} */ (new Set()));
-  const again = async (/** @type {string} */ id) => {
+  const [redeliveredKeys, setRedeliveredKeys] = useState(/** @type {ReadonlySet<string>} */ (new Set()));
+  const redeliver = async (/** @type {string} */ id) => {
     const keys = (letters ?? []).filter((letter) => id === "all" || idOf(letter) === id).map(keyOf);
-    setSent((before) => new Set([...before, ...keys]));
+    setRedeliveredKeys((before) => new Set([...before, ...keys]));
     const headers = { "content-type": "application/json" };
     const response = await fetch("-/redrive", { method: "POST", headers, body: JSON.stringify({ id }) })
       .catch(() => undefined);
-    if (!response?.ok) setSent((before) => new Set([...before].filter((key) => !keys.includes(key))));
+    if (!response?.ok) {
+      setRedeliveredKeys((before) => new Set([...before].filter((key) => !keys.includes(key))));
+    }
     setError(
       response === undefined
         ? "muon web does not respond"
@@ -93,13 +109,13 @@ function Letters({ state: { letters } }) {
         : (await response.json()).detail,
     );
   };
-  const left = letters?.filter((letter) => !sent.has(keyOf(letter))) ?? [];
+  const remainingLetters = letters?.filter((letter) => !redeliveredKeys.has(keyOf(letter))) ?? [];
   return html`
     <section class="panel">
       <header>
         <h2>Dead letters</h2>
-        ${left.length > 1 &&
-          html`<button type="button" onClick=${() => again("all")}>Deliver all again</button>`}
+        ${remainingLetters.length > 1 &&
+          html`<button type="button" onClick=${() => redeliver("all")}>Deliver all again</button>`}
       </header>
       ${error !== "" && html`<p class="empty broken" role="alert">${error}</p>`}
       ${letters === null
@@ -107,7 +123,7 @@ function Letters({ state: { letters } }) {
           <p
             class="empty">The broker or a node does not show them. <code>muon events</code> says why.</p>
         `
-        : left.length === 0
+        : remainingLetters.length === 0
         ? html`<p class="empty">None. Events that no handler can process appear here.</p>`
         : html`
           <${Table} class="letters" columns=${[
@@ -118,15 +134,15 @@ function Letters({ state: { letters } }) {
             ["Event", "wide"],
             [html`<span class="hidden">Actions</span>`],
           ]}>
-            ${left.map(({ time, topic, queue, reason, event, ...ids }) =>
+            ${remainingLetters.map(({ time, topic, queue, reason, event, ...ids }) =>
               html`
                 <tr key=${`${idOf(ids)} ${queue} ${time}`}>
                   <td class="time">${clock(time)}</td>
                   <td class="topic">${topic}</td>
                   <td class="wide topic">${queue}</td>
                   <td class="broken">${reason}</td>
-                  <td class="wide signature">${breakable(event)}</td>
-                  <td><button type="button" onClick=${() => again(idOf(ids))}>Deliver again</button></td>
+                  <td class="wide signature">${withWrapPoints(event)}</td>
+                  <td><button type="button" onClick=${() => redeliver(idOf(ids))}>Deliver again</button></td>
                 </tr>
               `
             )}

@@ -1,5 +1,5 @@
 /**
- * Finds a service, a method or a topic from any page.
+ * The search box that is on every page. It finds a service, a method or a topic.
  *
  * @module
  */
@@ -8,19 +8,19 @@ import { html, useEffect, useRef, useState } from "./preact.js";
 
 /** @import { State } from "./state.js" */
 
-const SHOWN = 9;
+const MAX_SEARCH_RESULTS = 9;
 
 /** @param {{ state: State }} props */
 export function Find({ state }) {
   const [text, setText] = useState("");
-  const [at, setAt] = useState(0);
+  const [selectedIndex, setSelectedIndex] = useState(0);
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   useEffect(() => {
     const onKey = (/** @type {KeyboardEvent} */ event) => {
       const isTyping = /^(INPUT|TEXTAREA|SELECT)$/.test(document.activeElement?.tagName ?? "");
-      const isWanted = event.key === "/" && !isTyping ||
+      const isSearchShortcut = event.key === "/" && !isTyping ||
         event.key === "k" && (event.metaKey || event.ctrlKey);
-      if (!isWanted) return;
+      if (!isSearchShortcut) return;
       event.preventDefault();
       input.current?.focus();
     };
@@ -30,15 +30,15 @@ export function Find({ state }) {
   const hits = text.trim() === "" ? [] : search(state, text);
   const close = () => {
     setText("");
-    setAt(0);
+    setSelectedIndex(0);
   };
   const onKeyDown = (/** @type {KeyboardEvent} */ event) => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (step !== undefined && hits.length > 0) {
       event.preventDefault();
-      setAt((at + step + hits.length) % hits.length);
-    } else if (event.key === "Enter" && hits[at] !== undefined) {
-      location.hash = hits[at].href;
+      setSelectedIndex((selectedIndex + step + hits.length) % hits.length);
+    } else if (event.key === "Enter" && hits[selectedIndex] !== undefined) {
+      location.hash = hits[selectedIndex].href;
       close();
       input.current?.blur();
     } else if (event.key === "Escape") {
@@ -54,17 +54,17 @@ export function Find({ state }) {
         autocomplete="off" spellcheck=${false} aria-expanded=${hits.length > 0} aria-controls="hits"
         aria-autocomplete="list"
         aria-activedescendant=${hits.length > 0
-          ? `hit-${at}`
+          ? `hit-${selectedIndex}`
           : undefined} value=${text} onKeyDown=${onKeyDown}
         onInput=${(/** @type {any} */ event) => {
           setText(event.target.value);
-          setAt(0);
+          setSelectedIndex(0);
         }} />
       <kbd aria-hidden="true">/</kbd>
       <ul id="hits" role="listbox" aria-label="Found" hidden=${text.trim() === ""}>
         ${hits.map(({ name, kind, href }, index) =>
           html`
-            <li key=${href} id=${`hit-${index}`} role="option" aria-selected=${index === at}
+            <li key=${href} id=${`hit-${index}`} role="option" aria-selected=${index === selectedIndex}
               onMouseDown=${(/** @type {Event} */ event) => {
                 event.preventDefault();
                 location.hash = href;
@@ -81,7 +81,8 @@ export function Find({ state }) {
 }
 
 /**
- * What has all words in its name; names that begin with the text come first.
+ * Returns the services, methods and topics whose names contain all the words of the text. Names that begin with the
+ * first word come first.
  *
  * @param {State} state
  * @param {string} text
@@ -100,9 +101,9 @@ export function search({ services, topics, prefix }, text) {
     ...topics.map(({ topic }) => ({ name: topic, kind: "topic", href: "#/events" })),
   ];
   const rank = (/** @type {string} */ name) => {
-    const bare = name.toLowerCase().slice(name.startsWith(prefix) ? prefix.length : 0);
-    return bare.startsWith(words[0]) ? 0 : bare.includes(` ${words[0]}`) ? 1 : 2;
+    const unprefixedName = name.toLowerCase().slice(name.startsWith(prefix) ? prefix.length : 0);
+    return unprefixedName.startsWith(words[0]) ? 0 : unprefixedName.includes(` ${words[0]}`) ? 1 : 2;
   };
   return all.filter(({ name }) => words.every((word) => name.toLowerCase().includes(word)))
-    .sort((a, b) => rank(a.name) - rank(b.name)).slice(0, SHOWN);
+    .sort((a, b) => rank(a.name) - rank(b.name)).slice(0, MAX_SEARCH_RESULTS);
 }

@@ -8,11 +8,11 @@ import { html } from "./preact.js";
 
 /** @typedef {Readonly<Record<string, any>>} Schema */
 
-/** Objects within one another that get fields; deeper ones are edited as JSON. */
-const DEPTH = 4;
+/** The deepest level of nested objects that gets form fields. Deeper objects are edited as JSON. */
+const MAX_FIELD_DEPTH = 4;
 
 /**
- * A schema without references and choices that a form need not know.
+ * Simplifies a schema for a form: resolves `$ref`, and reduces a union of one type and `null` to that type.
  *
  * @param {Schema | undefined} schema
  * @param {Schema} root
@@ -25,29 +25,31 @@ export function plain(schema = {}, root) {
   }
   const choices = schema.anyOf ?? schema.oneOf;
   if (!Array.isArray(choices)) return schema;
-  // An optional value may be null: leaving it out is the same for a form.
-  const real = choices.filter((/** @type {Schema} */ each) => each.type !== "null");
-  return real.length === 1 ? { ...plain(real[0], root), ...without(schema, ["anyOf", "oneOf"]) } : schema;
+  // Drop the choice `null`. For a form, `null` is the same as omitting an optional value.
+  const nonNullChoices = choices.filter((/** @type {Schema} */ each) => each.type !== "null");
+  return nonNullChoices.length === 1
+    ? { ...plain(nonNullChoices[0], root), ...omitKeys(schema, ["anyOf", "oneOf"]) }
+    : schema;
 }
 
 /** @param {Schema} schema @param {readonly string[]} keys */
-function without(schema, keys) {
+function omitKeys(schema, keys) {
   return Object.fromEntries(Object.entries(schema).filter(([key]) => !keys.includes(key)));
 }
 
 /**
- * The value that a field begins with: the default, an example, or the least that fits.
+ * Returns a field's initial value: the schema's default, an example, or the simplest value that fits the schema.
  *
- * @param {Schema | undefined} given
+ * @param {Schema | undefined} rawSchema
  * @param {Schema} root
  * @param {number} [depth]
- * @returns {unknown} `undefined`: it is left out.
+ * @returns {unknown} `undefined` if the value is omitted.
  */
-export function initial(given, root, depth = 0) {
-  const schema = plain(given, root);
-  const known = schema.default ?? schema.examples?.[0] ?? schema.const ?? schema.enum?.[0];
-  if (known !== undefined) return known;
-  if (schema.type === "object" && schema.properties !== undefined && depth < DEPTH) {
+export function initial(rawSchema, root, depth = 0) {
+  const schema = plain(rawSchema, root);
+  const suggestedValue = schema.default ?? schema.examples?.[0] ?? schema.const ?? schema.enum?.[0];
+  if (suggestedValue !== undefined) return suggestedValue;
+  if (schema.type === "object" && schema.properties !== undefined && depth < MAX_FIELD_DEPTH) {
     const required = new Set(schema.required ?? []);
     const fields = Object.entries(schema.properties).map(([name, field]) => {
       const { default: value } = plain(field, root);
@@ -71,10 +73,10 @@ export function initial(given, root, depth = 0) {
  *   onChange: (value: any) => void,
  * }} props
  */
-export function Field({ name, label, schema: given, root, value, isRequired, depth = 0, onChange }) {
-  const schema = plain(given, root);
+export function Field({ name, label, schema: rawSchema, root, value, isRequired, depth = 0, onChange }) {
+  const schema = plain(rawSchema, root);
   const { type, description } = schema;
-  if (type === "object" && schema.properties !== undefined && depth < DEPTH) {
+  if (type === "object" && schema.properties !== undefined && depth < MAX_FIELD_DEPTH) {
     return html`
       <fieldset>
         ${label !== "" && html`<legend>${label}</legend>`}
@@ -83,7 +85,7 @@ export function Field({ name, label, schema: given, root, value, isRequired, dep
       </fieldset>
     `;
   }
-  const hint = [description, rangeOf(schema)].filter(Boolean).join("; ");
+  const hint = [description, rangeHintOf(schema)].filter(Boolean).join("; ");
   const id = `field-${name}`;
   const control = { id, required: isRequired, "aria-describedby": hint === "" ? undefined : `${id}-hint` };
   const change = (/** @type {any} */ next) => onChange(next === "" && !isRequired ? undefined : next);
@@ -110,8 +112,8 @@ export function Field({ name, label, schema: given, root, value, isRequired, dep
     `;
   } else if (type === "integer" || type === "number") {
     const limits = {
-      min: inRange(schema.minimum),
-      max: inRange(schema.maximum),
+      min: meaningfulLimit(schema.minimum),
+      max: meaningfulLimit(schema.maximum),
       step: type === "integer" ? 1 : "any",
     };
     input = html`
@@ -128,7 +130,7 @@ export function Field({ name, label, schema: given, root, value, isRequired, dep
   } else if (type === "string") {
     const kind = schema.format === "email" ? "email" : schema.format === "uri" ? "url" : "text";
     input = html`
-      <input ...${control} type=${kind} value=${value ?? ""} maxlength=${inRange(
+      <input ...${control} type=${kind} value=${value ?? ""} maxlength=${meaningfulLimit(
         schema.maxLength,
       )} autocomplete="off"
         spellcheck=${false} required=${isRequired && schema.minLength > 0}
@@ -167,7 +169,7 @@ export function Fields({ name, schema, root, value, depth = 0, onChange }) {
 }
 
 /**
- * A value that is written as JSON.
+ * A field whose value the user edits as JSON text.
  *
  * @param {{ control: object, value: unknown, onChange: (value: unknown) => void }} props
  */
@@ -196,22 +198,23 @@ function base64Of(file) {
   });
 }
 
-/** Zod writes the range of safe integers, which tells nobody anything. @param {number | undefined} limit */
-function inRange(limit) {
+/**
+ * Returns a limit, unless it is just the range of safe integers. Zod adds that range to schemas, and showing it helps
+ * nobody.
+ *
+ * @param {number | undefined} limit
+ */
+function meaningfulLimit(limit) {
   return limit !== undefined && Math.abs(limit) < Number.MAX_SAFE_INTEGER ? limit : undefined;
 }
 
 /** @param {Schema} schema */
-function rangeOf({ minimum, maximum, minLength, maxLength, format }) {
+function rangeHintOf({ minimum, maximum, minLength, maxLength, format }) {
   const range = (/** @type {number | undefined} */ from, /** @type {number | undefined} */ to, unit = "") => {
-    const [least, most] = [inRange(from), inRange(to)];
-    if (least !== undefined && most !== undefined) return `${least} to ${most}${unit}`;
-    return least !== undefined
-      ? `at least ${least}${unit}`
-      : most !== undefined
-      ? `at most ${most}${unit}`
-      : "";
+    const [min, max] = [meaningfulLimit(from), meaningfulLimit(to)];
+    if (min !== undefined && max !== undefined) return `${min} to ${max}${unit}`;
+    return min !== undefined ? `at least ${min}${unit}` : max !== undefined ? `at most ${max}${unit}` : "";
   };
-  const unit = (inRange(maxLength) ?? minLength) === 1 ? " character" : " characters";
+  const unit = (meaningfulLimit(maxLength) ?? minLength) === 1 ? " character" : " characters";
   return range(minimum, maximum) || range(minLength, maxLength, unit) || format || "";
 }

@@ -1,11 +1,11 @@
 /**
- * Numbers, times and names for people.
+ * Formats numbers, times and names for display.
  *
  * @module
  */
 
 /**
- * A number with as many digits as say something: `0.4`, `25`, `1.3k`.
+ * Formats a number with only its meaningful digits, such as `0.4`, `25` or `13.0k`.
  *
  * @param {number | null | undefined} n
  */
@@ -17,7 +17,7 @@ export function number(n) {
 }
 
 /**
- * An amount of memory.
+ * Formats an amount of memory.
  *
  * @param {number | undefined} n In bytes.
  */
@@ -27,7 +27,7 @@ export function bytes(n) {
 }
 
 /**
- * A duration given in ms.
+ * Formats a duration that is given in ms.
  *
  * @param {number | null | undefined} ms
  */
@@ -38,7 +38,7 @@ export function duration(ms) {
 }
 
 /**
- * How long ago something began, given in s.
+ * Formats the age of something, which is given in seconds, in its largest whole unit.
  *
  * @param {number} seconds
  */
@@ -49,7 +49,7 @@ export function age(seconds) {
 }
 
 /**
- * The time of day.
+ * Formats a time as the time of day.
  *
  * @param {number | string} time In ms since the epoch, or as ISO text.
  */
@@ -58,7 +58,8 @@ export function clock(time) {
 }
 
 /**
- * The time that the numbers cover. The dashboard counts only while it runs.
+ * Formats the length of time that the shown statistics cover. It may be under two minutes, because the dashboard counts
+ * only while it runs.
  *
  * @param {readonly unknown[]} history A point for each second, up to two minutes.
  */
@@ -67,7 +68,7 @@ export function covered(history) {
 }
 
 /**
- * The day and the time of day.
+ * Formats a time as the date and the time of day.
  *
  * @param {number} time In ms since the epoch.
  */
@@ -76,7 +77,7 @@ export function date(time) {
 }
 
 /**
- * A duration that may be days, given in ms.
+ * Formats a duration that is given in ms and may be hours or days long.
  *
  * @param {number} ms
  */
@@ -86,7 +87,7 @@ export function period(ms) {
 }
 
 /**
- * A share as a percentage.
+ * Formats a fraction as a percentage.
  *
  * @param {number} share From 0 to 1.
  */
@@ -96,7 +97,7 @@ export function percent(share) {
 }
 
 /**
- * A count with its noun: `1 node`, `2 nodes`.
+ * Formats a count with its noun: `1 node`, `2 nodes`.
  *
  * @param {number} n
  * @param {string} noun
@@ -106,7 +107,7 @@ export function count(n, noun) {
 }
 
 /**
- * What all names begin with, such as `shop.`: pages need to say it only once.
+ * Returns the prefix that all the names share, such as `shop.`, so that pages need to show it only once.
  *
  * @param {readonly string[]} names
  */
@@ -120,7 +121,7 @@ export function commonPrefix(names) {
 }
 
 /**
- * A name for a small place: the last part of one that is long, as that tells it from others.
+ * Shortens a long name to its last segment, which is the part that distinguishes it from other names.
  *
  * @param {string} name
  */

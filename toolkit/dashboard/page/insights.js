@@ -1,5 +1,6 @@
 /**
- * Presents the findings of the server: their order, their causes and their links. The rules are those of `muon doctor`.
+ * Prepares the findings of the checks of `muon doctor`, which the server runs, for display: sorts them, and adds their
+ * causes and links.
  *
  * @module
  */
@@ -14,7 +15,8 @@ import { linkTo } from "./run.js";
  */
 
 /**
- * What is worth a look, the worst first. A service that fails because of others follows those.
+ * Returns the findings to show, the most serious first. A service that fails because of other services comes after
+ * those services.
  *
  * @param {State} state
  * @returns {readonly Insight[]}
@@ -24,17 +26,19 @@ export function insightsOf(state) {
   return state.findings.map((finding) => {
     const { ok, what, next, isUrgent = false, cause, about } = finding;
     const isBroken = ok === false || isUrgent;
-    const isVictim = about?.kind === "failure" && failsWithOthers(state, about.service ?? "");
-    // The many methods of one service must not push another incident off the screen.
+    const isCausedByOthers = about?.kind === "failure" && failsWithOthers(state, about.service ?? "");
+    // Rank a service's further findings of the same kind lower, so that its many methods do not push another incident
+    // off the screen.
     const key = `${isBroken} ${about?.kind ?? what} ${about?.service}`;
-    const rank = (isBroken ? 0 : 4) + (seen.has(key) ? 2 : 0) + Number(isVictim);
+    const rank = (isBroken ? 0 : 4) + (seen.has(key) ? 2 : 0) + Number(isCausedByOthers);
     seen.add(key);
     return { rank, insight: { title: what, cause, next, isBroken, ...linkOf(state, about) } };
   }).sort((a, b) => a.rank - b.rank).map(({ insight }) => insight);
 }
 
 /**
- * The page that shows more of a finding. For a failure, it is the last such call, whose error is the cause.
+ * Returns the link to the page with more details about a finding. For a failure, the link leads to the last failed
+ * call, whose error is given as the cause.
  *
  * @param {State} state
  * @param {Finding["about"]} about
@@ -52,7 +56,7 @@ function linkOf(state, about) {
 }
 
 /**
- * Whether a service fails mostly because what it calls fails.
+ * Whether a service fails mostly because the services that it calls fail.
  *
  * @param {State} state
  * @param {string} name
@@ -65,7 +69,8 @@ export function failsWithOthers({ edges }, name) {
 }
 
 /**
- * The latest failure of a method, a job or a subscription. A caller's mistake counts only if there is no other.
+ * Returns the latest failure of a method, a job or a subscription. A failure that is the caller's mistake is returned
+ * only if there is no other failure.
  *
  * @param {State} state
  * @param {NonNullable<Finding["about"]>} about
@@ -83,7 +88,8 @@ function lastFailure({ traces }, { service, name }) {
 }
 
 /**
- * Where the failure of a request began: the last span that failed without having called something that failed.
+ * Returns the span in which a request's failure began: the last span that failed without having called something that
+ * failed.
  *
  * @param {Trace} trace
  */

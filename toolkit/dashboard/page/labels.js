@@ -1,5 +1,6 @@
 /**
- * The labels of the map. Each stands beside its line, where it covers no line, service or other label.
+ * Positions the labels on the service map. Each label is put next to its line, where it covers no line, service or
+ * other label.
  *
  * @module
  */
@@ -14,72 +15,85 @@ import { classOf } from "./wires.js";
 /** @typedef {Position & { width: number, height: number }} Area A rectangle around a position. */
 /** @typedef {Position & { key: string, edge: Edge, room: number, points: readonly Position[] }} Wire */
 
-/** The height of a label, the width of a letter and of a line with its dots, in px. */
-const SIZE = { height: 14, letter: 6.6, line: 5 };
-/** How far a label may move from the middle of its line in each direction, and in what steps, in px. */
-const SEARCH = { reach: 72, step: 4 };
-/** The letters for which a rate has room, so that its label stays in place when the number changes. */
-const RATE_LETTERS = 5;
+/** Sizes in px: the height of a label, the width of a character, and the thickness of a line including its dots. */
+const LABEL_SIZES = { height: 14, letter: 6.6, line: 5 };
+/** How far a label may move from the middle of its line in each direction (`reach`), and in what steps, in px. */
+const POSITION_SEARCH = { reach: 72, step: 4 };
+/** The number of characters reserved for a rate, so that its label does not move when the number changes. */
+const RATE_CHARACTERS = 5;
 
-const STEPS = Array.from(
-  { length: 2 * SEARCH.reach / SEARCH.step + 1 },
-  (_, at) => at * SEARCH.step - SEARCH.reach,
+const AXIS_OFFSETS = Array.from(
+  { length: 2 * POSITION_SEARCH.reach / POSITION_SEARCH.step + 1 },
+  (_, at) => at * POSITION_SEARCH.step - POSITION_SEARCH.reach,
 );
-/** The moves that are tried, the shortest first. */
-const MOVES = STEPS.flatMap((y) => STEPS.map((x) => ({ x, y })))
+/** The offsets at which a label is tried, shortest first. */
+const CANDIDATE_OFFSETS = AXIS_OFFSETS.flatMap((y) => AXIS_OFFSETS.map((x) => ({ x, y })))
   .sort((a, b) => Math.hypot(a.x, a.y) - Math.hypot(b.x, b.y));
 
 /**
- * The text of a label. Where room is short, a topic loses its rate and then its beginning, which other topics often share.
+ * Returns the text of a label. If space is short, a topic's label drops the rate first, and then the start of the name,
+ * which topics often share.
  *
  * @param {Wire} wire
  */
 function textOf({ edge: { from, topic = "", rate }, room }) {
   if (from === "" && topic === "") return "";
-  const letters = Math.max(8, Math.floor(room / SIZE.letter));
-  const most = Math.min(20, letters);
-  const name = topic.length > most ? `…${topic.slice(1 - most).replace(/^[^.]*\./, "")}` : topic;
+  const availableCharacters = Math.max(8, Math.floor(room / LABEL_SIZES.letter));
+  const maxNameLength = Math.min(20, availableCharacters);
+  const name = topic.length > maxNameLength
+    ? `…${topic.slice(1 - maxNameLength).replace(/^[^.]*\./, "")}`
+    : topic;
   const text = `${name} ${rate >= 0.05 ? `${number(rate)}/s` : ""}`.trim();
-  return name !== "" && name.length + 1 + RATE_LETTERS > letters ? name : text;
+  return name !== "" && name.length + 1 + RATE_CHARACTERS > availableCharacters ? name : text;
 }
 
 /**
- * Places the labels of some lines. A label without a free place is left out; the pages of services and events have
- * its numbers too.
+ * Positions the labels of the given lines. A label that finds no free space is omitted; the Services and Events pages
+ * also show its numbers.
  *
  * @param {readonly Wire[]} wires
- * @param {readonly Area[]} boxes The services.
+ * @param {readonly Area[]} boxes The areas that the services cover.
  */
 export function labelsOf(wires, boxes) {
   const dots = wires.flatMap(({ points }) =>
-    points.map((point) => ({ ...point, width: SIZE.line, height: SIZE.line }))
+    points.map((point) => ({ ...point, width: LABEL_SIZES.line, height: LABEL_SIZES.line }))
   );
-  const taken = [...boxes, ...dots];
+  const occupiedAreas = [...boxes, ...dots];
   return wires.flatMap((wire) => {
     const text = textOf(wire);
     if (text === "") return [];
-    const area = freeArea(wire, Math.max(RATE_LETTERS, text.length) * SIZE.letter, taken);
+    const area = findFreeArea(
+      wire,
+      Math.max(RATE_CHARACTERS, text.length) * LABEL_SIZES.letter,
+      occupiedAreas,
+    );
     if (area === undefined) return [];
-    taken.push(area);
+    occupiedAreas.push(area);
     return [{ ...area, key: wire.key, edge: wire.edge, text }];
   });
 }
 
 /**
- * The free area beside a line that is nearest to the middle of the line.
+ * Returns the free area next to a line that is nearest to the middle of the line.
  *
  * @param {Wire} wire
  * @param {number} width
- * @param {readonly Area[]} taken
+ * @param {readonly Area[]} occupiedAreas
  * @returns {Area | undefined}
  */
-function freeArea({ x, y, points }, width, taken) {
-  const { height } = SIZE;
-  const searched = { x, y, width: width + 2 * SEARCH.reach, height: height + 2 * SEARCH.reach };
-  const obstacles = taken.filter((other) => overlap(searched, other));
-  // Several topics may share a line, so a label may stand beyond another label.
+function findFreeArea({ x, y, points }, width, occupiedAreas) {
+  const { height } = LABEL_SIZES;
+  const searchArea = {
+    x,
+    y,
+    width: width + 2 * POSITION_SEARCH.reach,
+    height: height + 2 * POSITION_SEARCH.reach,
+  };
+  const obstacles = occupiedAreas.filter((other) => overlap(searchArea, other));
+  // Allow a label to be one label's height away from its line, because several topics may share a line and their labels
+  // are then stacked.
   const surroundings = points.map((point) => ({ ...point, width: height, height: 3 * height }));
-  return MOVES.map((move) => ({ x: x + move.x, y: y + move.y, width, height })).find((area) =>
+  return CANDIDATE_OFFSETS.map((move) => ({ x: x + move.x, y: y + move.y, width, height })).find((area) =>
     area.y >= height / 2 && !obstacles.some((other) => overlap(area, other)) &&
     surroundings.some((near) => overlap(area, near))
   );
@@ -94,7 +108,7 @@ function overlap(a, b) {
 }
 
 /**
- * What flows along a line.
+ * The label of a line on the map, with the line's topic and rate.
  *
  * @param {Position & { edge: Edge, text: string }} props
  */

@@ -1,5 +1,5 @@
 /**
- * The events for later. They are read only on request, because a search may go through every outbox.
+ * Shows the delayed events. They are not polled but read on request, because a search may scan every outbox.
  *
  * @module
  */
@@ -11,8 +11,8 @@ import { Table } from "./table.js";
 
 /** @import { LaterList, ListedLater } from "../../../runtime/model/event.ts" */
 
-/** How many events the server lists. */
-const LISTED = 20;
+/** The most events that the server lists. */
+const MAX_LISTED_EVENTS = 20;
 
 /** @param {{ now: number }} props */
 export function Later({ now }) {
@@ -53,17 +53,21 @@ export function Later({ now }) {
             ["Event", "wide"],
             [html`<span class="hidden">Actions</span>`],
           ]}>
-            ${events.map((one) => html`<${Row} key=${JSON.stringify(one)} listed=${one} now=${now} />`)}
+            ${events.map((delayedEvent) =>
+              html`<${DelayedEventRow} key=${
+                JSON.stringify(delayedEvent)
+              } listed=${delayedEvent} now=${now} />`
+            )}
           <//>
         `}
-      ${events.length === LISTED &&
-        html`<p class="empty">These are the next ${LISTED}. Find others by id or topic.</p>`}
+      ${events.length === MAX_LISTED_EVENTS &&
+        html`<p class="empty">These are the next ${MAX_LISTED_EVENTS}. Find others by id or topic.</p>`}
     </form>
   `;
 }
 
 /** @param {{ listed: ListedLater, now: number }} props */
-function Row({ listed: { id, topic, at, keptIn, event }, now }) {
+function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
   const [progress, setProgress] = useState("");
   const [error, setError] = useState("");
   const deliver = async () => {

@@ -1,27 +1,30 @@
 /**
- * Arranges services in columns: callers to the left of what they call. Long edges get a free lane through the columns
- * between, so that no line runs through a service.
+ * Arranges the services on the map in columns, with callers to the left of the services that they call. An edge that
+ * spans several columns gets an empty slot (a lane) in each column between, so that no line runs through a service.
  *
- * The method is that of Sugiyama, Tagawa and Toda: layers by the longest path, then an order with few crossings.
+ * The algorithm is that of Sugiyama, Tagawa and Toda: assign layers by the longest path, and then order each layer for
+ * few crossings.
  *
  * @module
  */
 
 /** @import { Edge } from "../model.ts" */
 
-/** Rounds of ordering, and of moving towards neighbours. */
-const ROUNDS = 8;
+/** The number of passes for ordering the columns, and for moving each box towards its neighbours. */
+const LAYOUT_PASSES = 8;
 
 /**
  * @typedef {{ id: string, column: number, y: number, height: number, isLane: boolean }} Place
- * @typedef {{ edge: Edge, path: readonly string[] }} Route The ids of the places that an edge passes.
+ * @typedef {{ edge: Edge, path: readonly string[] }} Route `path` has the IDs of the services and lanes that the edge
+ *   passes through.
  */
 
 /**
  * @param {readonly Edge[]} edges
- * @param {{ readonly node: number, readonly lane: number }} heights Of a service and of a lane, with their distance.
- * @returns {{ places: ReadonlyMap<string, Place>, routes: readonly Route[], columns: number, height: number }} `y` is the
- * middle of a place.
+ * @param {{ readonly node: number, readonly lane: number }} heights The heights of a service and of a lane, including
+ *   the gap to the next.
+ * @returns {{ places: ReadonlyMap<string, Place>, routes: readonly Route[], columns: number, height: number }} The
+ *   layout. `y` is the vertical centre of a service or a lane.
  */
 export function arrange(edges, heights) {
   const ids = [...new Set(edges.flatMap(({ from, to }) => [from, to]))].sort();
@@ -42,12 +45,12 @@ export function arrange(edges, heights) {
     return { edge, path: [...path, edge.to] };
   });
   const columns = orderedColumns(places, routes);
-  const height = spread(columns, neighboursOf(routes));
+  const height = assignVerticalPositions(columns, neighboursOf(routes));
   return { places, routes, columns: columns.length, height };
 }
 
 /**
- * The column of each service: one more than that of its last caller. Calls that close a circle do not count.
+ * Returns the column of each service: one to the right of its rightmost caller. Calls that close a cycle are ignored.
  *
  * @param {readonly string[]} ids
  * @param {readonly Edge[]} edges
@@ -58,29 +61,31 @@ function layersOf(ids, edges) {
   /** @type {Map<string, number>} */
   const layers = new Map();
   /** @type {Set<string>} */
-  const open = new Set();
+  const ancestors = new Set();
   /** @type {string[]} */
   const order = [];
   /** @type {Set<Edge>} */
-  const back = new Set();
+  const backEdges = new Set();
   const visit = (/** @type {string} */ id) => {
     if (layers.has(id)) return;
-    // Callers from outside have the first column for themselves.
+    // The first column is reserved for callers from outside the services.
     layers.set(id, id !== "" && hasOutside ? 1 : 0);
-    open.add(id);
+    ancestors.add(id);
     for (const edge of callees.get(id) ?? []) {
-      if (open.has(edge.to)) back.add(edge);
+      if (ancestors.has(edge.to)) backEdges.add(edge);
       else visit(edge.to);
     }
-    open.delete(id);
+    ancestors.delete(id);
     order.unshift(id);
   };
-  const called = new Set(edges.map(({ to }) => to));
-  for (const id of ids) if (!called.has(id)) visit(id);
+  const calledIds = new Set(edges.map(({ to }) => to));
+  for (const id of ids) if (!calledIds.has(id)) visit(id);
   for (const id of ids) visit(id);
   for (const id of order) {
     for (const edge of callees.get(id) ?? []) {
-      if (!back.has(edge)) layers.set(edge.to, Math.max(layers.get(edge.to) ?? 0, (layers.get(id) ?? 0) + 1));
+      if (!backEdges.has(edge)) {
+        layers.set(edge.to, Math.max(layers.get(edge.to) ?? 0, (layers.get(id) ?? 0) + 1));
+      }
     }
   }
   return layers;
@@ -102,7 +107,8 @@ function neighboursOf(routes) {
 }
 
 /**
- * Puts the places of each column into an order with few crossings: each as near as possible to its neighbours.
+ * Orders the services and lanes in each column for few crossings, by putting each as near as possible to its
+ * neighbours.
  *
  * @param {ReadonlyMap<string, Place>} places
  * @param {readonly Route[]} routes
@@ -113,38 +119,40 @@ function orderedColumns(places, routes) {
   const neighbours = neighboursOf(routes);
   /** @type {Map<string, number>} */
   const rank = new Map();
-  const number = (/** @type {Place[]} */ column) => {
+  const assignRanks = (/** @type {Place[]} */ column) => {
     for (const [at, { id }] of column.entries()) rank.set(id, (at + 0.5) / column.length);
   };
-  columns.forEach(number);
-  for (let round = 0; round < ROUNDS; round++) {
+  columns.forEach(assignRanks);
+  for (let round = 0; round < LAYOUT_PASSES; round++) {
     for (const column of round % 2 === 0 ? columns : columns.toReversed()) {
-      const wanted = new Map(column.map(({ id }) => {
-        const near = (neighbours.get(id) ?? []).map((other) => rank.get(other) ?? 0);
+      const targetRanks = new Map(column.map(({ id }) => {
+        const neighbourPositions = (neighbours.get(id) ?? []).map((other) => rank.get(other) ?? 0);
         return [
           id,
-          near.length === 0 ? rank.get(id) ?? 0 : near.reduce((sum, at) => sum + at, 0) / near.length,
+          neighbourPositions.length === 0
+            ? rank.get(id) ?? 0
+            : neighbourPositions.reduce((sum, at) => sum + at, 0) / neighbourPositions.length,
         ];
       }));
-      column.sort((a, b) => (wanted.get(a.id) ?? 0) - (wanted.get(b.id) ?? 0));
-      number(column);
+      column.sort((a, b) => (targetRanks.get(a.id) ?? 0) - (targetRanks.get(b.id) ?? 0));
+      assignRanks(column);
     }
   }
   return columns;
 }
 
 /**
- * Gives each place its height on the map: near its neighbours, without overlaps.
+ * Sets the vertical position of each service and lane: near its neighbours, and without overlaps.
  *
  * @param {readonly Place[][]} columns
  * @param {ReadonlyMap<string, readonly string[]>} neighbours
- * @returns {number} The height of all.
+ * @returns {number} The total height of the map.
  */
-function spread(columns, neighbours) {
+function assignVerticalPositions(columns, neighbours) {
   const heightOf = (/** @type {readonly Place[]} */ column) =>
     column.reduce((sum, { height }) => sum + height, 0);
   const total = Math.max(0, ...columns.map(heightOf));
-  const all = new Map(columns.flat().map((place) => [place.id, place]));
+  const placesById = new Map(columns.flat().map((place) => [place.id, place]));
   for (const column of columns) {
     let top = (total - heightOf(column)) / 2;
     for (const place of column) {
@@ -152,11 +160,13 @@ function spread(columns, neighbours) {
       top += place.height;
     }
   }
-  for (let round = 0; round < ROUNDS; round++) {
+  for (let round = 0; round < LAYOUT_PASSES; round++) {
     for (const column of round % 2 === 0 ? columns : columns.toReversed()) {
       for (const place of column) {
-        const near = (neighbours.get(place.id) ?? []).map((id) => all.get(id)?.y ?? 0);
-        if (near.length > 0) place.y = near.reduce((sum, y) => sum + y, 0) / near.length;
+        const neighbourPositions = (neighbours.get(place.id) ?? []).map((id) => placesById.get(id)?.y ?? 0);
+        if (neighbourPositions.length > 0) {
+          place.y = neighbourPositions.reduce((sum, y) => sum + y, 0) / neighbourPositions.length;
+        }
       }
       let top = 0;
       for (const place of column) {

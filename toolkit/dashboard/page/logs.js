@@ -1,5 +1,5 @@
 /**
- * Log lines of all nodes.
+ * Shows the log lines of all nodes.
  *
  * @module
  */
@@ -13,8 +13,8 @@ import { Table } from "./table.js";
 /** @import { Line } from "../model.ts" */
 /** @import { State } from "./state.js" */
 
-/** Lines on the page. */
-const SHOWN = 200;
+/** The most log lines that the page shows. */
+const MAX_SHOWN_LINES = 200;
 const LEVELS = ["debug", "info", "warn", "error"];
 
 /** @param {{ state: State }} props */
@@ -22,23 +22,23 @@ export function Logs({ state }) {
   const [words, setWords] = useState("");
   const [level, setLevel] = useState("debug");
   const [service, setService] = useState("");
-  const wanted = words.toLowerCase().split(/\s+/).filter(Boolean);
+  const searchWords = words.toLowerCase().split(/\s+/).filter(Boolean);
   const lines = state.lines.filter((line) => {
     const text = `${line.message} ${line.fields} ${line.node}`.toLowerCase();
     return LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) &&
       (service === "" || line.service === service) &&
-      wanted.every((word) => text.includes(word));
+      searchWords.every((word) => text.includes(word));
   });
-  const { held, hold } = useHeld(lines.slice(-SHOWN).reverse(), `${words} ${level} ${service}`);
-  const value = (/** @type {(value: string) => void} */ set) => (/** @type {any} */ event) =>
+  const { held, hold } = useHeld(lines.slice(-MAX_SHOWN_LINES).reverse(), `${words} ${level} ${service}`);
+  const inputHandlerFor = (/** @type {(value: string) => void} */ set) => (/** @type {any} */ event) =>
     set(event.target.value);
   return html`
     <section class="panel" ...${hold}>
       <header class="filters">
-        <input type="search" aria-label="Words in the lines" placeholder="Filter" value=${words} onInput=${value(
+        <input type="search" aria-label="Words in the lines" placeholder="Filter" value=${words} onInput=${inputHandlerFor(
           setWords,
         )} />
-        <select aria-label="Least level" value=${level} onChange=${value(setLevel)}>
+        <select aria-label="Least level" value=${level} onChange=${inputHandlerFor(setLevel)}>
           ${LEVELS.map((each) =>
             html`<option key=${each} value=${each}>${each === "debug" ? "all levels" : each}</option>`
           )}
@@ -56,7 +56,8 @@ export function Logs({ state }) {
 
 /** @param {{ state: State, lines: readonly Line[] }} props */
 export function LogTable({ state, lines }) {
-  // A key must not change when newer lines arrive, or opened fields would close.
+  // A row's key must not change when newer lines arrive. Otherwise the fields that the user has expanded would
+  // collapse.
   const names = lines.map(({ time, node }) => `${time} ${node}`);
   const keys = names.map((name, at) => `${name} ${at - names.indexOf(name)}`);
   return html`
@@ -72,7 +73,7 @@ export function LogTable({ state, lines }) {
               ${trace !== undefined && state.traces.has(trace)
                 ? html`<a href=${`#/calls/${trace}`}>${message}</a>`
                 : message}
-              <${Fields} fields=${fields} />
+              <${LogFields} fields=${fields} />
             </td>
           </tr>
         `
@@ -81,16 +82,17 @@ export function LogTable({ state, lines }) {
   `;
 }
 
-/** Most characters of fields that are shown without a click. */
-const SHORT_FIELDS = 80;
+/** The fields of a line are collapsed if they have more characters than this. */
+const MAX_INLINE_FIELDS_LENGTH = 80;
 
 /**
- * The fields of a line. Long fields are folded into one row, which shows the deepest cause if they have an error.
+ * Shows the fields of a log line. Long fields are collapsed into one row. If they include an error, that row shows the
+ * error's innermost cause.
  *
  * @param {{ fields: string }} props
  */
-function Fields({ fields }) {
-  if (fields.length <= SHORT_FIELDS) return html`<span> ${fields}</span>`;
+function LogFields({ fields }) {
+  if (fields.length <= MAX_INLINE_FIELDS_LENGTH) return html`<span> ${fields}</span>`;
   const reason = [...fields.matchAll(/^error(?:\.cause)*\.message=(.+)/gm)].at(-1)?.[1];
   return html`
     <details>
@@ -101,7 +103,7 @@ function Fields({ fields }) {
 }
 
 /**
- * Chooses one service or all. A chosen service stays in the list while it has no node.
+ * A drop-down list for choosing one service or all. The selected service stays in the list even while it has no node.
  *
  * @param {{ state: State, value: string, onChange: (service: string) => void }} props
  */

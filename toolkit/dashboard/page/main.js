@@ -20,7 +20,7 @@ import { Workflows } from "./workflows.js";
 
 /** @import { State } from "./state.js" */
 
-/** The pages: their path, name, and icon. */
+/** The dashboard's pages: the path, the name and the icon's SVG path of each. */
 const PAGES = [
   ["", "Map", "M2 6h4v4H2zM10 2h4v4h-4zM10 10h4v4h-4zM6 8h2M8 4v8M8 4h2M8 12h2"],
   ["services", "Services", "M2 3h12v4H2zM2 9h12v4H2zM4.5 5h.01M4.5 11h.01"],
@@ -32,7 +32,7 @@ const PAGES = [
   ["console", "Console", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
-/** The words of the address behind `#/`. */
+/** Returns the segments of the URL's path after `#/`. */
 function readRoute() {
   return location.hash.replace(/^#\/?/, "").split("/").map(decodeURIComponent);
 }
@@ -41,7 +41,7 @@ function App() {
   const [state, setState] = useState(/** @type {State | undefined} */ (undefined));
   const [isLive, setLive] = useState(true);
   const [route, setRoute] = useState(readRoute);
-  useEffect(() => connect((update) => setState((known) => merge(known, update)), setLive), []);
+  useEffect(() => connect((update) => setState((previous) => merge(previous, update)), setLive), []);
   useEffect(() => {
     const onChange = () => {
       setRoute(readRoute());
@@ -55,7 +55,7 @@ function App() {
   useEffect(() => {
     document.title = `${title} · muon`;
   }, [title]);
-  const letters = state?.letters?.length ?? 0;
+  const deadLetterCount = state?.letters?.length ?? 0;
   return html`
     <a class="skip" href="#main" onClick=${(/** @type {Event} */ event) => {
       event.preventDefault();
@@ -71,8 +71,8 @@ function App() {
           html`
             <a key=${path} href=${`#/${path}`} aria-current=${path === page ? "page" : undefined}>
               <svg viewBox="0 0 16 16" aria-hidden="true"><path d=${icon} /></svg>${label}
-              ${path === "events" && letters > 0 && html`
-                <b title="Dead letters"><span class="hidden">Dead letters: </span>${letters}</b>
+              ${path === "events" && deadLetterCount > 0 && html`
+                <b title="Dead letters"><span class="hidden">Dead letters: </span>${deadLetterCount}</b>
               `}
             </a>
           `

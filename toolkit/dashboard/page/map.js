@@ -1,5 +1,5 @@
 /**
- * The map: who calls whom, and which events flow.
+ * The service map. It shows which services call each other, and which events flow between them.
  *
  * @module
  */
@@ -16,32 +16,38 @@ import { FAILING, Line, wireThrough } from "./wires.js";
 /** @import { Place } from "./layout.js" */
 /** @import { State } from "./state.js" */
 
-/** Services from which the map is drawn smaller. */
-const MANY = 16;
+/** With more services than this, the map uses its compact sizes. */
+const MAX_SERVICES_AT_NORMAL_SIZE = 16;
 /**
- * Sizes in px: a service, the least and most space between columns, and the height that a service and a line take.
+ * The map's sizes in px: a service's box (`width`, `height`), the smallest and largest space between columns (`gap`,
+ * `widest`), and the vertical space that a service and a passing line take (`heights`).
  *
  * @typedef {{ width: number, height: number, gap: number, widest: number, heights: { node: number, lane: number } }} Sizes
  */
-const NORMAL = { width: 168, height: 56, gap: 88, widest: 190, heights: { node: 84, lane: 30 } };
-const SMALL = { width: 146, height: 30, gap: 34, widest: 90, heights: { node: 40, lane: 12 } };
-/** The width of "outside", and the margin, in px. */
-const OUTSIDE = 52, MARGIN = 16;
-/** The share of the window's height that the map may take, and the smallest zoom for that. The width always fits. */
-const WINDOW_SHARE = 0.8, READABLE = 0.7;
+const NORMAL_SIZES = { width: 168, height: 56, gap: 88, widest: 190, heights: { node: 84, lane: 30 } };
+const COMPACT_SIZES = { width: 146, height: 30, gap: 34, widest: 90, heights: { node: 40, lane: 12 } };
+/** The width of the "outside" label, which stands for external callers, and the map's margin, in px. */
+const OUTSIDE_LABEL_WIDTH = 52, MARGIN = 16;
+/**
+ * The map is zoomed out to fit this fraction of the window's height, but not below the smallest readable zoom. It is
+ * always zoomed out enough to fit the width.
+ */
+const MAX_WINDOW_HEIGHT_FRACTION = 0.8, MIN_READABLE_ZOOM = 0.7;
 
 /**
- * Whether the map is drawn smaller. The services of `muon os` count only if they are on a line.
+ * Whether there are so many services that the map uses its compact sizes. A service of `muon os` counts only if it is
+ * connected to another on the map.
  *
  * @param {State} state
  */
 export function isCrowded({ services, edges }) {
   const linked = new Set(edges.flatMap(({ from, to }) => [from, to]));
-  return services.filter(({ name }) => !isOfOs(name) || linked.has(name)).length > MANY;
+  return services.filter(({ name }) => !isOfOs(name) || linked.has(name)).length >
+    MAX_SERVICES_AT_NORMAL_SIZE;
 }
 
 /**
- * Squares for nodes: filled if they respond.
+ * Shows a small square for each node. A square is filled if its node responds.
  *
  * @param {{ nodes: readonly NodeView[] }} props
  */
@@ -66,15 +72,16 @@ export function ServiceMap({ state }) {
   const box = useRef(/** @type {HTMLElement | null} */ (null));
   const [space, setSpace] = useState(900);
   useEffect(() => {
-    const watching = new ResizeObserver(([entry]) => setSpace(entry.contentRect.width));
-    if (box.current !== null) watching.observe(box.current);
-    return () => watching.disconnect();
+    const resizeObserver = new ResizeObserver(([entry]) => setSpace(entry.contentRect.width));
+    if (box.current !== null) resizeObserver.observe(box.current);
+    return () => resizeObserver.disconnect();
   }, []);
   const isSmall = isCrowded(state);
-  const sizes = isSmall ? SMALL : NORMAL;
-  const known = new Set(["", ...services.map(({ name }) => name)]);
-  const shown = edges.filter(({ from, to }) => known.has(from) && known.has(to));
-  // The places depend on who calls whom, not on how much: they stay where they are.
+  const sizes = isSmall ? COMPACT_SIZES : NORMAL_SIZES;
+  const serviceNames = new Set(["", ...services.map(({ name }) => name)]);
+  const shown = edges.filter(({ from, to }) => serviceNames.has(from) && serviceNames.has(to));
+  // Recompute the layout only when the set of edges changes, and not when their rates do, so that the services do not
+  // move.
   const key = shown.map(({ from, to, topic = "" }) => `${from}>${to}>${topic}`).sort().join();
   const { places, routes, columns, height } = useMemo(
     () =>
@@ -84,18 +91,25 @@ export function ServiceMap({ state }) {
       ),
     [key, sizes],
   );
-  const now = new Map(shown.map((edge) => [`${edge.from}>${edge.to}>${edge.topic}`, edge]));
+  const currentEdges = new Map(shown.map((edge) => [`${edge.from}>${edge.to}>${edge.topic}`, edge]));
   const outside = places.get("");
   const hasOutside = outside !== undefined;
-  const inner = columns - (hasOutside ? 1 : 0);
-  const left = MARGIN + (hasOutside ? OUTSIDE + sizes.gap / 2 : 0);
-  const least = left + inner * sizes.width + (inner - 1) * sizes.gap + MARGIN;
-  const between = Math.min(sizes.widest, sizes.gap + Math.max(0, space - least) / Math.max(1, inner - 1));
-  const step = sizes.width + between;
-  const width = left + inner * step - between + MARGIN;
-  /** @param {Place} place The x of its left edge. */
+  const serviceColumnCount = columns - (hasOutside ? 1 : 0);
+  const left = MARGIN + (hasOutside ? OUTSIDE_LABEL_WIDTH + sizes.gap / 2 : 0);
+  const minWidth = left + serviceColumnCount * sizes.width + (serviceColumnCount - 1) * sizes.gap + MARGIN;
+  const columnGap = Math.min(
+    sizes.widest,
+    sizes.gap + Math.max(0, space - minWidth) / Math.max(1, serviceColumnCount - 1),
+  );
+  const step = sizes.width + columnGap;
+  const width = left + serviceColumnCount * step - columnGap + MARGIN;
+  /**
+   * Returns the x coordinate of a box's left edge.
+   *
+   * @param {Place} place
+   */
   const xOf = ({ column, id }) => id === "" ? MARGIN : left + (column - (hasOutside ? 1 : 0)) * step;
-  const quiet = services.filter(({ name }) => !places.has(name))
+  const idleServices = services.filter(({ name }) => !places.has(name))
     .sort((a, b) => Number(isOfOs(a.name)) - Number(isOfOs(b.name)));
   const wires = routes.map(({ edge, path }) => {
     const key = `${edge.from}>${edge.to}>${edge.topic}`;
@@ -103,23 +117,27 @@ export function ServiceMap({ state }) {
       const place = places.get(id);
       if (place === undefined) return [];
       const start = xOf(place);
-      return [{ left: start, right: start + (id === "" ? OUTSIDE : sizes.width), y: place.y }];
+      return [{ left: start, right: start + (id === "" ? OUTSIDE_LABEL_WIDTH : sizes.width), y: place.y }];
     });
-    return { key, edge: now.get(key) ?? edge, ...wireThrough(stops) };
+    return { key, edge: currentEdges.get(key) ?? edge, ...wireThrough(stops) };
   });
-  const boxes = [...places.values()].filter(({ id }) => known.has(id)).map((place) => {
-    const width = place.id === "" ? OUTSIDE : sizes.width;
+  const boxes = [...places.values()].filter(({ id }) => serviceNames.has(id)).map((place) => {
+    const width = place.id === "" ? OUTSIDE_LABEL_WIDTH : sizes.width;
     return { x: xOf(place) + width / 2, y: place.y, width, height: sizes.height };
   });
   const labels = isSmall ? [] : labelsOf(wires, boxes);
-  const tall = Math.max(height, ...labels.map(({ y }) => y + MARGIN));
-  const zoom = Math.min(1, space / width, Math.max(READABLE, innerHeight * WINDOW_SHARE / tall));
+  const totalHeight = Math.max(height, ...labels.map(({ y }) => y + MARGIN));
+  const zoom = Math.min(
+    1,
+    space / width,
+    Math.max(MIN_READABLE_ZOOM, innerHeight * MAX_WINDOW_HEIGHT_FRACTION / totalHeight),
+  );
 
   return html`
     <div class=${`map ${isSmall ? "small" : ""}`} ref=${box}>
       ${places.size > 0 && html`
-        <div class="plan" style=${{ height: `${tall}px`, width: `${width}px`, zoom: String(zoom) }}>
-          <svg width=${width} height=${tall} aria-hidden="true">
+        <div class="plan" style=${{ height: `${totalHeight}px`, width: `${width}px`, zoom: String(zoom) }}>
+          <svg width=${width} height=${totalHeight} aria-hidden="true">
             ${wires.map((wire) => html`<${Line} key=${wire.key} ...${wire} />`)}
             ${labels.map((wire) => html`<${Label} key=${wire.key} ...${wire} />`)}
           </svg>
@@ -132,14 +150,14 @@ export function ServiceMap({ state }) {
             const place = places.get(name);
             if (place === undefined) return null;
             const at = { left: `${xOf(place)}px`, top: `${place.y - sizes.height / 2}px` };
-            return html`<${Box} key=${name} state=${state} name=${name} style=${at} />`;
+            return html`<${ServiceBox} key=${name} state=${state} name=${name} style=${at} />`;
           })}
         </div>
       `}
-      ${quiet.length > 0 && html`
+      ${idleServices.length > 0 && html`
         <div class="quiet">
           ${places.size > 0 && html`<h3>No calls seen in the last ${covered(state.history)}</h3>`}
-          ${quiet.map(({ name }) => html`<${Box} key=${name} state=${state} name=${name} />`)}
+          ${idleServices.map(({ name }) => html`<${ServiceBox} key=${name} state=${state} name=${name} />`)}
         </div>
       `}
       <ul class="list">
@@ -149,7 +167,7 @@ export function ServiceMap({ state }) {
           ];
           return html`
             <li key=${name}>
-              <${Box} state=${state} name=${name} />
+              <${ServiceBox} state=${state} name=${name} />
               ${calls.length > 0 && html`<p>→ ${calls.join(", ")}</p>`}
             </li>
           `;
@@ -164,18 +182,18 @@ export function ServiceMap({ state }) {
  *
  * @param {{ state: State, name: string, style?: Record<string, string> }} props
  */
-function Box({ state, name, style }) {
+function ServiceBox({ state, name, style }) {
   const { rate, share, p50 } = summary(pointsOf(state, name));
   const nodes = nodesOf(state, name);
   const events = summary(deliveriesOf(state, name));
-  const failed = summary(workOf(state, name)).share;
+  const failedShare = summary(workOf(state, name)).share;
   const outgoing = state.edges.filter(({ from, topic }) => from === name && topic === undefined)
     .reduce((sum, edge) => sum + edge.rate, 0);
   const isDown = nodes.every((node) => node.state === "down");
   const isBroken = isDown || events.share >= FAILING || share >= FAILING && !failsWithOthers(state, name);
   const started = Math.max(...nodes.map((node) => node.started ?? 0));
-  const handled = failed >= FAILING
-    ? html`${number(rate + events.rate)}/s${" · "}<em>${percent(failed)} fail</em>`
+  const trafficText = failedShare >= FAILING
+    ? html`${number(rate + events.rate)}/s${" · "}<em>${percent(failedShare)} fail</em>`
     : rate >= 0.05
     ? `${number(rate)}/s${p50 === null ? "" : ` · ${duration(p50)}`}`
     : `${number(events.rate)} events/s`;
@@ -186,7 +204,7 @@ function Box({ state, name, style }) {
         ${isDown
           ? html`<em>does not respond</em>`
           : rate + events.rate >= 0.05
-          ? handled
+          ? trafficText
           : outgoing >= 0.05
           ? `makes ${number(outgoing)} calls/s`
           : started > 0

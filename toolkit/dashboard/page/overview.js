@@ -1,5 +1,5 @@
 /**
- * The first page: numbers, the map, what is worth a look, and the latest calls.
+ * The dashboard's start page: key figures, the service map, findings that need attention, and the latest calls.
  *
  * @module
  */
@@ -14,22 +14,22 @@ import { latestTraces, pointsOf, summary, withoutPrefix, workOf } from "./state.
 
 /** @import { State } from "./state.js" */
 
-/** Findings that are shown at once. */
-const SHOWN = 5;
+/** The most findings that are shown until the user expands the list. */
+const MAX_SHOWN_FINDINGS = 5;
 
 /** @param {{ state: State }} props */
 export function Overview({ state }) {
   const points = pointsOf(state, "");
   const { rate, p99 } = summary(points);
-  const work = workOf(state, "");
-  const { share } = summary(work);
-  const asked = state.nodes.filter((node) => node.state !== "unknown");
-  const up = asked.filter((node) => node.state !== "down").length;
+  const callsAndDeliveries = workOf(state, "");
+  const { share } = summary(callsAndDeliveries);
+  const polledNodes = state.nodes.filter((node) => node.state !== "unknown");
+  const respondingCount = polledNodes.filter((node) => node.state !== "down").length;
   if (state.services.length === 0) {
-    // The last service may have crashed, and left its queues behind.
+    // Show findings even without services, because the last service may have crashed and left its queues behind.
     return html`
-      <${Empty} state=${state} />
-      ${state.findings.length + state.ended.length > 0 && html`<${WorthALook} state=${state} />`}
+      <${NoServicesPanel} state=${state} />
+      ${state.findings.length + state.ended.length > 0 && html`<${FindingsPanel} state=${state} />`}
     `;
   }
   return html`
@@ -45,7 +45,7 @@ export function Overview({ state }) {
         <dt>Failed</dt>
         <dd class=${share >= 0.01 ? "broken" : ""}>
           ${percent(share)}
-          <${Spark} points=${work} of=${ERRORS} label="Failed calls and events a second over the last two minutes" />
+          <${Spark} points=${callsAndDeliveries} of=${ERRORS} label="Failed calls and events a second over the last two minutes" />
         </dd>
       </div>
       <div>
@@ -57,7 +57,9 @@ export function Overview({ state }) {
       </div>
       <div>
         <dt>Nodes</dt>
-        <dd class=${up < asked.length ? "broken" : ""}>${up} <small>of ${asked.length} respond</small></dd>
+        <dd class=${respondingCount < polledNodes.length
+          ? "broken"
+          : ""}>${respondingCount} <small>of ${polledNodes.length} respond</small></dd>
       </div>
     </dl>
     ${state.sample && html`
@@ -74,7 +76,7 @@ export function Overview({ state }) {
         </header>
         <${ServiceMap} state=${state} />
       </section>
-      <${WorthALook} state=${state} />
+      <${FindingsPanel} state=${state} />
     </div>
     <section class="panel">
       <header><h2>Latest calls</h2><a href="#/calls">All calls</a></header>
@@ -84,15 +86,17 @@ export function Overview({ state }) {
 }
 
 /** @param {{ state: State }} props */
-function WorthALook({ state }) {
-  const found = insightsOf(state);
+function FindingsPanel({ state }) {
+  const insights = insightsOf(state);
   const [showsAll, setShowsAll] = useState(false);
   return html`
     <section class="panel look">
       <header><h2>Worth a look</h2></header>
-      ${found.length === 0 && html`<p class="empty">Nothing stands out.</p>`}
+      ${insights.length === 0 && html`<p class="empty">Nothing stands out.</p>`}
       <ul>
-        ${found.slice(0, showsAll ? undefined : SHOWN).map(({ title, cause, next, href, link, isBroken }) =>
+        ${insights.slice(0, showsAll ? undefined : MAX_SHOWN_FINDINGS).map((
+          { title, cause, next, href, link, isBroken },
+        ) =>
           html`
             <li class=${isBroken ? "broken" : ""}>
               <h3>${title}</h3>
@@ -103,25 +107,28 @@ function WorthALook({ state }) {
           `
         )}
       </ul>
-      ${found.length > SHOWN && html`
+      ${insights.length > MAX_SHOWN_FINDINGS && html`
         <p class="more">
           <button type="button" onClick=${() => setShowsAll(!showsAll)}>
-            ${showsAll ? "Show fewer" : `Show ${count(found.length - SHOWN, "other")}`}
+            ${showsAll ? "Show fewer" : `Show ${count(insights.length - MAX_SHOWN_FINDINGS, "other")}`}
           </button>
         </p>
       `}
-      <${Lately} state=${state} />
+      <${RecentNodeChanges} state=${state} />
     </section>
   `;
 }
 
-/** Nodes that started or ended last: a failure often begins with one. */
-const LATELY = 4;
+/**
+ * The most recent node starts and stops that are listed. They are shown because a failure often begins with a start or
+ * a stop.
+ */
+const MAX_SHOWN_NODE_CHANGES = 4;
 
 /** @param {{ state: State }} props */
-function Lately({ state }) {
+function RecentNodeChanges({ state }) {
   const { nodes, ended, time } = state;
-  const all = [
+  const nodeChanges = [
     ...nodes.flatMap(({ id, service, version, started }) =>
       started === undefined ? [] : { id, service, version, time: started * 1_000, what: "started" }
     ),
@@ -131,7 +138,7 @@ function Lately({ state }) {
     <div class="lately">
       <h3>Started and ended</h3>
       <ul>
-        ${all.slice(0, LATELY).map(({ id, service, version, time: at, what }) =>
+        ${nodeChanges.slice(0, MAX_SHOWN_NODE_CHANGES).map(({ id, service, version, time: at, what }) =>
           html`
             <li key=${`${id} ${what}`}>
               <span>${withoutPrefix(state, service)} ${version}</span>
@@ -145,7 +152,7 @@ function Lately({ state }) {
 }
 
 /** @param {{ state: State }} props */
-function Empty({ state: { registry } }) {
+function NoServicesPanel({ state: { registry } }) {
   return html`
     <section class="panel welcome">
       <h2>${registry.error === undefined ? "No service is running here" : "The registry cannot be read"}</h2>

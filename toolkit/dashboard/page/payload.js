@@ -36,17 +36,17 @@ export function Payload({ state, span }) {
   const isCall = span.kind === "server";
   return html`
     <div class="payload">
-      <${Values} title=${isCall ? "Input" : "Event"} ...${payload.input} />
-      ${isCall && html`<${Values} title="Output" ...${payload.output} />`}
+      <${RecordedValues} title=${isCall ? "Input" : "Event"} ...${payload.input} />
+      ${isCall && html`<${RecordedValues} title="Output" ...${payload.output} />`}
       ${isCall && !isSending &&
         html`<button type="button" onClick=${() => setSending(true)}>Send again…</button>`}
-      ${isSending && html`<${Again} state=${state} span=${span} input=${payload.input} />`}
+      ${isSending && html`<${ResendForm} state=${state} span=${span} input=${payload.input} />`}
     </div>
   `;
 }
 
 /** @param {{ title: string } & PayloadView["input"]} props */
-function Values({ title, values, isCut }) {
+function RecordedValues({ title, values, isCut }) {
   return html`
     <h3>${title}${isCut && html`<small>${" "}not recorded in full</small>`}</h3>
     <div class="values" tabindex="0" role="region" aria-label=${title}>
@@ -56,7 +56,7 @@ function Values({ title, values, isCut }) {
 }
 
 /** @param {{ state: State, span: SpanView, input: PayloadView["input"] }} props */
-function Again({ state, span: { service, endpoint }, input }) {
+function ResendForm({ state, span: { service, endpoint }, input }) {
   /** @type {readonly VersionDetails[] | null | undefined} */
   const versions = useJson(`-/service?name=${encodeURIComponent(service)}`);
   if (versions === undefined) return null;

@@ -1,5 +1,5 @@
 /**
- * Preact with templates instead of JSX, which a browser cannot read.
+ * Exports Preact with tagged templates instead of JSX, because a browser cannot run JSX without a build step.
  *
  * @module
  */

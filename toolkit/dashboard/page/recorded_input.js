@@ -1,5 +1,6 @@
 /**
- * The field for a recorded input. It holds JSON as text: a form could not repeat a wrong input.
+ * The field for editing a recorded input. It holds plain JSON text, because a form built from the schema could not send
+ * an invalid input again.
  *
  * @module
  */
@@ -10,10 +11,10 @@ import { html } from "./preact.js";
 const PLACEHOLDER = /\[(?:redacted|\d+ bytes)\]/;
 
 /**
- * Says why a text must not be sent; empty if it may be.
+ * Returns the reason why a text must not be sent, or an empty string if it may be sent.
  *
  * @param {string} text
- * @param {boolean} isCut Whether the text is still the unedited part of a larger input.
+ * @param {boolean} isCut Whether the text is a truncated recording that the user has not edited yet.
  */
 function problemOf(text, isCut) {
   const [placeholder] = PLACEHOLDER.exec(text) ?? [];
@@ -28,16 +29,17 @@ function problemOf(text, isCut) {
 }
 
 /**
- * Parses JSON so that `JSON.stringify` writes large integers with all their digits. An empty text is no value.
+ * Parses JSON so that `JSON.stringify` later writes large integers with all their digits. Returns `undefined` for an
+ * empty text.
  *
  * @param {string} text
  */
 export function exactJson(text) {
   const { parse, rawJSON } = /** @type {any} */ (JSON);
   /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
-  const exact = (_, value, context) =>
+  const preserveLargeIntegers = (_, value, context) =>
     Number.isInteger(value) && !Number.isSafeInteger(value) ? rawJSON(context.source) : value;
-  return text.trim() === "" ? undefined : parse(text, exact);
+  return text.trim() === "" ? undefined : parse(text, preserveLargeIntegers);
 }
 
 /** @param {{ text: string, isCut: boolean, onChange: (text: string) => void }} props */

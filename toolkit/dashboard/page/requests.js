@@ -1,5 +1,5 @@
 /**
- * The latest HTTP requests of the site under `muon dev`.
+ * Lists the latest HTTP requests to the site that runs under `muon dev`.
  *
  * @module
  */
@@ -14,21 +14,21 @@ import { Table } from "./table.js";
 /** @import { RecordedRequest } from "../../../runtime/model/span.ts" */
 /** @import { State } from "./state.js" */
 
-/** Pause between two reads, in ms. The server has the requests in its memory. */
-const PAUSE = 1_000;
+/** The pause between two polls, in ms. It can be short, because the server holds the requests in memory. */
+const POLL_INTERVAL = 1_000;
 
 /** @param {{ state: State }} props */
 export function Requests({ state }) {
   const [words, setWords] = useState("");
   const [onlyFailed, setOnlyFailed] = useState(false);
-  const asked = useAsked("-/requests", undefined, PAUSE);
-  const all = /** @type {readonly RecordedRequest[]} */ (asked.value ?? []);
-  const wanted = words.toLowerCase().split(/\s+/).filter(Boolean);
-  const fitting = all.filter(({ verb, path, status, account = "", service = "", member = "" }) => {
+  const polled = useAsked("-/requests", undefined, POLL_INTERVAL);
+  const all = /** @type {readonly RecordedRequest[]} */ (polled.value ?? []);
+  const searchWords = words.toLowerCase().split(/\s+/).filter(Boolean);
+  const matchingRequests = all.filter(({ verb, path, status, account = "", service = "", member = "" }) => {
     const text = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
-    return (!onlyFailed || status >= 400) && wanted.every((word) => text.includes(word));
+    return (!onlyFailed || status >= 400) && searchWords.every((word) => text.includes(word));
   });
-  const { held, hold } = useHeld(fitting, `${words} ${onlyFailed} ${all.length === 0}`);
+  const { held, hold } = useHeld(matchingRequests, `${words} ${onlyFailed} ${all.length === 0}`);
   return html`
     <section class="panel requests">
       <header class="filters">
@@ -53,7 +53,9 @@ export function Requests({ state }) {
             ["Method", "wide"],
             ["Took", "number wide"],
           ]}>
-            ${held.map((request) => html`<${Row} key=${request.id} state=${state} request=${request} />`)}
+            ${held.map((request) =>
+              html`<${RequestRow} key=${request.id} state=${state} request=${request} />`
+            )}
           <//>
         `}
     </section>
@@ -61,7 +63,7 @@ export function Requests({ state }) {
 }
 
 /** @param {{ state: State, request: RecordedRequest }} props */
-function Row({ state, request: { start, ms, verb, path, status, account, service, member, trace } }) {
+function RequestRow({ state, request: { start, ms, verb, path, status, account, service, member, trace } }) {
   const line = html`<code><b>${verb}</b> ${path}</code>`;
   return html`
     <tr>

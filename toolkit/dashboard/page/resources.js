@@ -1,5 +1,5 @@
 /**
- * The panel with the resources of a service: settings and who set each, locks and their holders, buckets.
+ * The panel that shows a service's resources: settings and who set them, locks and their holders, and buckets.
  *
  * @module
  */
@@ -8,24 +8,27 @@ import { html, useEffect, useState } from "./preact.js";
 
 /** @import { Usage } from "../model.ts" */
 
-/** Pause between two reads, in ms. Each makes a node ask its stores. */
-const PAUSE = 3_000;
+/** The pause between two polls, in ms. Each poll makes a node query its stores. */
+const POLL_INTERVAL = 3_000;
 
-/** @param {{ name: string, listed: readonly string[] }} props `listed`: the names, which every caller may see. */
+/**
+ * @param {{ name: string, listed: readonly string[] }} props `listed` has the names of the service's resources, which
+ *   any caller may see.
+ */
 export function Resources({ name, listed }) {
   const [usages, setUsages] = useState(/** @type {readonly Usage[]} */ ([]));
   useEffect(() => {
-    let isOpen = true;
+    let isActive = true;
     (async () => {
-      while (isOpen) {
+      while (isActive) {
         const found = await fetch(`-/resources?name=${encodeURIComponent(name)}`).then((response) =>
           response.json()
         ).catch(() => {});
-        if (isOpen) setUsages(Array.isArray(found) ? found : []);
-        await new Promise((resolve) => setTimeout(resolve, PAUSE));
+        if (isActive) setUsages(Array.isArray(found) ? found : []);
+        await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL));
       }
     })();
-    return () => isOpen = false;
+    return () => isActive = false;
   }, [name]);
   const shown = usages.filter(({ resources, error }) =>
     resources.length > 0 || error !== undefined && listed.length > 0

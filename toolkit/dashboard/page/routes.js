@@ -13,19 +13,21 @@ import { Table } from "./table.js";
 
 /** @param {{ state: State, service: ServiceView }} props */
 export function Routes({ state, service: { name, methods } }) {
-  const [ofApp, setOfApp] = useState(/** @type {readonly string[]} */ ([]));
+  const [appRoutes, setAppRoutes] = useState(/** @type {readonly string[]} */ ([]));
   useEffect(() => {
-    let isOpen = true;
+    let isActive = true;
     fetch(`-/routes?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
-      if (isOpen && Array.isArray(found)) setOfApp(found);
+      if (isActive && Array.isArray(found)) setAppRoutes(found);
     }, () => {});
-    return () => isOpen = false;
+    return () => isActive = false;
   }, [nodesOf(state, name).map(({ id }) => id).join()]);
-  const rows = [...methods, ...ofApp.map((route) => ({ route, member: "" }))].flatMap(({ route, member }) => {
-    if (route === undefined) return [];
-    const [verb, ...path] = route.split(" ");
-    return [{ verb, path: path.join(" "), member }];
-  }).sort((a, b) => a.path.localeCompare(b.path));
+  const rows = [...methods, ...appRoutes.map((route) => ({ route, member: "" }))].flatMap(
+    ({ route, member }) => {
+      if (route === undefined) return [];
+      const [verb, ...path] = route.split(" ");
+      return [{ verb, path: path.join(" "), member }];
+    },
+  ).sort((a, b) => a.path.localeCompare(b.path));
   if (rows.length === 0) return null;
   return html`
     <section class="panel routes">

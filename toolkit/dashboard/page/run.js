@@ -1,5 +1,5 @@
 /**
- * One run of a workflow: its state, what an operator can do with it, and its time line.
+ * Shows one run of a workflow: its state, the actions that an operator can take, and its timeline.
  *
  * @module
  */
@@ -12,9 +12,13 @@ import { RunValues } from "./run_values.js";
 /** @import { ChildRun, OpenTask } from "../../../os/workflow/flow.ts" */
 /** @import { RunDetails, TimedTask } from "../../../os/workflow/inspect/messages.ts" */
 
-/** Returns the address of a workflow or a run. @param {(string | undefined)[]} words */
-export function linkTo(...words) {
-  return `#/workflows/${words.filter((word) => word !== undefined).map(encodeURIComponent).join("/")}`;
+/**
+ * Returns the dashboard link to a workflow or a run.
+ *
+ * @param {(string | undefined)[]} segments
+ */
+export function linkTo(...segments) {
+  return `#/workflows/${segments.filter((word) => word !== undefined).map(encodeURIComponent).join("/")}`;
 }
 
 /**
@@ -30,7 +34,11 @@ export function stateTag(state) {
   return html`<span class="tag" data-state=${state}>${state}</span>`;
 }
 
-/** Says what an open task waits for. @param {OpenTask} task */
+/**
+ * Describes what an open task is waiting for.
+ *
+ * @param {OpenTask} task
+ */
 export function awaited({ signals, until, child }) {
   if (child) return "waits for its child";
   if (!signals && !until) return "open";
@@ -41,13 +49,13 @@ export function awaited({ signals, until, child }) {
 export function Run({ names }) {
   /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
   const { value: run, error, refresh } = useAsked("-/runs", { ...names, action: "show" });
-  const [isAsking, setAsking] = useState(false);
+  const [isConfirming, setConfirming] = useState(false);
   const [refusal, setRefusal] = useState("");
-  const act = (/** @type {string} */ action) => async () => {
-    setAsking(false);
+  const actionHandler = (/** @type {string} */ action) => async () => {
+    setConfirming(false);
     setRefusal((await ask("-/runs", { ...names, action })).error ?? "");
     refresh();
-    // The node responds before it has worked on the run.
+    // Refresh again shortly afterwards, because the node responds before it has applied the action to the run.
     setTimeout(refresh, 400);
   };
   const canCancel = run !== undefined && run.ended === undefined && !run.canceled;
@@ -58,23 +66,23 @@ export function Run({ names }) {
         <h2>${names.id} ${run && stateTag(run.state)}</h2>
         <div class="actions">
           ${run?.state === "blocked" &&
-            html`<button type="button" class="main" onClick=${act("resume")}>Resume</button>`}
+            html`<button type="button" class="main" onClick=${actionHandler("resume")}>Resume</button>`}
           ${run?.state === "failed" &&
-            html`<button type="button" class="main" onClick=${act("retry")}>Retry</button>`}
-          ${canCancel && html`<button type="button" onClick=${() => setAsking(true)}>Cancel run</button>`}
+            html`<button type="button" class="main" onClick=${actionHandler("retry")}>Retry</button>`}
+          ${canCancel && html`<button type="button" onClick=${() => setConfirming(true)}>Cancel run</button>`}
         </div>
       </header>
-      ${canCancel && isAsking && html`
+      ${canCancel && isConfirming && html`
         <div class="question" role="alert">
           <p>A canceled run undoes its steps, and cannot be continued.</p>
           <div class="actions">
-            <button type="button" class="main" onClick=${act("cancel")}>Cancel and undo</button>
-            <button type="button" onClick=${() => setAsking(false)}>Keep it</button>
+            <button type="button" class="main" onClick=${actionHandler("cancel")}>Cancel and undo</button>
+            <button type="button" onClick=${() => setConfirming(false)}>Keep it</button>
           </div>
         </div>
       `}
       ${problem && html`<p class="empty broken" role="alert">${problem}</p>`}
-      ${run && factsOf(run, names.service)}
+      ${run && runSummaryOf(run, names.service)}
     </section>
     ${run && run.tasks.length > 0 && timeLineOf(run, names.service)}
     ${run && html`<${RunValues} names=${names} />`}
@@ -85,7 +93,7 @@ export function Run({ names }) {
  * @param {RunDetails} run
  * @param {string} service
  */
-function factsOf(run, service) {
+function runSummaryOf(run, service) {
   const { state, reason, started, version, ended, canceled, due, tasks, unread, trace } = run;
   const facts = Object.entries({
     Reason: reason,
@@ -117,9 +125,9 @@ function factsOf(run, service) {
 function timeLineOf({ tasks, omitted, ended, now }, service) {
   const first = Math.min(...tasks.map(({ began }) => began));
   const last = Math.max(first + 1, ended ?? now, ...tasks.map((task) => task.ended ?? task.until ?? 0));
-  const share = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (last - first)}%`;
-  const mark = (/** @type {string} */ kind, /** @type {number} */ from, to = from) => {
-    const style = { left: share(from - first), width: share(to - from) };
+  const percentOfTimeline = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (last - first)}%`;
+  const timelineBar = (/** @type {string} */ kind, /** @type {number} */ from, to = from) => {
+    const style = { left: percentOfTimeline(from - first), width: percentOfTimeline(to - from) };
     return html`<i class=${kind} style=${style} />`;
   };
   const rows = tasks.map((task) => {
@@ -134,10 +142,10 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
           ${failures > 0 && html`<small class="broken">attempt ${failures}: ${reason}</small>`}
         </p>
         <div class="track" title=${`From ${date(began)}`}>
-          ${until > now && mark("ahead", now, until)}
-          ${mark(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
-          ${failedAt.map((time) => mark("failed", time))}
-          ${ended === undefined && mark("now", now)}
+          ${until > now && timelineBar("ahead", now, until)}
+          ${timelineBar(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
+          ${failedAt.map((time) => timelineBar("failed", time))}
+          ${ended === undefined && timelineBar("now", now)}
         </div>
         <span class="number">${period(end - began)}</span>
       </li>

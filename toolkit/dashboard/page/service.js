@@ -1,5 +1,5 @@
 /**
- * The page of one service: traffic, methods, nodes, what it uses, and a form that calls it.
+ * The page of one service: its traffic, methods, nodes and dependencies, and a form for calling it.
  *
  * @module
  */
@@ -26,12 +26,12 @@ export function Service({ state, name, member }) {
     : `${service.versions} ${service.methods.map((each) => each.endpoint)}`;
   const [versions, setVersions] = useState(/** @type {readonly VersionDetails[]} */ ([]));
   useEffect(() => {
-    let isOpen = true;
+    let isActive = true;
     setVersions([]);
     fetch(`-/service?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
-      if (isOpen && Array.isArray(found)) setVersions(found);
+      if (isActive && Array.isArray(found)) setVersions(found);
     }, () => {});
-    return () => isOpen = false;
+    return () => isActive = false;
   }, [name, key]);
   if (service === undefined) {
     return html`
@@ -42,7 +42,7 @@ export function Service({ state, name, member }) {
     `;
   }
   const methods = methodsOf(versions);
-  const chosen = methods.find((each) => each.member === member) ?? methods[0];
+  const selectedMethod = methods.find((each) => each.member === member) ?? methods[0];
   return html`
     <div class="columns service">
       <div class="stack">
@@ -54,17 +54,17 @@ export function Service({ state, name, member }) {
           ${state.nodes.some((node) => node.service === name && node.sidecar) &&
             html`<p class="empty">Calls to a program behind a sidecar are not counted here.</p>`}
         </section>
-        <${Methods} state=${state} name=${name} methods=${methods} chosen=${chosen} />
+        <${Methods} state=${state} name=${name} methods=${methods} chosen=${selectedMethod} />
         <${Routes} key=${`routes ${name}`} state=${state} service=${service} />
         <${Nodes} state=${state} name=${name} />
-        <${Uses} state=${state} name=${name} />
+        <${DependenciesPanel} state=${state} name=${name} />
         <${Resources} key=${name} name=${name} listed=${[
           ...new Set(versions.flatMap(({ uses }) => uses)),
         ]} />
       </div>
       <div class="stack">
-        ${chosen !== undefined && html`
-          <${CallPanel} key=${`${name} ${chosen.endpoint}`} state=${state} service=${name} method=${chosen} />
+        ${selectedMethod !== undefined && html`
+          <${CallPanel} key=${`${name} ${selectedMethod.endpoint}`} state=${state} service=${name} method=${selectedMethod} />
         `}
       </div>
     </div>
@@ -72,7 +72,7 @@ export function Service({ state, name, member }) {
 }
 
 /**
- * The methods of all versions; the latest description of each.
+ * Returns the methods of all versions. If several versions have a method, the description of the last one is used.
  *
  * @param {readonly VersionDetails[]} versions
  * @returns {readonly MethodDetails[]}
@@ -83,7 +83,7 @@ function methodsOf(versions) {
   ];
 }
 
-const STREAMS = /** @type {Record<string, string>} */ ({
+const STREAM_KIND_LABELS = /** @type {Record<string, string>} */ ({
   server: "returns a stream",
   client: "takes a stream",
   bidi: "takes and returns a stream",
@@ -116,7 +116,9 @@ function Methods({ state, name, methods, chosen }) {
                     aria-current=${method === chosen ? "true" : undefined}>
                     <b>${method.member}</b>(${method.takes === "any" ? "" : method.takes})
                   </a>
-                  <small>${[method.description, STREAMS[method.kind]].filter(Boolean).join(" · ")}</small>
+                  <small>${[method.description, STREAM_KIND_LABELS[method.kind]].filter(Boolean).join(
+                    " · ",
+                  )}</small>
                 </td>
                 <td class="wide">
                   <${Spark} points=${points} label="Calls a second" />
@@ -134,14 +136,19 @@ function Methods({ state, name, methods, chosen }) {
   `;
 }
 
-/** What a node's state is called. */
-const STATES = { ok: "ok", down: "does not respond", plain: "ok, no statistics", unknown: "not asked" };
+/** The label that is shown for each state of a node. */
+const NODE_STATE_LABELS = {
+  ok: "ok",
+  down: "does not respond",
+  plain: "ok, no statistics",
+  unknown: "not asked",
+};
 
 /** @param {{ node: State["nodes"][number] }} props */
 function NodeState({ node: { state, error, unready, recent } }) {
   if (unready !== undefined) return html`<td class="broken">not ready</td>`;
   if (state === "ok" && isFailing(recent)) return html`<td class="broken">calls fail</td>`;
-  return html`<td class=${state === "down" ? "broken" : ""} title=${error}>${STATES[state]}</td>`;
+  return html`<td class=${state === "down" ? "broken" : ""} title=${error}>${NODE_STATE_LABELS[state]}</td>`;
 }
 
 /** @param {State["nodes"][number]["recent"]} recent */
@@ -205,14 +212,14 @@ function Nodes({ state, name }) {
 }
 
 /** @param {{ state: State, name: string }} props */
-function Uses({ state, name }) {
+function DependenciesPanel({ state, name }) {
   const { edges, topics } = state;
-  const other = (/** @type {"from" | "to"} */ side) => {
-    const own = side === "to" ? "from" : "to";
-    return edges.filter((edge) => edge[own] === name && edge[side] !== "" && edge.topic === undefined)
+  const servicesAt = (/** @type {"from" | "to"} */ side) => {
+    const ownSide = side === "to" ? "from" : "to";
+    return edges.filter((edge) => edge[ownSide] === name && edge[side] !== "" && edge.topic === undefined)
       .map((edge) => ({ name: edge[side], rate: edge.rate }));
   };
-  const services = (/** @type {readonly { name: string, rate: number }[]} */ list) =>
+  const serviceItems = (/** @type {readonly { name: string, rate: number }[]} */ list) =>
     list.map(({ name: each, rate }) =>
       html`
         <li key=${each}><a href=${`#/services/${each}`}>${withoutPrefix(state, each)}</a> <small>${number(
@@ -220,17 +227,20 @@ function Uses({ state, name }) {
         )}/s</small></li>
       `
     );
-  const events = (/** @type {readonly { topic: string, rate: number }[]} */ list) =>
+  const topicItems = (/** @type {readonly { topic: string, rate: number }[]} */ list) =>
     list.map(({ topic, rate }) =>
       html`
         <li key=${topic}><a href="#/events">${topic}</a> <small>${number(rate)}/s</small></li>
       `
     );
   const rows = [
-    ["Calls", services(other("to"))],
-    ["Called by", services(other("from"))],
-    ["Publishes", events(topics.filter(({ publishers }) => publishers.includes(name)))],
-    ["Handles", events(topics.filter(({ handlers }) => handlers.some(({ service }) => service === name)))],
+    ["Calls", serviceItems(servicesAt("to"))],
+    ["Called by", serviceItems(servicesAt("from"))],
+    ["Publishes", topicItems(topics.filter(({ publishers }) => publishers.includes(name)))],
+    [
+      "Handles",
+      topicItems(topics.filter(({ handlers }) => handlers.some(({ service }) => service === name))),
+    ],
   ].filter(([, items]) => items.length > 0);
   if (rows.length === 0) return null;
   return html`

@@ -1,5 +1,5 @@
 /**
- * What the page knows: updates of the server, put together.
+ * The page's state, which is built by merging the updates from the server.
  *
  * @module
  */
@@ -8,13 +8,13 @@ import { commonPrefix } from "./format.js";
 
 /** @import { Edge, Line, NodeView, Point, ServiceView, Trace, Update } from "../model.ts" */
 
-/** Points that are kept: two minutes. */
+/** The number of data points that are retained: one a second for two minutes. */
 export const KEPT = 120;
-const TRACES = 400;
-const LINES = 1_000;
-const ENDED = 5;
-/** Points, one a second, over which numbers are taken. */
-const LATEST = 20;
+const MAX_TRACES = 400;
+const MAX_LOG_LINES = 1_000;
+const MAX_ENDED_NODES = 5;
+/** The number of latest data points, one a second, over which the shown figures are averaged. */
+const SUMMARY_POINTS = 20;
 
 /**
  * @typedef {Required<Omit<Update, "points" | "traces" | "lines" | "sample" | "letters">> & {
@@ -25,11 +25,12 @@ const LATEST = 20;
  *   prefix: string,
  *   ended: readonly Ended[],
  * }} State
- * @typedef {{ id: string, service: string, version: string, time: number }} Ended A node that left, and when, in ms.
+ * @typedef {{ id: string, service: string, version: string, time: number }} Ended A node that has left the registry,
+ *   and when it left, in ms since the epoch.
  */
 
 /** @type {State} */
-const EMPTY = {
+const EMPTY_STATE = {
   time: 0,
   registry: { name: "", away: 0 },
   services: [],
@@ -48,45 +49,49 @@ const EMPTY = {
 };
 
 /**
- * Adds an update to what is known.
+ * Returns the state that results from applying an update.
  *
- * @param {State | undefined} known
+ * @param {State | undefined} previous
  * @param {Update} update
  * @returns {State}
  */
-export function merge(known = EMPTY, { points, traces = [], lines = [], history, ...parts }) {
-  // A server that was started again, or was not asked for a while, has sent all that it has.
-  const before = history === undefined ? known : EMPTY;
-  const latest = new Map(before.traces);
-  for (const trace of traces) latest.set(trace.id, trace);
-  for (const id of latest.keys()) {
-    if (latest.size <= TRACES) break;
-    latest.delete(id);
+export function merge(previous = EMPTY_STATE, { points, traces = [], lines = [], history, ...parts }) {
+  // An update with `history` is complete, so drop the old traces and lines. The server sends it after a restart, or
+  // after a time without connected pages.
+  const base = history === undefined ? previous : EMPTY_STATE;
+  const mergedTraces = new Map(base.traces);
+  for (const trace of traces) mergedTraces.set(trace.id, trace);
+  for (const id of mergedTraces.keys()) {
+    if (mergedTraces.size <= MAX_TRACES) break;
+    mergedTraces.delete(id);
   }
   const state = {
-    ...known,
+    ...previous,
     ...parts,
-    history: [...(history ?? before.history), ...(points === undefined ? [] : [points])].slice(-KEPT),
-    traces: latest,
-    lines: [...before.lines, ...lines].slice(-LINES),
+    history: [...(history ?? base.history), ...(points === undefined ? [] : [points])].slice(-KEPT),
+    traces: mergedTraces,
+    lines: [...base.lines, ...lines].slice(-MAX_LOG_LINES),
   };
-  const left = new Set(known.nodes.map(({ id }) => id)).difference(new Set(state.nodes.map(({ id }) => id)));
-  const ended = known.nodes.filter(({ id }) => left.has(id))
+  const endedNodeIds = new Set(previous.nodes.map(({ id }) => id)).difference(
+    new Set(state.nodes.map(({ id }) => id)),
+  );
+  const ended = previous.nodes.filter(({ id }) => endedNodeIds.has(id))
     .map(({ id, service, version }) => ({ id, service, version, time: state.time }));
   return {
     ...state,
-    edges: withQuiet(state, known.edges),
+    edges: withIdleEdges(state, previous.edges),
     prefix: prefixOf(state.services),
-    ended: [...ended, ...known.ended].slice(0, ENDED),
+    ended: [...ended, ...previous.ended].slice(0, MAX_ENDED_NODES),
   };
 }
 
 /**
- * Connects to the server, and connects again when it is gone.
+ * Subscribes to the server's updates. Reconnects if the connection is lost.
  *
  * @param {(update: Update) => void} onUpdate
- * @param {(isLive: boolean) => void} onLive Called when the connection is there, and when it is lost.
- * @returns {() => void} Ends it.
+ * @param {(isLive: boolean) => void} onLive Called with `true` when the connection works, and with `false` when it is
+ *   lost.
+ * @returns {() => void} A function that closes the connection.
  */
 export function connect(onUpdate, onLive) {
   const source = new EventSource("-/live");
@@ -99,21 +104,22 @@ export function connect(onUpdate, onLive) {
 }
 
 /** @type {Point} */
-const NOTHING = [0, 0, null, null];
+const EMPTY_POINT = [0, 0, null, null];
 
 /**
- * The points of a service, of `service endpoint`, or, with an empty key, of everything; the oldest first.
+ * Returns the data points for a key, oldest first. The key is a service's name, `service endpoint`, or empty for all
+ * services.
  *
  * @param {State} state
  * @param {string} key
  * @returns {readonly Point[]}
  */
 export function pointsOf({ history }, key) {
-  return history.map((points) => points[key] ?? NOTHING);
+  return history.map((points) => points[key] ?? EMPTY_POINT);
 }
 
 /**
- * The deliveries of events to a service, or with an empty name, to all services.
+ * Returns the data points of the event deliveries to a service, or to all services if the name is empty.
  *
  * @param {State} state
  * @param {string} service
@@ -123,7 +129,8 @@ export function deliveriesOf(state, service) {
 }
 
 /**
- * The calls and the deliveries of a service together. The latencies are those of the calls.
+ * Returns the data points of a service's calls and event deliveries added together. The latencies are those of the
+ * calls alone.
  *
  * @param {State} state
  * @param {string} service
@@ -138,36 +145,43 @@ export function workOf(state, service) {
 }
 
 /**
- * What the latest points amount to.
+ * Summarizes the latest data points: the mean call and error rates, the share of failures, and the latest latencies.
  *
  * @param {readonly Point[]} points
  */
 export function summary(points) {
-  const some = points.slice(-LATEST);
+  const recentPoints = points.slice(-SUMMARY_POINTS);
   const mean = (/** @type {0 | 1} */ at) =>
-    some.reduce((sum, point) => sum + point[at], 0) / Math.max(1, some.length);
+    recentPoints.reduce((sum, point) => sum + point[at], 0) / Math.max(1, recentPoints.length);
   const [rate, errors] = [mean(0), mean(1)];
-  const [, , p50 = null, p99 = null] = some.findLast((point) => point[3] !== null) ?? [];
-  // A call is counted when it arrives, and its error when it ends.
+  const [, , p50 = null, p99 = null] = recentPoints.findLast((point) => point[3] !== null) ?? [];
+  // Cap the share at 1. Errors can outnumber calls, because a call is counted when it arrives, and its error when it
+  // ends.
   return { rate, errors, share: rate > 0 ? Math.min(1, errors / rate) : 0, p50, p99 };
 }
 
 /**
- * Keeps the edges on which nothing happens any more: a map that changes each second cannot be read.
+ * Returns the current edges, plus earlier edges that have become idle, at rate 0. A map that changed every second could
+ * not be read.
  *
  * @param {Pick<State, "edges" | "services">} now
  * @param {readonly Edge[]} before
  */
-function withQuiet({ edges, services }, before) {
+function withIdleEdges({ edges, services }, before) {
   const key = (/** @type {Edge} */ { from, to, topic = "" }) => `${from}>${to}>${topic}`;
   const keys = new Set(edges.map(key));
   const names = new Set(["", ...services.map(({ name }) => name)]);
-  const quiet = before.filter((edge) => !keys.has(key(edge)) && names.has(edge.from) && names.has(edge.to));
-  return quiet.length === 0 ? edges : [...edges, ...quiet.map((edge) => ({ ...edge, rate: 0, errors: 0 }))];
+  const idleEdges = before.filter((edge) =>
+    !keys.has(key(edge)) && names.has(edge.from) && names.has(edge.to)
+  );
+  return idleEdges.length === 0
+    ? edges
+    : [...edges, ...idleEdges.map((edge) => ({ ...edge, rate: 0, errors: 0 }))];
 }
 
 /**
- * What the names of the user's services begin with. Those of `muon os` keep their whole names.
+ * Returns the common prefix of the names of the user's services. The services of `muon os` are ignored, and keep their
+ * full names.
  *
  * @param {readonly ServiceView[]} services
  */
@@ -176,7 +190,7 @@ function prefixOf(services) {
 }
 
 /**
- * Whether a service is one of `muon os`.
+ * Whether a service belongs to `muon os`.
  *
  * @param {string} name
  */
@@ -196,7 +210,7 @@ export function nodesOf({ nodes }, service) {
 }
 
 /**
- * What a method is called by its callers: `place` for `Orders.Place`.
+ * Returns the name by which clients call a method: `place` for the endpoint `Orders.Place`.
  *
  * @param {State} state
  * @param {{ readonly service: string, readonly endpoint: string, readonly store?: true, readonly kind?: string }} call
@@ -209,7 +223,7 @@ export function memberOf({ services }, { service, endpoint, store, kind }) {
 }
 
 /**
- * The requests that are known, the latest first.
+ * Returns the retained traces, latest first.
  *
  * @param {State} state
  */
@@ -218,7 +232,7 @@ export function latestTraces({ traces }) {
 }
 
 /**
- * The beginning that a name shares with the other services; empty if it has another.
+ * Returns the common prefix of the services' names if `name` begins with it, and otherwise an empty string.
  *
  * @param {Pick<State, "prefix">} state
  * @param {string} name
@@ -228,7 +242,8 @@ export function prefixIn({ prefix }, name) {
 }
 
 /**
- * A name without the beginning that all services share. That of a store, such as `sqlite`, does not have it.
+ * Returns a name without the common prefix of the services' names. A name without that prefix, such as the store
+ * `sqlite`, is returned unchanged.
  *
  * @param {Pick<State, "prefix">} state
  * @param {string} name

@@ -1,5 +1,5 @@
 /**
- * Puts the spans of a request in order: each call below the one that made it.
+ * Orders the spans of a request for a waterfall chart: each call is below the call that made it.
  *
  * @module
  */
@@ -7,17 +7,11 @@
 /** @import { SpanView, Trace } from "../model.ts" */
 
 /**
- * A call as caller and callee saw it, or an event.
+ * One row of the waterfall: an event, or a call with both the caller's and the callee's span.
  *
- * @typedef {{
- *   span: SpanView,
- *   handler: SpanView | undefined,
- *   depth: number,
- *   start: number,
- *   ms: number,
- *   status: string,
- *   detail: string | undefined,
- * }} Row `span`: as the caller saw it, if that is known. `handler`: as the callee saw it. `start`: ms since the first row.
+ * @typedef {{ span: SpanView, handler: SpanView | undefined, depth: number, start: number, ms: number, status: string,
+ *   detail: string | undefined, }} Row `span` is the caller's span, if that was recorded. `handler` is the callee's
+ *   span. `start` is in ms since the start of the first row.
  */
 
 /**
@@ -32,8 +26,8 @@ export function rowsOf({ spans }) {
   const visit = (/** @type {SpanView} */ span, /** @type {number} */ depth) => {
     if (seen.has(span)) return;
     seen.add(span);
-    const below = children.get(span) ?? [];
-    const handler = span.kind === "client" ? below.find(({ kind }) => kind === "server") : undefined;
+    const directChildren = children.get(span) ?? [];
+    const handler = span.kind === "client" ? directChildren.find(({ kind }) => kind === "server") : undefined;
     if (handler !== undefined) seen.add(handler);
     rows.push({
       span,
@@ -44,18 +38,19 @@ export function rowsOf({ spans }) {
       status: span.status,
       detail: span.detail,
     });
-    const inner = [...below, ...handler === undefined ? [] : children.get(handler) ?? []];
-    for (const child of inner.toSorted((a, b) => a.start - b.start)) visit(child, depth + 1);
+    const childSpans = [...directChildren, ...handler === undefined ? [] : children.get(handler) ?? []];
+    for (const child of childSpans.toSorted((a, b) => a.start - b.start)) visit(child, depth + 1);
   };
   for (const span of children.get(undefined) ?? []) visit(span, 0);
-  // Spans that name one another as parents.
+  // Also add the spans that no root leads to, because their parent links form a cycle.
   for (const span of spans) visit(span, 0);
   const first = Math.min(...rows.map(({ start }) => start));
   return rows.map((row) => ({ ...row, start: row.start - first }));
 }
 
 /**
- * The span that made this one. Calls that were recorded only because they failed have no ids: their services tell.
+ * Returns a span's parent. Calls that were recorded only because they failed have no span IDs, so they are matched by
+ * service and endpoint.
  *
  * @param {SpanView} span
  * @param {readonly SpanView[]} spans
@@ -74,8 +69,8 @@ function parentOf(span, spans) {
 }
 
 /**
- * The part of a row's time in which the handler ran, as shares of that time. The clocks of two machines may differ: what
- * lies outside is moved to the middle.
+ * Returns the part of a row's time in which the handler ran, as fractions of that time. The clocks of two machines may
+ * differ, so a handler that seems to lie outside the row is centred in it.
  *
  * @param {Row} row
  */

@@ -1,5 +1,5 @@
 /**
- * Why a call went to its node, in words.
+ * Explains in words why a call was sent to the node that served it.
  *
  * @module
  */
@@ -9,8 +9,8 @@ import { html } from "./preact.js";
 
 /** @import { Decision } from "../../../plugin.ts" */
 
-/** What the selector says of a node that it left out. */
-const REASONS = /** @type {Record<string, string>} */ ({
+/** The text for each reason why the node selector excluded a node. */
+const EXCLUSION_REASONS = /** @type {Record<string, string>} */ ({
   ejected: "left out: calls to it failed lately",
   unready: "left out: it is not ready",
   tried: "left out: this call had failed there",
@@ -21,12 +21,13 @@ const REASONS = /** @type {Record<string, string>} */ ({
   node: "left out: the caller chose a node",
 });
 
-/**
- * @param {{ decision: Decision, by?: string }} props `by`: the service that called.
- */
+/** @param {{ decision: Decision, by?: string }} props `by` is the name of the calling service. */
 export function Why({ decision, by }) {
   const { service, registry, strategy, picked, known, nodes } = decision;
-  const weights = nodes.reduce((sum, { weight = 0, leftOutBy }) => sum + (leftOutBy === "" ? weight : 0), 0);
+  const totalWeight = nodes.reduce(
+    (sum, { weight = 0, leftOutBy }) => sum + (leftOutBy === "" ? weight : 0),
+    0,
+  );
   const nodesText = `${count(known, "node")} of ${service}`;
   return html`
     <div class="why">
@@ -41,8 +42,8 @@ export function Why({ decision, by }) {
         ${nodes.map(({ id, version, address, leftOutBy, weight, unready }) => {
           const failing = unready === undefined ? "" : `, failing: ${unready}`;
           const isPicked = id === picked;
-          const share = weight !== undefined && weights > 0 && leftOutBy === ""
-            ? `, gets ${Math.round(weight / weights * 100)}% of the calls`
+          const share = weight !== undefined && totalWeight > 0 && leftOutBy === ""
+            ? `, gets ${Math.round(weight / totalWeight * 100)}% of the calls`
             : "";
           return html`
             <li key=${id} class=${isPicked ? "picked" : ""}>
@@ -52,7 +53,7 @@ export function Why({ decision, by }) {
                 ? "✓ picked"
                 : leftOutBy === ""
                 ? "could have been"
-                : REASONS[leftOutBy.split("=", 1)[0]] ?? `left out by ${leftOutBy}`}</span>
+                : EXCLUSION_REASONS[leftOutBy.split("=", 1)[0]] ?? `left out by ${leftOutBy}`}</span>
             </li>
           `;
         })}
@@ -62,7 +63,7 @@ export function Why({ decision, by }) {
 }
 
 /**
- * The beginning of a node's id, without the service.
+ * Returns the first characters of a node's ID, without the service's name as a prefix.
  *
  * @param {string} service
  * @param {string} id

@@ -1,5 +1,5 @@
 /**
- * The lines of the map, between services.
+ * Draws the lines between services on the map.
  *
  * @module
  */
@@ -8,15 +8,17 @@ import { html } from "./preact.js";
 
 /** @import { Edge } from "../model.ts" */
 
-/** Share of failing calls from which a line or a service is marked. */
+/** A line or a service is marked as failing if at least this fraction of its calls fail. */
 export const FAILING = 0.01;
-/** Mean distance between the points that keep labels off a line, in px. */
-const POINT_DISTANCE = 4;
+/** The mean distance between the points that are sampled along a line, in px. Labels avoid these points. */
+const SAMPLE_POINT_DISTANCE = 4;
 
 /** @typedef {{ x: number, y: number }} Position */
 
 /**
- * A line through places, points along it, where its text belongs (in the free lane, if it has one), and how wide that may be.
+ * Computes a line through the given boxes. Returns its SVG path, points along it, the position for its label, and the
+ * width (`room`) that the label may take. If the line crosses other columns, the label goes into its lane in the first
+ * of them.
  *
  * @param {readonly { left: number, right: number, y: number }[]} stops
  */
@@ -28,7 +30,7 @@ export function wireThrough(stops) {
   for (const [at, { left, right, y }] of stops.entries()) {
     const next = stops[at + 1];
     if (next === undefined) break;
-    // A call back to the left leaves and arrives on the near sides.
+    // A line that runs back to the left also connects the sides of the boxes that face each other.
     const [x1, x2] = isForward ? [right, next.left] : [left, next.right];
     const bend = (x2 - x1) / 2;
     line += `${at === 0 ? "M" : "L"}${x1} ${y}C${x1 + bend} ${y} ${x2 - bend} ${next.y} ${x2} ${next.y}`;
@@ -45,14 +47,14 @@ export function wireThrough(stops) {
 }
 
 /**
- * Points along the curve that a line takes between two places.
+ * Returns points along the curve between two positions.
  *
  * @param {Position} from
  * @param {Position} to
  * @returns {Position[]}
  */
 function pointsBetween(from, to) {
-  const steps = Math.ceil(Math.hypot(to.x - from.x, to.y - from.y) / POINT_DISTANCE);
+  const steps = Math.ceil(Math.hypot(to.x - from.x, to.y - from.y) / SAMPLE_POINT_DISTANCE);
   return Array.from({ length: steps }, (_, step) => {
     const t = step / steps;
     // A cubic Bézier curve with both control points halfway between the ends.
@@ -63,14 +65,18 @@ function pointsBetween(from, to) {
   });
 }
 
-/** The classes of a line and of its label. @param {Edge} edge */
+/**
+ * Returns the CSS classes of a line and of its label.
+ *
+ * @param {Edge} edge
+ */
 export function classOf({ topic, rate, errors }) {
   const isBroken = rate > 0 && errors / rate >= FAILING;
   return `wire ${topic === undefined ? "" : "event"} ${isBroken ? "broken" : ""}`;
 }
 
 /**
- * A line between two services, with dots that flow.
+ * A line between two services, with moving dots that show the traffic.
  *
  * @param {{ edge: Edge, line: string }} props
  */

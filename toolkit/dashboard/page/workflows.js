@@ -1,5 +1,5 @@
 /**
- * Workflows, and the list of their runs.
+ * The Workflows page: lists the workflows and their runs.
  *
  * @module
  */
@@ -15,26 +15,29 @@ import { Table } from "./table.js";
 /** @import { BulkAction } from "./bulk.js" */
 /** @import { WorkflowOverview } from "../../inspect/workflows.ts" */
 
-const STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"];
+const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"];
 
-/** A node stops counting at 1000. */
-const counted = (/** @type {number | undefined} */ runs) => runs === 1_000 ? "1000+" : runs;
+/** Formats a count of runs. A node stops counting at 1000, so that value is shown as `1000+`. */
+const formatRunCount = (/** @type {number | undefined} */ runs) => runs === 1_000 ? "1000+" : runs;
 
-/** @param {{ route: string[] }} props `route`: service, workflow, id and account, as far as they are chosen. */
+/**
+ * @param {{ route: string[] }} props `route` has the service, the workflow, the run's ID and its account, as far as the
+ *   user has selected them.
+ */
 export function Workflows({ route: [service, workflow, id, account] }) {
-  if (!service || !workflow || !id) return html`<${Overview} service=${service} workflow=${workflow} />`;
+  if (!service || !workflow || !id) return html`<${WorkflowList} service=${service} workflow=${workflow} />`;
   return html`
     <p><a href=${linkTo(service, workflow)}>← Runs of ${service} ${workflow}</a></p>
     <${Run} key=${linkTo(service, workflow, id, account)} names=${{ service, workflow, id, account }} />
   `;
 }
 
-/** @param {{ service?: string, workflow?: string }} wanted */
-function Overview(wanted) {
+/** @param {{ service?: string, workflow?: string }} selection */
+function WorkflowList(selection) {
   /** @type {{ value?: WorkflowOverview[], error?: string, refresh: () => void }} */
-  const { value: all, error, refresh } = useAsked("-/workflows");
-  if (!all?.length) {
-    const text = error ?? (all ? "No service has a method with @Workflow." : "Looking for workflows…");
+  const { value: overviews, error, refresh } = useAsked("-/workflows");
+  if (!overviews?.length) {
+    const text = error ?? (overviews ? "No service has a method with @Workflow." : "Looking for workflows…");
     return html`
       <section class="panel">
         <header>
@@ -44,8 +47,10 @@ function Overview(wanted) {
       </section>
     `;
   }
-  const chosen =
-    all.find(({ service, workflow }) => service === wanted.service && workflow === wanted.workflow) ?? all[0];
+  const selected =
+    overviews.find(({ service, workflow }) =>
+      service === selection.service && workflow === selection.workflow
+    ) ?? overviews[0];
   return html`
     <section class="panel">
       <${Table} columns=${[
@@ -55,11 +60,13 @@ function Overview(wanted) {
         ["Failed", "number"],
         ["Oldest due", "number"],
       ]}>
-        ${all.map((one) => workflowRow(one, one === chosen))}
+        ${overviews.map((overview) => workflowRow(overview, overview === selected))}
       <//>
     </section>
-    ${chosen &&
-      html`<${Runs} key=${linkTo(chosen.service, chosen.workflow)} overview=${chosen} recount=${refresh} />`}
+    ${selected &&
+      html`<${Runs} key=${
+        linkTo(selected.service, selected.workflow)
+      } overview=${selected} recount=${refresh} />`}
   `;
 }
 
@@ -70,7 +77,7 @@ function Overview(wanted) {
 function workflowRow(overview, isChosen) {
   const { service, workflow, version, blocked, failed, hasMoreFailed, overdue, newer, error } = overview;
   const problem = error ??
-    (newer ? `Runs that wait for a higher version: ${counted(newer)}` : overview.uncounted);
+    (newer ? `Runs that wait for a higher version: ${formatRunCount(newer)}` : overview.uncounted);
   return html`
     <tr class=${isChosen ? "chosen" : ""}>
       <td>
@@ -78,7 +85,7 @@ function workflowRow(overview, isChosen) {
         <small class="broken">${problem}</small>
       </td>
       <td class="number">${version}</td>
-      <td class=${`number ${blocked ? "broken" : ""}`}>${counted(blocked)}</td>
+      <td class=${`number ${blocked ? "broken" : ""}`}>${formatRunCount(blocked)}</td>
       <td class="number">${failed}${hasMoreFailed && "+"}</td>
       <td class="number">${overdue ? period(overdue) : "–"}</td>
     </tr>
@@ -87,10 +94,10 @@ function workflowRow(overview, isChosen) {
 
 /**
  * @param {WorkflowOverview} overview
- * @param {(filter: RunCriteria, action?: BulkAction) => void} choose
+ * @param {(filter: RunCriteria, action?: BulkAction) => void} applyFilter
  */
-function failuresOf({ service, failed = 0, failures = [] }, choose) {
-  const rest = failures.reduce((sum, { count }) => sum - count, failed);
+function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter) {
+  const unlistedCount = failures.reduce((sum, { count }) => sum - count, failed);
   const row = (
     /** @type {FailureGroup} */ { group, step, error, count, latest, isFault, parent, hasUndone },
   ) => {
@@ -103,11 +110,11 @@ function failuresOf({ service, failed = 0, failures = [] }, choose) {
           latest,
         )}</small></p>
         <div class="actions">
-          <button type="button" onClick=${() => choose(filter)}>List</button>
+          <button type="button" onClick=${() => applyFilter(filter)}>List</button>
           ${hasUndone
             ? html`<small>Undone, so they cannot be retried</small>`
             : parent === undefined
-            ? html`<button type="button" onClick=${() => choose(filter, "retry")}>Retry…</button>`
+            ? html`<button type="button" onClick=${() => applyFilter(filter, "retry")}>Retry…</button>`
             : html`<a href=${linkTo(service, parent)}>Retry their parents</a>`}
         </div>
       </li>
@@ -117,7 +124,7 @@ function failuresOf({ service, failed = 0, failures = [] }, choose) {
     <section class="panel failures">
       <header>
         <h2>Failed runs</h2>
-        <small>${rest > 0 && `${rest} more are in further groups`}</small>
+        <small>${unlistedCount > 0 && `${unlistedCount} more are in further groups`}</small>
       </header>
       <ul>${failures.map(row)}</ul>
     </section>
@@ -125,7 +132,8 @@ function failuresOf({ service, failed = 0, failures = [] }, choose) {
 }
 
 /**
- * Returns the actions that a filter allows. Without a state or a prefix, a click could reach all runs.
+ * Returns the bulk actions that a filter allows. A filter without a state or a prefix allows none, because one click
+ * could affect all runs.
  *
  * @param {RunCriteria} filter
  * @returns {BulkAction[]}
@@ -155,9 +163,13 @@ function Runs({ overview, recount }) {
     after: cursors.at(-1),
   });
   const { runs = [], next } = page ?? {};
-  // A count belongs to its filter, so each choice begins anew.
-  const choose = (/** @type {RunCriteria} */ chosen, /** @type {BulkAction | undefined} */ action) => {
-    setFilter(chosen);
+  // Changing the filter resets the paging and the bulk action, because a bulk action's count of runs is valid only for
+  // its filter.
+  const applyFilter = (
+    /** @type {RunCriteria} */ newFilter,
+    /** @type {BulkAction | undefined} */ action,
+  ) => {
+    setFilter(newFilter);
     setCursors([]);
     setBulk(action && { action, key: {} });
   };
@@ -166,7 +178,10 @@ function Runs({ overview, recount }) {
       setLatest(value === "latest");
       return setCursors([]);
     }
-    choose({ ...filter, ...name === "state" && { group: undefined }, [name]: value || undefined }, undefined);
+    applyFilter(
+      { ...filter, ...name === "state" && { group: undefined }, [name]: value || undefined },
+      undefined,
+    );
   };
   const changed = () => {
     refresh();
@@ -184,7 +199,7 @@ function Runs({ overview, recount }) {
       </tr>
     `;
   });
-  const none = error ?? (page ? `No run is found${next ? " so far" : ""}.` : "Looking for runs…");
+  const emptyText = error ?? (page ? `No run is found${next ? " so far" : ""}.` : "Looking for runs…");
   const back = () => setCursors(cursors.slice(0, -1));
   const forward = () => next && next !== cursors.at(-1) && setCursors([...cursors, next]);
   const field = (
@@ -195,12 +210,12 @@ function Runs({ overview, recount }) {
     html`<input type="search" name=${name} value=${
       filter[name] ?? ""
     } aria-label=${label} placeholder=${hint} />`;
-  const withoutGroup = () => choose({ ...filter, group: undefined }, undefined);
+  const withoutGroup = () => applyFilter({ ...filter, group: undefined }, undefined);
   const buttons = actionsFor(filter).map((action) =>
-    html`<button type="button" onClick=${() => choose(filter, action)}>${VERBS[action][0]} all…</button>`
+    html`<button type="button" onClick=${() => applyFilter(filter, action)}>${VERBS[action][0]} all…</button>`
   );
   return html`
-    ${failuresOf(overview, choose)}
+    ${failureGroupsPanel(overview, applyFilter)}
     <section class="panel runs">
       <header class="filters" onInput=${onInput}>
         ${field("prefix", "Beginning of the id", "Id, or its beginning")}
@@ -208,7 +223,7 @@ function Runs({ overview, recount }) {
         ${field("account", "Account")}
         <select name="state" aria-label="State" value=${filter.state ?? ""}>
           <option value="">all states</option>
-          ${STATES.map((state) => html`<option>${state}</option>`)}
+          ${RUN_STATES.map((state) => html`<option>${state}</option>`)}
         </select>
         <select name="order" aria-label="Order" value=${latest ? "latest" : "id"}>
           <option value="id">by id</option>
@@ -222,7 +237,7 @@ function Runs({ overview, recount }) {
         <${Bulk} ...${bulk} filter=${{ service, workflow, ...filter }} changed=${changed}
           close=${() => setBulk(undefined)} />
       `}
-      ${rows.length === 0 ? html`<p class="empty">${none}</p>` : html`
+      ${rows.length === 0 ? html`<p class="empty">${emptyText}</p>` : html`
         <${Table} columns=${["Run", "State", "Started", ["Details", "wide"]]}>
           ${rows}
         <//>
