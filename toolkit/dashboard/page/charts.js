@@ -20,8 +20,7 @@ export const RATE = 0, ERRORS = 1, P99 = 3;
  * Returns an SVG path through the points, with gaps where a point has no value. The newest point is at the right edge.
  *
  * @param {readonly Point[]} points
- * @param {{ readonly of: 0 | 1 | 2 | 3, readonly top: number, readonly width: number, readonly height: number }}
- *   options
+ * @param {{ readonly of: 0 | 1 | 2 | 3, readonly top: number, readonly width: number, readonly height: number }} scale
  */
 export function pathOf(points, { of, top, width, height }) {
   let path = "";
