@@ -11,8 +11,7 @@ import { ROOT } from "../../tools/runtimes.ts";
 import type { Spawned, SpawnOptions } from "./processes.ts";
 import { blockWith, Project } from "./project.ts";
 
-/** The guide. */
-export const DRIZZLE_GUIDE = "docs/guides/drizzle.md";
+const DRIZZLE_GUIDE = "docs/guides/drizzle.md";
 
 const COMMANDS: Readonly<Record<string, Readonly<Record<"run" | "add", string>>>> = {
   node: { run: "npm run", add: "npm install " },

@@ -1,13 +1,12 @@
 // test: once
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { binaryOf } from "../../tools/runtimes.ts";
-import { DRIZZLE_GUIDE } from "../../tests/support/drizzle_project.ts";
-import { blockWith } from "../../tests/support/project.ts";
+import { binaryOf, ROOT } from "../../tools/runtimes.ts";
+import { blocksOf } from "../../tests/support/snippets.ts";
 import { withDrizzle } from "./drizzle_project/project.ts";
 import { drizzleSourcesOf } from "./drizzle_project/sources.ts";
 import { readmeOf } from "./project_readme.ts";
@@ -58,13 +57,15 @@ test("a project for Deno passes deno fmt --check and deno lint, whatever its nam
 
 test("the guide to Drizzle shows the code that muon new writes", async () => {
   const files = drizzleSourcesOf("shop");
+  const blocks = blocksOf(await readFile(join(ROOT, "docs/guides/drizzle.md"), "utf8"));
+  const blockWith = (text) => blocks.find(({ code }) => code.includes(text)).code;
   for (const file of ["schema.ts", "db.ts"]) {
-    assert.equal(await blockWith(DRIZZLE_GUIDE, `// shop/${file}`), `// shop/${file}\n${files[file]}`);
+    assert.equal(blockWith(`// shop/${file}`), `// shop/${file}\n${files[file]}`);
   }
   const withoutSpaces = (code) => code.replaceAll(/\s/g, "");
   for (const method of ["register(", "welcome("]) {
     assert.ok(
-      withoutSpaces(files["main.ts"]).includes(withoutSpaces(await blockWith(DRIZZLE_GUIDE, method))),
+      withoutSpaces(files["main.ts"]).includes(withoutSpaces(blockWith(method))),
       method,
     );
   }

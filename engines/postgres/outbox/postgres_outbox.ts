@@ -15,14 +15,7 @@ import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
 import { NOTE_TIME, notesInHandled } from "../../../os/outbox/sql/broker_notes.ts";
 import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
 import { timersOf } from "../../../os/outbox/sql/handled.ts";
-import {
-  isOddRows,
-  MARK_HEADER,
-  markOf,
-  refusalOf,
-  type Row,
-  type Statement,
-} from "../../../os/outbox/sql/rows.ts";
+import { MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
 import {
   type AdmittedMarks,
   type LaneLease,
@@ -291,8 +284,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
       `SELECT topic, ${EXPRESSIONS.body} AS body FROM (${row}) AS given`,
       text,
       toBase64(bytes),
-    ])
-      .catch((error) => isOddRows(error) ? undefined : Promise.reject(error));
+    ]);
   }
 
   /**

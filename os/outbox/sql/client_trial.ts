@@ -11,18 +11,22 @@ import { neverConnected } from "../../../runtime/system/fetch.ts";
 import { isPromise } from "../../../runtime/util/async.ts";
 import { hasAt } from "../../../runtime/util/bytes.ts";
 import { unsuitableClient } from "../orm/unsuitable_client.ts";
-import { isLate } from "./borrowed_pool.ts";
-import { bytesOfBody, type Row } from "./rows.ts";
+import { bytesOfBody, isOddRows, type Row } from "./rows.ts";
 
 /** Has characters that a client could take for quotes or parameters, and characters that need several bytes. */
 const TEXT = `' " \\ $1 ? ü 😀`;
 /** Not valid UTF-8, so a client that decodes these bytes as a text changes them. */
 const BYTES = /* @__PURE__ */ new Uint8Array([0, 255, 39, 128, 0]);
 
+/** After so many attempts without a result, the cause is lasting, such as a server encoding without emoji. */
+const MAX_ATTEMPTS = 2;
+
 /** What a trial needs of an outbox. */
 export interface TrialSubject {
   /** The program's database, which the error names. */
   readonly database: unknown;
+  /** Whether `echo` returns its rows at once, unless the program has a transaction open. */
+  readonly isSynchronous: boolean;
   /** Selects a text as the column `topic` and bytes as the column `body`, and returns the client's rows or a promise of them. */
   echo(text: string, bytes: Uint8Array): unknown;
   /** Checks the outbox's tables, and creates those that are missing. */
@@ -31,7 +35,7 @@ export interface TrialSubject {
 
 /** The trial of one client. It holds no connection, so the requests of an edge isolate can share it. */
 export class ClientTrial {
-  #isOver = false;
+  #attemptsLeft = MAX_ATTEMPTS;
   #refusal: TypeError | undefined;
 
   /** @throws {TypeError} If the client has failed the trial. */
@@ -40,43 +44,49 @@ export class ClientTrial {
   }
 
   /**
-   * Runs the trial, unless it is over, and then repairs the tables. The trial comes first, so that an unsuitable client
-   * changes nothing.
+   * Repairs the tables, and runs the trial unless it is over. Only a wrong result refuses a client, because an error may be an
+   * outage or a lock.
    *
-   * Only a wrong result refuses a client. An error may be an outage or a lock, so the trial is repeated after the repair has
-   * reached the database. A second error has a lasting cause, such as a server encoding without emoji, and ends the trial.
+   * A client of a server is tried after the repair has reached the database, so an outage costs no attempt. A client of SQLite
+   * is tried first: if it is asynchronous after all, nobody would handle the failures of the repair's statements.
    *
    * @throws {TypeError} If the client is refused.
    */
-  async runBeforeRepair(subject: TrialSubject): Promise<void> {
-    const attempt = this.#isOver ? undefined : this.#attempt(subject);
-    // Do not await a synchronous client: in SQLite, a program can rely on the tables as soon as it has opened the outbox.
-    if (attempt !== undefined) await attempt;
-    this.throwIfRefused();
-    await subject.repair().catch((cause) => {
-      // A `TypeError` fails the start anyway. If the client has never returned a row, it probably lacks a method.
-      if (this.#isOver || !(cause instanceof TypeError) || neverConnected(cause)) throw cause;
-      throw unsuitableClient(subject.database, `it fails with "${cause.message}"`, { cause });
+  repairAndTry(subject: TrialSubject): Promise<void> {
+    const attempt = subject.isSynchronous ? this.#attempt(subject) : undefined;
+    // Add no wait for a synchronous client: a program can rely on the tables as soon as it has opened the outbox.
+    if (attempt !== undefined) return attempt.then(() => this.#repairAndTry(subject));
+    return this.#repairAndTry(subject);
+  }
+
+  #repairAndTry(subject: TrialSubject): Promise<void> {
+    if (this.#refusal !== undefined) return Promise.reject(this.#refusal);
+    if (this.#attemptsLeft === 0) return subject.repair();
+    return subject.repair().then(async () => {
+      await this.#attempt(subject);
+      this.throwIfRefused();
+    }, (cause) => {
+      // These errors fail the start anyway. Before the client has passed the trial, they show that it is of another kind.
+      const isUnsuitable = isOddRows(cause) || (cause instanceof TypeError && !neverConnected(cause));
+      throw isUnsuitable
+        ? unsuitableClient(subject.database, `it fails with "${cause.message}"`, { cause })
+        : cause;
     });
-    if (!this.#isOver) await this.#attempt(subject);
-    this.#isOver = true;
-    this.throwIfRefused();
   }
 
   /** Returns a promise only if the client has to be awaited. */
   #attempt({ database, echo }: TrialSubject): Promise<void> | void {
+    if (this.#attemptsLeft === 0) return;
+    this.#attemptsLeft--;
     const judge = (rows: unknown): void => {
-      const problem = problemOf(rows);
-      this.#isOver = true;
+      // Accept an empty result, which a program's fake client returns for a statement that it does not know.
+      const problem = Array.isArray(rows) && rows.length === 0 ? undefined : problemOf(rows);
+      this.#attemptsLeft = 0;
       if (problem !== undefined) this.#refusal = unsuitableClient(database, problem);
-    };
-    const ignoreUnlessLate = (error: unknown): void => {
-      // Pass a timeout on, because the repair would only wait as long again.
-      if (isLate(error)) throw error;
     };
     try {
       const rows = echo(TEXT, BYTES);
-      return isPromise(rows) ? rows.then(judge, ignoreUnlessLate) : judge(rows);
+      return isPromise(rows) ? rows.then(judge, () => {}) : judge(rows);
     } catch {
       // A synchronous client throws if its file is locked.
     }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
-import { connect, createService, MuonError, SILENT } from "../../../mod.ts";
+import { connect, createService, jsonLogger, MuonError, SILENT } from "../../../mod.ts";
 import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { outbox } from "../../mod.ts";
@@ -155,6 +155,7 @@ test("a client whose trial always fails with an error is accepted", async () => 
 const OUTAGES = {
   "a refused connection": Object.assign(new TypeError("fetch failed"), { code: "ECONNREFUSED" }),
   "a missing right": new Error("permission denied"),
+  "a table of a later format": new MuonError("failed_precondition", "the table has the format 9"),
   "a timeout": new MuonError("deadline_exceeded", "no response"),
 };
 for (const [name, error] of Object.entries(OUTAGES)) {
@@ -162,30 +163,40 @@ for (const [name, error] of Object.entries(OUTAGES)) {
     const trial = new ClientTrial();
     const calls = [];
     const fail = (call) => () => (calls.push(call), Promise.reject(error));
-    const running = trial.runBeforeRepair({ echo: fail("echo"), repair: fail("repair") });
+    const running = trial.repairAndTry({ echo: fail("echo"), repair: fail("repair") });
     await assert.rejects(running, (thrown) => thrown === error);
-    assert.deepEqual(calls, name === "a timeout" ? ["echo"] : ["echo", "repair"]);
+    assert.deepEqual(calls, ["repair"]);
     trial.throwIfRefused();
     await assert.rejects(
-      trial.runBeforeRepair({ echo: () => Promise.resolve([]) }),
+      trial.repairAndTry({ echo: () => Promise.resolve([{}]), repair: () => Promise.resolve() }),
       /cannot use this client/,
     );
   });
 }
 
 test("after the trial, an error of the repair is passed on unchanged, and the trial is not repeated", async () => {
-  for (const first of [(topic, body) => [{ topic, body }], () => Promise.reject(new Error("no emoji"))]) {
+  const repair = () => Promise.resolve();
+  const noEmoji = () => Promise.reject(new Error("no emoji"));
+  for (const echoes of [[(topic, body) => [{ topic, body }]], [() => []], [noEmoji, noEmoji]]) {
     const trial = new ClientTrial();
-    await trial.runBeforeRepair({ echo: first, repair: () => Promise.resolve() });
+    for (const echo of echoes) await trial.repairAndTry({ echo, repair });
+    await trial.repairAndTry({ echo: () => [{}], repair });
     const error = new TypeError("The database connection is not open");
-    const running = trial.runBeforeRepair({ echo: () => [], repair: () => Promise.reject(error) });
-    await assert.rejects(running, (thrown) => thrown === error);
+    await assert.rejects(
+      trial.repairAndTry({ repair: () => Promise.reject(error) }),
+      (thrown) => thrown === error,
+    );
   }
 });
 
-function postgresOf(statements) {
-  function unsafe(sql) {
-    statements.push(sql);
+test("a trial that a server interrupts is repeated with the next repair", async () => {
+  const [trial, repair] = [new ClientTrial(), () => Promise.resolve()];
+  await trial.repairAndTry({ echo: () => Promise.reject(new Error("connection lost")), repair });
+  await assert.rejects(trial.repairAndTry({ echo: () => [{}], repair }), /cannot use this client/);
+});
+
+function postgresOf() {
+  function unsafe() {
     return Promise.resolve([[{ transformed: true }]]);
   }
   return new class Sql {
@@ -195,15 +206,18 @@ function postgresOf(statements) {
 }
 
 test("a client of PostgreSQL that transforms its rows is named", async () => {
-  await using shop = shopOn(postgresOf([]));
-  await assert.rejects(shop.service.start(), /the client Sql, because it returns rows of another shape/);
+  await using shop = shopOn(postgresOf());
+  await assert.rejects(shop.service.start(), /the client Sql, because it .*rows of another shape/);
 });
 
 test("an outbox with run has no trial", async () => {
-  const statements = [];
-  await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
-  mesh.use(outbox({ name: "sql", open: () => postgresOf(statements) }, { run: (on, sql) => on.unsafe(sql) }));
-  assert.match(await until(() => statements[0]), /search_path/);
+  const lines = [];
+  await using mesh = await connect({
+    ...inMemory({ isolated: true }),
+    log: jsonLogger((line) => void lines.push(line)),
+  });
+  mesh.use(outbox({ name: "sql", open: () => postgresOf() }, { run: (on, sql) => on.unsafe(sql) }));
+  assert.doesNotMatch(await until(() => lines.find((line) => /events wait/.test(line))), /cannot use/);
 });
 
 test("the requests of an edge isolate share one trial", async () => {

@@ -146,20 +146,19 @@ export function dueOf(mark: unknown): number {
  * transformed them.
  */
 export function oddRows(): MuonError {
-  return new MuonError(
+  return new OddRowsError(
     "failed_precondition",
     "The database's client returns rows of another shape than the outbox has asked for: turn off its settings that transform rows or values",
     { id: "muon.outbox" },
   );
 }
 
-/**
- * Whether an error comes from {@link oddRows}. The status is enough to tell, because a database client's own errors are
- * never a `MuonError`.
- */
+/** Whether an error comes from {@link oddRows}. */
 export function isOddRows(error: unknown): boolean {
-  return error instanceof MuonError && error.status === "failed_precondition";
+  return error instanceof OddRowsError;
 }
+
+class OddRowsError extends MuonError {}
 
 /**
  * Returns the statement that marks a row as refused, with the reason. The statement also checks the event's id, except

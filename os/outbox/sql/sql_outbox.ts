@@ -320,10 +320,12 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     const { trial, database } = this.#options;
     const subject: TrialSubject = {
       database,
+      // Only the outbox of SQLite waits for no pool.
+      isSynchronous: this.wait === undefined,
       echo: (text, bytes) => this.echo(text, bytes),
       repair: () => this.repair(),
     };
-    return trial?.runBeforeRepair(subject) ?? this.repair();
+    return trial?.repairAndTry(subject) ?? this.repair();
   }
 
   async #findLanes(broker: string): Promise<Found> {
