@@ -84,7 +84,7 @@ export type { DenoKvRegistryOptions } from "../runtime/registry/denokv/store.ts"
 export type { RecordHub } from "../runtime/registry/hub.ts";
 export type { Zlib } from "../runtime/registry/mdns/payload.ts";
 export type { ExpiredRecords, RegisterOptions } from "../runtime/registry/registry.ts";
-export type { Arrival } from "../runtime/rest/front_door.ts";
+export type { Arrival } from "../runtime/rest/entry_checks.ts";
 export type { ServiceRoutesOptions } from "../runtime/rest/service_routes.ts";
 export type { EdgeArrival, LocalDoor, LocalDoorOptions, Upgrade, Web } from "../runtime/rest/web.ts";
 export type { EjectionPolicy } from "../runtime/selector/ejection.ts";

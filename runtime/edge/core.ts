@@ -41,7 +41,7 @@ import { EdgeSettings } from "./settings.ts";
 import type { SystemLink } from "./system_link.ts";
 import { holding, outgoingOf, Visit, type WaitUntil } from "./visit.ts";
 import { checkWorkflows } from "./workflows.ts";
-import { OPEN_DOOR, type SiteDoorOptions } from "../rest/web.ts";
+import { OPEN_ENTRY_POINT, type SiteEntryPointOptions } from "../rest/web.ts";
 import type { Outgoing } from "../server/server_call.ts";
 
 /** The key of the method with which a platform's entry module gets the {@link EdgeCore} from the result of `edge`. */
@@ -357,13 +357,13 @@ export class EdgeCore {
     const services = this.#coreOptions.services.map(({ definition }) => definition);
     const loadRoutes = this.#coreOptions.loaders.routes ??
       (() => Promise.reject(lacksPart("A method has an http route", "withRoutes")));
-    const siteOptions: SiteDoorOptions = {
+    const siteOptions: SiteEntryPointOptions = {
       ...protocolOptions,
       log,
       interceptors: options.interceptors,
       process: () => ({ ...this.parts, services, outgoing: this.#outgoing, hasMeshPerRequest: true }),
     };
-    const web = this.#dispatcher.web = options.web?.[OPEN_DOOR](services, siteOptions);
+    const web = this.#dispatcher.web = options.web?.[OPEN_ENTRY_POINT](services, siteOptions);
     log.debug("serves", {
       paths: web?.paths ?? routesOf(services),
       public: this.#hasRoutesOnlyService ? "routes" : "all",

@@ -12,10 +12,10 @@ import type { BareRequest } from "../system/host.ts";
 import { readSized } from "../util/body.ts";
 import { EMPTY, looseText } from "../util/bytes.ts";
 import { gunzip } from "../util/compression.ts";
-import { ID, refusal, unsupported } from "./errors.ts";
-import { objectOf } from "./field_tree.ts";
-import { charsetOf, type Field, readFields } from "./fields.ts";
-import { jsonWithin } from "./json.ts";
+import { refusal, REST_ERROR_ID, unsupportedMediaError } from "./errors.ts";
+import { objectFromFields } from "./field_tree.ts";
+import { charsetOf, type FormField, readUrlEncodedFields } from "./fields.ts";
+import { jsonForInputs } from "./json.ts";
 import { readMultipart } from "./multipart.ts";
 
 const JSON_TYPE = /^application\/(?:[\w.-]+\+)?json\s*(?:;|$)/i;
@@ -54,7 +54,7 @@ export interface BodyLimits {
 }
 
 /** A request whose body may be read both by muon and by the middleware of a site. */
-export interface SharedRequest extends BareRequest {
+export interface SharedBodyRequest extends BareRequest {
   /**
    * Reads the body on behalf of all its readers. If this is set, no other code may read or cancel the body.
    * @default {the body has one reader}
@@ -68,11 +68,11 @@ export function hasBody(request: BareRequest): boolean {
   if (length !== null) return Number(length) > 0;
   // For a `GET` or `HEAD`, check the headers. Otherwise check the body itself, because a `Request` that did not come
   // over a network has no headers that describe its body.
-  return onlyReads(request) ? request.headers.get("transfer-encoding") !== null : request.body !== null;
+  return isGetOrHead(request) ? request.headers.get("transfer-encoding") !== null : request.body !== null;
 }
 
 /** Whether a request is a `GET` or a `HEAD`. */
-export function onlyReads({ method }: BareRequest): boolean {
+export function isGetOrHead({ method }: BareRequest): boolean {
   return method === "GET" || method === "HEAD";
 }
 
@@ -80,9 +80,9 @@ export function onlyReads({ method }: BareRequest): boolean {
  * Returns the body of a request synchronously, if it has already arrived in full and {@link readRequestBody} would
  * return it unchanged. Otherwise returns `undefined`.
  */
-export function arrivedBody(request: BareRequest, { maxMessage }: Limits): Uint8Array | undefined {
+export function bufferedBodyOf(request: BareRequest, { maxMessage }: Limits): Uint8Array | undefined {
   const { whole, headers } = request;
-  if (whole === undefined || whole.length > maxMessage || onlyReads(request) || request.bodyUsed) {
+  if (whole === undefined || whole.length > maxMessage || isGetOrHead(request) || request.bodyUsed) {
     return undefined;
   }
   return headers.get("content-encoding") === null ? whole : undefined;
@@ -100,9 +100,9 @@ export async function readRequestBody(
   const { headers } = request;
   const contentType = headers.get("content-type");
   if (!hasBody(request)) return { bytes: EMPTY, contentType };
-  if (onlyReads(request)) {
+  if (isGetOrHead(request)) {
     const isChunked = headers.get("content-length") === null && request.body !== null;
-    refuseBodyOfGet(request, isChunked ? (await received(request, { clock, limits })).length : undefined);
+    refuseBodyOfGet(request, isChunked ? (await readRawBody(request, { clock, limits })).length : undefined);
     return { bytes: EMPTY, contentType };
   }
   if (request.bodyUsed) {
@@ -113,12 +113,12 @@ export async function readRequestBody(
   }
   const encoding = headers.get("content-encoding")?.toLowerCase() ?? "identity";
   if (encoding !== "identity" && encoding !== "gzip") {
-    throw unsupported(
+    throw unsupportedMediaError(
       `the content encoding ${JSON.stringify(encoding.slice(0, 40))} is not read here: send gzip`,
     );
   }
-  const bytes = await received(request, { clock, limits });
-  const readOptions = { limit: limits.maxMessage, what: "input", id: ID } as const;
+  const bytes = await readRawBody(request, { clock, limits });
+  const readOptions = { limit: limits.maxMessage, what: "input", id: REST_ERROR_ID } as const;
   return { bytes: encoding === "gzip" ? await gunzip(bytes, readOptions) : bytes, contentType };
 }
 
@@ -132,7 +132,7 @@ export function refuseBodyOfGet(
   request: BareRequest,
   length: number = Number(request.headers.get("content-length")),
 ): void {
-  if (!onlyReads(request) || length <= 2) return;
+  if (!isGetOrHead(request) || length <= 2) return;
   throw refusal(
     "invalid_argument",
     `the body of a ${request.method} is not read: put its fields into the query`,
@@ -144,7 +144,7 @@ export function refuseBodyOfGet(
  *
  * @throws {MuonError} If the body is too large, too slow or cut off.
  */
-export function received(request: SharedRequest, bodyLimits: BodyLimits): Promise<Uint8Array> {
+export function readRawBody(request: SharedBodyRequest, bodyLimits: BodyLimits): Promise<Uint8Array> {
   const { clock, limits: { maxMessage, bodyTimeout } } = bodyLimits;
   const { whole, shared } = request;
   if (shared !== undefined) return shared.read(bodyLimits);
@@ -155,14 +155,14 @@ export function received(request: SharedRequest, bodyLimits: BodyLimits): Promis
         refusal("deadline_exceeded", `the body did not arrive within ${bodyTimeout} ms (limit bodyTimeout)`),
       );
     const timer = bodyTimeout > MAX_DELAY ? undefined : clock.after(bodyTimeout, rejectWithTimeout);
-    const readOptions = { limit: maxMessage, what: "input", id: ID } as const;
+    const readOptions = { limit: maxMessage, what: "input", id: REST_ERROR_ID } as const;
     // Cancel the timer in both callbacks instead of in `finally`, which would create three more promises.
     readSized(request, request.headers.get("content-length"), readOptions).then((bytes) => {
       timer?.cancel();
       resolve(bytes);
     }, (cause) => {
       timer?.cancel();
-      const options = { id: ID, notProcessed: true, cause };
+      const options = { id: REST_ERROR_ID, notProcessed: true, cause };
       reject(
         cause instanceof MuonError ? cause : new MuonError("invalid_argument", CUT_OFF_MESSAGE, options),
       );
@@ -171,7 +171,7 @@ export function received(request: SharedRequest, bodyLimits: BodyLimits): Promis
 }
 
 /** Whether a content type is JSON or missing, so that the body can be passed on unchanged as JSON. */
-export function isJson(contentType: string | null): boolean {
+export function isJsonContentType(contentType: string | null): boolean {
   return contentType === null || JSON_TYPE.test(contentType);
 }
 
@@ -184,11 +184,11 @@ export function isJson(contentType: string | null): boolean {
 export function formFields(
   { bytes, contentType }: RequestBody,
   { maxFields }: { readonly maxFields: number },
-): Field[] | undefined {
+): FormField[] | undefined {
   if (contentType === null) return undefined;
   if (MULTIPART_TYPE.test(contentType)) return readMultipart(bytes, { contentType, maxFields });
   if (!FORM_TYPE.test(contentType) || /^\s*[[{]/.test(looseText(bytes.subarray(0, 64)))) return undefined;
-  return readFields(bytes, { maxFields, charset: charsetOf(contentType) });
+  return readUrlEncodedFields(bytes, { maxFields, charset: charsetOf(contentType) });
 }
 
 /**
@@ -200,15 +200,15 @@ export function decodeBody(body: RequestBody, decoding: Reading): unknown {
   const { bytes, contentType } = body;
   if (bytes.length === 0) return undefined;
   const fields = formFields(body, decoding.limits);
-  if (fields !== undefined) return objectOf(fields, decoding);
-  if (!isJson(contentType) && !FORM_TYPE.test(contentType!)) {
+  if (fields !== undefined) return objectFromFields(fields, decoding);
+  if (!isJsonContentType(contentType) && !FORM_TYPE.test(contentType!)) {
     const quotedType = JSON.stringify(contentType!.slice(0, 200));
-    throw unsupported(
+    throw unsupportedMediaError(
       `the content type ${quotedType} is not read here: send JSON as application/json, or a form`,
     );
   }
   try {
-    return jsonWithin(decoding.limits).decode(bytes);
+    return jsonForInputs(decoding.limits).decode(bytes);
   } catch (error) {
     throw refusal("invalid_argument", `the body is not JSON: ${MuonError.from(error).detail}`);
   }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { LIMITS } from "../model/policy.ts";
 import { Shape } from "../model/schema/json_shape.ts";
 import { utf8 } from "../util/bytes.ts";
-import { arrivedBody, decodeBody } from "./body.ts";
+import { bufferedBodyOf, decodeBody } from "./body.ts";
 
 const contentType = "application/x-www-form-urlencoded";
 
@@ -21,7 +21,7 @@ test("a letter of several bytes is read at any place of what curl -d sends", () 
 test("a body that came with its headers is taken at once only if no check would refuse or change it", () => {
   const whole = utf8("{}");
   const arrived = (changes, maxMessage = 2) =>
-    arrivedBody({ method: "POST", headers: new Headers(), whole, ...changes }, { ...LIMITS, maxMessage });
+    bufferedBodyOf({ method: "POST", headers: new Headers(), whole, ...changes }, { ...LIMITS, maxMessage });
   assert.equal(arrived({}), whole);
   assert.equal(arrived({}, 1), undefined);
   const headers = new Headers({ "content-encoding": "gzip" });

@@ -8,7 +8,7 @@
 
 import type { BareAnswer, BareRequest } from "../system/host.ts";
 import type { HeaderRecord } from "../transport/http/responses.ts";
-import { emptyAnswer } from "./empty_answer.ts";
+import { bodilessResponse } from "./empty_response.ts";
 
 /** Matches one entity tag in a list. A quoted tag may contain commas, and some programs leave out the quotes. */
 const ENTITY_TAG = /(?:W\/)?"[^"]*"|[^\s,]+/g;
@@ -20,7 +20,7 @@ const WEAK = /^W\//;
  *
  * @param equivalentEtag The `etag` of the same version in another format. It also satisfies `If-Match`.
  */
-export function withConditions(
+export function applyConditionalHeaders(
   request: Pick<BareRequest, "headers">,
   response: BareAnswer,
   equivalentEtag?: string,
@@ -32,10 +32,10 @@ export function withConditions(
     tag === "*" || isStrongMatch(tag, etag) || isStrongMatch(tag, equivalentEtag);
   const isOtherVersion = tagsOf("if-match")?.every((tag) => !isCurrent(tag)) ??
     timeOf(modified) > timeOf(request.headers.get("if-unmodified-since"));
-  if (isOtherVersion) return emptyAnswer(response, 412);
+  if (isOtherVersion) return bodilessResponse(response, 412);
   const isCachedByClient = tagsOf("if-none-match")?.some((tag) => tag === "*" || isWeakMatch(tag, etag)) ??
     timeOf(modified) <= timeOf(request.headers.get("if-modified-since"));
-  return isCachedByClient ? emptyAnswer(response, 304) : response;
+  return isCachedByClient ? bodilessResponse(response, 304) : response;
 }
 
 /** Whether the value of `If-Range` names exactly the version that a response has. */

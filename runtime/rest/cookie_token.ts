@@ -9,7 +9,7 @@ import { hasToken, TOKEN_COOKIE } from "../model/authorization.ts";
 import type { Page } from "../system/cors.ts";
 import type { BareHeaders } from "../system/host.ts";
 import { bytesOf } from "../util/body.ts";
-import type { SharedRequest } from "./body.ts";
+import type { SharedBodyRequest } from "./body.ts";
 
 const COOKIE_PREFIX = `${TOKEN_COOKIE}=`;
 
@@ -37,7 +37,7 @@ export function headersWithCookieToken(headers: BareHeaders, page: Page): BareHe
 }
 
 /** Returns a request with the headers of {@link headersWithCookieToken}. */
-export function requestWithCookieToken(request: SharedRequest, page: Page): SharedRequest {
+export function requestWithCookieToken(request: SharedBodyRequest, page: Page): SharedBodyRequest {
   const { headers } = request;
   if (!headers.get("cookie")?.includes(COOKIE_PREFIX)) return request;
   const { method, url, path } = request;

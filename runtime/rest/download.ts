@@ -11,7 +11,7 @@ import { isObject } from "../model/record/record.ts";
 import type { Shape } from "../model/schema/json_shape.ts";
 import { HttpCall, type HttpCallOptions } from "../transport/http/inbound.ts";
 import { EMPTY, fromBase64, utf8 } from "../util/bytes.ts";
-import { errorText, ID } from "./errors.ts";
+import { REST_ERROR_ID, restErrorJson } from "./errors.ts";
 import { JSON_CODEC } from "./json.ts";
 
 const MEDIA_TYPE = /^[\w.+-]+\/[\w.+-]+(?: ?;[\x20-\x7e]*)?$/;
@@ -20,7 +20,7 @@ const MEDIA_TYPE = /^[\w.+-]+\/[\w.+-]+(?: ?;[\x20-\x7e]*)?$/;
  * A call whose output is sent as a file. The output, or each item of its stream, is bytes, a string or a file object.
  * The first item determines the response headers.
  */
-export class Download extends HttpCall {
+export class DownloadCall extends HttpCall {
   readonly #shape: Shape;
   readonly #headers: Record<string, string>;
   #hasSetFileHeaders = false;
@@ -38,7 +38,7 @@ export class Download extends HttpCall {
   constructor(options: HttpCallOptions, shape: Shape) {
     const headers = { "content-type": "application/octet-stream", "x-content-type-options": "nosniff" };
     const stream = { headers, cutsOff: true, item: (bytes: Uint8Array) => bytes, end: () => EMPTY };
-    super({ ...options, form: { plain: headers, stream, empty: true, errorText } });
+    super({ ...options, form: { plain: headers, stream, empty: true, errorText: restErrorJson } });
     this.#shape = shape;
     this.#headers = headers;
   }
@@ -81,7 +81,7 @@ export class Download extends HttpCall {
   #stopAtWrongLength(): void {
     const detail =
       `${this.head.endpoint} set content-length to ${this.#declaredLength}, and sent ${this.#streamedBytes} bytes`;
-    this.stop(new MuonError("internal", detail, { id: ID }));
+    this.stop(new MuonError("internal", detail, { id: REST_ERROR_ID }));
   }
 
   #contentOf(json: Uint8Array): Uint8Array {
@@ -105,7 +105,11 @@ export class Download extends HttpCall {
     try {
       return isBytes ? fromBase64(data) : utf8(data);
     } catch {
-      this.stop(new MuonError("internal", "the download is not the bytes that its schema says", { id: ID }));
+      this.stop(
+        new MuonError("internal", "the download is not the bytes that its schema says", {
+          id: REST_ERROR_ID,
+        }),
+      );
       return EMPTY;
     }
   }

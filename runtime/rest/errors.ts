@@ -12,7 +12,7 @@ import { httpStatusOf } from "../transport/http/errors.ts";
 import { writeJson } from "../util/json.ts";
 
 /** The `id` of the errors that the REST protocol itself creates. */
-export const ID = "muon.rest";
+export const REST_ERROR_ID = "muon.rest";
 
 /** The maximum length of an error's `details` as JSON, in characters. Longer details are not sent. */
 const MAX_DETAILS_LENGTH = 262_144;
@@ -37,7 +37,7 @@ const ISSUE_BY_ERROR = new WeakMap<MuonError, Issue>();
  * // {"id":"users","code":404,"detail":"no user 42","status":"not_found"}
  * ```
  */
-export function errorText(error: MuonError): string {
+export function restErrorJson(error: MuonError): string {
   const { details, ...rest } = error.toJSON();
   const code = tooLargeStatus(error) ?? rest.code;
   const detail = redactForCaller(rest.detail).slice(0, MAX_TEXT_LENGTH);
@@ -55,11 +55,11 @@ export function errorText(error: MuonError): string {
 
 /** Creates the error with which the REST protocol refuses a request. The error states that no handler ran. */
 export function refusal(status: Status, detail: string): MuonError {
-  return new MuonError(status, detail, { id: ID, notProcessed: true });
+  return new MuonError(status, detail, { id: REST_ERROR_ID, notProcessed: true });
 }
 
 /** Creates the `invalid_argument` error for a request field that cannot be converted into the method's input. */
-export function wrongField(name: string, problem: string): MuonError {
+export function invalidFieldError(name: string, problem: string): MuonError {
   const path = name.slice(0, 200);
   const error = refusal("invalid_argument", `${path} ${problem}`);
   ISSUE_BY_ERROR.set(error, { path, message: problem });
@@ -68,7 +68,7 @@ export function wrongField(name: string, problem: string): MuonError {
 
 /**
  * Returns the invalid fields that an error reports, whether the error comes from schema validation or from
- * {@link wrongField}.
+ * {@link invalidFieldError}.
  */
 export function issuesOf(error: MuonError): readonly Issue[] {
   const schemaIssues = error.details?.find((detail) => detail?.type === "muon.Issues")?.value;
@@ -77,12 +77,12 @@ export function issuesOf(error: MuonError): readonly Issue[] {
 }
 
 /** Creates the 415 error for a body in an unsupported format. */
-export function unsupported(detail: string): MuonError {
-  return new MuonError("invalid_argument", detail, { id: ID, code: 415, notProcessed: true });
+export function unsupportedMediaError(detail: string): MuonError {
+  return new MuonError("invalid_argument", detail, { id: REST_ERROR_ID, code: 415, notProcessed: true });
 }
 
 /** Creates the error for a request with too many fields or items. */
-export function overLimit(limit: "maxFields" | "maxItems", maximum: number): MuonError {
+export function fieldLimitError(limit: "maxFields" | "maxItems", maximum: number): MuonError {
   const countedThings = limit === "maxFields" ? "fields" : "items and fields";
   return refusal(
     "resource_exhausted",
@@ -94,9 +94,9 @@ export function overLimit(limit: "maxFields" | "maxItems", maximum: number): Muo
  * Returns the HTTP status of an error. Some faults of a request get HTTP's more specific statuses: 408, 413, 415 and
  * 431.
  */
-export function statusOf(error: MuonError): number {
+export function restStatusOf(error: MuonError): number {
   const { id, code, answered } = error;
-  if (id === ID && !answered && (code === 408 || code === 415)) return code;
+  if (id === REST_ERROR_ID && !answered && (code === 408 || code === 415)) return code;
   return tooLargeStatus(error) ?? httpStatusOf(error);
 }
 
@@ -108,5 +108,5 @@ function tooLargeStatus(error: MuonError): 413 | 431 | undefined {
   const { id, status, answered, notProcessed } = error;
   if (status !== "resource_exhausted" || answered) return undefined;
   if (notProcessed && errorReason(error) === "metadata_too_large") return 431;
-  return id === ID ? 413 : undefined;
+  return id === REST_ERROR_ID ? 413 : undefined;
 }

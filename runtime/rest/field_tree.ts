@@ -8,15 +8,22 @@
 import type { Limits } from "../model/policy.ts";
 import { isObject } from "../model/record/record.ts";
 import { Shape, valuesOf } from "../model/schema/json_shape.ts";
-import { overLimit, wrongField } from "./errors.ts";
-import { isUpload, jsonOr, type Place, takesAnyText, textOf, valueOf } from "./field_value.ts";
-import { CHARSET_FIELD, type Content, type Field, looseTextOf, textReader } from "./fields.ts";
+import { fieldLimitError, invalidFieldError } from "./errors.ts";
+import {
+  acceptsAnyString,
+  convertFieldValue,
+  fieldTextOf,
+  isUpload,
+  parseJsonOrText,
+  type TargetField,
+} from "./field_value.ts";
+import { CHARSET_FIELD, type FormField, lossyTextOf, type RawContent, textReader } from "./fields.ts";
 
 /** Limits for the fields of one query or form. */
 export type FieldLimits = Pick<Required<Limits>, "maxFields" | "maxDepth">;
 
-/** The options of {@link objectOf}. */
-export interface FieldReading {
+/** The options of {@link objectFromFields}. */
+export interface FieldDecodingOptions {
   /** The types and fields that the schema allows for the object. */
   readonly shape: Shape;
   /** The limits on the number of fields and on their nesting. */
@@ -29,8 +36,8 @@ export interface FieldReading {
 }
 
 /** A position in the object that is being built, with the values that were sent for it. */
-interface Branch extends Place {
-  values?: (string | Content)[];
+interface Branch extends TargetField {
+  values?: (string | RawContent)[];
   fields?: Map<string, Branch>;
   /** List items that were sent with an index, as in `a[3]`. The index determines only their order. */
   numbered?: Map<number, Branch>;
@@ -48,9 +55,9 @@ const LIST_INDEX = /^\d{1,15}$/;
  * @throws {MuonError} `invalid_argument` if a name does not fit its field's type; `resource_exhausted` if a limit is
  *   exceeded.
  */
-export function objectOf(
-  fields: readonly Field[],
-  { shape, limits, elsewhere }: FieldReading,
+export function objectFromFields(
+  fields: readonly FormField[],
+  { shape, limits, elsewhere }: FieldDecodingOptions,
 ): Record<string, unknown> {
   const root: Branch = { shape, name: "" };
   let remainingFields = limits.maxFields;
@@ -62,12 +69,12 @@ export function objectOf(
       branch = at === 0 ? fieldBranch(root, steps[0]!, name) : childBranch(branch, { steps, at, name });
       // Count each list and object that a name creates against `maxFields`, because they take memory, too.
       if (at < steps.length - 1 && isEmpty(branch) && --remainingFields < 0) {
-        throw overLimit("maxFields", limits.maxFields);
+        throw fieldLimitError("maxFields", limits.maxFields);
       }
     }
     const isUndeclaredTextPart = typeof value !== "string" && value.filename === undefined &&
       (shape.field(steps[0]!) ?? shape.others) === undefined && !shape.isAny;
-    (branch.values ??= []).push(isUndeclaredTextPart ? looseTextOf(value) : value);
+    (branch.values ??= []).push(isUndeclaredTextPart ? lossyTextOf(value) : value);
   }
   return objectAt(root, { shape, elsewhere });
 }
@@ -87,9 +94,9 @@ function segmentsOf(name: string, shape: Shape, maxDepth: number): readonly stri
   const steps = [name.slice(0, separatorAt)];
   for (NAME_SEGMENT.lastIndex = separatorAt; NAME_SEGMENT.lastIndex < name.length;) {
     const step = NAME_SEGMENT.exec(name);
-    if (step === null) throw wrongField(name, "cannot be read: write a[], a[0], a[b] or a.b");
+    if (step === null) throw invalidFieldError(name, "cannot be read: write a[], a[0], a[b] or a.b");
     if (steps.push(step[1] ?? step[2]!) > maxDepth) {
-      throw wrongField(name, `is nested deeper than ${maxDepth} (limit maxDepth)`);
+      throw invalidFieldError(name, `is nested deeper than ${maxDepth} (limit maxDepth)`);
     }
   }
   return steps;
@@ -118,7 +125,7 @@ function childBranch(
   if (step !== "" && (shape.types.has("object") || shape.isAny)) return fieldBranch(branch, step, name);
   const field = steps.slice(0, at).join(".").slice(0, 200);
   const kind = isList ? `a list: write ${field}[0]` : step === "" ? "no list" : "no object";
-  throw wrongField(name, `does not fit, as ${field} is ${kind}`);
+  throw invalidFieldError(name, `does not fit, as ${field} is ${kind}`);
 }
 
 function fieldBranch(branch: Branch, step: string, name: string): Branch {
@@ -141,7 +148,7 @@ function hasPath(branch: Branch, steps: readonly string[]): boolean {
  * The shape of a branch, narrowed by the union tags of its parents. It is known only after all fields are read, because
  * a tag may be sent after the branch.
  */
-type NarrowedShape = Omit<FieldReading, "limits">;
+type NarrowedShape = Omit<FieldDecodingOptions, "limits">;
 
 function objectAt(
   { fields = new Map() }: Branch,
@@ -151,7 +158,7 @@ function objectAt(
     isObject(elsewhere) && Object.hasOwn(elsewhere, key) ? elsewhere[key] : undefined;
   const valueFromFields = (key: string) => {
     const { values: [value] = [], name = key } = fields.get(key) ?? {};
-    return value === undefined ? undefined : valueOf(value, { shape: fullShape.field(key)!, name });
+    return value === undefined ? undefined : convertFieldValue(value, { shape: fullShape.field(key)!, name });
   };
   const { tags } = fullShape;
   const shape = tags.length === 0 ? fullShape : fullShape.narrowed(
@@ -175,16 +182,18 @@ function valueAt(branch: Branch, narrowed: NarrowedShape): unknown {
   const hasItems = (numbered ?? added) !== undefined;
   if (fields !== undefined) {
     if (values.length === 0 && !hasItems) return objectAt(branch, narrowed);
-    throw wrongField(name, "is sent both as an object and as a value");
+    throw invalidFieldError(name, "is sent both as an object and as a value");
   }
   const isList = shape.types.has("array");
   if (values.length === 1 && !hasItems) {
     const allowsOnlyList = isList && !shape.isAny &&
       [...shape.types].every((type) => /^(?:array|null)$/.test(type));
-    return allowsOnlyList ? listOf(values[0]!, { shape, name }) : valueOf(values[0]!, { shape, name });
+    return allowsOnlyList
+      ? listOf(values[0]!, { shape, name })
+      : convertFieldValue(values[0]!, { shape, name });
   }
   return [
-    ...values.map((value, at) => valueOf(value, { shape: isList ? shape.item(at) : shape, name })),
+    ...values.map((value, at) => convertFieldValue(value, { shape: isList ? shape.item(at) : shape, name })),
     ...[...numbered ?? []].sort(([a], [b]) => a - b).map(([at, item]) =>
       valueAt(item, { shape: shape.item(at) })
     ),
@@ -193,32 +202,32 @@ function valueAt(branch: Branch, narrowed: NarrowedShape): unknown {
 }
 
 /** Whether a part of a multipart form contains a whole list of files as JSON, rather than one uploaded file. */
-function isJsonList({ bytes, filename, type }: Content, item: Shape): boolean {
+function isJsonList({ bytes, filename, type }: RawContent, item: Shape): boolean {
   if (filename !== undefined || item.types.has("Uint8Array")) return false;
-  return Array.isArray(jsonOr(textReader(type)(bytes) ?? ""));
+  return Array.isArray(parseJsonOrText(textReader(type)(bytes) ?? ""));
 }
 
 /**
  * Converts the only value that was sent for a list. The value is the whole list as JSON, the items separated by commas,
  * or a single item.
  */
-function listOf(value: string | Content, { shape, name }: Place): unknown {
+function listOf(value: string | RawContent, { shape, name }: TargetField): unknown {
   const itemShape = shape.item(0);
   let items = [value];
   if (typeof value === "string" || !isUpload(value, itemShape) || isJsonList(value, itemShape)) {
-    const text = textOf(value, name);
+    const text = fieldTextOf(value, name);
     if (text === "null" && shape.types.has("null")) return null;
-    const json = text.startsWith("[") ? jsonOr(text) : text;
-    const allowsOnlyStrings = !itemShape.isAny && itemShape.types.size === 1 && takesAnyText(itemShape);
+    const json = text.startsWith("[") ? parseJsonOrText(text) : text;
+    const allowsOnlyStrings = !itemShape.isAny && itemShape.types.size === 1 && acceptsAnyString(itemShape);
     if (Array.isArray(json) && !(allowsOnlyStrings && json.some((item) => typeof item !== "string"))) {
       return json;
     }
-    const isSingleItem = takesAnyText(itemShape) || itemShape.types.has("object") ||
+    const isSingleItem = acceptsAnyString(itemShape) || itemShape.types.has("object") ||
       itemShape.types.has("Date") ||
       itemShape.members.some((member) => valuesOf(member)?.includes(text));
     items = isSingleItem ? [text] : text.split(",");
   }
-  return items.map((item, at) => valueOf(item, { shape: shape.item(at), name })).filter((item) =>
+  return items.map((item, at) => convertFieldValue(item, { shape: shape.item(at), name })).filter((item) =>
     item !== undefined
   );
 }

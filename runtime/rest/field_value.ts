@@ -6,8 +6,8 @@
 
 import { type Schema, type Shape, typesOf, valuesOf } from "../model/schema/json_shape.ts";
 import { utf8 } from "../util/bytes.ts";
-import { wrongField } from "./errors.ts";
-import { type Content, textReader } from "./fields.ts";
+import { invalidFieldError } from "./errors.ts";
+import { type RawContent, textReader } from "./fields.ts";
 import { JSON_CODEC } from "./json.ts";
 
 const BOOLEANS = new Map([["true", true], ["on", true], ["1", true], ["false", false], ["off", false], [
@@ -20,7 +20,7 @@ const BASE64 = /^[\w+/\r\n-]*={0,2}\s{0,2}$/;
 const NON_EMPTY_FORMATS: readonly unknown[] = ["date", "date-time", "time", "int64"];
 
 /** The field for which a value was sent. */
-export interface Place {
+export interface TargetField {
   /** The types that the schema allows for the field. */
   readonly shape: Shape;
   /** The name under which the value was sent. */
@@ -34,18 +34,20 @@ export interface Place {
  * @returns `undefined` for the empty value that a form sends for a field that was not filled in.
  * @throws {MuonError} `invalid_argument` if the schema expects a string, and the bytes are not valid text.
  */
-export function valueOf(value: string | Content, target: Place): unknown {
+export function convertFieldValue(value: string | RawContent, target: TargetField): unknown {
   if (typeof value === "string") return fromText(value, target.shape);
   const { shape } = target;
   if (value.filename === "" && value.bytes.length === 0) return undefined;
-  return isUpload(value, shape) ? fileOf(value, target) : fromText(textOf(value, target.name), shape);
+  return isUpload(value, shape)
+    ? convertUpload(value, target)
+    : fromText(fieldTextOf(value, target.name), shape);
 }
 
 /**
  * Whether a part of a form is the content of a file, rather than a string or JSON. Clients differ in which parts they
  * give a file name, so the file name decides only where the schema allows both interpretations.
  */
-export function isUpload({ bytes, filename, type }: Content, shape: Shape): boolean {
+export function isUpload({ bytes, filename, type }: RawContent, shape: Shape): boolean {
   if (shape.types.has("Uint8Array")) return true;
   if (!shape.isBytes && !acceptsUpload(shape)) return shape.isAny && filename !== undefined;
   if (filename !== undefined) return true;
@@ -85,12 +87,12 @@ function requiredOf({ required }: Schema): readonly string[] {
 }
 
 /** Converts uploaded content to what the schema expects: bytes, a string, or a file object with its name and type. */
-export function fileOf(content: Content, { shape, name }: Place): unknown {
+export function convertUpload(content: RawContent, { shape, name }: TargetField): unknown {
   if (shape.isBytes) return content.bytes;
   const file = shape.isAny ? { data: "data", name: "name", type: "type" } : shape.file;
-  if (file === undefined) return textOf(content, name);
+  if (file === undefined) return fieldTextOf(content, name);
   return {
-    [file.data]: shape.field(file.data)?.isBytes === false ? textOf(content, name) : content.bytes,
+    [file.data]: shape.field(file.data)?.isBytes === false ? fieldTextOf(content, name) : content.bytes,
     ...(file.name && content.filename !== undefined && { [file.name]: content.filename }),
     ...(file.type && { [file.type]: content.type ?? "application/octet-stream" }),
   };
@@ -101,9 +103,9 @@ export function fileOf(content: Content, { shape, name }: Place): unknown {
  *
  * @throws {MuonError} `invalid_argument` if its bytes are not valid text.
  */
-export function textOf(value: string | Content, name: string): string {
+export function fieldTextOf(value: string | RawContent, name: string): string {
   const text = typeof value === "string" ? value : textReader(value.type)(value.bytes);
-  if (text === undefined) throw wrongField(name, "is not valid text: send UTF-8");
+  if (text === undefined) throw invalidFieldError(name, "is not valid text: send UTF-8");
   return text;
 }
 
@@ -111,13 +113,13 @@ export function textOf(value: string | Content, name: string): string {
  * Whether the schema accepts an arbitrary string. Commas and brackets in the value are then part of the string, and not
  * list or JSON syntax.
  */
-export function takesAnyText(shape: Shape): boolean {
+export function acceptsAnyString(shape: Shape): boolean {
   return shape.isAny ||
     shape.members.some((member) => isOrdinaryString(member) && valuesOf(member) === undefined);
 }
 
 /** Parses JSON. Returns the text itself if it is not valid JSON. */
-export function jsonOr(text: string): unknown {
+export function parseJsonOrText(text: string): unknown {
   try {
     return JSON_CODEC.decode(utf8(text));
   } catch {
@@ -127,7 +129,7 @@ export function jsonOr(text: string): unknown {
 
 function fromText(text: string, shape: Shape): unknown {
   if (text === "") {
-    const acceptsEmptyString = shape.isBytes || takesAnyText(shape) ||
+    const acceptsEmptyString = shape.isBytes || acceptsAnyString(shape) ||
       shape.members.some((member) => valuesOf(member)?.includes(""));
     return acceptsEmptyString ? text : shape.types.has("null") ? null : undefined;
   }
@@ -168,16 +170,18 @@ function convertForMember(text: string, member: Schema, { isProtobuf }: Shape): 
   const types = typesOf(member);
   if (types.includes("string")) {
     const isEnumNumber = isProtobuf && valuesOf(member)?.includes(text) === false && INTEGER.test(text);
-    return isEnumNumber ? jsonOr(text) : text;
+    return isEnumNumber ? parseJsonOrText(text) : text;
   }
   if (types.includes("integer") || types.includes("number")) {
     // Parse a long integer with the JSON codec, because `Number` would lose digits.
-    if (INTEGER.test(text)) return text.length < 16 ? Number(text) : jsonOr(text);
+    if (INTEGER.test(text)) return text.length < 16 ? Number(text) : parseJsonOrText(text);
     if (text.trim() !== "" && Number.isFinite(Number(text))) return Number(text);
   }
   if (types.includes("null") && text === "null") return null;
   if (types.includes("boolean") && BOOLEANS.has(text.toLowerCase())) return BOOLEANS.get(text.toLowerCase());
-  if ((types.includes("object") || types.includes("array")) && /^\s*[[{]/.test(text)) return jsonOr(text);
+  if ((types.includes("object") || types.includes("array")) && /^\s*[[{]/.test(text)) {
+    return parseJsonOrText(text);
+  }
   return text;
 }
 

@@ -7,10 +7,10 @@
  */
 
 import { looseText } from "../util/bytes.ts";
-import { overLimit, unsupported } from "./errors.ts";
+import { fieldLimitError, unsupportedMediaError } from "./errors.ts";
 
 /** Bytes as they were sent: a part of a multipart form, a whole body, or a value that is not valid text. */
-export interface Content {
+export interface RawContent {
   /** The bytes. */
   readonly bytes: Uint8Array;
   /** The name of the uploaded file; `undefined` if the bytes were not sent as a file. */
@@ -20,7 +20,7 @@ export interface Content {
 }
 
 /** A name in a query or a form, and one of its values. */
-export type Field = readonly [name: string, value: string | Content];
+export type FormField = readonly [name: string, value: string | RawContent];
 
 /** Decodes bytes as text. Returns `undefined` if they are not valid in the charset. */
 export type TextReader = (bytes: Uint8Array) => string | undefined;
@@ -53,7 +53,9 @@ function charsetReader(charset: string | undefined): TextReader {
   try {
     return readerOf(charset);
   } catch {
-    throw unsupported(`the charset ${JSON.stringify(charset.slice(0, 40))} is not read here: send UTF-8`);
+    throw unsupportedMediaError(
+      `the charset ${JSON.stringify(charset.slice(0, 40))} is not read here: send UTF-8`,
+    );
   }
 }
 
@@ -75,34 +77,34 @@ function readerOf(charset: string): TextReader {
  * @param options `charset` defaults to the value of the field {@link CHARSET_FIELD}, and otherwise to UTF-8.
  * @throws {MuonError} `resource_exhausted` if there are more than `maxFields` fields.
  */
-export function readFields(
+export function readUrlEncodedFields(
   encoded: string | Uint8Array,
   { maxFields, charset }: { readonly maxFields: number; readonly charset?: string | undefined },
-): Field[] {
-  const text = typeof encoded === "string" ? encoded : byteText(encoded);
+): FormField[] {
+  const text = typeof encoded === "string" ? encoded : binaryStringOf(encoded);
   const decodeText = charsetReader(charset ?? NAMED_CHARSET.exec(text)?.[1]);
-  const fields: Field[] = [];
+  const fields: FormField[] = [];
   // Scan with `indexOf`: `split` would allocate all pairs before the limit is checked, and `matchAll` is slow.
   for (let start = 0; start < text.length;) {
     const end = text.indexOf("&", start);
     const pair = text.slice(start, end < 0 ? text.length : end);
     start += pair.length + 1;
     if (pair === "") continue;
-    if (fields.length === maxFields) throw overLimit("maxFields", maxFields);
+    if (fields.length === maxFields) throw fieldLimitError("maxFields", maxFields);
     const equalsAt = pair.indexOf("=");
     const name = percentDecode(equalsAt < 0 ? pair : pair.slice(0, equalsAt), decodeText);
-    fields.push([looseTextOf(name), equalsAt < 0 ? "" : percentDecode(pair.slice(equalsAt + 1), decodeText)]);
+    fields.push([lossyTextOf(name), equalsAt < 0 ? "" : percentDecode(pair.slice(equalsAt + 1), decodeText)]);
   }
   return fields;
 }
 
 /** Returns a value as text. Invalid bytes are replaced with U+FFFD. */
-export function looseTextOf(value: string | Content): string {
+export function lossyTextOf(value: string | RawContent): string {
   return typeof value === "string" ? value : looseText(value.bytes);
 }
 
 /** Converts bytes to a string with one character for each byte. */
-export function byteText(bytes: Uint8Array): string {
+export function binaryStringOf(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length; at += 8_192) {
     text += String.fromCharCode.apply(null, bytes.subarray(at, at + 8_192) as unknown as number[]);
@@ -111,7 +113,7 @@ export function byteText(bytes: Uint8Array): string {
 }
 
 /** Percent-decodes a name or a value. A `%` that does not begin a valid escape stays unchanged, as in browsers. */
-function percentDecode(text: string, decodeText: TextReader): string | Content {
+function percentDecode(text: string, decodeText: TextReader): string | RawContent {
   if (!NEEDS_DECODING.test(text)) return text;
   const buffer = new Uint8Array(text.length);
   let length = 0;

@@ -9,8 +9,8 @@ import { parseHttpRoute } from "../model/http_route.ts";
 import { LIMITS } from "../model/policy.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
 import { seeded } from "../system/random.ts";
-import { looseTextOf, readFields } from "./fields.ts";
-import { inputOf } from "./input.ts";
+import { lossyTextOf, readUrlEncodedFields } from "./fields.ts";
+import { restInputOf } from "./input.ts";
 import { JSON_CODEC } from "./json.ts";
 import { readMultipart } from "./multipart.ts";
 import { RouteTable } from "./route_table.ts";
@@ -34,7 +34,7 @@ const Node: z.ZodType = z.object({
   },
 }).partial();
 const target = { input: jsonSchema(Node, "input").schema };
-const read = (parts, limits = LIMITS) => JSON_CODEC.decode(inputOf(target, parts, limits));
+const read = (parts, limits = LIMITS) => JSON_CODEC.decode(restInputOf(target, parts, limits));
 const bodyOf = (text: string, contentType: string) => ({ body: { bytes: Buffer.from(text), contentType } });
 
 function fuzz(runs: number, check: (random) => void): void {
@@ -101,7 +101,7 @@ test("a value arrives as it was sent, in any style, as a query and as both kinds
 test("names and values are split and decoded as URLSearchParams does it", () => {
   fuzz(2_000, ({ text }) => {
     const query = text(["a", "=", "&", "+", "%", "%4", "%41", "%C3%BC", "%E4", "%2B", "%26", "g"], 20);
-    const fields = readFields(query, LIMITS).map(([name, value]) => [name, looseTextOf(value)]);
+    const fields = readUrlEncodedFields(query, LIMITS).map(([name, value]) => [name, lossyTextOf(value)]);
     assert.deepEqual(fields, [...new URLSearchParams(query)], query);
   });
 });

@@ -63,11 +63,11 @@ export function pathsOf(routes: readonly AppRoute[]): readonly string[] {
 
 /** Returns the patterns of the middleware that matches a route such as `GET /users/:id`. */
 export function middlewareFor(route: string, routes: readonly AppRoute[]): readonly string[] {
-  return patternsFor(route, routes.filter(isMiddleware));
+  return matchingPatterns(route, routes.filter(isMiddleware));
 }
 
 /** Returns the patterns of the entries that match a route. */
-export function patternsFor(route: string, routes: readonly AppRoute[]): readonly string[] {
+export function matchingPatterns(route: string, routes: readonly AppRoute[]): readonly string[] {
   // Build a separate router, because the application's router accepts no more routes after its first match.
   const router = new TrieRouter<string>();
   for (const { method, path } of routes) router.add(method, path, path);

@@ -9,13 +9,13 @@ import { isObject } from "../model/record/record.ts";
 import { type Replacement, replaceScalars } from "../model/schema/json_input.ts";
 import { type Schema, Shape, valuesOf } from "../model/schema/json_shape.ts";
 import { sizeOf } from "../model/schema/large_values.ts";
-import { decodeBody, isJson, type Reading, type RequestBody } from "./body.ts";
-import { overLimit, refusal, wrongField } from "./errors.ts";
-import { objectOf } from "./field_tree.ts";
-import { fileOf, takesAnyText } from "./field_value.ts";
-import { readFields } from "./fields.ts";
-import { jsonWithin } from "./json.ts";
-import { checkSpellings } from "./path_spelling.ts";
+import { decodeBody, isJsonContentType, type Reading, type RequestBody } from "./body.ts";
+import { fieldLimitError, invalidFieldError, refusal } from "./errors.ts";
+import { objectFromFields } from "./field_tree.ts";
+import { acceptsAnyString, convertUpload } from "./field_value.ts";
+import { readUrlEncodedFields } from "./fields.ts";
+import { jsonForInputs } from "./json.ts";
+import { checkPathSpellings } from "./path_spelling.ts";
 
 export type { Schema };
 
@@ -72,17 +72,17 @@ export interface RequestParts {
  * inputOf({ input }, { path: { id: "42" }, query: "limit=3" }); // the bytes of {"limit":3,"id":"42"}
  * ```
  */
-export function inputOf(
+export function restInputOf(
   target: InputTarget,
   parts: RequestParts,
   limits: Required<Limits> = LIMITS,
 ): Uint8Array {
   const input = fieldsOrJsonOf(target, parts, limits);
-  return ArrayBuffer.isView(input) ? input as Uint8Array : jsonWithin(limits).encode(input);
+  return ArrayBuffer.isView(input) ? input as Uint8Array : jsonForInputs(limits).encode(input);
 }
 
 /**
- * Like {@link inputOf}, but returns a flat object as it is, without encoding it as JSON. The fields of most URLs form a
+ * Like {@link restInputOf}, but returns a flat object as it is, without encoding it as JSON. The fields of most URLs form a
  * flat object.
  */
 export function fieldsOrJsonOf(
@@ -104,15 +104,21 @@ export function fieldsOrJsonOf(
   const parameters = Object.entries(path);
   const isBodyWholeInput = query === "" && parameters.length === 0 && target.body === undefined;
   const needsCheck = limits.maxItems < Infinity || shape.contains(ENUM_NAME_CHECK.where);
-  if (isBodyWholeInput && !needsCheck && body?.bytes.length && isJson(body.contentType)) return body.bytes;
-  const queryFields = query === "" ? [] : readFields(query, limits);
+  if (isBodyWholeInput && !needsCheck && body?.bytes.length && isJsonContentType(body.contentType)) {
+    return body.bytes;
+  }
+  const queryFields = query === "" ? [] : readUrlEncodedFields(query, limits);
   const decoding = { shape, limits };
   const mergeOptions = { shape, refusesConflicts };
   // Read the URL's fields in advance if the schema has a tagged union. The tag may be in another part of the request
   // than the fields whose types it decides.
   const hasTags = shape.contains(isTagged);
   const urlValues = hasTags
-    ? mergeFields(objectOf(queryFields, decoding), objectOf(parameters, decoding), decoding) as Fields
+    ? mergeFields(
+      objectFromFields(queryFields, decoding),
+      objectFromFields(parameters, decoding),
+      decoding,
+    ) as Fields
     : {};
   const bodyDecoding = { shape, limits, elsewhere: urlValues };
   let input = target.body === undefined ? body && decodeBody(body, bodyDecoding) : undefined;
@@ -122,7 +128,7 @@ export function fieldsOrJsonOf(
     elsewhere: hasTags && isNonBinaryObject(input) ? mergeFields(input, urlValues, decoding) : urlValues,
   };
   if (query !== "") {
-    const fields = objectOf(queryFields, urlDecoding);
+    const fields = objectFromFields(queryFields, urlDecoding);
     const isNonObjectInput = input === undefined
       ? !shape.isAny && !shape.types.has("object")
       : !isObject(input);
@@ -136,8 +142,10 @@ export function fieldsOrJsonOf(
     const value = target.bodyIsValue ? bodyValue(body, fieldDecoding) : bodyField(body, fieldDecoding);
     if (value !== undefined) input = mergeFields(input, { [shape.nameOf(target.body)]: value }, mergeOptions);
   }
-  if (parameters.length > 0) input = mergeFields(input, objectOf(parameters, urlDecoding), mergeOptions);
-  if (target.hasOneSpelling) checkSpellings(input, path, shape);
+  if (parameters.length > 0) {
+    input = mergeFields(input, objectFromFields(parameters, urlDecoding), mergeOptions);
+  }
+  if (target.hasOneSpelling) checkPathSpellings(input, path, shape);
   return checkAndEncode(input === undefined ? {} : input, decoding);
 }
 
@@ -158,7 +166,7 @@ function needsNoConversion(shape: Shape, path: Fields): boolean {
 }
 
 function isPlainText(shape: Shape): boolean {
-  return !shape.isAny && shape.members.length === 1 && shape.types.size === 1 && takesAnyText(shape);
+  return !shape.isAny && shape.members.length === 1 && shape.types.size === 1 && acceptsAnyString(shape);
 }
 
 function isTagged(shape: Shape): boolean {
@@ -169,7 +177,10 @@ function bodyField(body: RequestBody, decoding: Reading): unknown {
   const { shape } = decoding;
   const isRaw = shape.isBytes || shape.file !== undefined && shape.hasBytes || shape.types.has("string");
   if (!isRaw) return decodeBody(body, decoding);
-  return fileOf({ bytes: body.bytes, type: body.contentType ?? undefined }, { shape, name: "the body" });
+  return convertUpload({ bytes: body.bytes, type: body.contentType ?? undefined }, {
+    shape,
+    name: "the body",
+  });
 }
 
 /**
@@ -178,7 +189,9 @@ function bodyField(body: RequestBody, decoding: Reading): unknown {
  */
 function bodyValue(body: RequestBody, decoding: Reading): unknown {
   const { types, file } = decoding.shape;
-  const value = body.contentType !== null && isJson(body.contentType) ? jsonIn(body, decoding) : undefined;
+  const value = body.contentType !== null && isJsonContentType(body.contentType)
+    ? tryParseJsonBody(body, decoding)
+    : undefined;
   const type = value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
   const fits = file !== undefined && isObject(value)
     ? file.data in value ||
@@ -201,9 +214,9 @@ function isProtobufMessage(shape: Shape, bytesField: string): boolean {
 }
 
 /** Parses a body as JSON. Returns `undefined` if the body is not JSON. */
-export function jsonIn({ bytes }: RequestBody, { limits }: Reading): unknown {
+export function tryParseJsonBody({ bytes }: RequestBody, { limits }: Reading): unknown {
   try {
-    return jsonWithin(limits).decode(bytes);
+    return jsonForInputs(limits).decode(bytes);
   } catch {
     return undefined;
   }
@@ -230,7 +243,7 @@ function mergeFields(
     const existing = valuesByName.get(name);
     const areBothObjects = isNonBinaryObject(existing) && isNonBinaryObject(value);
     if (refusesConflicts && !areBothObjects && existing !== undefined && existing !== value) {
-      throw wrongField(name, "has two values in the path, the query and the body");
+      throw invalidFieldError(name, "has two values in the path, the query and the body");
     }
     valuesByName.set(
       name,
@@ -258,18 +271,18 @@ const ENUM_NAME_CHECK: Replacement = {
   replace(value, { shape, path }) {
     const names = valuesOf(shape.members[0]!)!;
     if (typeof value !== "string" || names.includes(value)) return value;
-    throw wrongField(path(), `must be one of ${names.slice(0, 50).join(", ")}`);
+    throw invalidFieldError(path(), `must be one of ${names.slice(0, 50).join(", ")}`);
   },
 };
 
 function checkAndEncode(input: unknown, { shape, limits }: Reading): Uint8Array | Fields {
   const { maxItems } = limits;
-  if (maxItems < Infinity && sizeOf(input, maxItems) > maxItems) throw overLimit("maxItems", maxItems);
+  if (maxItems < Infinity && sizeOf(input, maxItems) > maxItems) throw fieldLimitError("maxItems", maxItems);
   replaceScalars(shape, input, ENUM_NAME_CHECK);
   const flat = flatCopyOf(input);
   if (flat !== undefined) return flat;
   try {
-    return jsonWithin(limits).encode(input);
+    return jsonForInputs(limits).encode(input);
   } catch (error) {
     // Encoding can fail through the client's fault: a nested field name and the JSON in its value may together be too
     // deep, and `1e999` is not a finite number.

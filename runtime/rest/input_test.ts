@@ -4,10 +4,10 @@ import * as v from "valibot";
 import { z } from "zod";
 import { LIMITS } from "../model/policy.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
-import { fieldsOrJsonOf, inputOf, type Schema } from "./input.ts";
+import { fieldsOrJsonOf, restInputOf, type Schema } from "./input.ts";
 import { JSON_CODEC } from "./json.ts";
 
-const ofQuery = (input: Schema, query: string) => JSON_CODEC.decode(inputOf({ input }, { query }));
+const ofQuery = (input: Schema, query: string) => JSON_CODEC.decode(restInputOf({ input }, { query }));
 
 test("a text becomes what its field's schema says, and stays a text if it does not fit", () => {
   const schema = {
@@ -65,7 +65,7 @@ test("JSON for a workflow's message with bytes is the message, unless it has oth
   const input = { type: "object", properties: { input: { type: "object", properties } } };
   const started = (json: string) => {
     const body = { bytes: new TextEncoder().encode(json), contentType: "application/json" };
-    return JSON_CODEC.decode(inputOf({ input, body: "input", bodyIsValue: true }, { body })).input;
+    return JSON_CODEC.decode(restInputOf({ input, body: "input", bodyIsValue: true }, { body })).input;
   };
   assert.deepEqual(started(`{"name":"a"}`), { name: "a" });
   assert.equal(atob(started(`{"name":"a","rows":[]}`).data), `{"name":"a","rows":[]}`);

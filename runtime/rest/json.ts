@@ -12,7 +12,7 @@ import { LIMITS, type Limits } from "../model/policy.ts";
 export const JSON_CODEC: Marshal = json().bind();
 
 /** Returns the JSON codec for requests, which enforces `maxDepth`. */
-export function jsonWithin({ maxDepth }: Limits): Marshal {
+export function jsonForInputs({ maxDepth }: Limits): Marshal {
   return maxDepth === LIMITS.maxDepth ? JSON_CODEC : json({ maxDepth }).bind();
 }
 
@@ -21,5 +21,5 @@ export function jsonWithin({ maxDepth }: Limits): Marshal {
  * restricts only requests.
  */
 export function jsonForOutputs(limits: Limits): Marshal {
-  return limits.maxDepth > LIMITS.maxDepth ? jsonWithin(limits) : JSON_CODEC;
+  return limits.maxDepth > LIMITS.maxDepth ? jsonForInputs(limits) : JSON_CODEC;
 }

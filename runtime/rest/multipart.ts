@@ -6,8 +6,8 @@
  */
 
 import { looseText } from "../util/bytes.ts";
-import { overLimit, refusal } from "./errors.ts";
-import { byteText, CHARSET_FIELD, charsetOf, type Content, type Field } from "./fields.ts";
+import { fieldLimitError, refusal } from "./errors.ts";
+import { binaryStringOf, CHARSET_FIELD, charsetOf, type FormField, type RawContent } from "./fields.ts";
 
 const BOUNDARY = /;\s*boundary=(?:"([^"]{1,200})"|([^";\s]{1,200}))/i;
 /**
@@ -19,7 +19,7 @@ const PARAMETER = /;[ \t]*([\w*]+)=(?:"((?:\\"(?!$|;[ \t]*[\w*]+="[^;])|[^"])*)"
 /** The maximum size of the headers of one part, in bytes. */
 const MAX_PART_HEADER_BYTES = 8_192;
 
-type Part = readonly [name: string, content: Content];
+type Part = readonly [name: string, content: RawContent];
 
 /**
  * Returns the parts of a form.
@@ -30,17 +30,17 @@ type Part = readonly [name: string, content: Content];
 export function readMultipart(
   bytes: Uint8Array,
   { contentType, maxFields }: { readonly contentType: string; readonly maxFields: number },
-): Field[] {
+): FormField[] {
   const [, quoted, bare] = BOUNDARY.exec(contentType) ?? [];
   if ((quoted ?? bare) === undefined) throw malformedFormError("its content type has no boundary");
   const delimiter = `\r\n--${quoted ?? bare}`;
-  const text = byteText(bytes);
+  const text = binaryStringOf(bytes);
   const fields: Part[] = [];
   // The first delimiter may begin the body, without a line break before it.
   let at = text.startsWith(delimiter.slice(2)) ? -2 : text.indexOf(delimiter);
   if (at === -1) throw malformedFormError("it does not have the boundary of its content type");
   for (at += delimiter.length; !text.startsWith("--", at); at += delimiter.length) {
-    if (fields.length === maxFields) throw overLimit("maxFields", maxFields);
+    if (fields.length === maxFields) throw fieldLimitError("maxFields", maxFields);
     const end = text.indexOf(delimiter, at);
     if (end === -1) throw malformedFormError("it ends before its last boundary");
     // Include the delimiter's line break in the search, because a part without content may lack its own line break

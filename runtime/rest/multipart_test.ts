@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { jsonSchema } from "../model/schema/schema.ts";
 import { seeded } from "../system/random.ts";
-import { inputOf } from "./input.ts";
+import { restInputOf } from "./input.ts";
 import { JSON_CODEC } from "./json.ts";
 
 const Bytes = z.instanceof(Uint8Array);
@@ -13,7 +13,9 @@ const File = z.object({ data: Bytes, name: z.string().optional() });
 
 function read(schema, text: string, contentType = "multipart/form-data; boundary=X") {
   const input = jsonSchema(z.strictObject({ a: schema }), "input").schema;
-  return JSON_CODEC.decode(inputOf({ input }, { body: { bytes: Buffer.from(text, "latin1"), contentType } }));
+  return JSON_CODEC.decode(
+    restInputOf({ input }, { body: { bytes: Buffer.from(text, "latin1"), contentType } }),
+  );
 }
 
 function form(...parts: string[][]): string {

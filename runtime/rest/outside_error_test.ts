@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DECLARED } from "../model/declared_detail.ts";
 import { MuonError, withReason } from "../model/errors.ts";
-import { statusOf } from "./errors.ts";
+import { restStatusOf } from "./errors.ts";
 import { errorForOutside } from "./outside_error.ts";
-import { withRetry } from "./reconnect.ts";
+import { asRetryEventResponse } from "./reconnect.ts";
 
 const FULL = "resource_exhausted";
 const BUSY = "429 shop has too many calls now";
@@ -47,7 +47,7 @@ const CASES = {
 
 function shown(error) {
   const outside = errorForOutside(error, "shop");
-  return `${statusOf(outside)} ${outside.detail === error.detail ? "…" : outside.detail}`;
+  return `${restStatusOf(outside)} ${outside.detail === error.detail ? "…" : outside.detail}`;
 }
 
 for (const [reason, [oldText, cases]] of Object.entries(CASES)) {
@@ -82,7 +82,8 @@ test("a given reason counts, even if the new wording is an old text of another r
 
 test("an EventSource connects again if a dependency is unavailable, also if the text has lost a secret", () => {
   const reconnects = (error) =>
-    withRetry({ status: 503, headers: {}, body: "", error: errorForOutside(error, "shop") }).status === 200;
+    asRetryEventResponse({ status: 503, headers: {}, body: "", error: errorForOutside(error, "shop") })
+      .status === 200;
   const away = (text) => new MuonError("unavailable", text, { id: "shop", ...ANSWERED });
   assert.equal(reconnects(away("Other words")), false);
   assert.ok(reconnects(away("A service that this one depends on is unavailable")));

@@ -8,7 +8,7 @@
 import type { Logger } from "../system/logger.ts";
 
 /** The name of the header that can forbid a page to run scripts. */
-export const POLICY = "content-security-policy";
+export const CSP_HEADER = "content-security-policy";
 
 /**
  * Matches the content types in which scripts can run: HTML, and XML such as SVG. The match may be anywhere in the
@@ -35,18 +35,18 @@ export type DownloadCheck = (
  * Returns a check that warns, once for each method, if a browser would display a download as a page that can run
  * scripts.
  */
-export function warningOfPages(log: Logger): DownloadCheck {
+export function createDownloadCheck(log: Logger): DownloadCheck {
   const warned = new Set<string>();
   return ({ service, endpoint }, { header, ownPolicy }) => {
     const type = header("content-type") ?? "";
     if (!PAGE_TYPE.test(type) || /^\s*attachment/i.test(header("content-disposition") ?? "")) return;
-    const policy = header(POLICY) ?? "";
+    const policy = header(CSP_HEADER) ?? "";
     const key = `${service} ${endpoint}`;
     if (SANDBOX.test(policy) || ownPolicy && policy.includes(ownPolicy.trim()) || warned.has(key)) return;
     warned.add(key);
     const hint = ownPolicy
-      ? `a middleware replaces the method's ${POLICY}: keep that middleware from this route with Hono's except`
-      : `give the file a name, or call ctx.setHeader({ "${POLICY}": "sandbox" }); give your own page its own policy`;
+      ? `a middleware replaces the method's ${CSP_HEADER}: keep that middleware from this route with Hono's except`
+      : `give the file a name, or call ctx.setHeader({ "${CSP_HEADER}": "sandbox" }); give your own page its own policy`;
     log.warn("a download is shown as a page, so an uploaded file can run scripts as this site", {
       service,
       method: endpoint,

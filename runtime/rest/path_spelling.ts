@@ -6,8 +6,8 @@
 
 import { isObject } from "../model/record/record.ts";
 import { type Shape, valuesOf } from "../model/schema/json_shape.ts";
-import { wrongField } from "./errors.ts";
-import { takesAnyText } from "./field_value.ts";
+import { invalidFieldError } from "./errors.ts";
+import { acceptsAnyString } from "./field_value.ts";
 
 const INTEGER = /^(?:0|-?[1-9]\d*)$/;
 
@@ -18,7 +18,7 @@ const INTEGER = /^(?:0|-?[1-9]\d*)$/;
  * @param path The decoded parameters of the path.
  * @throws {MuonError} `invalid_argument` if a parameter has another spelling.
  */
-export function checkSpellings(
+export function checkPathSpellings(
   input: unknown,
   path: Readonly<Record<string, string>>,
   inputShape: Shape,
@@ -29,7 +29,7 @@ export function checkSpellings(
     const value = input[shape.nameOf(name)] ?? input[name];
     const field = shape.field(name) ?? shape.others;
     const problem = field && problemOf(text, value, field);
-    if (problem !== undefined) throw wrongField(name, `is a part of the path: ${problem}`);
+    if (problem !== undefined) throw invalidFieldError(name, `is a part of the path: ${problem}`);
   }
 }
 
@@ -41,7 +41,7 @@ function problemOf(text: string, value: unknown, shape: Shape): string | undefin
   }
   // Also check a number that is still a string. The entry point leaves the conversion of a 64-bit integer to the
   // schema, which may coerce other spellings too.
-  const isLeftToSchema = typeof value === "string" && takesNumber(shape) && !takesAnyText(shape) &&
+  const isLeftToSchema = typeof value === "string" && takesNumber(shape) && !acceptsAnyString(shape) &&
     !shape.members.some((member) => valuesOf(member)?.includes(text));
   const isOtherSpelling = !Number.isNaN(Number(text)) && !INTEGER.test(text) && String(Number(text)) !== text;
   return isLeftToSchema && isOtherSpelling ? "write the number in its shortest decimal form" : undefined;
@@ -52,7 +52,7 @@ function problemOf(text: string, value: unknown, shape: Shape): string | undefin
  * value can arrive because the typed client declares the types of its values.
  */
 function isCoercible(value: unknown, shape: Shape): boolean {
-  if (shape.isAny || takesAnyText(shape)) return false;
+  if (shape.isAny || acceptsAnyString(shape)) return false;
   const { types } = shape;
   if (typeof value === "number" || typeof value === "bigint") {
     return types.has("boolean") && !takesNumber(shape);

@@ -9,7 +9,7 @@ import { byteCountOf } from "../model/http_response.ts";
 import type { BareAnswer, BareRequest } from "../system/host.ts";
 import { utf8 } from "../util/bytes.ts";
 import { isSameVersion } from "./conditional.ts";
-import { emptyAnswer } from "./empty_answer.ts";
+import { bodilessResponse } from "./empty_response.ts";
 
 /** The bytes from `start` up to `end`, which is not included. */
 export interface ByteRange {
@@ -26,7 +26,7 @@ export interface ByteRange {
  * @param readRange Returns a stream of only the requested range. It is used instead of the response's stream, which is still
  *   unread. @default {the earlier bytes are read and dropped}
  */
-export function withRange(
+export function applyRangeHeader(
   request: Pick<BareRequest, "method" | "headers">,
   response: BareAnswer,
   readRange?: (range: ByteRange) => ReadableStream<Uint8Array>,
@@ -45,7 +45,7 @@ export function withRange(
   const { start, end } = range;
   if (start >= end) {
     headers["content-range"] = `bytes */${size}`;
-    return emptyAnswer({ ...response, headers }, 416);
+    return bodilessResponse({ ...response, headers }, 416);
   }
   headers["content-range"] = `bytes ${start}-${end - 1}/${size}`;
   if (!(body instanceof ReadableStream)) {

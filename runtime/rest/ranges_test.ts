@@ -3,12 +3,16 @@ import { test } from "node:test";
 import { seeded } from "../system/random.ts";
 import { responseOf } from "../system/response.ts";
 import { utf8 } from "../util/bytes.ts";
-import { withRange } from "./ranges.ts";
+import { applyRangeHeader } from "./ranges.ts";
 
 const FILE = "abcdefghijklmnopqrst";
 
 async function served(sent: Record<string, string>, body: string | ReadableStream = FILE, headers = {}) {
-  const answer = withRange({ method: "GET", headers: new Headers(sent) }, { status: 200, headers, body });
+  const answer = applyRangeHeader({ method: "GET", headers: new Headers(sent) }, {
+    status: 200,
+    headers,
+    body,
+  });
   return [answer.status, await responseOf(answer).text()];
 }
 

@@ -8,32 +8,32 @@
 import type { BareAnswer, Protocol, RequestHead } from "../system/host.ts";
 import { withoutQuery } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
-import { headAnswer } from "./empty_answer.ts";
+import { responseToHead } from "./empty_response.ts";
 
 /** The path of the readiness probe. */
-export const READINESS = "/readyz";
+export const READINESS_PATH = "/readyz";
 
 /** Whether a request is a readiness probe. */
-export function asksForReadiness({ method, path }: Pick<RequestHead, "method" | "path">): boolean {
-  return (method === "GET" || method === "HEAD") && withoutQuery(path) === READINESS;
+export function isReadinessProbe({ method, path }: Pick<RequestHead, "method" | "path">): boolean {
+  return (method === "GET" || method === "HEAD") && withoutQuery(path) === READINESS_PATH;
 }
 
 /** Returns the response to a readiness probe, whose HTTP method is `GET` or `HEAD`. */
-export function readinessAnswer(method: string, isReady: boolean): BareAnswer {
+export function readinessResponse(method: string, isReady: boolean): BareAnswer {
   const response = {
     status: isReady ? 200 : 503,
     headers: { "content-type": "application/json", "cache-control": "no-store" },
     body: isReady ? '{"status":"ready"}' : '{"status":"not ready"}',
   };
-  return method === "HEAD" ? headAnswer(response) : response;
+  return method === "HEAD" ? responseToHead(response) : response;
 }
 
 /** Returns a protocol that responds to probes. */
 export function readinessProtocol(isReady: () => boolean): Protocol {
   return {
     name: "ops",
-    matches: asksForReadiness,
-    fetch: ({ method }) => responseOf(readinessAnswer(method, isReady())),
+    matches: isReadinessProbe,
+    fetch: ({ method }) => responseOf(readinessResponse(method, isReady())),
   };
 }
 
@@ -46,7 +46,7 @@ export function readinessProtocol(isReady: () => boolean): Protocol {
  * @param responseIn Extracts the status and the body from the result of `serve`.
  * @returns The program's response; `undefined` if the program has nothing at this path.
  */
-export async function ownResponseToProbe<R>(
+export async function programResponseToProbe<R>(
   serve: (unserved: () => void) => R | Promise<R>,
   responseIn: (result: R) => { readonly status: number; readonly body?: unknown },
 ): Promise<R | undefined> {

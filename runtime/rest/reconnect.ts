@@ -13,20 +13,20 @@ import type { StreamFormat } from "../transport/http/stream_format.ts";
 import { SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { utf8 } from "../util/bytes.ts";
 import { andThen } from "../util/async.ts";
-import { errorText, refusal, statusOf } from "./errors.ts";
-import { errorTextForChat, eventsFor, type StreamTarget } from "./route_events.ts";
+import { refusal, restErrorJson, restStatusOf } from "./errors.ts";
+import { errorTextForChat, eventStreamFormatFor, type StreamTarget } from "./route_events.ts";
 
 /**
  * Returns a format of server-sent events that lets the client reconnect after an interruption. The error event of an
  * interruption lacks the id that marks the final event.
  */
 export function reconnectingEvents(target: StreamTarget): StreamFormat {
-  const events = eventsFor(target);
+  const events = eventStreamFormatFor(target);
   return {
     ...events,
     end(end, writeError) {
       const error = end.trailer.has(ENDED_BY_STOP) ? refusal("unavailable", "this node stops") : end.error;
-      return error !== undefined && isInterruption(error)
+      return error !== undefined && isStreamInterruption(error)
         ? retryEvent(error, target)
         : events.end(end, writeError);
     },
@@ -43,24 +43,26 @@ export function isEventSource({ method, headers }: BareRequest): boolean {
  * Turns the response for a temporary failure into a 200 stream that ends at once, so that an `EventSource` reconnects.
  * Any other status would close the `EventSource` permanently.
  */
-export function withRetry(response: BareAnswer, target: StreamTarget = {}): BareAnswer {
+export function asRetryEventResponse(response: BareAnswer, target: StreamTarget = {}): BareAnswer {
   const { error, headers } = response;
-  if (error === undefined || !isInterruption(error)) return response;
+  if (error === undefined || !isStreamInterruption(error)) return response;
   const body = retryEvent(error, target, Number(headers["retry-after"]) || 1);
   return { status: 200, headers: { ...headers, ...SERVER_SENT_EVENTS.headers }, body };
 }
 
-/** Applies {@link withRetry} only if an `EventSource` has sent the request. */
+/** Applies {@link asRetryEventResponse} only if an `EventSource` has sent the request. */
 export function withRetryForEventSource(
   response: BareAnswer | Promise<BareAnswer>,
   request: BareRequest,
   target?: StreamTarget,
 ): BareAnswer | Promise<BareAnswer> {
-  return isEventSource(request) ? andThen(response, (settled) => withRetry(settled, target)) : response;
+  return isEventSource(request)
+    ? andThen(response, (settled) => asRetryEventResponse(settled, target))
+    : response;
 }
 
 function retryEvent(error: MuonError, { serverSentEvents }: StreamTarget, seconds: number = 1): Uint8Array {
-  const data = serverSentEvents ? errorTextForChat(error) : errorText(error);
+  const data = serverSentEvents ? errorTextForChat(error) : restErrorJson(error);
   return utf8(`event: error\nretry: ${seconds * 1_000}\ndata: ${data}\n\n`);
 }
 
@@ -68,12 +70,12 @@ function retryEvent(error: MuonError, { serverSentEvents }: StreamTarget, second
  * Whether an error is an interruption by muon, after which the client should open the stream again. An error of the
  * handler is not an interruption.
  */
-export function isInterruption(error: MuonError): boolean {
+export function isStreamInterruption(error: MuonError): boolean {
   // Reconnect after a permission is lost, because the browser may have a renewed cookie by then. If it has none, its
   // next request gets 401, which is final.
   if (error.id === "muon.permission" || errorReason(error) === "dependency_unavailable") return true;
   // Check the cause too: if the error's text was replaced for the caller, muon's original error is the cause.
-  return [429, 503].includes(statusOf(error)) &&
+  return [429, 503].includes(restStatusOf(error)) &&
     [error, error.cause].some((candidate) =>
       candidate instanceof MuonError && candidate.id.startsWith("muon.")
     );

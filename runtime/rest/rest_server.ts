@@ -22,26 +22,32 @@ import { errorHeaders, responseHeaders } from "../transport/http/responses.ts";
 import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
-import { arrivedBody, hasBody, readRequestBody, type RequestBody, type SharedRequest } from "./body.ts";
-import { Download } from "./download.ts";
-import { errorText, refusal, statusOf } from "./errors.ts";
+import {
+  bufferedBodyOf,
+  hasBody,
+  readRequestBody,
+  type RequestBody,
+  type SharedBodyRequest,
+} from "./body.ts";
+import { DownloadCall } from "./download.ts";
+import { refusal, restErrorJson, restStatusOf } from "./errors.ts";
 import { fieldsOrJsonOf, type InputTarget } from "./input.ts";
-import { type DownloadCheck, POLICY } from "./page_warning.ts";
-import { type OutputTarget, routeAnswer } from "./route_answer.ts";
+import { CSP_HEADER, type DownloadCheck } from "./page_warning.ts";
+import { finalizeRouteResponse, type OutputTarget } from "./route_response.ts";
 import type { RouteMatch } from "./route_table.ts";
 import { reconnectingEvents } from "./reconnect.ts";
-import { alwaysReconnects, eventsFor, type StreamTarget } from "./route_events.ts";
+import { alwaysReconnects, eventStreamFormatFor, type StreamTarget } from "./route_events.ts";
 import { LAST_EVENT_ID, RESUME_BY } from "../model/resume.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_EVENTS } from "../model/http_route.ts";
-import { markingItems } from "./typed_mark.ts";
-import { isWrittenFor } from "./written_request.ts";
+import { withTypedItemMarks } from "./typed_mark.ts";
+import { matchesTypedCallHeader } from "./written_request.ts";
 import { WORKFLOW } from "../model/workflow.ts";
 
 /**
  * The header with which a gateway asks a public port to serve only the routes of its Hono application, and no methods.
  * The gateway calls methods itself, after it has checked that they are exposed.
  */
-export const ROUTES_ONLY = "muon-routes-only";
+export const ROUTES_ONLY_HEADER = "muon-routes-only";
 
 /** The endpoint that serves a route. */
 export interface RestTarget extends InputTarget, OutputTarget, StreamTarget {
@@ -65,7 +71,7 @@ export function routeOptions(
     RestTarget,
     "body" | "bodyIsValue" | "statuses" | "crossSite" | "endless" | "serverSentEvents" | "resumeBy"
   >
-  & ReturnType<typeof routeRows> {
+  & ReturnType<typeof editionRouteOptions> {
   return {
     body: metadata[HTTP_BODY],
     bodyIsValue: WORKFLOW in metadata,
@@ -74,12 +80,14 @@ export function routeOptions(
     endless: isEndless(metadata),
     serverSentEvents: metadata[HTTP_EVENTS] === "true",
     resumeBy: metadata[RESUME_BY],
-    ...routeRows(editionIn(metadata)),
+    ...editionRouteOptions(editionIn(metadata)),
   };
 }
 
 /** Returns the route options that depend on the edition of a service. */
-export function routeRows(service: HasEdition): Pick<RestTarget, "hasOneSpelling" | "sharesResponses"> {
+export function editionRouteOptions(
+  service: HasEdition,
+): Pick<RestTarget, "hasOneSpelling" | "sharesResponses"> {
   return {
     hasOneSpelling: applies("pathSpelling", service),
     sharesResponses: applies("sharedResponses", service),
@@ -110,7 +118,7 @@ export interface RestServerOptions<T extends RestTarget> {
 }
 
 /** The options with which an admitted request becomes a call, in addition to the request's own headers. */
-export interface Admitted {
+export interface RestCallOptions {
   /** Headers to add to the response. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /** Metadata that is added to the call. */
@@ -129,7 +137,7 @@ export interface Admitted {
 export type CallSettings = Pick<HttpCall, "marshal" | "shown">;
 
 /** A request's peer and matched route, together with the options for its call. */
-interface RoutedRequest<T> extends Admitted {
+interface RoutedRequest<T> extends RestCallOptions {
   readonly peer: Peer;
   readonly match: RouteMatch<T>;
 }
@@ -146,7 +154,7 @@ const MESH_JSON_FORMATS = knownType(JSON_TYPE)!;
 const REST_JSON_FORMATS: KnownType = {
   ...MESH_JSON_FORMATS,
   other: undefined,
-  form: { ...MESH_JSON_FORMATS.form, noContent: true, errorText },
+  form: { ...MESH_JSON_FORMATS.form, noContent: true, errorText: restErrorJson },
 };
 const EVENT_STREAM_FORMAT: AnswerForm = {
   ...REST_JSON_FORMATS.form,
@@ -180,7 +188,7 @@ export class RestServer<T extends RestTarget> {
   }
 
   /** Responds to a request whose route is known. */
-  answer(request: BareRequest, routed: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
+  respond(request: BareRequest, routed: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
     if (request.headers.get(LAST_EVENT_ID) === LAST_EVENT) {
       // The client has already received the final event. Status 204 stops an `EventSource` from reconnecting.
       return { status: 204, headers: { ...routed.headers }, body: null };
@@ -189,7 +197,7 @@ export class RestServer<T extends RestTarget> {
     try {
       response = this.#call(request, routed);
     } catch (error) {
-      response = refuse(request, error, routed);
+      response = refuseRestRequest(request, error, routed);
     }
     const { target } = routed.match;
     // Ignore the method's choice of status if a handler has built the input from an envelope, as at `/rpc`. Such a
@@ -200,10 +208,10 @@ export class RestServer<T extends RestTarget> {
         const { headers } = callResponse;
         this.#options.checkDownload?.(target, {
           header: (name) => headers[name],
-          ownPolicy: headers[POLICY],
+          ownPolicy: headers[CSP_HEADER],
         });
       }
-      return routeAnswer(request, callResponse, outputTarget);
+      return finalizeRouteResponse(request, callResponse, outputTarget);
     };
     return isPromise(response) ? response.then(finish) : finish(response);
   }
@@ -237,7 +245,7 @@ export class RestServer<T extends RestTarget> {
     const typedCallHeader = servesTypedCalls ? null : request.headers.get(TYPED_CALL_HEADER);
     // Refuse a request of the typed client that this server does not support, because reading it as plain REST could
     // change its input.
-    if (typedCallHeader !== null && isWrittenFor(typedCallHeader, request, prefix)) {
+    if (typedCallHeader !== null && matchesTypedCallHeader(typedCallHeader, request, prefix)) {
       throw refusal("unimplemented", "the typed client needs the option web with the handler typedCalls");
     }
     const head = {
@@ -274,7 +282,7 @@ export class RestServer<T extends RestTarget> {
       type: REST_JSON_FORMATS,
       isPublic: true,
       hasOneForm: target.sharesResponses === true && !servesTypedCalls && format.plain !== undefined,
-      form: target.variant === undefined ? format : markingItems(format),
+      form: target.variant === undefined ? format : withTypedItemMarks(format),
       maxMessage,
       maxMetadata,
       window,
@@ -284,7 +292,9 @@ export class RestServer<T extends RestTarget> {
       streams: this.#streams,
     };
     const { download } = target;
-    const call = download === undefined ? new HttpCall(options) : new Download(options, Shape.of(download));
+    const call = download === undefined
+      ? new HttpCall(options)
+      : new DownloadCall(options, Shape.of(download));
     if (input !== undefined) return this.#startCall(call, input, routed);
     const startWithBody = (body: RequestBody): void => {
       try {
@@ -293,7 +303,7 @@ export class RestServer<T extends RestTarget> {
         refuseCall(call, thrown);
       }
     };
-    const bytes = arrivedBody(request, limits);
+    const bytes = bufferedBodyOf(request, limits);
     if (bytes !== undefined) startWithBody({ bytes, contentType: callHeaders.contentType });
     else {readRequestBody(request, { clock, limits }).then(startWithBody, (thrown) =>
         refuseCall(call, thrown));}
@@ -308,7 +318,7 @@ export class RestServer<T extends RestTarget> {
     const reconnects = method === "GET"
       ? this.#options.reconnectStreams || alwaysReconnects(target)
       : target.resumeBy !== undefined;
-    return { ...format, stream: reconnects ? reconnectingEvents(target) : eventsFor(target) };
+    return { ...format, stream: reconnects ? reconnectingEvents(target) : eventStreamFormatFor(target) };
   }
 
   #startCall(
@@ -339,24 +349,24 @@ export class RestServer<T extends RestTarget> {
  *
  * @param thrown Any error. If it is not a {@link MuonError}, its text is hidden from the caller.
  */
-export function refuse(
-  request: Pick<SharedRequest, "body" | "shared">,
+export function refuseRestRequest(
+  request: Pick<SharedBodyRequest, "body" | "shared">,
   thrown: unknown,
-  { status, headers }: { readonly status?: number } & Pick<Admitted, "headers"> = {},
+  { status, headers }: { readonly status?: number } & Pick<RestCallOptions, "headers"> = {},
 ): BareAnswer {
   if (request.shared === undefined) request.body?.cancel().catch(() => {});
   const error = errorForCaller(thrown);
   return {
-    status: status ?? statusOf(error),
+    status: status ?? restStatusOf(error),
     headers: responseHeaders({ ...errorHeaders(error), "content-type": JSON_TYPE }, { headers }),
-    body: utf8(errorText(error)),
+    body: utf8(restErrorJson(error)),
     error,
   };
 }
 
 function refuseCall(call: HttpCall, thrown: unknown): void {
   const error = errorForCaller(thrown);
-  call.refuse(error, statusOf(error));
+  call.refuse(error, restStatusOf(error));
 }
 
 function errorForCaller(thrown: unknown): MuonError {
@@ -366,7 +376,7 @@ function errorForCaller(thrown: unknown): MuonError {
 }
 
 /** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */
-export function withoutInternal(metadata: Metadata, without: readonly string[] = []): Metadata {
+export function withoutInternalMetadata(metadata: Metadata, without: readonly string[] = []): Metadata {
   if (!metadata.pairs.some((text, at) => at % 2 === 0 && isExcludedKey(text, without))) return metadata;
   return Metadata.trusted(new Map([...metadata].filter(([key]) => !isExcludedKey(key, without))));
 }
@@ -376,11 +386,11 @@ function isExcludedKey(key: string, without: readonly string[] | undefined): boo
 }
 
 /**
- * Like {@link withoutInternal}, but for the headers of a response. It keeps the internal headers that a
+ * Like {@link withoutInternalMetadata}, but for the headers of a response. It keeps the internal headers that a
  * {@link RestServer} still has to read, and then removes itself.
  */
 export function headersForRoute(header: Metadata): Metadata {
-  return withoutInternal(header).with(
+  return withoutInternalMetadata(header).with(
     [...header].filter(([key]) => key === CHOSEN_STATUS || key === DOWNLOAD_LENGTH),
   );
 }

@@ -10,7 +10,7 @@ import type { StreamFormat } from "../transport/http/stream_format.ts";
 import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { concat, text, utf8 } from "../util/bytes.ts";
 import { readJson } from "../util/json.ts";
-import { errorText, ID } from "./errors.ts";
+import { REST_ERROR_ID, restErrorJson } from "./errors.ts";
 
 /** What a method declares about its stream. */
 export interface StreamTarget {
@@ -43,7 +43,7 @@ const TAG_PREFIX = /^~(?:(?=~)|.)/;
  * Returns the format of server-sent events for a method, with the event ids and the final event that the method
  * declares.
  */
-export function eventsFor(target: StreamTarget): StreamFormat {
+export function eventStreamFormatFor(target: StreamTarget): StreamFormat {
   const { serverSentEvents, resumeBy } = target;
   const item: StreamFormat["item"] = (json, compressed) => {
     const id = idOf(json, target);
@@ -64,11 +64,11 @@ export function alwaysReconnects({ endless, resumeBy }: StreamTarget): boolean {
 }
 
 /**
- * Like {@link errorText}, but adds the two fields by which the AI SDK recognizes an error. The SDK ignores the names of
+ * Like {@link restErrorJson}, but adds the two fields by which the AI SDK recognizes an error. The SDK ignores the names of
  * events.
  */
 export function errorTextForChat(error: MuonError): string {
-  const json = errorText(error);
+  const json = restErrorJson(error);
   // Take the text from the JSON, because its secrets have been removed there.
   const detail = JSON.stringify(JSON.parse(json).detail);
   return `${json.slice(0, -1)},"type":"error","errorText":${detail}}`;
@@ -86,5 +86,5 @@ function idOf(json: Uint8Array, { resumeBy, tagged }: StreamTarget): string | un
   if (id.length <= MAX_EVENT_ID_LENGTH) return id;
   const detail = `the id in "${resumeBy}" has ${id.length} characters when it is encoded: ` +
     `at most ${MAX_EVENT_ID_LENGTH} fit into the header Last-Event-ID`;
-  throw new MuonError("internal", detail, { id: ID });
+  throw new MuonError("internal", detail, { id: REST_ERROR_ID });
 }

@@ -18,20 +18,26 @@ import { withoutQuery } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
-import { ID } from "./errors.ts";
-import { warningOfPages } from "./page_warning.ts";
+import { REST_ERROR_ID } from "./errors.ts";
+import { createDownloadCheck } from "./page_warning.ts";
 import { withRetryForEventSource } from "./reconnect.ts";
-import { RestServer, type RestTarget, routeOptions, routeRows, ROUTES_ONLY } from "./rest_server.ts";
+import {
+  editionRouteOptions,
+  RestServer,
+  type RestTarget,
+  routeOptions,
+  ROUTES_ONLY_HEADER,
+} from "./rest_server.ts";
 import { alwaysReconnects } from "./route_events.ts";
 import { routeKey, type RouteMatch, RouteTable } from "./route_table.ts";
 import {
-  type Answer,
   checkHostAndOrigin,
-  type DoorPolicy,
+  type EntryPointPolicy,
+  methodNotAllowedResponse,
   pathOf,
+  type ResponseOrPromise,
   routeMethod,
-  wrongMethod,
-} from "./front_door.ts";
+} from "./entry_checks.ts";
 
 /** The longest delay of a timer, in ms. */
 const MAX_TIMER_DELAY = 2 ** 31;
@@ -97,7 +103,7 @@ export function serviceRoutes(
           return inputSchema ??= jsonSchema(input, "input").schema;
         },
         ...routeOptions(metadata),
-        ...routeRows({ edition }),
+        ...editionRouteOptions({ edition }),
         download: metadata[HTTP_DOWNLOAD] === "true" ? jsonSchema(output, "output").schema : undefined,
         // Use the method's timeout only for unary calls. For a stream it should limit only the wait for the first item,
         // but here it would end the whole stream.
@@ -115,7 +121,7 @@ export function serviceRoutes(
     limits,
     accept,
     reconnectStreams,
-    checkDownload: warningOfPages(log),
+    checkDownload: createDownloadCheck(log),
   });
   const cors = new Cors({ ...corsOptions, methods: HTTP_METHODS.join(", ") });
   // Cache the last match, because a host first asks whether a request matches, and then passes the same request in to
@@ -132,24 +138,24 @@ export function serviceRoutes(
     return lastMatch.found;
   };
   const policy = {
-    id: ID,
+    id: REST_ERROR_ID,
     cors,
     hosts: local ? hostsOf(cors, corsOptions.origins) : undefined,
     hasOnlyRoutes: true,
   };
-  const respond = (request: BareRequest, peer: Peer): Answer => {
+  const respond = (request: BareRequest, peer: Peer): ResponseOrPromise => {
     const route = match(routeMethod(request.method, (name) => request.headers.get(name)), pathOf(request));
     const admitted = checkHostAndOrigin(request, policy, { arrival: { peer }, target: route?.target });
     if ("status" in admitted) return admitted;
     const { path, page, headers } = admitted;
-    if (route === undefined) return wrongMethod(admitted, table.methodsOf(path), ID);
-    const response = server.answer(requestWithCookieToken(request, page), { peer, match: route, headers });
+    if (route === undefined) return methodNotAllowedResponse(admitted, table.methodsOf(path), REST_ERROR_ID);
+    const response = server.respond(requestWithCookieToken(request, page), { peer, match: route, headers });
     return reconnectStreams || alwaysReconnects(route.target)
       ? withRetryForEventSource(response, request, route.target)
       : response;
   };
   const isForMethods = (head: RequestHead): boolean =>
-    head.header(ROUTES_ONLY) === null && !asksForSocket(head);
+    head.header(ROUTES_ONLY_HEADER) === null && !asksForSocket(head);
   const fetch: Protocol["fetch"] = async (request, peer) => responseOf(await respond(request, peer));
   return {
     name: "rest",
@@ -172,7 +178,7 @@ export function serviceRoutes(
  * Returns the host names that the entry point accepts. It has no setting for them, so the hosts of the allowed origins
  * count as its names.
  */
-function hostsOf(cors: Cors, origins: readonly string[]): DoorPolicy["hosts"] {
+function hostsOf(cors: Cors, origins: readonly string[]): EntryPointPolicy["hosts"] {
   if (origins.includes("*")) return undefined;
   const originHosts = new Cors({
     origins: [],

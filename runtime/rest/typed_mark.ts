@@ -18,7 +18,7 @@ export function withTypedMark(response: BareAnswer): BareAnswer {
 }
 
 /** Returns a response format that prefixes each item of a stream with the mark. */
-export function markingItems(format: AnswerForm): AnswerForm {
+export function withTypedItemMarks(format: AnswerForm): AnswerForm {
   const { stream } = format;
   if (stream === undefined) return format;
   return {

@@ -16,11 +16,11 @@ import type { System } from "../system/platform.ts";
 import type { SiteProtocol } from "../system/protocol_router.ts";
 import type { RequestRecorder } from "../tracing/requests.ts";
 import type { ServedProtocol } from "../transport/transport.ts";
-import type { Arrival } from "./front_door.ts";
+import type { Arrival } from "./entry_checks.ts";
 import type { ServiceRoutesOptions } from "./service_routes.ts";
 
 /** The key of the function with which a {@link Web} creates its entry point. */
-export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
+export const OPEN_ENTRY_POINT: unique symbol = Symbol.for("muon.web.open");
 
 /**
  * The settings of a site, for any entry point: a public port, a gateway or the edge. `defineWeb` of `@muon/muon/web`
@@ -28,7 +28,7 @@ export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
  */
 export interface Web {
   /** Creates an entry point for the services of this process. */
-  [OPEN_DOOR](services: readonly ServiceDefinition[], options: LocalDoorOptions): LocalDoor;
+  [OPEN_ENTRY_POINT](services: readonly ServiceDefinition[], options: LocalDoorOptions): LocalDoor;
 }
 
 /** The options with which a process creates the HTTP entry point for its services. */
@@ -61,7 +61,7 @@ export interface RouteProcess {
 }
 
 /** The options of an entry point in a process that can be stopped. */
-export interface SiteDoorOptions extends LocalDoorOptions {
+export interface SiteEntryPointOptions extends LocalDoorOptions {
   /** Returns the dependencies that `contextOf` needs from the process. @default {routes get no context} */
   readonly process?: () => RouteProcess;
   /** Makes the shutdown wait for a promise, which must never reject. @default {each request brings such a function} */
@@ -105,10 +105,10 @@ export interface LocalDoor extends ServedProtocol {
 }
 
 /** The entry point that the result of `defineWeb` creates. */
-export type SiteDoor = SiteProtocol & LocalDoor;
+export type SiteEntryPoint = SiteProtocol & LocalDoor;
 
 /** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */
 export function checkWeb(web: Web | undefined): void {
-  if (web === undefined || typeof web[OPEN_DOOR] === "function") return;
+  if (web === undefined || typeof web[OPEN_ENTRY_POINT] === "function") return;
   throw new TypeError('web must be the result of defineWeb({ … }) from "@muon/muon/web"');
 }

@@ -22,7 +22,7 @@ const TAG_PREFIX = /^~[a-z]?/;
  *
  * @param prefix The path below which the routes are served. Without it, any path may come before the route's own.
  */
-export function isWrittenFor(
+export function matchesTypedCallHeader(
   header: string,
   request: Pick<BareRequest, "method" | "url" | "path">,
   prefix?: string,

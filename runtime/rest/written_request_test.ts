@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { tag } from "../../web/client/tagged_json.ts";
 import { routeRequest } from "../../web/client/route_request.ts";
 import { seeded } from "../system/random.ts";
-import { isWrittenFor } from "./written_request.ts";
+import { matchesTypedCallHeader } from "./written_request.ts";
 
 function written(id, http = "GET /users/:id/notes") {
   const named = { service: "users", method: "get" };
@@ -12,7 +12,7 @@ function written(id, http = "GET /users/:id/notes") {
 
 const isFor = ({ note }, line, prefix) => {
   const [method, url] = line.split(" ");
-  return isWrittenFor(note, { method, url }, prefix);
+  return matchesTypedCallHeader(note, { method, url }, prefix);
 };
 
 test("a header is written for one HTTP method and one path, in any spelling", () => {

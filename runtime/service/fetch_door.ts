@@ -6,8 +6,8 @@
 
 import { MuonError } from "../model/errors.ts";
 import { until } from "../mesh/phases.ts";
-import { isEventSource, withRetry } from "../rest/reconnect.ts";
-import { refuse } from "../rest/rest_server.ts";
+import { asRetryEventResponse, isEventSource } from "../rest/reconnect.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
 import type { LocalDoor } from "../rest/web.ts";
 import { notFoundLogger } from "../server/not_found.ts";
 import { setDestination } from "../server/shortcuts.ts";
@@ -111,6 +111,6 @@ export class FetchDoor {
  */
 export function unavailable(request: Request, reason: string): Response {
   const error = new MuonError("unavailable", reason, { id: "muon.service", notProcessed: true });
-  const response = refuse(request, error, { headers: { "retry-after": "1" } });
-  return responseOf(isEventSource(request) ? withRetry(response) : response);
+  const response = refuseRestRequest(request, error, { headers: { "retry-after": "1" } });
+  return responseOf(isEventSource(request) ? asRetryEventResponse(response) : response);
 }

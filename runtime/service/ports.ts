@@ -29,9 +29,9 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import {
   type LocalDoor,
   type LocalDoorOptions,
-  OPEN_DOOR,
-  type SiteDoor,
-  type SiteDoorOptions,
+  OPEN_ENTRY_POINT,
+  type SiteEntryPoint,
+  type SiteEntryPointOptions,
 } from "../rest/web.ts";
 import { withSharedTimers } from "../util/timer_wheel.ts";
 import type { RuntimeHost } from "../system/native_server.ts";
@@ -300,7 +300,7 @@ export class Ports {
         "with web, only the service's own port serves service.app: move public routes to the app of web",
       );
     }
-    const options: SiteDoorOptions = {
+    const options: SiteEntryPointOptions = {
       ...this.#entryPointOptions,
       ...onlySite && { ...onlySite, server: "native" },
       // Share timers, because each request has a deadline and each body has a timeout.
@@ -311,7 +311,7 @@ export class Ports {
       waitUntil: (work) => mesh.waitUntil(work),
       process: () => mesh.use(routeProcess),
     };
-    const site: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, options);
+    const site: SiteEntryPoint = this.#web = web[OPEN_ENTRY_POINT](this.#services, options);
     this.#entryPoints.push(site);
     this.#publicPaths = site.paths;
     // Derive the scope from the current async context, because the server's tracer has started the request's span

@@ -12,7 +12,7 @@ import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { authorizeBy } from "../../web/access/authorize.ts";
 import { createGateway } from "../../web/gateway/gateway.ts";
-import { withMethods } from "../../web/gateway/unlisted_methods.ts";
+import { withDescribedMethods } from "../../web/gateway/unlisted_methods.ts";
 import { elapse } from "../support/elapse.ts";
 import { AuthWorld, bearer } from "../support/worlds/auth_world.ts";
 import { MINUTE, WorkflowWorld } from "../support/worlds/workflow_world.ts";
@@ -201,7 +201,8 @@ describe("a stream whose token has expired", () => {
   test("a gateway also learns the edition where the registry lists no methods", () => {
     const record = { metadata: { [UNLISTED]: "true" }, endpoints: [] };
     const endpoints = [{ name: "Feed.Watch", member: "watch", input: null, output: null }];
-    const editionOf = (description) => withMethods(record, description).endpoints[0].metadata.muon_edition;
+    const editionOf = (description) =>
+      withDescribedMethods(record, description).endpoints[0].metadata.muon_edition;
     assert.deepEqual([editionOf({ edition, endpoints }), editionOf({ endpoints })], ["2027", undefined]);
   });
 });

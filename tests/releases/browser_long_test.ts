@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { TIMEOUT_PATH, timeoutIn } from "../../web/client/silence.ts";
+import { readMethodTimeout, TIMEOUT_PATH } from "../../web/client/silence.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
@@ -46,7 +46,7 @@ for (const old of recentReleases()) {
           [status, await shop.charges()],
           lacking === undefined ? ["unauthenticated", 1] : ["ok", 2],
         );
-        const timeout = await timeoutIn(await fetch(`${url}${TIMEOUT_PATH}?service=shop&method=me`));
+        const timeout = await readMethodTimeout(await fetch(`${url}${TIMEOUT_PATH}?service=shop&method=me`));
         assert.equal(timeout, lacking === "gateway" ? 3_600_000 : 5_000);
         const byCookie = await fetch(`${url}/shop/me`, {
           method: "POST",

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { edge } from "../../edge.ts";
 import { createService, type ServiceOptions, SILENT, system } from "../../mod.ts";
 import { createGateway } from "../../web/gateway/mod.ts";
-import { settingsOf } from "../../web/site/define.ts";
+import { webOptionsOf } from "../../web/site/define.ts";
 import { defineWeb, type Web } from "../../web/site/mod.ts";
 import { startMuon } from "./command.ts";
 import { type RawRequest, rawRequest, type RawResponse } from "./raw_http.ts";
@@ -114,7 +114,7 @@ export async function siteDoors(
   web: Web,
   { native = HAS_NATIVE_SERVER } = {},
 ): Promise<SiteDoors> {
-  const nativeWeb = defineWeb({ ...settingsOf(web), server: "native" });
+  const nativeWeb = defineWeb({ ...webOptionsOf(web), server: "native" });
   const own = await publicDoor(classes, { web });
   const gateway = await createGateway({ mesh: own.service, web });
   const doors = {

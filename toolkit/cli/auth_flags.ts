@@ -14,7 +14,7 @@ import {
   credentialKinds,
   type Identify,
   identifyBy,
-  namesService,
+  isAuthServiceName,
 } from "../../web/access/authorize.ts";
 
 type Server = NonNullable<AuthorizeByOptions["server"]>;
@@ -59,7 +59,7 @@ export function apiAuthorize(
   }
   // Only warn, and do so in the background: the auth service may start later, and a slow registry must not delay the
   // start.
-  if (authSetting !== undefined && namesService(authSetting)) {
+  if (authSetting !== undefined && isAuthServiceName(authSetting)) {
     mesh.registry.getService(authSetting).then((records) => {
       if (records.length > 0) return;
       log.warn(

@@ -11,7 +11,7 @@ import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
 import { stores } from "../../os/kv/stores.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { authOf } from "../../web/access/tokens.ts";
+import { openAuthenticator } from "../../web/access/tokens.ts";
 import { defaultFile } from "../inspect/backlog.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { Finding, Survey } from "./findings.ts";
@@ -29,7 +29,7 @@ export async function checkRules(
     if (mesh.use(stores).urlOf(BUCKET) === "sqlite:" && await defaultFile(line, "kv.db") === undefined) {
       return [];
     }
-    rules = await authOf(mesh).rules.list();
+    rules = await openAuthenticator(mesh).rules.list();
   } catch (error) {
     signal.throwIfAborted();
     // Ignore the error if `--kv` is not set, because some runtimes have no default store.

@@ -7,8 +7,8 @@
 import type { EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { clean } from "../cli/view/style.ts";
-import { choicesOf, isObject, isVoid, type Schema, targetOf } from "../../web/openapi/json_schema.ts";
-import { schemaOf } from "../../web/routing/value_schema.ts";
+import { isObject, isVoid, refTargetOf, type Schema, unionMembersOf } from "../../web/openapi/json_schema.ts";
+import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 
 /** A service's registry record, and the schemas that its nodes report. */
 export interface ServiceTypes extends Pick<ServiceRecord, "name" | "version" | "endpoints"> {
@@ -83,14 +83,14 @@ function methodText(
   const kind = description?.kind ?? metadata.kind;
   const takesNothing = description === undefined ? request === null : isVoid(description, "input");
   const returnsNothing = description === undefined ? response === null : isVoid(description, "output");
-  const input = types.write(description?.input ?? schemaOf(request), `${member}Input`);
+  const input = types.write(description?.input ?? schemaOfValueRecord(request), `${member}Input`);
   // Without an output schema, a method may return anything. Use `any`, because `unknown` is not assignable where a
   // caller expects `void`.
   const output = description?.output === null
     ? "any"
     : returnsNothing
     ? "void"
-    : types.write(description?.output ?? schemaOf(response), `${member}Output`) +
+    : types.write(description?.output ?? schemaOfValueRecord(response), `${member}Output`) +
       (description?.outputOptional === true ? " | undefined" : "");
   const isStream = kind === "server" || kind === "bidi" || kind === undefined && metadata.stream === "true";
   const parameter = kind === "client" || kind === "bidi"
@@ -158,7 +158,7 @@ class SchemaTypeWriter {
         const entry: [string, string] = [names.take(`${this.prefix}${pascalCase(name)}${last}`), "unknown"];
         namesByReference.set(reference, entry[0]);
         this.named.push(entry);
-        entry[1] = typeOf(targetOf(reference, schema), { indent: "", names, resolve }).text;
+        entry[1] = typeOf(refTargetOf(reference, schema), { indent: "", names, resolve }).text;
       }
       return namesByReference.get(reference)!;
     };
@@ -184,7 +184,7 @@ function typeOf(schema: unknown, context: TypeContext): TypeText {
   if (!isObject(schema)) return { text: "unknown" };
   if (isObject(schema.not) && Object.keys(schema.not).length === 0) return { text: "never" };
   const typeOfPart = (part: unknown) => typeOf(part, context);
-  const choices = choicesOf(schema);
+  const choices = unionMembersOf(schema);
   // A value must satisfy every keyword of a schema, so the type is the intersection of these parts.
   const parts = [
     ...typeof schema.$ref === "string" ? [{ text: context.resolve(schema.$ref) }] : [],

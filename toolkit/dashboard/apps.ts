@@ -13,7 +13,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { openGateway } from "../../web/gateway/gateway.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../../web/routing/handler.ts";
 import { proxy } from "../../web/handlers/proxy.ts";
-import { seedService } from "../../web/handlers/seed_paths.ts";
+import { goMicroServiceOf } from "../../web/handlers/seed_paths.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
 import type { GuardOptions } from "../serving/guard.ts";
 import { type Section, serveGuarded } from "../serving/guarded_server.ts";
@@ -69,7 +69,7 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
     const admit = async (name: string) => withoutToken(await unrouted.admit(name), { ...unrouted, token });
     const response = await proxyToApp({ ...unrouted, admit });
     if (response !== undefined) return { ...response, headers: { ...APP_HEADERS, ...response.headers } };
-    const service = seedService(unrouted.path, namespace).slice(0, 200);
+    const service = goMicroServiceOf(unrouted.path, namespace).slice(0, 200);
     const detail = service.endsWith(".")
       ? `the path names no web app: /NAME leads to the service ${namespace}.NAME`
       : `no web app ${service} is running with a public address`;
@@ -104,7 +104,7 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
       ...appHandlers,
       matches: ({ path }) =>
         APP_PATH.test(path) &&
-        gateway.catalog.recordsOf(seedService(path.split("?", 1)[0]!, namespace)).length > 0,
+        gateway.catalog.recordsOf(goMicroServiceOf(path.split("?", 1)[0]!, namespace)).length > 0,
       fetch: async (request, peer) =>
         isPageNavigation(request)
           ? redirect(request, url)

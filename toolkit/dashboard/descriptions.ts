@@ -10,11 +10,11 @@ import { type Description, type EndpointRecord, MuonError, type ServiceRecord } 
 import { memberOf, methodsOf } from "../cli/services.ts";
 import { typeText } from "../cli/view/type.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";
-import { schemaOf } from "../../web/routing/value_schema.ts";
+import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
 import { fields } from "./stats.ts";
 import { callTo } from "./targets.ts";
-import { withMethods } from "../../web/gateway/unlisted_methods.ts";
+import { withDescribedMethods } from "../../web/gateway/unlisted_methods.ts";
 
 /** How long a node has to respond, in ms. */
 const DESCRIBE_TIMEOUT = 2_000;
@@ -106,7 +106,7 @@ export class Descriptions {
     const uses = Array.isArray(description?.uses) ? description.uses.map(String) : [];
     const details = {
       version: record.version,
-      methods: methodsOf([withMethods(record, description)]).map((method) =>
+      methods: methodsOf([withDescribedMethods(record, description)]).map((method) =>
         detailsOf(method, endpointDescriptions.find(({ name }) => name === method.name))
       ),
       subscriptions: subscriptions.map(({ topic, queue = "", event }) => ({
@@ -127,7 +127,9 @@ export function reads({ metadata }: EndpointRecord): boolean {
 
 function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefined): MethodDetails {
   const { name: endpoint, metadata: { kind, stream }, request, response } = method;
-  const input = endpointDescription === undefined ? schemaOf(request) : fields(endpointDescription.input);
+  const input = endpointDescription === undefined
+    ? schemaOfValueRecord(request)
+    : fields(endpointDescription.input);
   return {
     endpoint,
     member: memberOf(method),
@@ -136,7 +138,9 @@ function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefin
     reads: reads(method),
     input: Object.keys(input).length === 0 ? null : input,
     takes: typeText(input),
-    returns: typeText(endpointDescription === undefined ? schemaOf(response) : endpointDescription.output),
+    returns: typeText(
+      endpointDescription === undefined ? schemaOfValueRecord(response) : endpointDescription.output,
+    ),
   };
 }
 

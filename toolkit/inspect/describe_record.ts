@@ -12,7 +12,7 @@ import { UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 import type { Description } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";
-import { withMethods } from "../../web/gateway/unlisted_methods.ts";
+import { withDescribedMethods } from "../../web/gateway/unlisted_methods.ts";
 
 /** The command line of a command that has the flag `--timeout`. */
 export type LineWithTimeout = CommandLine<
@@ -48,7 +48,7 @@ export async function describeRecord(
     }
     return undefined;
   });
-  return withMethods({ ...record, describe: description }, description);
+  return withDescribedMethods({ ...record, describe: description }, description);
 }
 
 /**
@@ -63,5 +63,5 @@ export async function describeAt(
 ): Promise<Described> {
   const describe = await mesh.call<Description>(name, "Debug.Describe", undefined, options);
   const record = { name, version: "", metadata: { [UNLISTED]: "true" }, endpoints: [], nodes: [] };
-  return withMethods({ ...record, describe }, describe);
+  return withDescribedMethods({ ...record, describe }, describe);
 }

@@ -8,19 +8,19 @@
 import type { EndpointDescription, EndpointRecord } from "../../plugin.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import {
-  choicesOf,
   type Fields,
   fieldsOf,
   isObject,
   isVoid,
-  jsonForm,
   mapSchema,
-  resolved,
+  resolveSchemaRefs,
   type Schema,
+  toJsonRepresentation,
+  unionMembersOf,
 } from "../../web/openapi/json_schema.ts";
 import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { schemaOf } from "../../web/routing/value_schema.ts";
+import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 
 /** The schema of a tool's arguments, and their conversion to the method's input. */
 export interface Arguments {
@@ -48,7 +48,7 @@ const ANY_FIELDS: Fields = { properties: new Map(), required: new Set() };
  * one argument `input`, and a stream is a list `items`.
  */
 export function argumentsOf(endpoint: EndpointRecord, described: EndpointDescription | undefined): Arguments {
-  const original = described?.input ?? schemaOf(endpoint.request);
+  const original = described?.input ?? schemaOfValueRecord(endpoint.request);
   const restoreNativeTypes = (value: unknown) => withNativeTypes(Shape.of(original), value);
   const root = makeNestable(original);
   const { $defs, ...input } = root;
@@ -71,7 +71,7 @@ export function argumentsOf(endpoint: EndpointRecord, described: EndpointDescrip
   if (described?.input && isVoid(described, "input")) {
     return { schema: asObjectSchema({ properties: {} }), inputOf: () => undefined };
   }
-  const top = resolved(input, root);
+  const top = resolveSchemaRefs(input, root);
   const fields = Object.keys(top).length === 0 ? ANY_FIELDS : fieldsOf(top, root);
   if (
     fields === undefined || ![...fields.properties.keys()].every((name) => VALID_ARGUMENT_NAME.test(name))
@@ -109,7 +109,7 @@ export function argumentsOf(endpoint: EndpointRecord, described: EndpointDescrip
  */
 function makeNestable(original: Schema): Schema {
   let refersToItself = false;
-  const { $defs, ...root } = mapSchema(jsonForm(original), (part) => {
+  const { $defs, ...root } = mapSchema(toJsonRepresentation(original), (part) => {
     const { $ref, type, items } = part;
     if (type === "array" && !isObject(items)) return { ...part, items: {} };
     if (typeof $ref !== "string" || !$ref.startsWith("#") || $ref.startsWith("#/$defs/")) return part;
@@ -126,7 +126,9 @@ function makeNestable(original: Schema): Schema {
  */
 function alternativesOf(schema: Schema, root: Schema): string {
   const union = [schema, ...Array.isArray(schema.allOf) ? schema.allOf : []]
-    .map((part) => choicesOf(resolved(Object(part), root))).find((choices) => choices !== undefined);
+    .map((part) => unionMembersOf(resolveSchemaRefs(Object(part), root))).find((choices) =>
+      choices !== undefined
+    );
   const sets = (union ?? []).flatMap((choice) => fieldsOf(choice, root) ?? []).map((
     { properties, required },
   ) =>

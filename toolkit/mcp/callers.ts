@@ -10,12 +10,12 @@ import {
   type Called,
   type Caller,
   exposureFor,
-  type Identified,
+  type IdentifiedCaller,
   type Identify,
   identifyAndRemember,
   metadataOf,
 } from "../../web/access/authorize.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { McpServer } from "./protocol.ts";
 import { Tools, type ToolsOptions } from "./tools.ts";
@@ -57,11 +57,11 @@ export function forEachCaller(
       return Response.json({ resource: `${origin}/mcp`, authorization_servers: issuers });
     }
     const header = (name: string) => request.headers.get(name);
-    let identified: Identified;
+    let identified: IdentifiedCaller;
     try {
       identified = await identifyAndRemember(identify, header);
     } catch (error) {
-      const response = responseOf(refuse(request, error));
+      const response = responseOf(refuseRestRequest(request, error));
       if (response.status === 401 && issuers.length > 0) {
         response.headers.set("www-authenticate", `Bearer resource_metadata="${origin}${METADATA_PATH}/mcp"`);
       }
@@ -84,7 +84,7 @@ export function forEachCaller(
 
 function openSession(
   toolsOptions: ToolsOptions,
-  { caller, current }: Identified,
+  { caller, current }: IdentifiedCaller,
   metadata: Readonly<Record<string, string>>,
 ): Session {
   const latest = { caller };

@@ -26,11 +26,11 @@ import { answerOf } from "../../runtime/system/web_messages.ts";
 import { checkedOption, OptionError } from "../../runtime/config/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
-import { LOGGED } from "../../web/gateway/outside_error.ts";
+import { ALREADY_LOGGED_ERRORS } from "../../web/gateway/outside_error.ts";
 import { offersTypedSocket } from "../../web/calls/typed_socket.ts";
 import { TYPED_SOCKET } from "../../runtime/model/typed_socket.ts";
-import { pathOf } from "../../runtime/rest/front_door.ts";
-import { asksForReadiness, readinessAnswer } from "../../runtime/rest/readiness_probe.ts";
+import { pathOf } from "../../runtime/rest/entry_checks.ts";
+import { isReadinessProbe, readinessResponse } from "../../runtime/rest/readiness_probe.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 
 /** The fewest characters that a token may have. */
@@ -128,7 +128,7 @@ export async function serveGuarded(
     maxMessage,
     ...(log && {
       report(message: string, error: unknown) {
-        if (!(error instanceof MuonError && LOGGED.has(error))) log.error(message, { error });
+        if (!(error instanceof MuonError && ALREADY_LOGGED_ERRORS.has(error))) log.error(message, { error });
       },
     }),
     ...(tls === undefined ? {} : { tls }),
@@ -205,8 +205,8 @@ function guardedProtocol(
   const refuse = (request: BareRequest): Response | undefined => {
     const refused = guard.refuse(request);
     const { method } = request;
-    const ready = refused && asksForReadiness({ method, path: pathOf(request) }) ? isReady?.() : undefined;
-    return ready === undefined ? refused : responseOf(readinessAnswer(method, ready));
+    const ready = refused && isReadinessProbe({ method, path: pathOf(request) }) ? isReady?.() : undefined;
+    return ready === undefined ? refused : responseOf(readinessResponse(method, ready));
   };
   const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
     const refused = refuse(request);

@@ -13,7 +13,7 @@ import { checkedOption } from "../../runtime/config/option_error.ts";
 import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { observed, type RouteOf } from "../../web/routing/request_observer.ts";
+import { type RouteNamer, withRequestObserver } from "../../web/routing/request_observer.ts";
 import { requestSpans } from "./request_spans.ts";
 import { RequestStats } from "./request_stats.ts";
 import { pathOfUrl, withoutQuery } from "../../runtime/system/request_path.ts";
@@ -37,7 +37,7 @@ export interface OpsOptions {
    * Finds the user's route for a request. A user's route takes precedence over the monitoring paths.
    * @default {the server has no routes of users}
    */
-  readonly routeOf?: RouteOf;
+  readonly routeOf?: RouteNamer;
 }
 
 /** The monitoring of a server. Disposing it closes the port of `--stats_address`. */
@@ -100,8 +100,10 @@ export async function openOps(
   };
   return {
     around(protocol, scheme) {
-      if (telemetry !== undefined) protocol = observed(protocol, requestSpans(telemetry, scheme), routeOf);
-      if (enabled || host !== undefined) protocol = observed(protocol, requests.count, routeOf);
+      if (telemetry !== undefined) {
+        protocol = withRequestObserver(protocol, requestSpans(telemetry, scheme), routeOf);
+      }
+      if (enabled || host !== undefined) protocol = withRequestObserver(protocol, requests.count, routeOf);
       return enabled && host === undefined ? [health, localStats, protocol] : [health, protocol];
     },
     [Symbol.asyncDispose]: async () => await host?.[Symbol.asyncDispose](),

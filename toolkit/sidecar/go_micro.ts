@@ -16,7 +16,7 @@ import {
 import type { CommandService } from "../process/command_line.ts";
 import { type Broker, Metadata, MuonError, type Registry } from "../../plugin.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import { errorText } from "../../runtime/rest/errors.ts";
+import { restErrorJson } from "../../runtime/rest/errors.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import type { BareAnswer, MessageSocket } from "../../runtime/system/host.ts";
 import { isTransport } from "../../runtime/transport/http/headers.ts";
@@ -26,9 +26,9 @@ import { SocketInbox } from "../../web/calls/socket_inbox.ts";
 import type { EventPublisher } from "../cli/command.ts";
 import { checkedRecord } from "../cli/record.ts";
 import { allServices, findService } from "../cli/services.ts";
-import { headersOf } from "../../web/handlers/seed_request.ts";
+import { forwardableHeadersOf } from "../../web/handlers/go_micro_request.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
-import { publishingAs } from "../../web/access/publishing.ts";
+import { publishOptionsFor } from "../../web/access/publishing.ts";
 
 const READ_BODY_OPTIONS = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
 const EMPTY_RESPONSE: BareAnswer = { status: 200, headers: {}, body: null };
@@ -101,10 +101,14 @@ export async function publishRaw(
   const topic = topicOf(query);
   publisher?.check(topic);
   const requestMetadata = Metadata.from(
-    headersOf(request, without).filter(([name]) => name === "content-type" || !isTransport(name)),
+    forwardableHeadersOf(request, without).filter(([name]) => name === "content-type" || !isTransport(name)),
   );
   const body = await readBody(request, READ_BODY_OPTIONS);
-  const { metadata: publishedMetadata } = await publishingAs(service, requestMetadata, publisher?.account);
+  const { metadata: publishedMetadata } = await publishOptionsFor(
+    service,
+    requestMetadata,
+    publisher?.account,
+  );
   const { metadata, account } = publisher?.account === undefined && hasCredentials(publishedMetadata)
     ? await service.use(eventCredentials).seal(publishedMetadata, undefined)
     : { metadata: publishedMetadata, account: publisher?.account };
@@ -173,7 +177,7 @@ function send(socket: MessageSocket, value: unknown): void {
 /** Runs `work`, and then closes the socket. If `work` fails, its error is sent as the last message. */
 function closeAfter(socket: MessageSocket, work: () => Promise<void>): void {
   work().then(() => socket.close(1000), (error) => {
-    socket.send(utf8(`{"error":${errorText(redactedError(error))}}`));
+    socket.send(utf8(`{"error":${restErrorJson(redactedError(error))}}`));
     socket.close(1011);
   });
 }

@@ -17,10 +17,10 @@ import { redact } from "../../runtime/system/redact.ts";
 import type { CommandService } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import { errorText } from "../../runtime/rest/errors.ts";
-import { checkHostAndOrigin, type DoorPolicy } from "../../runtime/rest/front_door.ts";
+import { restErrorJson } from "../../runtime/rest/errors.ts";
+import { checkHostAndOrigin, type EntryPointPolicy } from "../../runtime/rest/entry_checks.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
-import { refuse, RestServer, type RestTarget } from "../../runtime/rest/rest_server.ts";
+import { refuseRestRequest, RestServer, type RestTarget } from "../../runtime/rest/rest_server.ts";
 import { Cors } from "../../runtime/system/cors.ts";
 import type { BareAnswer, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
@@ -44,15 +44,15 @@ import {
 } from "../../web/access/authorize.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import { checkedSocket } from "../../web/access/checked_socket.ts";
-import { forwarder } from "../../web/gateway/forward.ts";
+import { createForwarder } from "../../web/gateway/forward.ts";
 import { readRpc, type RpcRequest } from "../../web/handlers/rpc.ts";
-import { exposed, type ExposedMethod } from "../../web/routing/routes.ts";
-import { carriedAccount, checkTopic, publishingAs } from "../../web/access/publishing.ts";
+import { createExposedMethod, type ExposedMethod } from "../../web/routing/routes.ts";
+import { checkAuditTopic, encodeEventAccount, publishOptionsFor } from "../../web/access/publishing.ts";
 import { serveCommand } from "./commands.ts";
 import { brokerSocket, publishRaw, registryRequest, registrySocket } from "./go_micro.ts";
 import type { HealthCheck } from "./health.ts";
-import { calledByName } from "../../web/routing/by_name.ts";
-import { Schemas } from "../../web/gateway/schemas.ts";
+import { adaptForCallByName } from "../../web/routing/by_name.ts";
+import { SchemaLoader } from "../../web/gateway/schemas.ts";
 
 /** All the paths that a sidecar serves. */
 export const SIDECAR_PATHS: readonly string[] = [
@@ -116,8 +116,8 @@ export interface SidecarServerOptions {
 /** Handles the requests that passed the guard. */
 export class SidecarServer {
   readonly #options: SidecarServerOptions;
-  readonly #policy: DoorPolicy;
-  readonly #schemas: Schemas;
+  readonly #policy: EntryPointPolicy;
+  readonly #schemas: SchemaLoader;
   /**
    * A cache of the called methods with their schemas. An entry is stale if its records were replaced, which happens
    * whenever a service changes.
@@ -132,7 +132,7 @@ export class SidecarServer {
   constructor(options: SidecarServerOptions) {
     const { service: mesh, origins, guest: { line: { system: { clock } } } } = options;
     this.#options = options;
-    this.#schemas = new Schemas(options.catalog, clock);
+    this.#schemas = new SchemaLoader(options.catalog, clock);
     // Accept any host name here, because the guard in front of this server already refuses foreign names.
     const cors = new Cors({
       origins,
@@ -144,7 +144,7 @@ export class SidecarServer {
     this.#calls = new RestServer({
       clock,
       limits: LIMITS,
-      accept: forwarder({ mesh, log: SILENT, details: true, clock }),
+      accept: createForwarder({ mesh, log: SILENT, details: true, clock }),
     });
     this.#events = new RestServer({
       clock,
@@ -158,7 +158,7 @@ export class SidecarServer {
     const admitted = checkHostAndOrigin(request, this.#policy, { arrival: { peer } });
     if ("status" in admitted) return responseOf(admitted);
     const response = await this.#route(request, peer).catch((error) =>
-      refuse(request, errorForClient(error))
+      refuseRestRequest(request, errorForClient(error))
     );
     return responseOf({ ...response, headers: { ...admitted.headers, ...response.headers } });
   }
@@ -181,7 +181,7 @@ export class SidecarServer {
       this.#serveSocket(checkedSocket(socket, guest.line.system.clock, recheck!), head, guest);
     }).catch((error) => {
       socket.listen({ message() {}, drain() {}, close() {} });
-      socket.send(utf8(`{"error":${errorText(errorForClient(error))}}`));
+      socket.send(utf8(`{"error":${restErrorJson(errorForClient(error))}}`));
       socket.close(1008);
     });
   }
@@ -214,7 +214,7 @@ export class SidecarServer {
     const account = caller?.account;
     return {
       ...guest,
-      publisher: { account: carriedAccount(account), check: (topic) => checkTopic(topic, account) },
+      publisher: { account: encodeEventAccount(account), check: (topic) => checkAuditTopic(topic, account) },
     };
   }
 
@@ -288,7 +288,7 @@ export class SidecarServer {
     const { publisher } = guest;
     publisher?.check(second);
     const target = { service: "", endpoint: second, input: {}, publisher };
-    return await this.#events.answer(request, {
+    return await this.#events.respond(request, {
       peer,
       match: { target, parameters: {} },
       without,
@@ -320,8 +320,8 @@ export class SidecarServer {
     // Accept only the address of a registered node, because clients must not reach other hosts through the sidecar.
     const node = address === undefined ? undefined : findNode(records, address);
     const nodeVersion = node && method.versions!.find((version) => version.record.nodes.includes(node));
-    const target = calledByName(await this.#schemas.choose(nodeVersion ?? method, node), "program");
-    return await this.#calls.answer(request, {
+    const target = adaptForCallByName(await this.#schemas.choose(nodeVersion ?? method, node), "program");
+    return await this.#calls.respond(request, {
       peer,
       match: { target: { ...target, ...node && { node }, recheck: client.recheck }, parameters: {} },
       input,
@@ -341,9 +341,9 @@ export class SidecarServer {
     const versions: ExposedMethod[] = [];
     for (const record of records) {
       const versionEndpoint = record.endpoints.find(({ name }) => name === method.name);
-      if (versionEndpoint !== undefined) exposed(record, versionEndpoint, versions);
+      if (versionEndpoint !== undefined) createExposedMethod(record, versionEndpoint, versions);
     }
-    const target = versions.at(-1) ?? exposed(records.at(-1)!, method);
+    const target = versions.at(-1) ?? createExposedMethod(records.at(-1)!, method);
     // Load schemas only for methods that declare one. Programs in other languages must not get requests that they do
     // not understand.
     if (method.metadata.schema !== undefined) this.#schemas.load([target]);
@@ -356,7 +356,7 @@ export class SidecarServer {
     try {
       const event = JSON_CODEC.decode(body!) ?? {};
       const { service } = this.#options;
-      const options = await publishingAs(service, metadata, publisher?.account);
+      const options = await publishOptionsFor(service, metadata, publisher?.account);
       const { id, accepted } = await service.publish(topic, event, { ...options, signal });
       call.reply(JSON_CODEC.encode({ id, accepted }));
     } catch (error) {

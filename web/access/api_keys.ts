@@ -41,7 +41,7 @@ const KEY_LINE =
  *
  * @throws {OptionError} If the file cannot be read, or has an invalid line.
  */
-export async function openKeys(
+export async function openApiKeyFile(
   path: string,
   { clock, log }: { readonly clock: Clock; readonly log: Logger },
 ): Promise<FindKey> {

@@ -17,7 +17,7 @@ import { schemeOf, tokenIn } from "../../runtime/model/token_scheme.ts";
 import { endpointOf } from "../../runtime/model/definition.ts";
 import { OptionError } from "../../runtime/config/option_error.ts";
 import type { Exposure } from "../routing/exposure.ts";
-import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";
+import { type ApiKey, type FindKey, openApiKeyFile } from "./api_keys.ts";
 import { rememberHeaders } from "./sent_headers.ts";
 import type { TokenOptions, TokenVerifier } from "./tokens.ts";
 import { type Account, ANONYMOUS, checkSameAccount } from "./accounts.ts";
@@ -82,7 +82,7 @@ export interface Caller {
 export type Identify = (request: Pick<AuthorizeRequest, "header" | "admitted">) => Promise<Caller>;
 
 /** The caller of a long-running request, whose credentials can be checked again. */
-export interface Identified {
+export interface IdentifiedCaller {
   /** The caller as identified when the request arrived. */
   readonly caller: Caller;
   /**
@@ -96,7 +96,7 @@ export interface Identified {
 export async function identifyAndRemember(
   identify: Identify,
   header: AuthorizeRequest["header"],
-): Promise<Identified> {
+): Promise<IdentifiedCaller> {
   const { first: readHeader, again: readRememberedHeader } = rememberHeaders(header);
   const caller = await identify({ header: readHeader });
   const current = async (): Promise<Caller> => {
@@ -151,7 +151,7 @@ export async function authorizeBy(text: string, options: AuthorizeByOptions): Pr
     if (refusal !== undefined) throw refusal;
     return caller.account;
   };
-  if (!namesService(text)) {
+  if (!isAuthServiceName(text)) {
     const identify = await identifyBy(text, options);
     return identify && (async (request, called) => admit(await identify(request), called));
   }
@@ -198,7 +198,7 @@ export async function identifyBy(text: string, options: AuthorizeByOptions): Pro
   if (text === "none" && options.rules !== true) return undefined;
   const identify = identifyByCredentials({
     scheme: schemeOf(options.setting("auth_scheme"), log),
-    findKey: files[0] === undefined ? undefined : await openKeys(files[0].slice(5), { clock, log }),
+    findKey: files[0] === undefined ? undefined : await openApiKeyFile(files[0].slice(5), { clock, log }),
     verify: source === undefined
       ? undefined
       : await (await import("./tokens.ts")).tokenVerifier(source, options),
@@ -214,7 +214,7 @@ export function credentialKinds(server: AuthorizeByOptions["server"]): string {
 }
 
 /** Whether a value of `--api_auth` is the name of a service that authorizes requests. */
-export function namesService(text: string): boolean {
+export function isAuthServiceName(text: string): boolean {
   return text !== "none" && SERVICE.test(text) && !isFile(text);
 }
 
@@ -314,7 +314,7 @@ async function loadRuleRestriction(
   { rules, mesh, log }: AuthorizeByOptions,
 ): Promise<(caller: Caller) => Caller | Promise<Caller>> {
   if (rules !== true) return (caller) => caller;
-  const auth = (await import("./tokens.ts")).authOf(mesh);
+  const auth = (await import("./tokens.ts")).openAuthenticator(mesh);
   await auth.loadRules().catch((error) => {
     if (!(error instanceof MuonError && error.status === "unavailable")) throw error;
     log.warn("calls are refused until the rules can be read", { error: error.detail });

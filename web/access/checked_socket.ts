@@ -6,7 +6,7 @@
 
 import type { Clock } from "../../plugin.ts";
 import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
-import { errorText } from "../../runtime/rest/errors.ts";
+import { restErrorJson } from "../../runtime/rest/errors.ts";
 import type { PingableSocket } from "../../runtime/system/pings.ts";
 import { closeWithError, POLICY_VIOLATION } from "./socket_errors.ts";
 
@@ -31,7 +31,7 @@ export function checkedSocket(socket: PingableSocket, clock: Clock, check: Reche
     listen(events) {
       const checks = repeatCheck(clock, check, (error) => {
         isRefused = true;
-        closeWithError(socket, errorText(error), POLICY_VIOLATION);
+        closeWithError(socket, restErrorJson(error), POLICY_VIOLATION);
         events.close(POLICY_VIOLATION, "");
       });
       socket.listen({

@@ -13,7 +13,7 @@ import {
   VOUCHED,
 } from "../../runtime/events/event_credentials.ts";
 import type { Account } from "./authorize.ts";
-import { verifyPublishers } from "./tokens.ts";
+import { enablePublisherVerification } from "./tokens.ts";
 
 /** The topics in which muon's services record changes, such as `muon.auth.changed`. */
 const AUDIT_TOPIC = /^muon\.\w+\.changed$/i;
@@ -22,7 +22,7 @@ const AUDIT_TOPIC = /^muon\.\w+\.changed$/i;
  * @throws {MuonError} `permission_denied` for an audit topic, unless the patterns of the account's API key name exactly
  *   that topic.
  */
-export function checkTopic(topic: string, account: Account | undefined): void {
+export function checkAuditTopic(topic: string, account: Account | undefined): void {
   if (!AUDIT_TOPIC.test(topic) || account?.patterns?.includes(topic)) return;
   throw new MuonError(
     "permission_denied",
@@ -35,7 +35,7 @@ export function checkTopic(topic: string, account: Account | undefined): void {
  * Encodes the account of a verified token so that an event can carry it. Returns `undefined` for a caller without a
  * token.
  */
-export function carriedAccount(account: Account | undefined): string | undefined {
+export function encodeEventAccount(account: Account | undefined): string | undefined {
   return account?.claims &&
     encodeAccount({ id: account.name, scopes: account.scopes ?? [], claims: account.claims });
 }
@@ -43,15 +43,15 @@ export function carriedAccount(account: Account | undefined): string | undefined
 /**
  * Returns the options of `publish` for an event with this metadata.
  *
- * @param account The result of {@link carriedAccount}. Without it, the provider of `--auth` verifies a token in the metadata.
+ * @param account The result of {@link encodeEventAccount}. Without it, the provider of `--auth` verifies a token in the metadata.
  */
-export async function publishingAs(
+export async function publishOptionsFor(
   mesh: Pick<Mesh, "use">,
   metadata: Metadata,
   account: string | undefined,
 ): Promise<{ readonly metadata: Metadata }> {
   if (account === undefined) {
-    if (metadata.has("authorization")) await verifyPublishers(mesh);
+    if (metadata.has("authorization")) await enablePublisherVerification(mesh);
     return { metadata };
   }
   const { keep } = mesh.use(eventCredentials);

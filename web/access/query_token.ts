@@ -16,7 +16,7 @@ const TOKEN_PARAMETER = "access_token";
  * Moves `?access_token=` of a WebSocket request into the `authorization` header. The request stays unchanged if a
  * header already has credentials, or if the method's input has a field of that name.
  */
-export function headWithToken(head: RequestHead, target: ExposedMethod | undefined): RequestHead {
+export function headWithQueryToken(head: RequestHead, target: ExposedMethod | undefined): RequestHead {
   const queryAt = head.path.indexOf("?");
   if (queryAt < 0 || (head.header("authorization") ?? head.header("x-api-key")) !== null) return head;
   if (target !== undefined && Shape.of(target.input).field(TOKEN_PARAMETER) !== undefined) return head;
@@ -41,11 +41,11 @@ export function headWithToken(head: RequestHead, target: ExposedMethod | undefin
   };
 }
 
-/** Like {@link headWithToken}, for an ordinary HTTP request. */
-export function requestWithToken(request: BareRequest, target: ExposedMethod | undefined): BareRequest {
+/** Like {@link headWithQueryToken}, for an ordinary HTTP request. */
+export function requestWithQueryToken(request: BareRequest, target: ExposedMethod | undefined): BareRequest {
   const { method, url } = request;
   const originalHead = headOf(request);
-  const head = headWithToken(originalHead, target);
+  const head = headWithQueryToken(originalHead, target);
   if (head === originalHead) return request;
   return {
     method,

@@ -45,7 +45,7 @@ export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck" | "refus
  * Returns the authenticator of `allow`, with its tokens and rules. This process does not publish the events in the
  * outbox of their store: it leaves them to the services.
  */
-export function authOf(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator.open> {
+export function openAuthenticator(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator.open> {
   mesh.use(stores).of(BUCKET).leaveEvents();
   return mesh.use(authenticator);
 }
@@ -54,8 +54,8 @@ export function authOf(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator
  * Opens the authenticator, so that a command can resolve the token of an event that it publishes to an account. Does
  * nothing if `jose` is not installed.
  */
-export async function verifyPublishers(mesh: Pick<Mesh, "use">): Promise<void> {
-  if (await checkJose().then(() => true, () => false)) authOf(mesh);
+export async function enablePublisherVerification(mesh: Pick<Mesh, "use">): Promise<void> {
+  if (await checkJose().then(() => true, () => false)) openAuthenticator(mesh);
 }
 
 /**
@@ -67,7 +67,7 @@ export async function verifyPublishers(mesh: Pick<Mesh, "use">): Promise<void> {
 export async function tokenVerifier(source: string, options: TokenOptions): Promise<TokenVerifier> {
   const { mesh, system, log, setting, server = "api", audience = setting("auth_audience") } = options;
   const help = `muon help ${server}`;
-  const auth = authOf(mesh);
+  const auth = openAuthenticator(mesh);
   const awaitReady = async (provider: { ready(): Promise<void> }) => {
     await checkJose();
     await checkedOption(() => provider.ready(), help).catch((error) => {

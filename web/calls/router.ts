@@ -4,18 +4,18 @@
  * @module
  */
 
-import { pathOf, routeMethod } from "../../runtime/rest/front_door.ts";
+import { pathOf, routeMethod } from "../../runtime/rest/entry_checks.ts";
 import type { RouteMatch } from "../../runtime/rest/route_table.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
-import { ROUTES_PATH } from "../client/route_form.ts";
+import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
-import { isTagged } from "../routing/by_name.ts";
+import { isTaggedCallByName } from "../routing/by_name.ts";
 import { withoutPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf, type Routes } from "../routing/routes.ts";
 import type { Backend } from "./backend.ts";
 import { wantsSocket } from "./sockets.ts";
-import { isFor, noteOf } from "./typed_call.ts";
-import type { ReadNote } from "./typed_input.ts";
+import { isHeaderForMethod, parseTypedCallHeader } from "./typed_call.ts";
+import type { ParsedCallHeader } from "./typed_input.ts";
 
 /** Finds the method whose route matches the HTTP method and the path of a request. */
 export type RouteFinder = (method: string, path: string) => RouteMatch<ExposedMethod> | undefined;
@@ -43,11 +43,11 @@ export class MethodRouter {
     const path = pathOf(request);
     // Never match a tagged request to a route. The browser client sends it to a method's name, and `/orders/cancel`
     // must not be mistaken for the route `/orders/:id`.
-    if (isTagged(request)) return undefined;
-    const callHeader = this.noteOf(request);
+    if (isTaggedCallByName(request)) return undefined;
+    const callHeader = this.typedCallHeaderOf(request);
     if (callHeader !== undefined) {
       const match = callHeader.http === "" ? undefined : routeAt(method, path);
-      return isFor(callHeader, match?.target) ? match : undefined;
+      return isHeaderForMethod(callHeader, match?.target) ? match : undefined;
     }
     return this.isWeb && wantsSocket(request) && this.streamAt(path) || routeAt(method, path);
   }
@@ -107,18 +107,18 @@ export class MethodRouter {
   }
 
   /** Returns the parsed `muon-call` header of a request, if the request counts as a typed call. */
-  noteOf(request: BareRequest): ReadNote | undefined {
-    return this.servesTypedCalls ? noteOf(request, this.prefix) : undefined;
+  typedCallHeaderOf(request: BareRequest): ParsedCallHeader | undefined {
+    return this.servesTypedCalls ? parseTypedCallHeader(request, this.prefix) : undefined;
   }
 
   /**
    * Whether a request that matches no route is a typed call whose path does not lead to the method that its header
    * names.
    */
-  isAstray(request: BareRequest): boolean {
-    const callHeader = this.noteOf(request);
+  isMisrouted(request: BareRequest): boolean {
+    const callHeader = this.typedCallHeaderOf(request);
     return callHeader !== undefined &&
       (callHeader.http !== "" || request.method !== "POST" ||
-        !isFor(callHeader, this.namedAt(pathOf(request))));
+        !isHeaderForMethod(callHeader, this.namedAt(pathOf(request))));
   }
 }

@@ -9,9 +9,9 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
 import type { SocketNotice } from "../../runtime/model/typed_socket.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
-import { errorText, refusal } from "../../runtime/rest/errors.ts";
-import { inputOf, type InputTarget } from "../../runtime/rest/input.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
+import { refusal, restErrorJson } from "../../runtime/rest/errors.ts";
+import { type InputTarget, restInputOf } from "../../runtime/rest/input.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import type { PingableSocket } from "../../runtime/system/pings.ts";
@@ -89,7 +89,7 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
       const readInput: InputTarget["readInput"] = isTyped
         ? (parts, decoding) => typedItem(parts, { ...decoding, hasOneSpelling })
         : undefined;
-      return inputOf(
+      return restInputOf(
         { input: schema, hasOneSpelling, readInput },
         { path, query, onlyFields: true, body },
         limits,
@@ -112,7 +112,7 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
     },
   });
   const endWithError = (error: MuonError, code: number = closeCodeOf(error)): void =>
-    closeWithError(socket, errorText(error), code);
+    closeWithError(socket, restErrorJson(error), code);
   let sentSincePause = 0;
   const send = (output: Uint8Array): Promise<void> | undefined => {
     socket.send(isTyped ? prependOutputMark(output) : output);
@@ -171,5 +171,5 @@ export function wantsSocket({ method, headers }: BareRequest): boolean {
 export function refuseUpgrade(request: BareRequest): ProxyAnswer | undefined {
   if (wantsSocket(request)) return undefined;
   const detail = "only a GET can upgrade, and only to a WebSocket";
-  return refuse(request, new MuonError("invalid_argument", detail, { id: "muon.api" }));
+  return refuseRestRequest(request, new MuonError("invalid_argument", detail, { id: "muon.api" }));
 }

@@ -7,28 +7,28 @@
 
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
-import { onlyReads } from "../../runtime/rest/body.ts";
-import { isWrittenFor } from "../../runtime/rest/written_request.ts";
+import { isGetOrHead } from "../../runtime/rest/body.ts";
+import { matchesTypedCallHeader } from "../../runtime/rest/written_request.ts";
 import {
-  type CallNote,
   ENDLESS_HEADER,
   RESUMES_HEADER,
   STALE_ROUTE,
   TAGGED_OUTPUT,
-  textsOf,
-} from "../client/route_form.ts";
+  type TypedCallHeader,
+  urlTextsOf,
+} from "../client/route_protocol.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { pathOf, type Visit } from "../../runtime/rest/front_door.ts";
-import { type Admitted, refuse } from "../../runtime/rest/rest_server.ts";
+import { type AdmittedRequest, pathOf } from "../../runtime/rest/entry_checks.ts";
+import { refuseRestRequest, type RestCallOptions } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
-import { notAvailable } from "../routing/absences.ts";
-import { calledByName, isTagged } from "../routing/by_name.ts";
+import { serviceUnavailableError } from "../routing/missing_services.ts";
+import { adaptForCallByName, isTaggedCallByName } from "../routing/by_name.ts";
 import type { Backend } from "./backend.ts";
 import { ErrorWithFacts } from "./typed_client.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
-import { type ReadNote, typedInput } from "./typed_input.ts";
+import { type ParsedCallHeader, typedInput } from "./typed_input.ts";
 
 /** A backend, and where its methods are served. */
 export interface MountedBackend {
@@ -46,9 +46,9 @@ const ETAG_SUFFIX = new RegExp(`-${TAGGED_OUTPUT}(?="?\\s*(?:,|$))`, "g");
  *
  * @param prefix The path below which methods are served.
  */
-export function noteOf(request: BareRequest, prefix: string): ReadNote | undefined {
+export function parseTypedCallHeader(request: BareRequest, prefix: string): ParsedCallHeader | undefined {
   const header = request.headers.get(TYPED_CALL_HEADER);
-  if (header === null || !isWrittenFor(header, request, prefix)) return undefined;
+  if (header === null || !matchesTypedCallHeader(header, request, prefix)) return undefined;
   const { service = "", method = "", http = "", body = "", fields = "{}", tags = "" } = Object.fromEntries(
     new URLSearchParams(header),
   );
@@ -62,14 +62,17 @@ export function noteOf(request: BareRequest, prefix: string): ReadNote | undefin
     tags,
     lists: parts.slice(2).join("&"),
   };
-  return onlyReads(request) && hasOtherQuery(request, callHeader) ? undefined : callHeader;
+  return isGetOrHead(request) && hasOtherQuery(request, callHeader) ? undefined : callHeader;
 }
 
 /**
  * Whether the query differs from the values in the `muon-call` header. This happens if the header was copied to another
  * request, such as the request for the next page of a list.
  */
-function hasOtherQuery({ url, path = pathOfUrl(url) }: BareRequest, { http, fields }: ReadNote): boolean {
+function hasOtherQuery(
+  { url, path = pathOfUrl(url) }: BareRequest,
+  { http, fields }: ParsedCallHeader,
+): boolean {
   const query = Map.groupBy(new URLSearchParams(queryOf(path)), ([name]) => name);
   const textsAt = (name: string): unknown => query.get(name)?.map(([, text]) => text);
   const inPath = new Set(http.split("/"));
@@ -77,7 +80,7 @@ function hasOtherQuery({ url, path = pathOfUrl(url) }: BareRequest, { http, fiel
     const declaredFields: unknown = JSON.parse(fields);
     return isObject(declaredFields) &&
       Object.entries(declaredFields).some(([name, value]) =>
-        !inPath.has(`:${name}`) && JSON.stringify(textsAt(name)) !== JSON.stringify(textsOf(value))
+        !inPath.has(`:${name}`) && JSON.stringify(textsAt(name)) !== JSON.stringify(urlTextsOf(value))
       );
   } catch {
     // Treat an unreadable header as a typed call, which is refused when its input is read.
@@ -91,7 +94,7 @@ export function queryOf(path: string): string {
 }
 
 /** Whether a `muon-call` header names this method, and was written for the route that the method has. */
-export function isFor(callHeader: CallNote, target: ExposedMethod | undefined): boolean {
+export function isHeaderForMethod(callHeader: TypedCallHeader, target: ExposedMethod | undefined): boolean {
   if (
     target?.service !== callHeader.service || ![target.member, target.endpoint].includes(callHeader.method)
   ) {
@@ -107,7 +110,7 @@ export function httpOf({ route }: ExposedMethod): string | undefined {
 }
 
 /** The handling that differs between plain REST, a call by name and a typed call. */
-export interface CallStyle extends Pick<Admitted, "headers"> {
+export interface CallStyle extends Pick<RestCallOptions, "headers"> {
   /** Returns a version of the method that reads its input and writes its output in this style. */
   adapt(version: ExposedMethod): ExposedMethod;
   /**
@@ -119,16 +122,16 @@ export interface CallStyle extends Pick<Admitted, "headers"> {
 
 /** Returns the style in which a request calls a method. `byName` is set if a handler has chosen that method. */
 export function callStyleOf(
-  { request, headers }: Visit,
+  { request, headers }: AdmittedRequest,
   method: ExposedMethod,
   { note: callHeader, byName }: {
-    readonly note: ReadNote | undefined;
-    readonly byName: Pick<Admitted, "input"> | undefined;
+    readonly note: ParsedCallHeader | undefined;
+    readonly byName: Pick<RestCallOptions, "input"> | undefined;
   },
 ): CallStyle {
   const readsRequest = byName?.input === undefined;
   const browserHeaders = withReconnectHeaders(headers, method);
-  if (readsRequest && callHeader !== undefined && isFor(callHeader, method)) {
+  if (readsRequest && callHeader !== undefined && isHeaderForMethod(callHeader, method)) {
     const ifMatch = request.headers.get("if-match")?.replace(ETAG_SUFFIX, "");
     return {
       headers: typedHeaders(browserHeaders),
@@ -137,13 +140,16 @@ export function callStyleOf(
     };
   }
   if (byName === undefined) return { headers, adapt: (version) => version };
-  return readsRequest && isTagged(request)
-    ? { headers: browserHeaders, adapt: (version) => calledByName(version, "browser") }
-    : { headers, adapt: (version) => calledByName(version, "other") };
+  return readsRequest && isTaggedCallByName(request)
+    ? { headers: browserHeaders, adapt: (version) => adaptForCallByName(version, "browser") }
+    : { headers, adapt: (version) => adaptForCallByName(version, "other") };
 }
 
 /** Adds the headers that tell the typed client whether it may open a stream again. */
-function withReconnectHeaders(headers: Visit["headers"], method: ExposedMethod): Visit["headers"] {
+function withReconnectHeaders(
+  headers: AdmittedRequest["headers"],
+  method: ExposedMethod,
+): AdmittedRequest["headers"] {
   if (method.endless) headers = { ...headers, [ENDLESS_HEADER]: "true" };
   if (method.resumeBy === undefined) return headers;
   // Require that all versions are idempotent, because a repeated call may reach any version.
@@ -153,9 +159,9 @@ function withReconnectHeaders(headers: Visit["headers"], method: ExposedMethod):
   return { ...headers, [RESUMES_HEADER]: String(isIdempotent) };
 }
 
-function adaptForTypedCall(method: ExposedMethod, callHeader: ReadNote): ExposedMethod {
+function adaptForTypedCall(method: ExposedMethod, callHeader: ParsedCallHeader): ExposedMethod {
   return {
-    ...calledByName(method, "browser"),
+    ...adaptForCallByName(method, "browser"),
     readInput: (parts, decoding) =>
       typedInput(callHeader, parts, { ...decoding, hasOneSpelling: method.hasOneSpelling }),
     variant: TAGGED_OUTPUT,
@@ -166,34 +172,40 @@ function adaptForTypedCall(method: ExposedMethod, callHeader: ReadNote): Exposed
  * Adds the headers of a response to a typed call. `Vary` makes a cache keep this response apart from the response to
  * plain REST.
  */
-function typedHeaders(headers: Visit["headers"], mark: string = TAGGED_OUTPUT): Visit["headers"] {
+function typedHeaders(
+  headers: AdmittedRequest["headers"],
+  mark: string = TAGGED_OUTPUT,
+): AdmittedRequest["headers"] {
   return { ...headers, [TYPED_CALL_HEADER]: mark, vary: joinVary(headers?.vary, TYPED_CALL_HEADER) };
 }
 
 /** Whether a request is a typed call that was written for a path which its method does not have, in any version. */
-export function isStale(request: BareRequest, { backend: { routes }, prefix }: MountedBackend): boolean {
-  const callHeader = noteOf(request, prefix);
+export function hasStaleRoute(
+  request: BareRequest,
+  { backend: { routes }, prefix }: MountedBackend,
+): boolean {
+  const callHeader = parseTypedCallHeader(request, prefix);
   const intendedMethod = callHeader && routes.find(callHeader.service, callHeader.method);
   if (intendedMethod === undefined || intendedMethod.away) return false;
   // A trailing slash after the prefix counts as stale. The route `/` is served at the prefix itself, which a client
   // with a contract cannot know.
   const hasSlash = prefix !== "" && callHeader!.http.endsWith(" /") && pathOf(request) === `${prefix}/`;
   return hasSlash ||
-    !(intendedMethod.versions ?? [intendedMethod]).some((version) => isFor(callHeader!, version));
+    !(intendedMethod.versions ?? [intendedMethod]).some((version) => isHeaderForMethod(callHeader!, version));
 }
 
 /**
  * Refuses a typed call whose request does not lead to its method. If the route is stale, the error makes the client
  * fetch the new route.
  */
-export function refuseAstray(
-  { request, path, headers }: Pick<Visit, "request" | "path" | "headers">,
+export function refuseMisroutedCall(
+  { request, path, headers }: Pick<AdmittedRequest, "request" | "path" | "headers">,
   { backend, prefix }: MountedBackend,
 ): BareAnswer {
-  const { service, method: member } = noteOf(request, prefix)!;
+  const { service, method: member } = parseTypedCallHeader(request, prefix)!;
   const intendedMethod = backend.routes.find(service, member);
   if (intendedMethod?.away || backend.absences?.awaited.has(service)) {
-    return refuse(request, notAvailable(service), { headers });
+    return refuseRestRequest(request, serviceUnavailableError(service), { headers });
   }
   const name = `${service}.${member}`.slice(0, 200);
   const requestLine = `${request.method} ${path.slice(0, 200)}`;
@@ -209,10 +221,10 @@ export function refuseAstray(
   // yet.
   const repeat = intendedMethod === undefined
     ? "later"
-    : isStale(request, { backend, prefix })
+    : hasStaleRoute(request, { backend, prefix })
     ? "route"
     : undefined;
-  return refuse(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
+  return refuseRestRequest(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
     headers: typedHeaders(headers, repeat === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
   });
 }

@@ -9,14 +9,14 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { LARGEST_MESSAGE, type Limits } from "../../runtime/model/policy.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
-import { isInterruption } from "../../runtime/rest/reconnect.ts";
+import { isStreamInterruption } from "../../runtime/rest/reconnect.ts";
 import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
-import type { Repeat } from "../client/route_form.ts";
+import type { RepeatHint } from "../client/route_protocol.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
 import { refusal } from "../../runtime/rest/errors.ts";
-import { jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
-import { type GatewayHandler, servingGet } from "../routing/handler.ts";
+import { jsonForInputs, jsonForOutputs } from "../../runtime/rest/json.ts";
+import { createGetHandler, type GatewayHandler } from "../routing/handler.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { tag, untag } from "../client/tagged_json.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
@@ -26,7 +26,7 @@ interface RetryHints {
   readonly notProcessed?: boolean;
   /** Whether the call may be repeated even if its handler has run. */
   readonly idempotent?: true;
-  readonly repeat?: Repeat;
+  readonly repeat?: RepeatHint;
 }
 
 /**
@@ -69,13 +69,13 @@ interface BrowserCall {
  * @param original The original error of the gateway's call to the service.
  *   @default {the gateway itself ends a running call}
  */
-export function withProgress(
+export function withRetryHints(
   error: MuonError,
   { target, metadata }: BrowserCall,
   original?: CallProgress,
 ): MuonError {
   if (error.status !== "unauthenticated") {
-    return alwaysReconnects(target) && isInterruption(error)
+    return alwaysReconnects(target) && isStreamInterruption(error)
       ? new ErrorWithFacts(error, { repeat: "later" })
       : error;
   }
@@ -90,12 +90,15 @@ export function withProgress(
 }
 
 /**
- * Like {@link withProgress}, for a WebSocket. If the call has reached no node, the error says so, and the client sends
+ * Like {@link withRetryHints}, for a WebSocket. If the call has reached no node, the error says so, and the client sends
  * its items again on its next socket.
  */
-export function withSocketProgress(error: MuonError, call: BrowserCall, original: CallProgress): MuonError {
-  if (original.answered || !original.notProcessed) return withProgress(error, call, original);
-  return new ErrorWithFacts(error, { notProcessed: true, ...isInterruption(error) && { repeat: "later" } });
+export function withSocketRetryHints(error: MuonError, call: BrowserCall, original: CallProgress): MuonError {
+  if (original.answered || !original.notProcessed) return withRetryHints(error, call, original);
+  return new ErrorWithFacts(error, {
+    notProcessed: true,
+    ...isStreamInterruption(error) && { repeat: "later" },
+  });
 }
 
 function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: CallProgress): boolean {
@@ -110,8 +113,8 @@ function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: CallPro
  * Creates the handler that serves `{ timeout }`: how long a call of a method may take, in ms. The value is `null` if
  * there is no limit, and is left out if the limit is not known.
  */
-export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandler {
-  return servingGet(TIMEOUT_PATH, ({ query, routes }) => {
+export function methodTimeoutsHandler(defaultTimeout: number | undefined): GatewayHandler {
+  return createGetHandler(TIMEOUT_PATH, ({ query, routes }) => {
     const { service = "", method = "" } = Object.fromEntries(query());
     const declared = routes.find(service, method)?.method.metadata.timeout;
     return {
@@ -126,7 +129,7 @@ export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandl
  * Returns limits whose `maxMessage` is a third higher, because base64 makes bytes that much larger.
  * {@link checkInputSize} applies the real limit.
  */
-export function withRoomForBase64(limits: Required<Limits>): Required<Limits> {
+export function limitsForBase64(limits: Required<Limits>): Required<Limits> {
   return { ...limits, maxMessage: Math.min(Math.ceil(limits.maxMessage * 4 / 3), LARGEST_MESSAGE) };
 }
 
@@ -135,11 +138,11 @@ export function withRoomForBase64(limits: Required<Limits>): Required<Limits> {
  * has an invalid tag, or is too large.
  */
 export function taggedJson(limits: Required<Limits>): Marshal {
-  const [inputs, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
+  const [inputs, outputs] = [jsonForInputs(limits), jsonForOutputs(limits)];
   return {
     encode: (output) => outputs.encode(tag(output)),
     decode(bytes) {
-      const input = untagged(inputs.decode(bytes));
+      const input = untagInput(inputs.decode(bytes));
       checkInputSize(input, bytes.length, limits);
       return input;
     },
@@ -147,7 +150,7 @@ export function taggedJson(limits: Required<Limits>): Marshal {
 }
 
 /** @throws {MuonError} `invalid_argument` if a tag is invalid. */
-export function untagged(input: unknown): unknown {
+export function untagInput(input: unknown): unknown {
   try {
     return untag(input);
   } catch (error) {

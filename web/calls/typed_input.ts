@@ -1,5 +1,5 @@
 /**
- * Reads the input of a typed call from the request to its route. `route_form.ts` of the browser client describes the
+ * Reads the input of a typed call from the request to its route. `route_protocol.ts` of the browser client describes the
  * request. The client declares the types, so the method gets exactly the value that the client was given, whatever its
  * schema says. A declared value must match its text in the URL, so that a guard has seen the same value that the method
  * gets.
@@ -8,21 +8,21 @@
  */
 
 import { isObject } from "../../runtime/model/record/record.ts";
-import { isJson, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
-import { refusal, unsupported, wrongField } from "../../runtime/rest/errors.ts";
+import { isJsonContentType, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
+import { invalidFieldError, refusal, unsupportedMediaError } from "../../runtime/rest/errors.ts";
 import type { InputTarget, RequestParts } from "../../runtime/rest/input.ts";
-import { checkSpellings } from "../../runtime/rest/path_spelling.ts";
-import { type CallNote, TAGS_IN_BODY, textsOf } from "../client/route_form.ts";
+import { checkPathSpellings } from "../../runtime/rest/path_spelling.ts";
+import { TAGS_IN_BODY, type TypedCallHeader, urlTextsOf } from "../client/route_protocol.ts";
 import { tag } from "../client/tagged_json.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { textOf } from "../../runtime/rest/field_value.ts";
-import { readFields } from "../../runtime/rest/fields.ts";
-import { jsonWithin } from "../../runtime/rest/json.ts";
+import { fieldTextOf } from "../../runtime/rest/field_value.ts";
+import { readUrlEncodedFields } from "../../runtime/rest/fields.ts";
+import { jsonForInputs } from "../../runtime/rest/json.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { untagged } from "./typed_client.ts";
+import { untagInput } from "./typed_client.ts";
 
 /** A parsed `muon-call` header. Its `http` holds only the route, and the long lists are moved to `lists`. */
-export interface ReadNote extends CallNote {
+export interface ParsedCallHeader extends TypedCallHeader {
   /** The names of the long lists and the types of their items, in the format of a query: `ids=string`. */
   readonly lists: string;
 }
@@ -35,16 +35,16 @@ type Field = readonly [name: string, value: unknown];
  * @throws {MuonError} `invalid_argument` if the request does not match its `muon-call` header, or has a field twice.
  */
 export function typedInput(
-  callHeader: ReadNote,
+  callHeader: ParsedCallHeader,
   { path = {}, query = "", body }: RequestParts,
   decoding: Reading & Pick<InputTarget, "hasOneSpelling">,
 ): unknown {
-  const declared = untagged(parseJson(utf8(callHeader.fields), decoding));
+  const declared = untagInput(parseJson(utf8(callHeader.fields), decoding));
   const declaredFields = new Map(isObject(declared) ? Object.entries(declared) : []);
-  const pairs = readFields(query, { ...decoding.limits, charset: "utf-8" });
+  const pairs = readUrlEncodedFields(query, { ...decoding.limits, charset: "utf-8" });
   const queryTexts = new Map(Array.from(
     Map.groupBy(pairs, ([name]) => name),
-    ([name, pairsOfName]) => [name, pairsOfName.map(([, value]) => textOf(value, name))],
+    ([name, pairsOfName]) => [name, pairsOfName.map(([, value]) => fieldTextOf(value, name))],
   ));
   for (const [name, kind] of new Map(new URLSearchParams(callHeader.lists))) {
     declaredFields.set(name, queryTexts.get(name)?.map((text) => itemOf(text, kind, decoding)));
@@ -67,10 +67,10 @@ export function typedInput(
     else throw refusal("invalid_argument", "the body must be a JSON object");
   }
   for (const name of declaredFields.keys()) {
-    throw wrongField(name, "has not arrived in the path or the query");
+    throw invalidFieldError(name, "has not arrived in the path or the query");
   }
   checkNoDuplicateFields(fields, decoding);
-  if (decoding.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, decoding.shape);
+  if (decoding.hasOneSpelling) checkPathSpellings(Object.fromEntries(fields), path, decoding.shape);
   return tag(declared === undefined && fields.length === 0 ? undefined : Object.fromEntries(fields));
 }
 
@@ -87,7 +87,7 @@ export function typedItem(
   // Refuse a query, because a guard may have read it and assume that its fields override those of each message, as on a
   // plain socket.
   if (query !== "") throw refusal("invalid_argument", "the URL of a typed WebSocket must have no query");
-  const item = untagged(parseJson(body!.bytes, decoding));
+  const item = untagInput(parseJson(body!.bytes, decoding));
   if (Object.keys(path).length === 0) return tag(item);
   if (!isPlainObject(item)) {
     throw refusal("invalid_argument", "an item must be an object with the fields of the path");
@@ -98,14 +98,14 @@ export function typedItem(
   );
   const fields = [...inPath, ...rest];
   checkNoDuplicateFields(fields, decoding);
-  if (decoding.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, decoding.shape);
+  if (decoding.hasOneSpelling) checkPathSpellings(Object.fromEntries(fields), path, decoding.shape);
   return tag(Object.fromEntries(fields));
 }
 
 function pathField(name: string, text: string, declaredFields: Map<string, unknown>): Field {
   const field = urlField(name, [text], declaredFields);
   if (Array.isArray(field[1]) || isPlainObject(field[1])) {
-    throw wrongField(name, "is a part of the path: it has no parts");
+    throw invalidFieldError(name, "is a part of the path: it has no parts");
   }
   return field;
 }
@@ -114,7 +114,7 @@ function pathField(name: string, text: string, declaredFields: Map<string, unkno
 function itemOf(text: string, kind: string, decoding: Reading): unknown {
   if (kind === "string") return text;
   if (kind === "number" || kind === "boolean") return parseJson(utf8(text), decoding);
-  return kind === "u" ? undefined : untagged(`~${kind}${text}`);
+  return kind === "u" ? undefined : untagInput(`~${kind}${text}`);
 }
 
 /**
@@ -124,8 +124,8 @@ function itemOf(text: string, kind: string, decoding: Reading): unknown {
 function urlField(name: string, texts: readonly string[], declaredFields: Map<string, unknown>): Field {
   const value = declaredFields.has(name) ? declaredFields.get(name) : texts[0];
   declaredFields.delete(name);
-  if (JSON.stringify(textsOf(tag(value))) === JSON.stringify(texts)) return [name, value];
-  throw wrongField(name, "is not what the typed client has sent");
+  if (JSON.stringify(urlTextsOf(tag(value))) === JSON.stringify(texts)) return [name, value];
+  throw invalidFieldError(name, "is not what the typed client has sent");
 }
 
 /** @param placeholder The field's value as the header declares it, without the content that the body carries. */
@@ -134,7 +134,7 @@ function rawValue(
   placeholder: unknown,
   declaredTypeField: string | undefined,
 ): unknown {
-  if (typeof placeholder === "string") return textOf({ bytes }, "the body");
+  if (typeof placeholder === "string") return fieldTextOf({ bytes }, "the body");
   if (!isPlainObject(placeholder)) return bytes;
   const dataField = Object.keys(placeholder).find((key) => ArrayBuffer.isView(placeholder[key]));
   const typeField = declaredTypeField ?? (placeholder.contentType ? "contentType" : "type");
@@ -146,12 +146,14 @@ function rawValue(
 }
 
 function jsonValue({ bytes, contentType }: RequestBody, tags: string, decoding: Reading): unknown {
-  if (!isJson(contentType)) throw unsupported("the typed client sends JSON as application/json");
+  if (!isJsonContentType(contentType)) {
+    throw unsupportedMediaError("the typed client sends JSON as application/json");
+  }
   const value = parseJson(bytes, decoding);
-  return tags === TAGS_IN_BODY ? untagged(value) : applyTags(value, tags);
+  return tags === TAGS_IN_BODY ? untagInput(value) : applyTags(value, tags);
 }
 
-/** Restores the types of the values in plain JSON, according to {@link CallNote.tags}. */
+/** Restores the types of the values in plain JSON, according to {@link TypedCallHeader.tags}. */
 function applyTags(plainJson: unknown, tags: string): unknown {
   const tagByPosition = new Map<number, string>();
   let length = 0;
@@ -167,7 +169,7 @@ function applyTags(plainJson: unknown, tags: string): unknown {
       return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, visit(item)]));
     }
     if (letter !== undefined) {
-      return letter === "u" && value === null ? undefined : untagged(`~${letter}${value}`);
+      return letter === "u" && value === null ? undefined : untagInput(`~${letter}${value}`);
     }
     // Convert an untagged bigint back to a number: muon's codec reads a large integer as a bigint.
     return typeof value === "bigint" ? Number(value) : value;
@@ -184,14 +186,14 @@ function applyTags(plainJson: unknown, tags: string): unknown {
 function checkNoDuplicateFields(fields: readonly Field[], { shape }: Reading): void {
   const names = new Set<string>();
   for (const [name] of fields) {
-    if (names.has(shape.nameOf(name))) throw wrongField(name, "is sent twice");
+    if (names.has(shape.nameOf(name))) throw invalidFieldError(name, "is sent twice");
     names.add(shape.nameOf(name));
   }
 }
 
 function parseJson(json: Uint8Array, { limits }: Reading): unknown {
   try {
-    return jsonWithin(limits).decode(json);
+    return jsonForInputs(limits).decode(json);
   } catch (error) {
     throw refusal("invalid_argument", `cannot read the input: ${MuonError.from(error).detail}`);
   }

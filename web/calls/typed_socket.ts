@@ -15,7 +15,7 @@ import { closeWithError, POLICY_VIOLATION } from "../access/socket_errors.ts";
 import { wantsSocket } from "./sockets.ts";
 
 /** The header in which a client offers subprotocols, and in which the server names its choice. */
-export const PROTOCOL_HEADER = "sec-websocket-protocol";
+export const SUBPROTOCOL_HEADER = "sec-websocket-protocol";
 
 /** Whether a request is the typed client's request for a WebSocket. */
 export function isTypedSocket(request: BareRequest): boolean {
@@ -24,7 +24,7 @@ export function isTypedSocket(request: BareRequest): boolean {
 
 /** Whether the headers of a WebSocket's request ask for typed messages. */
 export function offersTypedSocket(headers: Pick<BareHeaders, "get">): boolean {
-  return subprotocols(headers.get(PROTOCOL_HEADER)).includes(TYPED_SOCKET);
+  return subprotocols(headers.get(SUBPROTOCOL_HEADER)).includes(TYPED_SOCKET);
 }
 
 /** Returns headers in which the token has moved from the subprotocols to `authorization`; `undefined` if there is none. */
@@ -33,7 +33,7 @@ export function headersWithSocketToken(headers: BareHeaders): Headers | undefine
   if (token === undefined) return undefined;
   const result = new Headers();
   headers.forEach((value, name) => name.startsWith(":") || result.append(name, value));
-  result.set(PROTOCOL_HEADER, subprotocols(headers.get(PROTOCOL_HEADER)).join(", "));
+  result.set(SUBPROTOCOL_HEADER, subprotocols(headers.get(SUBPROTOCOL_HEADER)).join(", "));
   // Replace the characters that a header cannot carry, because the error that `Headers` would throw shows the token. A
   // token with such characters is invalid anyway.
   result.set("authorization", `Bearer ${token.replaceAll(/[^ -~]/g, "?")}`);
@@ -46,7 +46,10 @@ export function headersWithSocketToken(headers: BareHeaders): Headers | undefine
  *
  * @throws {MuonError} `invalid_argument`, if the client has named another method.
  */
-export function checkMeantMethod(headers: BareHeaders, { service, member, endpoint }: ExposedMethod): void {
+export function checkIntendedMethod(
+  headers: BareHeaders,
+  { service, member, endpoint }: ExposedMethod,
+): void {
   const intendedMethod = offeredValue(headers, METHOD_PREFIX) ?? "";
   if (intendedMethod === `${service}/${member}` || intendedMethod === `${service}/${endpoint}`) return;
   const detail = `this path is not that of ${
@@ -65,20 +68,20 @@ export function isRefusedOverSocket(request: BareRequest, cors: Cors): boolean {
 }
 
 /** Returns the response that opens a typed socket, and passes that socket to `opened`. */
-export function openingTypedSocket(opened: (socket: MessageSocket) => void): ProxyAnswer {
-  return { status: 101, headers: { [PROTOCOL_HEADER]: TYPED_SOCKET }, body: null, opened };
+export function typedSocketResponse(opened: (socket: MessageSocket) => void): ProxyAnswer {
+  return { status: 101, headers: { [SUBPROTOCOL_HEADER]: TYPED_SOCKET }, body: null, opened };
 }
 
 /** Returns the response that opens a typed socket only to send an error, which is given as JSON. */
 export function refusalOverSocket(error: string): ProxyAnswer {
-  return openingTypedSocket((socket) => {
+  return typedSocketResponse((socket) => {
     socket.listen({ message() {}, drain() {}, close() {} });
     closeWithError(socket, error, POLICY_VIOLATION);
   });
 }
 
 function offeredValue(headers: BareHeaders, prefix: string): string | undefined {
-  const offered = headers.get(PROTOCOL_HEADER)?.split(",").map((name) => name.trim());
+  const offered = headers.get(SUBPROTOCOL_HEADER)?.split(",").map((name) => name.trim());
   const encoded = offered?.find((name) => name.startsWith(prefix))?.slice(prefix.length);
   try {
     return encoded && decodeURIComponent(encoded);

@@ -9,14 +9,28 @@ import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
 import { encodeEventId, isEventId, LAST_EVENT_ID } from "../../runtime/model/resume.ts";
 import { checkOptions } from "./options.ts";
-import { type Opened, reopening } from "./reopen.ts";
-import { abortError, CallError, headerOf, isStream, sendable, silenceError, TOLD } from "./response.ts";
-import { atRoutes, type Open, openResponse, type RouteList, type Send } from "./route_calls.ts";
-import { ENDLESS_HEADER, RESUMES_HEADER } from "./route_form.ts";
-import type { Named, Written } from "./route_request.ts";
-import { TIMEOUT_PATH, timeoutIn, unlessSilent } from "./silence.ts";
+import { type OpenedResponse, openWithReconnect } from "./reopen.ts";
+import {
+  abortError,
+  buildOrRefuse,
+  CallError,
+  headerOf,
+  isStream,
+  silenceError,
+  SITE_ERROR_HINTS,
+} from "./response.ts";
+import {
+  type AttemptCall,
+  createRouteCaller,
+  openResponse,
+  type RouteList,
+  type SendRequest,
+} from "./route_calls.ts";
+import { ENDLESS_HEADER, RESUMES_HEADER } from "./route_protocol.ts";
+import type { MethodName, RequestSpec } from "./route_request.ts";
+import { readMethodTimeout, TIMEOUT_PATH, withSilenceTimeout } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
-import { type CallToken, tokensOf } from "./tokens.ts";
+import { type CallToken, createTokenSource } from "./tokens.ts";
 import type { CallOptions, Client, ClientOptions, NamedContract, Stream } from "./types.ts";
 
 export { isDeclared, safe } from "../../runtime/model/declared_errors.ts";
@@ -79,9 +93,16 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
     "reconnect",
   ]);
   const url = `${options.url}`.replace(/\/$/, "");
-  const routes = (methods || options.routes) && atRoutes({ ...methods } as RouteList, url);
+  const routes = (methods || options.routes) && createRouteCaller({ ...methods } as RouteList, url);
   const { credentials = "same-origin" } = options;
-  const client = { ...options, url, credentials, methods, routes, token: tokensOf(options) } as ClientState;
+  const client = {
+    ...options,
+    url,
+    credentials,
+    methods,
+    routes,
+    token: createTokenSource(options),
+  } as ClientState;
   return new Proxy({} as Record<PropertyKey, unknown>, {
     get: (proxyTarget, member) =>
       typeof member !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(member)
@@ -104,13 +125,13 @@ interface ClientState extends Omit<ClientOptions, "routes" | "token"> {
   /** The methods of the contract, if the client has one. */
   readonly methods: Readonly<Record<string, { readonly endless?: boolean }>> | undefined;
   /** Sends a call to its method's route. It is not set if the client calls methods by name. */
-  readonly routes: Open | false | undefined;
+  readonly routes: AttemptCall | false | undefined;
   /** Returns the token of a call. */
   readonly token: (stopped: Promise<never>) => CallToken;
 }
 
 interface Call extends CallOptions {
-  readonly named: Named;
+  readonly named: MethodName;
   /** The path of a call by name. */
   readonly path: string;
   readonly input: unknown;
@@ -191,12 +212,12 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
   return Object.assign(result, stream);
 }
 
-async function open(client: ClientState, invocation: Call, stopped: Promise<never>): Promise<Opened> {
-  let lastId = sendable("the call", () => {
+async function open(client: ClientState, invocation: Call, stopped: Promise<never>): Promise<OpenedResponse> {
+  let lastId = buildOrRefuse("the call", () => {
     checkOptions(invocation.own, ["timeout", "signal", "metadata", "idempotencyKey", "lastEventId"]);
     return initialEventId(invocation);
   });
-  const input = sendable("the input", () => tag(invocation.input));
+  const input = buildOrRefuse("the input", () => tag(invocation.input));
   let callToken: CallToken;
   let reconnectToken: CallToken | undefined;
   const inspectResponse = (response: Response): Response => {
@@ -213,9 +234,9 @@ async function open(client: ClientState, invocation: Call, stopped: Promise<neve
     lastId = id;
     if (client.reconnect) reconnectToken = callToken;
   };
-  const attempt = async (token: string | undefined): Promise<Opened> => {
+  const attempt = async (token: string | undefined): Promise<OpenedResponse> => {
     // `sendForCall` is not `async`, so that invalid options throw before other calls can share the request.
-    const sendForCall: Send = (requestSpec, isShared) =>
+    const sendForCall: SendRequest = (requestSpec, isShared) =>
       send(
         client,
         { ...invocation, token, lastId, signal: isShared ? undefined : invocation.signal },
@@ -234,8 +255,8 @@ async function open(client: ClientState, invocation: Call, stopped: Promise<neve
       onId,
     );
   };
-  const openOnce = (): Promise<Opened> => withToken(callToken = client.token(stopped), attempt);
-  return await reopening(openOnce, stopped, () => reconnectToken);
+  const openOnce = (): Promise<OpenedResponse> => withToken(callToken = client.token(stopped), attempt);
+  return await openWithReconnect(openOnce, stopped, () => reconnectToken);
 }
 
 /** Returns the encoded `lastEventId` of a call, after which its stream should begin. */
@@ -248,8 +269,8 @@ function initialEventId({ lastEventId }: CallOptions): string | undefined {
 /** Makes an attempt, and repeats it once if a new token may help. */
 async function withToken(
   { current, renew }: CallToken,
-  attempt: (token: string | undefined) => Promise<Opened>,
-): Promise<Opened> {
+  attempt: (token: string | undefined) => Promise<OpenedResponse>,
+): Promise<OpenedResponse> {
   const token = await current;
   try {
     return await attempt(token);
@@ -257,7 +278,7 @@ async function withToken(
     const { status, notProcessed } = error as CallError;
     // Do not retry a declared error: it is a result of the method, so the method has run.
     if (status !== "unauthenticated" || declaredOf(error)) throw error;
-    if (notProcessed === false && !TOLD.get(error as object)?.idempotent) {
+    if (notProcessed === false && !SITE_ERROR_HINTS.get(error as object)?.idempotent) {
       // The call cannot be repeated, but renew the token for the next call, because the handler may have refused it.
       renew().catch(() => {});
       throw error;
@@ -279,26 +300,26 @@ interface Attempt extends Call {
  * Sends a request. If the call has no timeout and the response is late, the client asks the gateway for the method's
  * timeout, to decide whether to keep waiting.
  */
-function send(client: ClientState, invocation: Attempt, requestSpec: Written): Promise<Response> {
+function send(client: ClientState, invocation: Attempt, requestSpec: RequestSpec): Promise<Response> {
   invocation.signal?.throwIfAborted();
-  const request = sendable("the call", () => requestOf(client, invocation, requestSpec));
+  const request = buildOrRefuse("the call", () => requestOf(client, invocation, requestSpec));
   const fetchResponse = client.fetch ?? fetch;
   const response = fetchResponse(request);
   if ((invocation.own?.timeout ?? client.timeout) !== undefined) return Promise.resolve(response);
-  return unlessSilent(response, silenceError, async (waited) => {
+  return withSilenceTimeout(response, silenceError, async (waited) => {
     const url = `${client.url}${TIMEOUT_PATH}?${new URLSearchParams(invocation.named)}`;
     const timeoutResponse = await fetchResponse(
       new Request(url, { signal: invocation.signal!, credentials: client.credentials }),
     );
     return waited <
-      await timeoutIn(timeoutResponse) + (requestSpec.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS;
+      await readMethodTimeout(timeoutResponse) + (requestSpec.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS;
   });
 }
 
 function requestOf(
   client: ClientState,
   invocation: Attempt,
-  { method, path, body, type, note: callHeader, cache }: Written,
+  { method, path, body, type, note: callHeader, cache }: RequestSpec,
 ): Request {
   const { token, signal, timeout = Infinity, idempotencyKey, lastId } = invocation;
   // Send a distinct `Accept` for a call at a route. A response to plain REST varies by `Accept`, so a cache then does

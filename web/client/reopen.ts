@@ -7,7 +7,7 @@
  */
 
 import { ENDLESS_ID } from "../../runtime/model/call.ts";
-import { CallError, TOLD } from "./response.ts";
+import { CallError, SITE_ERROR_HINTS } from "./response.ts";
 import type { CallToken } from "./tokens.ts";
 
 /** The delay before each new call, in ms. */
@@ -25,7 +25,7 @@ const MAX_REOPEN_ATTEMPTS = 60;
 const INTERRUPTION_PATTERN = /^muon\.\S* (?:unav|res)|^ (?!unau|perm|inv)/;
 
 /** A response whose first value has been read. */
-export interface Opened {
+export interface OpenedResponse {
   readonly first: IteratorResult<unknown, void>;
   readonly rest: AsyncIterator<unknown, void>;
   readonly streams: boolean;
@@ -38,17 +38,17 @@ export interface Opened {
  * @param stopped Rejects when the call is canceled.
  * @param reconnectToken Returns the token of the last stream that was open, if `reconnect` may reopen that stream.
  */
-export async function reopening(
-  open: () => Promise<Opened>,
+export async function openWithReconnect(
+  open: () => Promise<OpenedResponse>,
   stopped: Promise<never>,
   reconnectToken: () => CallToken | undefined,
-): Promise<Opened> {
-  let opened!: Opened;
-  const begin = (attemptsLeft: number): Promise<Opened["first"]> =>
+): Promise<OpenedResponse> {
+  let opened!: OpenedResponse;
+  const begin = (attemptsLeft: number): Promise<OpenedResponse["first"]> =>
     open().then((next) => (opened = next).first, (error) => reopenOrThrow(error, attemptsLeft));
-  const reopenOrThrow = async (error: unknown, attemptsLeft = 0): Promise<Opened["first"]> => {
+  const reopenOrThrow = async (error: unknown, attemptsLeft = 0): Promise<OpenedResponse["first"]> => {
     const token = reconnectToken();
-    const { id = "", repeat } = TOLD.get(error as object) ?? {};
+    const { id = "", repeat } = SITE_ERROR_HINTS.get(error as object) ?? {};
     // Judge the error by its cause if it has one, because the user's token function may also fail for lack of a
     // network.
     const { cause } = error as Error;

@@ -7,8 +7,8 @@
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
 import { type Status, STATUSES, statusOf } from "../../runtime/model/status.ts";
-import type { Repeat } from "./route_form.ts";
-import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
+import type { RepeatHint } from "./route_protocol.ts";
+import { SILENCE_TIMEOUT, withSilenceTimeout } from "./silence.ts";
 import { untag } from "./tagged_json.ts";
 
 /**
@@ -60,23 +60,23 @@ export class CallError extends Error {
 }
 
 /** The fields of a site's error that only the client itself reads, to decide about a retry. */
-export interface Told {
+export interface SiteErrorHints {
   /** The id of the error. */
   readonly id?: string;
   /** Whether the called method may safely run twice. */
   readonly idempotent?: boolean;
-  readonly repeat?: Repeat;
+  readonly repeat?: RepeatHint;
 }
 
 /**
  * Maps each error that a site has sent to its hints for a retry. Errors that are not in the map come from a proxy, the
  * network or the client itself.
  */
-export const TOLD: WeakMap<object, Told> = new WeakMap();
+export const SITE_ERROR_HINTS: WeakMap<object, SiteErrorHints> = new WeakMap();
 
 /** Creates the error for a connection on which nothing arrives. */
 export function silenceError(): CallError {
-  return new CallError("unavailable", `the connection was silent for ${LONGEST_SILENCE} ms`);
+  return new CallError("unavailable", `the connection was silent for ${SILENCE_TIMEOUT} ms`);
 }
 
 /** Creates the error for a call that its caller has canceled, with or without a signal. */
@@ -90,7 +90,7 @@ export function abortError(signal: AbortSignal | undefined): CallError {
  * Returns the result of `make`. If `make` throws, throws an `invalid_argument` error which says that `subject` cannot
  * be sent.
  */
-export function sendable<T>(subject: string, make: () => T): T {
+export function buildOrRefuse<T>(subject: string, make: () => T): T {
   try {
     return make();
   } catch (cause) {
@@ -126,7 +126,7 @@ export function isStream(response: Response): boolean {
  * @throws {CallError} The error in the response, or an error that says why the response cannot be read. Network errors
  *   pass unchanged.
  */
-export async function* valuesOf(
+export async function* readResponseValues(
   response: Response,
   needsMark?: boolean,
   onId?: (id: string) => void,
@@ -138,8 +138,8 @@ export async function* valuesOf(
     // Read the body even without a JSON content type, because a framework that replays a response in the browser may
     // leave out its headers.
     const text = await wholeText(response, isJson);
-    if (response.ok && (needsMark || isJson && text)) return yield valueOf(text, needsMark);
-    throw errorOf(text) ?? new CallError(
+    if (response.ok && (needsMark || isJson && text)) return yield parseTaggedOutput(text, needsMark);
+    throw parseCallError(text) ?? new CallError(
       statusOf(EQUIVALENT_STATUS[status] ?? status),
       `the response is not from a muon gateway: HTTP ${status}, ${type || "no content type"}`,
     );
@@ -163,8 +163,8 @@ export async function* valuesOf(
       if (line.startsWith("id: ")) id = line.slice(4);
       if (!line.startsWith("data: ")) continue;
       if (event === "end") return;
-      if (event === "error") throw errorOf(line.slice(6)) ?? unreadable();
-      const item = valueOf(line.slice(6), needsMark);
+      if (event === "error") throw parseCallError(line.slice(6)) ?? unreadableResponseError();
+      const item = parseTaggedOutput(line.slice(6), needsMark);
       if (id) onId?.(id);
       yield item;
     }
@@ -178,7 +178,7 @@ export async function* valuesOf(
  */
 async function wholeText(response: Response, isJson: boolean): Promise<string> {
   // React Native's `fetch` has no stream for a body.
-  if (!response.body?.getReader) return unlessSilent(response.text(), silenceError);
+  if (!response.body?.getReader) return withSilenceTimeout(response.text(), silenceError);
   let text = "";
   for await (const chunk of textChunksOf(response.body)) {
     text += chunk;
@@ -195,7 +195,7 @@ async function* textChunksOf(body: ReadableStream<Uint8Array>): AsyncGenerator<s
   const reader = body.getReader();
   const decoder = new TextDecoder();
   while (true) {
-    const { done, value } = await unlessSilent(reader.read(), silenceError);
+    const { done, value } = await withSilenceTimeout(reader.read(), silenceError);
     if (done) return;
     yield decoder.decode(value, { stream: true });
   }
@@ -206,7 +206,7 @@ function mediaTypeOf(response: Response): string | undefined {
 }
 
 /** Reads an output that is tagged JSON. */
-export function valueOf(text: string, needsMark?: boolean): unknown {
+export function parseTaggedOutput(text: string, needsMark?: boolean): unknown {
   // Refuse a response without the mark: it is plain REST, in which dates would arrive as strings.
   if (needsMark && text[0] !== TYPED_OUTPUT_MARK) {
     throw new CallError("internal", "the response is not from typedCalls");
@@ -214,22 +214,22 @@ export function valueOf(text: string, needsMark?: boolean): unknown {
   try {
     return untag(JSON.parse(text));
   } catch (cause) {
-    throw unreadable(cause);
+    throw unreadableResponseError(cause);
   }
 }
 
 /** Creates the error for a response that is malformed. */
-export function unreadable(cause?: unknown): CallError {
+export function unreadableResponseError(cause?: unknown): CallError {
   return new CallError("internal", "the response cannot be read", { cause });
 }
 
 /** Parses an error that the gateway has sent. Returns `undefined` if the text is not such an error. */
-export function errorOf(text: string): CallError | undefined {
+export function parseCallError(text: string): CallError | undefined {
   try {
     const sent = JSON.parse(text);
     if (!STATUSES.includes(sent.status) || typeof sent.detail !== "string") return undefined;
     const error = new CallError(sent.status, sent.detail, sent);
-    TOLD.set(error, sent);
+    SITE_ERROR_HINTS.set(error, sent);
     return error;
   } catch {
     return undefined;

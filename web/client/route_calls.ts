@@ -6,11 +6,19 @@
  */
 
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import type { Opened } from "./reopen.ts";
-import { CallError, headerOf, isStream, sendable, silenceError, TOLD, valuesOf } from "./response.ts";
-import { type MethodRoute, ROUTES_PATH, STALE_ROUTE, TAGGED_OUTPUT } from "./route_form.ts";
-import { type Asked, routeRequest, type Written } from "./route_request.ts";
-import { unlessSilent } from "./silence.ts";
+import type { OpenedResponse } from "./reopen.ts";
+import {
+  buildOrRefuse,
+  CallError,
+  headerOf,
+  isStream,
+  readResponseValues,
+  silenceError,
+  SITE_ERROR_HINTS,
+} from "./response.ts";
+import { type MethodRoute, ROUTES_PATH, STALE_ROUTE, TAGGED_OUTPUT } from "./route_protocol.ts";
+import { type RequestSpec, type RouteCall, routeRequest } from "./route_request.ts";
+import { withSilenceTimeout } from "./silence.ts";
 
 /**
  * The maximum number of attempts of a call. While two versions run, each attempt is accepted with a chance of about one
@@ -25,18 +33,22 @@ export type RouteList = Record<string, MethodRoute | undefined>;
  * Sends one request of a call. If `isShared` is set, other calls also wait for the request, so this call's signal does
  * not cancel it.
  */
-export type Send = (requestSpec: Written, isShared?: boolean) => Promise<Response>;
+export type SendRequest = (requestSpec: RequestSpec, isShared?: boolean) => Promise<Response>;
 
 /** Makes one attempt of a call. `onId` is called with the event id of each item that has an id. */
-export type Open = (call: Asked, send: Send, onId: (id: string) => void) => Promise<Opened>;
+export type AttemptCall = (
+  call: RouteCall,
+  send: SendRequest,
+  onId: (id: string) => void,
+) => Promise<OpenedResponse>;
 
 /** Reads the first value of a response. */
 export async function openResponse(
   response: Response,
   needsMark?: boolean,
   onId?: (id: string) => void,
-): Promise<Opened> {
-  const rest = valuesOf(response, needsMark, onId);
+): Promise<OpenedResponse> {
+  const rest = readResponseValues(response, needsMark, onId);
   return { first: await rest.next(), rest, streams: isStream(response) };
 }
 
@@ -46,11 +58,11 @@ export async function openResponse(
  * @param contractRoutes The routes in the client's contract. A route that turns out to be stale is removed from this object.
  * @param base The client's URL, without a slash at its end.
  */
-export function atRoutes(contractRoutes: RouteList, base: string): Open {
-  let fetchedRoutes: Promise<Opened> | undefined;
-  const fetchRoute = async ({ named }: Asked, send: Send): Promise<MethodRoute> => {
+export function createRouteCaller(contractRoutes: RouteList, base: string): AttemptCall {
+  let fetchedRoutes: Promise<OpenedResponse> | undefined;
+  const fetchRoute = async ({ named }: RouteCall, send: SendRequest): Promise<MethodRoute> => {
     // `send` throws at once for a call with invalid options, before other calls can wait for its request.
-    fetchedRoutes ??= unlessSilent(
+    fetchedRoutes ??= withSilenceTimeout(
       send({ path: `${ROUTES_PATH}?${new URLSearchParams(named)}` }, true),
       silenceError,
     )
@@ -75,16 +87,16 @@ export function atRoutes(contractRoutes: RouteList, base: string): Open {
   return async (call, send, onId) => {
     let route = contractRoutes[call.named.method] ?? await fetchRoute(call, send);
     let needsItems: boolean | undefined;
-    let cache: Written["cache"];
+    let cache: RequestSpec["cache"];
     let routeListError: unknown;
     for (let attempt = 1;; attempt++) {
-      const requestSpec = sendable("the input", () => routeRequest(call, route, needsItems));
+      const requestSpec = buildOrRefuse("the input", () => routeRequest(call, route, needsItems));
       const response = await send({ ...requestSpec, cache });
       const mark = headerOf(response, TYPED_CALL_HEADER);
       try {
         return await openResponse(response, mark !== TAGGED_OUTPUT, onId);
       } catch (error) {
-        const repeat = TOLD.get(error as object)?.repeat;
+        const repeat = SITE_ERROR_HINTS.get(error as object)?.repeat;
         // Discard the fetched routes even if the response has no `muon-call` header, because a proxy may have refused a
         // path that the method no longer has.
         if (mark !== TAGGED_OUTPUT) fetchedRoutes = undefined;

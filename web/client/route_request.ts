@@ -1,18 +1,18 @@
 /**
- * Turns an input into a request to its method's route. `route_form.ts` describes the result.
+ * Turns an input into a request to its method's route. `route_protocol.ts` describes the result.
  *
  * @module
  */
 
 import {
-  type CallNote,
   isText,
   type MethodRoute,
-  plainOf,
+  stripTag,
   tagOf,
   TAGS_IN_BODY,
-  textsOf,
-} from "./route_form.ts";
+  type TypedCallHeader,
+  urlTextsOf,
+} from "./route_protocol.ts";
 import { untag } from "./tagged_json.ts";
 
 /** The body of a request. */
@@ -22,7 +22,7 @@ interface BodyContent {
 }
 
 /** The parts of an HTTP request that depend on the method and its input. */
-export interface Written extends BodyContent {
+export interface RequestSpec extends BodyContent {
   /** @default {"GET"} */
   readonly method?: string | undefined;
   /** Path and query, below the client's URL. */
@@ -34,11 +34,11 @@ export interface Written extends BodyContent {
 }
 
 /** The names of a service and of one of its methods. */
-export type Named = Pick<CallNote, "service" | "method">;
+export type MethodName = Pick<TypedCallHeader, "service" | "method">;
 
 /** A call for which a request is built. */
-export interface Asked {
-  readonly named: Named;
+export interface RouteCall {
+  readonly named: MethodName;
   /** The path of a call by name. */
   readonly path: string;
   /** The input, after `tag` has converted it. */
@@ -61,10 +61,10 @@ const MEDIA_TYPE = /^\w+\/[ -~]*(?<! )$/;
  * @throws {TypeError | URIError} If the route cannot carry the input.
  */
 export function routeRequest(
-  { named, path: pathByName, input }: Asked,
+  { named, path: pathByName, input }: RouteCall,
   { http = "", body = "" }: MethodRoute,
   needsItems?: boolean,
-): Written {
+): RequestSpec {
   const [method, pattern] = (http || `POST ${pathByName}`).split(" ") as [string, string];
   const remainingFields: Fields = { ...isObject(input) && input };
   const declaredFields: [name: string, value: unknown][] = [];
@@ -86,7 +86,7 @@ export function routeRequest(
         tags += skipped + tagOf(part)!;
         skipped = 0;
       } else skipped++;
-      return plainOf(part);
+      return stripTag(part);
     });
     tags = tags.length > MAX_DECLARATION_LENGTH ? TAGS_IN_BODY : tags + skipped;
     return { body: tags === TAGS_IN_BODY ? JSON.stringify(value) : json, type: "application/json" };
@@ -105,7 +105,7 @@ export function routeRequest(
 
   const path = pattern.replace(/\/:(\w+)/g, (_, name: string) => {
     const value = takeField(name) ?? "";
-    const text = `${plainOf(value)}`;
+    const text = `${stripTag(value)}`;
     // Declare a path parameter in the header even if it is a string, because a proxy may resolve the slashes and dots
     // in the path.
     declaredFields.push([name, value]);
@@ -132,10 +132,12 @@ export function routeRequest(
     );
     if (kind !== "object" && !secondKind) http += ` ${encodeURIComponent(name)}=${kind}`;
     else if (!isText(value) || tagOf(value)) declaredFields.push([name, value]);
-    for (const text of textsOf(value)) query += `&${encodeURIComponent(name)}=${encodeURIComponent(text)}`;
+    for (const text of urlTextsOf(value)) query += `&${encodeURIComponent(name)}=${encodeURIComponent(text)}`;
   }
   const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(declaredFields));
-  const callHeader = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;
+  const callHeader = `${new URLSearchParams(
+    { ...named, http, body, fields, tags } satisfies TypedCallHeader,
+  )}`;
   return { ...content, method, path: path + query.replace("&", "?"), note: callHeader };
 }
 

@@ -7,7 +7,7 @@
 /** The path at which a gateway reports how long a call of a method may take. */
 export const TIMEOUT_PATH = "/.well-known/muon/timeout";
 /** Longest wait without a sign of life, in ms. The heartbeats of a stream are at most 30 s apart. */
-export const LONGEST_SILENCE = 60_000;
+export const SILENCE_TIMEOUT = 60_000;
 
 /** Time between two checks, in ms. */
 const CHECK_INTERVAL = 15_000;
@@ -15,14 +15,14 @@ const CHECK_INTERVAL = 15_000;
 const UNKNOWN_TIMEOUT = 3_600_000;
 
 /**
- * Waits for a promise, and rejects after {@link LONGEST_SILENCE} without a sign of life. It counts checks instead of
+ * Waits for a promise, and rejects after {@link SILENCE_TIMEOUT} without a sign of life. It counts checks instead of
  * reading a clock, so time during which the page was frozen does not count.
  *
  * @param createError Creates the error for the rejection.
  * @param isAlive Is called at each check, with the ms waited so far. If it resolves with `true`, the silence is
  *   measured anew.
  */
-export function unlessSilent<T>(
+export function withSilenceTimeout<T>(
   pending: T | Promise<T>,
   createError: () => Error,
   isAlive?: (waited: number) => Promise<boolean>,
@@ -33,7 +33,7 @@ export function unlessSilent<T>(
     let lastAlive = 0;
     timer = setInterval(async () => {
       waited += CHECK_INTERVAL;
-      if (waited - lastAlive >= LONGEST_SILENCE) reject(createError());
+      if (waited - lastAlive >= SILENCE_TIMEOUT) reject(createError());
       else if (await isAlive?.(waited).catch(() => false)) lastAlive = waited;
     }, CHECK_INTERVAL);
     Promise.resolve(pending).then(resolve, reject);
@@ -44,7 +44,7 @@ export function unlessSilent<T>(
  * Reads the timeout in a response from {@link TIMEOUT_PATH}. Older gateways refuse that path. Their refusal still shows
  * that they are running, so it gives a long default timeout.
  */
-export async function timeoutIn(response: Response): Promise<number> {
+export async function readMethodTimeout(response: Response): Promise<number> {
   const { timeout = UNKNOWN_TIMEOUT } = await response.json().catch(() => ({}));
   return timeout ?? Infinity;
 }

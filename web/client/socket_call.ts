@@ -6,19 +6,27 @@
  */
 
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { type Opened, reopening } from "./reopen.ts";
-import { abortError, CallError, sendable, silenceError, TOLD, valuesOf } from "./response.ts";
+import { type OpenedResponse, openWithReconnect } from "./reopen.ts";
+import {
+  abortError,
+  buildOrRefuse,
+  CallError,
+  readResponseValues,
+  silenceError,
+  SITE_ERROR_HINTS,
+} from "./response.ts";
 import type { RouteList } from "./route_calls.ts";
-import { ROUTES_PATH } from "./route_form.ts";
-import { type Named, routeRequest } from "./route_request.ts";
-import { unlessSilent } from "./silence.ts";
+import { ROUTES_PATH } from "./route_protocol.ts";
+import { type MethodName, routeRequest } from "./route_request.ts";
+import { withSilenceTimeout } from "./silence.ts";
 import { runSocket } from "./socket_connection.ts";
 import { tag } from "./tagged_json.ts";
 import type { CallToken } from "./tokens.ts";
 import type { ClientOptions, Stream } from "./types.ts";
 
 /** The settings that all calls of one socket client share. */
-export interface SocketCaller extends Pick<ClientOptions, "routes" | "reconnect" | "credentials" | "fetch"> {
+export interface SocketClientState
+  extends Pick<ClientOptions, "routes" | "reconnect" | "credentials" | "fetch"> {
   /** The URL, without a slash at its end. */
   readonly url: string;
   /** The routes of the contract, if the client has one. */
@@ -29,7 +37,7 @@ export interface SocketCaller extends Pick<ClientOptions, "routes" | "reconnect"
 
 /** The arguments with which a page starts a call. */
 export interface SocketRequest {
-  readonly named: Named;
+  readonly named: MethodName;
   /** The first item of the input. @default {the call begins without an item} */
   readonly first: unknown;
   readonly signal: AbortSignal | undefined;
@@ -40,8 +48,8 @@ const END_OF_INPUT = "";
 
 /** A running call. Its socket opens at once. */
 export class SocketCall implements Stream<unknown> {
-  readonly #client: SocketCaller;
-  readonly #named: Named;
+  readonly #client: SocketClientState;
+  readonly #named: MethodName;
   /** Aborted when the call is over. Its reason is the error that later calls of `send` throw. */
   readonly #ended = new AbortController();
   /** Resolves when the method has ended, and rejects with the error of the call. */
@@ -63,7 +71,7 @@ export class SocketCall implements Stream<unknown> {
   /** Wakes the loop that waits for an output. */
   #wakeReader: (() => void) | undefined;
 
-  constructor(client: SocketCaller, { named, first, signal }: SocketRequest) {
+  constructor(client: SocketClientState, { named, first, signal }: SocketRequest) {
     this.#client = client;
     this.#named = named;
     const { signal: endedSignal } = this.#ended;
@@ -84,7 +92,7 @@ export class SocketCall implements Stream<unknown> {
   readonly send = (item: unknown): void => {
     this.#ended.signal.throwIfAborted();
     if (this.#isInputEnded) throw new CallError("failed_precondition", "the input has ended");
-    this.#send(sendable("the item", () => JSON.stringify(tag(item))));
+    this.#send(buildOrRefuse("the item", () => JSON.stringify(tag(item))));
   };
 
   readonly end = (): Promise<unknown> => {
@@ -131,12 +139,16 @@ export class SocketCall implements Stream<unknown> {
   }
 
   async #run(first: unknown, stopped: Promise<never>): Promise<void> {
-    const tagged = sendable("the input", () => tag(first));
+    const tagged = buildOrRefuse("the input", () => tag(first));
     const open = (): Promise<void> => this.#connectWithToken(tagged, this.#client.token(stopped));
     if (!this.#client.reconnect) return await open();
-    // Give `reopening` an empty response that resolves at the socket's end, because the socket delivers its outputs
+    // Give `openWithReconnect` an empty response that resolves at the socket's end, because the socket delivers its outputs
     // itself.
-    await reopening(() => open().then(() => ({}) as Opened), stopped, () => this.#reconnectToken);
+    await openWithReconnect(
+      () => open().then(() => ({}) as OpenedResponse),
+      stopped,
+      () => this.#reconnectToken,
+    );
   }
 
   /** Opens a socket, and opens a second socket if the token was refused before the handler ran. */
@@ -181,7 +193,7 @@ export class SocketCall implements Stream<unknown> {
       const error = thrown as CallError;
       if (this.#socket === undefined) {
         // Let `not_found` be retried, because a gateway knows no routes of a service whose nodes are all unreachable.
-        if (error.status === "not_found") TOLD.set(error, { repeat: "later" });
+        if (error.status === "not_found") SITE_ERROR_HINTS.set(error, { repeat: "later" });
         return error;
       }
       if (!error.notProcessed || this.#unconfirmed === undefined) throw error;
@@ -210,7 +222,7 @@ export class SocketCall implements Stream<unknown> {
     const { http = "" } = (declared ?? (routes ? await this.#fetchRoutes(token) : {}))[named.method] ?? {};
     const path = http.split(" ")[1] ?? `/${named.service}/${named.method}`;
     if (!path.includes("/:")) return path;
-    return sendable("the input", () => routeRequest({ named, path, input: first }, { http })).path.split(
+    return buildOrRefuse("the input", () => routeRequest({ named, path, input: first }, { http })).path.split(
       "?",
     )[0]!;
   }
@@ -222,7 +234,7 @@ export class SocketCall implements Stream<unknown> {
       const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
       const init = { headers, credentials, signal: this.#ended.signal };
       const request = new Request(`${routesUrl}?${new URLSearchParams(this.#named)}`, init);
-      return (await valuesOf(await unlessSilent(fetchResponse(request), silenceError)).next())
+      return (await readResponseValues(await withSilenceTimeout(fetchResponse(request), silenceError)).next())
         .value as RouteList;
     } catch (cause) {
       // Pass on only an error that the site has sent, because an error of `Headers` would show the token.

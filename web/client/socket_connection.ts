@@ -11,16 +11,24 @@ import {
   TOKEN_PREFIX,
   TYPED_SOCKET,
 } from "../../runtime/model/typed_socket.ts";
-import { CallError, errorOf, sendable, silenceError, TOLD, unreadable, valueOf } from "./response.ts";
-import type { Named } from "./route_request.ts";
-import { unlessSilent } from "./silence.ts";
+import {
+  buildOrRefuse,
+  CallError,
+  parseCallError,
+  parseTaggedOutput,
+  silenceError,
+  SITE_ERROR_HINTS,
+  unreadableResponseError,
+} from "./response.ts";
+import type { MethodName } from "./route_request.ts";
+import { withSilenceTimeout } from "./silence.ts";
 
 /** The close code for a message that is too large. */
 const MESSAGE_TOO_LARGE_CODE = 1009;
 
 /** Options of {@link runSocket}. */
 export interface ConnectionOptions {
-  readonly named: Named;
+  readonly named: MethodName;
   readonly token: string | undefined;
   /** Closes the socket. */
   readonly signal: AbortSignal;
@@ -38,7 +46,7 @@ export interface ConnectionOptions {
 export async function runSocket(url: string, options: ConnectionOptions): Promise<void> {
   const { named: { service, method }, token, signal } = options;
   signal.throwIfAborted();
-  const socket = sendable(
+  const socket = buildOrRefuse(
     "the call",
     () =>
       new WebSocket(new URL(url, globalThis.location?.href).href.replace(/^http/, "ws"), [
@@ -51,9 +59,9 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
   let abort!: () => void;
   const ended = new Promise<void>((resolve, reject) => {
     const receive = (text: string): void => {
-      if (text[0] === TYPED_OUTPUT_MARK) return options.onOutput(valueOf(text));
+      if (text[0] === TYPED_OUTPUT_MARK) return options.onOutput(parseTaggedOutput(text));
       const notice = parseNotice(text);
-      if (notice.error) throw errorOf(JSON.stringify(notice.error)) ?? unreadable();
+      if (notice.error) throw parseCallError(JSON.stringify(notice.error)) ?? unreadableResponseError();
       if (notice.end) resolve();
       else if (notice.method) options.onMethod(notice.method, socket);
     };
@@ -74,7 +82,7 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
     signal.addEventListener("abort", abort = () => reject(signal.reason));
   });
   try {
-    await unlessSilent(ended, silenceError, () => {
+    await withSilenceTimeout(ended, silenceError, () => {
       const isAlive = hasReceivedMessage;
       hasReceivedMessage = false;
       return Promise.resolve(isAlive);
@@ -98,7 +106,7 @@ function parseNotice(text: string): SocketNotice {
   try {
     return { ...JSON.parse(text) };
   } catch (cause) {
-    throw unreadable(cause);
+    throw unreadableResponseError(cause);
   }
 }
 
@@ -109,7 +117,7 @@ function closeError(code: number, url: string): CallError {
       "an item is larger than the site takes (limit maxMessage)",
     );
     // Give the error an id. Without an id it would count as an interruption, and the item would be lost silently.
-    TOLD.set(error, { id: "socket" });
+    SITE_ERROR_HINTS.set(error, { id: "socket" });
     return error;
   }
   return new CallError(

@@ -11,7 +11,7 @@ import { checkOptions } from "./options.ts";
 import type { CallError } from "./response.ts";
 import type { RouteList } from "./route_calls.ts";
 import { SocketCall } from "./socket_call.ts";
-import { tokensOf } from "./tokens.ts";
+import { createTokenSource } from "./tokens.ts";
 import type { CallOptions, ClientOptions, NamedContract, Stream } from "./types.ts";
 
 /** Options of {@link createSocketClient}. `credentials` and `fetch` apply only to the request for the routes. */
@@ -93,7 +93,7 @@ export function createSocketClient<T>(
     ...options,
     url: `${options.url}`.replace(/\/$/, ""),
     declared: contract?.methods as RouteList | undefined,
-    token: tokensOf(options),
+    token: createTokenSource(options),
   };
   return new Proxy({} as Record<PropertyKey, unknown>, {
     get: (proxyTarget, method) =>

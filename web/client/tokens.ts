@@ -5,7 +5,7 @@
  */
 
 import { CallError } from "./response.ts";
-import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
+import { SILENCE_TIMEOUT, withSilenceTimeout } from "./silence.ts";
 import type { ClientOptions } from "./types.ts";
 
 /** The token of one call. */
@@ -21,7 +21,7 @@ export interface CallToken {
  * when the call ends. All calls that began before a renewal share that renewal, however late they are refused, because
  * a refresh token may be valid only once.
  */
-export function tokensOf({ token }: ClientOptions): (stopped: Promise<never>) => CallToken {
+export function createTokenSource({ token }: ClientOptions): (stopped: Promise<never>) => CallToken {
   let latestRenewal: Promise<string | undefined> | undefined;
   let isRenewing = false;
   const requestToken = async (renew: boolean) => {
@@ -36,11 +36,11 @@ export function tokensOf({ token }: ClientOptions): (stopped: Promise<never>) =>
     return {
       current: isRenewing
         ? latestRenewal!
-        : unlessSilent(Promise.race([stopped, requestToken(false)]), tokenTimeoutError),
+        : withSilenceTimeout(Promise.race([stopped, requestToken(false)]), tokenTimeoutError),
       renew() {
         if (latestRenewal === renewalAtStart) {
           isRenewing = true;
-          latestRenewal = unlessSilent(requestToken(true), tokenTimeoutError).finally(() =>
+          latestRenewal = withSilenceTimeout(requestToken(true), tokenTimeoutError).finally(() =>
             isRenewing = false
           );
         }
@@ -53,6 +53,6 @@ export function tokensOf({ token }: ClientOptions): (stopped: Promise<never>) =>
 function tokenTimeoutError(): CallError {
   return new CallError(
     "deadline_exceeded",
-    `the function for the token took more than ${LONGEST_SILENCE} ms`,
+    `the function for the token took more than ${SILENCE_TIMEOUT} ms`,
   );
 }

@@ -6,7 +6,7 @@
  */
 
 import { isObject } from "../../runtime/model/record/record.ts";
-import { refusal, wrongField } from "../../runtime/rest/errors.ts";
+import { invalidFieldError, refusal } from "../../runtime/rest/errors.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import { looseText, utf8 } from "../../runtime/util/bytes.ts";
@@ -16,7 +16,7 @@ import type { ExposedMethod, Routes } from "../routing/routes.ts";
  * A query parameter that is added to an imitated `GET`, so that a cache in the middleware keeps the tagged response
  * apart from the plain response.
  */
-export const TYPED_CALL = "muon-typed-call";
+export const TYPED_CALL_PARAMETER = "muon-typed-call";
 
 /** A request to a route, without the client's own headers. */
 export interface RouteRequest {
@@ -32,7 +32,11 @@ export interface RouteRequest {
  *
  * @throws {MuonError} `invalid_argument` if no request to the route could have this input.
  */
-export function asRoute(target: ExposedMethod, input: unknown, routes: Pick<Routes, "match">): RouteRequest {
+export function toRouteRequest(
+  target: ExposedMethod,
+  input: unknown,
+  routes: Pick<Routes, "match">,
+): RouteRequest {
   const { method, path: pattern } = target.route!;
   const shape = Shape.of(target.input);
   const fields = fieldsOf(input, shape);
@@ -48,7 +52,7 @@ export function asRoute(target: ExposedMethod, input: unknown, routes: Pick<Rout
   if (matchedMethod?.service !== target.service || matchedMethod.endpoint !== target.endpoint) {
     throw refusal("invalid_argument", `${method} ${path.slice(0, 200)} is the route of another method`);
   }
-  if (method === "GET") return { method, path: path + queryWith(fields.set(TYPED_CALL, 1)) };
+  if (method === "GET") return { method, path: path + queryWith(fields.set(TYPED_CALL_PARAMETER, 1)) };
   if (target.body === undefined) {
     // Put the fields of a DELETE into both the query and the body, because REST clients use either.
     return {
@@ -66,7 +70,7 @@ function fieldsOf(input: unknown, shape: Shape): Map<string, unknown> {
   for (const [name, value] of isObject(input) && !ArrayBuffer.isView(input) ? Object.entries(input) : []) {
     // Refuse a field with two names: protobuf accepts both `user_id` and `userId`. The middleware must not see one
     // value, and the method the other.
-    if (fields.has(shape.nameOf(name))) throw wrongField(name, "is given under two names");
+    if (fields.has(shape.nameOf(name))) throw invalidFieldError(name, "is given under two names");
     fields.set(shape.nameOf(name), value);
   }
   return fields;
@@ -77,7 +81,7 @@ function segmentOf(name: string, value: unknown): string {
     ? ""
     : textFor(value);
   if (/^\.{0,2}$|\p{Surrogate}/u.test(text)) {
-    throw wrongField(
+    throw invalidFieldError(
       name,
       'is a part of the path: it must be a number, or a text other than "", "." and ".."',
     );

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseHttpRoute } from "../../runtime/model/http_route.ts";
-import { asRoute } from "./as_route.ts";
+import { toRouteRequest } from "./as_route.ts";
 
 test("the middleware sees the value of each parameter in the path of a call by name", () => {
   const target = {
@@ -10,6 +10,6 @@ test("the middleware sees the value of each parameter in the path of a call by n
     input: {},
     route: parseHttpRoute("POST /users/:user/files/:name"),
   };
-  const { path } = asRoute(target, { user: "ada", name: "a/b/c" }, { match: () => ({ target }) });
+  const { path } = toRouteRequest(target, { user: "ada", name: "a/b/c" }, { match: () => ({ target }) });
   assert.equal(path, "/users/ada/files/a%2Fb%2Fc");
 });

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isTagged } from "../routing/by_name.ts";
+import { isTaggedCallByName } from "../routing/by_name.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
 import { belowPrefix } from "../routing/prefix.ts";
 import { namePathOf } from "../routing/routes.ts";
@@ -16,7 +16,7 @@ import { namePathOf } from "../routing/routes.ts";
 export const browserCalls: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.map((method) => `POST ${namePathOf(method)}`),
   ({ request, path, routes, call }) => {
-    const method = isTagged(request) ? routes.named(path) : undefined;
+    const method = isTaggedCallByName(request) ? routes.named(path) : undefined;
     return method && call(method);
   },
 ));

@@ -6,21 +6,21 @@
  * @module
  */
 
-import { checkSpellings } from "../../runtime/rest/path_spelling.ts";
+import { checkPathSpellings } from "../../runtime/rest/path_spelling.ts";
 import { isForEveryone, withVary } from "../../runtime/transport/http/vary.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { type BodyLimits, readRequestBody } from "../../runtime/rest/body.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
 import type { MethodRouter } from "../calls/router.ts";
-import { taggedJson, withRoomForBase64 } from "../calls/typed_client.ts";
-import { isTagged } from "../routing/by_name.ts";
+import { limitsForBase64, taggedJson } from "../calls/typed_client.ts";
+import { isTaggedCallByName } from "../routing/by_name.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
-import { asRoute } from "./as_route.ts";
-import { type Passage, rebuilt, withoutBodyHeaders } from "../routing/passage.ts";
+import { toRouteRequest } from "./as_route.ts";
+import { copyRequestWith, type MiddlewareView, withoutBodyHeaders } from "../routing/middleware_view.ts";
 
-/** Options of {@link imitation}. */
+/** Options of {@link imitateRouteRequest}. */
 export interface ImitationOptions extends BodyLimits {
   readonly router: MethodRouter;
 }
@@ -31,19 +31,21 @@ export interface ImitationOptions extends BodyLimits {
  * @param request A request that matches no route.
  * @throws {MuonError} `invalid_argument` if the route cannot carry the call's input.
  */
-export function imitation(
+export function imitateRouteRequest(
   request: Request,
   options: ImitationOptions,
-): Passage | Promise<Passage> | undefined {
+): MiddlewareView | Promise<MiddlewareView> | undefined {
   const url = new URL(request.url);
   const namedMethod = options.router.namedAt(url.pathname);
   if (namedMethod?.route === undefined) return undefined;
-  if (isTagged(request)) return imitateTypedCall(request, namedMethod, options);
+  if (isTaggedCallByName(request)) return imitateTypedCall(request, namedMethod, options);
   if (request.method !== "OPTIONS") return undefined;
   // Show a preflight at the route's path too, because the CORS middleware may be registered for that path.
   return {
-    shown: rebuilt(request, { url: url.origin + withPrefix(options.router.prefix, namedMethod.route.path) }),
-    forDoor: () => request,
+    shown: copyRequestWith(request, {
+      url: url.origin + withPrefix(options.router.prefix, namedMethod.route.path),
+    }),
+    toEntryPoint: () => request,
   };
 }
 
@@ -51,24 +53,24 @@ async function imitateTypedCall(
   request: Request,
   target: ExposedMethod,
   { clock, limits, router: { backend, prefix } }: ImitationOptions,
-): Promise<Passage> {
+): Promise<MiddlewareView> {
   const { origin } = new URL(request.url);
-  const { bytes } = await readRequestBody(request, { clock, limits: withRoomForBase64(limits) });
+  const { bytes } = await readRequestBody(request, { clock, limits: limitsForBase64(limits) });
   const { input, hasOneSpelling } = await backend.choose(target);
   const callInput = taggedJson(limits).decode(bytes);
-  const { method, path, body } = asRoute(
+  const { method, path, body } = toRouteRequest(
     { ...target, input },
     callInput,
     backend.routes,
   );
   if (hasOneSpelling) {
-    checkSpellings(
+    checkPathSpellings(
       callInput,
       backend.routes.match(method, path.split("?", 1)[0]!)!.parameters,
       Shape.of(input),
     );
   }
-  const shownRequest = rebuilt(request, {
+  const shownRequest = copyRequestWith(request, {
     url: origin + withPrefix(prefix, path),
     method,
     headers: headersForBody(body, request),
@@ -85,14 +87,14 @@ async function imitateTypedCall(
     }
     const headers = headersForBody({ bytes, contentType: TAGGED_JSON }, passedRequest);
     // Drop the client's query, because it could override a field that the middleware has checked.
-    return rebuilt(request, { url: origin + prefix + namePathOf(target), headers, body: bytes });
+    return copyRequestWith(request, { url: origin + prefix + namePathOf(target), headers, body: bytes });
   };
   return {
     shown: shownRequest,
-    forDoor: forEntryPoint,
+    toEntryPoint: forEntryPoint,
     // Add `Vary` unless the response is for everyone. The entry point has responded to a POST, which no cache stores,
     // but a cache in the middleware has seen a GET.
-    fromDoor: (response) => isForEveryone(response) ? response : withVary(response, method),
+    fromEntryPoint: (response) => isForEveryone(response) ? response : withVary(response, method),
     isCopy: async (other) =>
       other.url === shownRequest.url && (other.bodyUsed || await hasSameBody(other.clone())),
   };

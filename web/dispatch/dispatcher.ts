@@ -7,12 +7,21 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import { readRequestBody } from "../../runtime/rest/body.ts";
 import { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
-import { errorText } from "../../runtime/rest/errors.ts";
-import { textOf } from "../../runtime/rest/field_value.ts";
-import { readFields } from "../../runtime/rest/fields.ts";
-import { type Answer, checkHostAndOrigin, type Visit } from "../../runtime/rest/front_door.ts";
+import { restErrorJson } from "../../runtime/rest/errors.ts";
+import { fieldTextOf } from "../../runtime/rest/field_value.ts";
+import { readUrlEncodedFields } from "../../runtime/rest/fields.ts";
+import {
+  type AdmittedRequest,
+  checkHostAndOrigin,
+  type ResponseOrPromise,
+} from "../../runtime/rest/entry_checks.ts";
 import { isEventSource, withRetryForEventSource } from "../../runtime/rest/reconnect.ts";
-import { refuse, RestServer, ROUTES_ONLY, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import {
+  refuseRestRequest,
+  RestServer,
+  ROUTES_ONLY_HEADER,
+  withoutInternalMetadata,
+} from "../../runtime/rest/rest_server.ts";
 import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
 import type { RouteMatch } from "../../runtime/rest/route_table.ts";
 import { pageHeaders } from "../../runtime/system/cors.ts";
@@ -29,34 +38,34 @@ import { CallHeaders } from "../../runtime/transport/http/headers.ts";
 import { andThen, isPromise } from "../../runtime/util/async.ts";
 import type { Called } from "../access/authorize.ts";
 import { checkedSocket } from "../access/checked_socket.ts";
-import { headOf, headWithToken, requestWithToken } from "../access/query_token.ts";
+import { headOf, headWithQueryToken, requestWithQueryToken } from "../access/query_token.ts";
 import { MethodRouter } from "../calls/router.ts";
 import { serveSocket, type SocketCall, wantsSocket } from "../calls/sockets.ts";
 import { callStyleOf, queryOf } from "../calls/typed_call.ts";
-import { withRoomForBase64 } from "../calls/typed_client.ts";
+import { limitsForBase64 } from "../calls/typed_client.ts";
 import {
-  checkMeantMethod,
+  checkIntendedMethod,
   headersWithSocketToken,
   isRefusedOverSocket,
   isTypedSocket,
   offersTypedSocket,
-  openingTypedSocket,
-  PROTOCOL_HEADER,
   refusalOverSocket,
+  SUBPROTOCOL_HEADER,
+  typedSocketResponse,
 } from "../calls/typed_socket.ts";
-import { calledByName } from "../routing/by_name.ts";
+import { adaptForCallByName } from "../routing/by_name.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import { type Passed, pathsOfHandler, type Unrouted } from "../routing/handler.ts";
 import { withDownloadPolicy } from "../routing/page_policy.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { recordedAdmission } from "./recorded_requests.ts";
-import type { ApiArrival, DispatcherOptions, DispatchSettings } from "./settings.ts";
+import type { DispatchContext, DispatcherOptions, DispatchSettings } from "./settings.ts";
 import { serveUnrouted } from "./unrouted.ts";
 
 /** The method that a handler has chosen for a request without a route. */
 interface HandlerChoice extends RouteMatch<ExposedMethod> {
-  readonly visit: Visit<ApiArrival>;
+  readonly visit: AdmittedRequest<DispatchContext>;
   /** The input. If it is `undefined`, the input is read from the query and the body of the request. */
   readonly input: unknown;
 }
@@ -82,7 +91,7 @@ export class Dispatcher {
     this.settings = { ...options, id: ERROR_ID, router, admission };
     const shared = { clock, accept: backend.accept, servesTypedCalls, prefix, checkDownload };
     this.#server = new RestServer({ ...shared, limits, reconnectStreams, refusesConflicts });
-    this.#typedServer = new RestServer({ ...shared, limits: withRoomForBase64(limits) });
+    this.#typedServer = new RestServer({ ...shared, limits: limitsForBase64(limits) });
   }
 
   /** All routes that are currently served, in the format `GET /orders/:id`. */
@@ -97,13 +106,13 @@ export class Dispatcher {
   }
 
   /** Responds to a request, and converts an error response to its final format. It neither throws nor rejects. */
-  answer(request: BareRequest, context: ApiArrival): Answer {
+  answer(request: BareRequest, context: DispatchContext): ResponseOrPromise {
     const { reconnectStreams, errorAnswer } = this.settings;
     let response = this.#dispatch(request, context);
     if (context.isUpgrade && isRefusedOverSocket(request, this.settings.cors)) {
       return andThen(
         response,
-        (settled) => settled.error ? refusalOverSocket(errorText(settled.error)) : settled,
+        (settled) => settled.error ? refusalOverSocket(restErrorJson(settled.error)) : settled,
       );
     }
     if (reconnectStreams) response = withRetryForEventSource(response, request);
@@ -118,7 +127,7 @@ export class Dispatcher {
    * Routes a request to its method. When a handler calls a method, this function is called again with the handler's
    * `choice`. A WebSocket continues in {@link Dispatcher.socket}, which a gateway also calls directly.
    */
-  #dispatch(original: BareRequest, context: ApiArrival, choice?: HandlerChoice): Answer {
+  #dispatch(original: BareRequest, context: DispatchContext, choice?: HandlerChoice): ResponseOrPromise {
     const { settings } = this;
     const { router, backend, isWeb } = settings;
 
@@ -132,16 +141,19 @@ export class Dispatcher {
     }
     const { target: method, parameters } = match;
     const refusal = isWeb ? this.#refusalOfSite(admittedRequest, method) : undefined;
-    if (refusal !== undefined) return refuse(original, refusal, admittedRequest);
+    if (refusal !== undefined) return refuseRestRequest(original, refusal, admittedRequest);
     if (isWeb && method.method.metadata.stream === "true" && wantsSocket(original)) {
       return catchAsResponse(admittedRequest, () => this.#upgrade(admittedRequest, match));
     }
 
     // Admit the caller, choose the method's version, and call it.
-    const style = callStyleOf(admittedRequest, method, { note: router.noteOf(original), byName: choice });
+    const style = callStyleOf(admittedRequest, method, {
+      note: router.typedCallHeaderOf(original),
+      byName: choice,
+    });
     const request = this.#withToken(admittedRequest, method.streams && isEventSource(original), method);
-    const call = ({ added, without, recheck }: Passed, target: ExposedMethod): Answer =>
-      (target.tagged ? this.#typedServer : this.#server).answer(request, {
+    const call = ({ added, without, recheck }: Passed, target: ExposedMethod): ResponseOrPromise =>
+      (target.tagged ? this.#typedServer : this.#server).respond(request, {
         peer: context.peer,
         match: { target: recheck === undefined ? target : { ...target, recheck }, parameters },
         contentType: target.tagged && target.readInput === undefined ? "application/json" : undefined,
@@ -165,13 +177,15 @@ export class Dispatcher {
   }
 
   #refusalOfSite(
-    { request, page, arrival: context }: Visit<ApiArrival>,
+    { request, page, arrival: context }: AdmittedRequest<DispatchContext>,
     method: ExposedMethod,
   ): MuonError | undefined {
     if (page === "embedding" && !method.crossSite) {
       return this.settings.cors.refusal(pageHeaders(request), ERROR_ID);
     }
-    if (context.hasPassed?.(method) !== false && request.headers.get(ROUTES_ONLY) === null) return undefined;
+    if (context.hasPassed?.(method) !== false && request.headers.get(ROUTES_ONLY_HEADER) === null) {
+      return undefined;
+    }
     const detail = "this method is served only at its own path, behind the guards of that path";
     return new MuonError("permission_denied", detail, { id: ERROR_ID, notProcessed: true });
   }
@@ -182,15 +196,19 @@ export class Dispatcher {
    * @param cannotSetHeaders Whether browsers cannot set headers on this kind of request, so that the token may be in the
    *   query.
    */
-  #withToken({ request, page }: Visit, cannotSetHeaders: boolean, method?: ExposedMethod): BareRequest {
+  #withToken(
+    { request, page }: AdmittedRequest,
+    cannotSetHeaders: boolean,
+    method?: ExposedMethod,
+  ): BareRequest {
     const readsQuery = cannotSetHeaders && this.settings.readsQueryToken;
-    return requestWithCookieToken(readsQuery ? requestWithToken(request, method) : request, page);
+    return requestWithCookieToken(readsQuery ? requestWithQueryToken(request, method) : request, page);
   }
 
   /** Like `Admission.admit`, but also adds the metadata from the site's middleware. */
   #admit(
     request: Pick<BareRequest, "headers">,
-    { peer, metadata }: ApiArrival,
+    { peer, metadata }: DispatchContext,
     called: Called,
   ): Passed | Promise<Passed> {
     const passed = this.settings.admission.admit(request, peer, called);
@@ -205,15 +223,18 @@ export class Dispatcher {
     }));
   }
 
-  #upgrade(admittedRequest: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>): Answer {
+  #upgrade(
+    admittedRequest: AdmittedRequest<DispatchContext>,
+    match: RouteMatch<ExposedMethod>,
+  ): ResponseOrPromise {
     if (!admittedRequest.arrival.isUpgrade) {
       throw new MuonError("unimplemented", "this server accepts no WebSockets", { id: ERROR_ID });
     }
     const head = headOf(admittedRequest.request);
     const { admitted, serve } = this.socket(head, match, admittedRequest);
-    if (isTypedSocket(admittedRequest.request)) return admitted.then(() => openingTypedSocket(serve));
-    const offersJson = subprotocols(head.header(PROTOCOL_HEADER)).includes("json");
-    const headers: BareAnswer["headers"] = offersJson ? { [PROTOCOL_HEADER]: "json" } : {};
+    if (isTypedSocket(admittedRequest.request)) return admitted.then(() => typedSocketResponse(serve));
+    const offersJson = subprotocols(head.header(SUBPROTOCOL_HEADER)).includes("json");
+    const headers: BareAnswer["headers"] = offersJson ? { [SUBPROTOCOL_HEADER]: "json" } : {};
     return admitted.then(() => ({ status: 101, headers, body: null, opened: serve }));
   }
 
@@ -221,10 +242,10 @@ export class Dispatcher {
   socket(
     original: RequestHead,
     { target, parameters }: RouteMatch<ExposedMethod>,
-    { arrival: context, page }: Pick<Visit<ApiArrival>, "arrival" | "page">,
+    { arrival: context, page }: Pick<AdmittedRequest<DispatchContext>, "arrival" | "page">,
   ): { readonly admitted: Promise<unknown>; serve(socket: MessageSocket): void } {
     const { backend, clock, limits, readsQueryToken } = this.settings;
-    const head = readsQueryToken ? headWithToken(original, target) : original;
+    const head = readsQueryToken ? headWithQueryToken(original, target) : original;
     const sentHeaders: BareHeaders = {
       get: (name) => head.header(name),
       forEach: head.forEach?.bind(head) ?? ((callback) => {
@@ -237,12 +258,14 @@ export class Dispatcher {
     const headers = headersWithCookieToken(headersWithSocketToken(sentHeaders) ?? sentHeaders, page);
     const callHeaders = new CallHeaders(headers);
     const passed = new Promise<Passed>((resolve) => {
-      if (isTyped) checkMeantMethod(headers, target);
+      if (isTyped) checkIntendedMethod(headers, target);
       resolve(this.#admit({ headers }, context, target));
     });
     const admitted = passed.then(async ({ added, without }) => ({
-      target: isTyped ? calledByName(await backend.choose(target), "browser") : await backend.choose(target),
-      metadata: withoutInternal(callHeaders.metadata(limits.maxMetadata), without).with(added),
+      target: isTyped
+        ? adaptForCallByName(await backend.choose(target), "browser")
+        : await backend.choose(target),
+      metadata: withoutInternalMetadata(callHeaders.metadata(limits.maxMetadata), without).with(added),
       peer: context.peer,
     }));
     const recheck = async (): Promise<unknown> => (await passed).recheck?.();
@@ -258,7 +281,7 @@ export class Dispatcher {
     return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), socketOptions) };
   }
 
-  #unroutedOf(admittedRequest: Visit<ApiArrival>): Unrouted {
+  #unroutedOf(admittedRequest: AdmittedRequest<DispatchContext>): Unrouted {
     const { backend: { routes, catalog, absences }, clock, limits, errorAnswer, isWeb, cors } = this.settings;
     const { path, page, arrival: context } = admittedRequest;
     const upgrade = context.isUpgrade === true;
@@ -279,8 +302,8 @@ export class Dispatcher {
       clock,
       limits,
       query: () =>
-        readFields(queryOf(request.path ?? pathOfUrl(request.url)), limits)
-          .map(([name, value]) => [name, textOf(value, name)]),
+        readUrlEncodedFields(queryOf(request.path ?? pathOfUrl(request.url)), limits)
+          .map(([name, value]) => [name, fieldTextOf(value, name)]),
       body: () => readRequestBody(request, { clock, limits }),
       call: (target, input) =>
         this.#dispatch(admittedRequest.request, context, {
@@ -304,10 +327,10 @@ export class Dispatcher {
 
 /** Runs a step and returns its response. If the step throws or rejects, returns the error as a response. */
 function catchAsResponse(
-  { request, headers }: Pick<Visit, "request" | "headers">,
-  step: () => Answer,
-): Answer {
-  const errorResponse = (error: unknown): BareAnswer => refuse(request, error, { headers });
+  { request, headers }: Pick<AdmittedRequest, "request" | "headers">,
+  step: () => ResponseOrPromise,
+): ResponseOrPromise {
+  const errorResponse = (error: unknown): BareAnswer => refuseRestRequest(request, error, { headers });
   try {
     const response = step();
     return isPromise(response) ? response.catch(errorResponse) : response;

@@ -8,13 +8,13 @@ import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { destinationOf } from "../../runtime/server/shortcuts.ts";
 import type { BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import type { Arrival } from "../../runtime/rest/front_door.ts";
+import type { Arrival } from "../../runtime/rest/entry_checks.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import type { Admission } from "../access/admission.ts";
 import type { Passed } from "../routing/handler.ts";
 
 /** Wraps `respond` so that each request is recorded. Without a recorder, returns `respond` itself. */
-export function recording<Q extends BareRequest, A extends Arrival, R>(
+export function withRequestRecording<Q extends BareRequest, A extends Arrival, R>(
   recorder: RequestRecorder | undefined,
   respond: (request: Q, context: A) => R,
   statusOf: (result: Awaited<R>) => number,

@@ -5,7 +5,7 @@
  */
 
 import type { Limits } from "../../runtime/model/policy.ts";
-import type { Answer, Arrival, DoorPolicy } from "../../runtime/rest/front_door.ts";
+import type { Arrival, EntryPointPolicy, ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
 import type { RestServerOptions } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import type { Logger } from "../../runtime/system/log.ts";
@@ -18,7 +18,7 @@ import type { ExposedMethod } from "../routing/routes.ts";
 
 /** Options of a dispatcher. */
 export interface DispatcherOptions
-  extends Omit<RestServerOptions<never>, "accept">, Omit<DoorPolicy, "id">, Pick<Unrouted, "apiAuth"> {
+  extends Omit<RestServerOptions<never>, "accept">, Omit<EntryPointPolicy, "id">, Pick<Unrouted, "apiAuth"> {
   readonly backend: Backend;
   readonly admission: Pick<Admission, "admit">;
   readonly limits: Required<Limits>;
@@ -37,10 +37,10 @@ export interface DispatcherOptions
 }
 
 /** The options of a dispatcher, with its router and the id of its errors. */
-export type DispatchSettings = DispatcherOptions & DoorPolicy & { readonly router: MethodRouter };
+export type DispatchSettings = DispatcherOptions & EntryPointPolicy & { readonly router: MethodRouter };
 
 /** The context of a request: what the code in front of a dispatcher knows about it. */
-export interface ApiArrival extends Arrival, Pick<Unrouted, "environment" | "anySpelling"> {
+export interface DispatchContext extends Arrival, Pick<Unrouted, "environment" | "anySpelling"> {
   /** Metadata from the site's middleware. The client's headers of these names are dropped. @default {none} */
   readonly metadata?: Readonly<Record<string, string | undefined>> | undefined;
   /** Whether the request asks for a WebSocket, and its host can open one. @default {false} */
@@ -55,5 +55,5 @@ export interface ApiArrival extends Arrival, Pick<Unrouted, "environment" | "any
   /** Called if neither a route nor a handler serves the request. */
   readonly unserved?: () => void;
   /** Is called with the response of the method that the request calls. */
-  readonly onCall?: ((response: Answer) => void) | undefined;
+  readonly onCall?: ((response: ResponseOrPromise) => void) | undefined;
 }

@@ -5,40 +5,40 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { headAnswer } from "../../runtime/rest/empty_answer.ts";
-import { type Visit, wrongMethod } from "../../runtime/rest/front_door.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
+import { responseToHead } from "../../runtime/rest/empty_response.ts";
+import { type AdmittedRequest, methodNotAllowedResponse } from "../../runtime/rest/entry_checks.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { ProxyAnswer } from "../../runtime/system/host.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
-import { refuseAstray } from "../calls/typed_call.ts";
+import { refuseMisroutedCall } from "../calls/typed_call.ts";
 import { browserCalls } from "../deprecated/browser_calls.ts";
 import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
-import { notAvailable } from "../routing/absences.ts";
-import { isFromTypedClient, isTagged } from "../routing/by_name.ts";
-import { type GatewayHandler, SENT_WHOLE, type Unrouted } from "../routing/handler.ts";
-import { collectingLastResorts, type LastResort, lastResortFor } from "../routing/last_resort.ts";
+import { serviceUnavailableError } from "../routing/missing_services.ts";
+import { isFromTypedClient, isTaggedCallByName } from "../routing/by_name.ts";
+import { type GatewayHandler, type Unrouted, WHOLE_BODY_READERS } from "../routing/handler.ts";
+import { type LastResort, lastResortFor, withLastResortList } from "../routing/last_resort.ts";
 import { withoutPrefix } from "../routing/prefix.ts";
-import type { ApiArrival, DispatchSettings } from "./settings.ts";
+import type { DispatchContext, DispatchSettings } from "./settings.ts";
 
 /**
  * Responds to a request that matches no route. `unrouted` is the view of the request that the handlers get. It never
  * rejects.
  */
 export async function serveUnrouted(
-  admitted: Visit<ApiArrival>,
+  admitted: AdmittedRequest<DispatchContext>,
   unrouted: Unrouted,
   settings: DispatchSettings,
 ): Promise<ProxyAnswer> {
   const { request, path, headers } = admitted;
   const { router, log } = settings;
   // A typed call that has missed its method must not reach a handler that serves any path.
-  if (router.isAstray(request)) return refuseAstray(admitted, router);
+  if (router.isMisrouted(request)) return refuseMisroutedCall(admitted, router);
   const errorResponse = (error: unknown): ProxyAnswer => {
     if (!(error instanceof MuonError)) log?.error("a handler failed", { path, error });
-    return refuse(request, error, admitted);
+    return refuseRestRequest(request, error, admitted);
   };
   const lastResorts: LastResort[] = [];
-  const response = await tryHandlers(admitted, collectingLastResorts(unrouted, lastResorts), settings)
+  const response = await tryHandlers(admitted, withLastResortList(unrouted, lastResorts), settings)
     .then((served) => served ?? respondToUnserved(admitted, settings)).catch(errorResponse);
   return await lastResortFor(response, lastResorts)
     .then(
@@ -48,7 +48,7 @@ export async function serveUnrouted(
 }
 
 async function tryHandlers(
-  { request, path, headers, arrival: context }: Visit<ApiArrival>,
+  { request, path, headers, arrival: context }: AdmittedRequest<DispatchContext>,
   unrouted: Unrouted,
   { handlers, router }: DispatchSettings,
 ): Promise<ProxyAnswer | undefined> {
@@ -69,8 +69,8 @@ async function tryHandlers(
     }
   }
   if (response === undefined) return undefined;
-  if (request.method === "HEAD") response = { ...response, ...headAnswer(response) };
-  const readWhole = SENT_WHOLE.get(response.body as object);
+  if (request.method === "HEAD") response = { ...response, ...responseToHead(response) };
+  const readWhole = WHOLE_BODY_READERS.get(response.body as object);
   if (readWhole) response = { ...response, body: await readWhole() };
   // If the handler has set CORS headers itself, do not add ours. A mix of two policies could allow what neither allows,
   // or give headers that browsers refuse.
@@ -79,20 +79,23 @@ async function tryHandlers(
   return { ...response, headers: { ...!hasOwnCors && headers, ...response.headers, ...vary } };
 }
 
-function respondToUnserved(admitted: Visit<ApiArrival>, settings: DispatchSettings): ProxyAnswer {
+function respondToUnserved(
+  admitted: AdmittedRequest<DispatchContext>,
+  settings: DispatchSettings,
+): ProxyAnswer {
   const { backend: { routes, absences }, router, isWeb, id } = settings;
   const { request, path } = admitted;
-  const tagged = isTagged(request);
+  const tagged = isTaggedCallByName(request);
   const relativePath = withoutPrefix(router.prefix, path);
   // Any path may be a route of an expected service, except for a call by name of another service.
   if (
     relativePath !== undefined &&
     (tagged ? absences?.awaited.has(relativePath.split("/")[1]!) : absences?.awaited.size)
   ) {
-    throw notAvailable("a service");
+    throw serviceUnavailableError("a service");
   }
   const methods = tagged || relativePath === undefined ? [] : routes.methodsOf(relativePath);
-  if (methods.length > 0) return wrongMethod(admitted, methods, id);
+  if (methods.length > 0) return methodNotAllowedResponse(admitted, methods, id);
   if (!tagged) admitted.arrival.unserved?.();
   const typedClientHint = isFromTypedClient(request) ? `; ${hintForTypedClient(admitted, settings)}` : "";
   const hint = isWeb ? typedClientHint : "; /openapi.json has what is";
@@ -100,10 +103,15 @@ function respondToUnserved(admitted: Visit<ApiArrival>, settings: DispatchSettin
   throw new MuonError("not_found", detail, { id });
 }
 
-function hintForTypedClient({ request, path }: Visit, { handlers, router }: DispatchSettings): string {
-  const byName = isTagged(request) && handlers.includes(browserCalls);
+function hintForTypedClient(
+  { request, path }: AdmittedRequest,
+  { handlers, router }: DispatchSettings,
+): string {
+  const byName = isTaggedCallByName(request) && handlers.includes(browserCalls);
   if (!byName && !router.servesTypedCalls) {
-    const browserCallsHint = isTagged(request) ? "browserCalls, or for a client that knows the routes " : "";
+    const browserCallsHint = isTaggedCallByName(request)
+      ? "browserCalls, or for a client that knows the routes "
+      : "";
     return `web needs the handler ${browserCallsHint}typedCalls`;
   }
   if (withoutPrefix(router.prefix, path) === undefined) {

@@ -12,7 +12,7 @@ import type { Description, Node, ServiceRecord } from "../../plugin.ts";
 import { EDITION } from "../../runtime/model/edition.ts";
 import { GUARDS } from "../../runtime/model/guard_description.ts";
 import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
-import { AskedMethods } from "./asked_methods.ts";
+import { MethodPoller } from "./method_poller.ts";
 import { describeNodes } from "./describe_nodes.ts";
 
 /** The delay before the watch is opened again after it failed, in ms. */
@@ -46,12 +46,12 @@ export class Catalog implements AsyncDisposable {
     { readonly nodes: ReadonlySet<string>; readonly found: Promise<Description | undefined> }
   >();
   readonly #ready = Promise.withResolvers<void>();
-  readonly #methodPoller: AskedMethods;
+  readonly #methodPoller: MethodPoller;
   #watching: Promise<void> | undefined;
 
   private constructor(options: CatalogOptions) {
     this.#options = options;
-    this.#methodPoller = new AskedMethods({
+    this.#methodPoller = new MethodPoller({
       ask: (record) => this.#fetchDescription(record, record.nodes),
       changed: () => options.changed?.(this),
       failed: (reason) => options.undescribed?.(reason),

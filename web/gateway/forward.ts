@@ -13,21 +13,21 @@ import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
 import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { statusOf } from "../../runtime/rest/errors.ts";
-import { jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
-import { headersForRoute, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import { restStatusOf } from "../../runtime/rest/errors.ts";
+import { jsonForInputs, jsonForOutputs } from "../../runtime/rest/json.ts";
+import { headersForRoute, withoutInternalMetadata } from "../../runtime/rest/rest_server.ts";
 import { isStream, single } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
-import { errorForOutside, LOGGED } from "./outside_error.ts";
-import { RETRY_AFTER } from "../routing/absences.ts";
-import { taggedJson, withProgress, withSocketProgress } from "../calls/typed_client.ts";
-import { askingForJson, jsonOfOutput } from "./json_outputs.ts";
+import { ALREADY_LOGGED_ERRORS, errorForOutside } from "./outside_error.ts";
+import { RETRY_AFTER_SECONDS } from "../routing/missing_services.ts";
+import { taggedJson, withRetryHints, withSocketRetryHints } from "../calls/typed_client.ts";
+import { jsonOfOutput, jsonOutputOptionFor } from "./json_outputs.ts";
 import type { Forward } from "./queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
 import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
 
-/** Options of {@link forwarder}. */
+/** Options of {@link createForwarder}. */
 export interface ForwardOptions {
   /** Makes the calls. */
   readonly mesh: Pick<Mesh, "call">;
@@ -39,7 +39,7 @@ export interface ForwardOptions {
   readonly limits?: Required<Limits>;
   /** The timeout in ms for a method that has no timeout of its own and returns no stream. @default {that of the mesh} */
   readonly timeout?: number | undefined;
-  /** The clock for {@link FIRST_EVENT}, and for the `recheck` of a method. @default {neither applies} */
+  /** The clock for {@link FIRST_EVENT_WAIT}, and for the `recheck` of a method. @default {neither applies} */
   readonly clock?: Clock;
   /**
    * Tracks the running streams, so that they can be ended when the gateway stops.
@@ -54,9 +54,9 @@ const MAX_TIMEOUT = 60_000;
  * How long a stream of server-sent events waits for its first item before the response begins, in ms. The wait lets the
  * response have the headers that a service sends with that item, or the HTTP status of an earlier error.
  */
-export const FIRST_EVENT = 500;
+export const FIRST_EVENT_WAIT = 500;
 /** The headers of the error response for a service that is unreachable. */
-const RETRY_AFTER_HEADERS = Metadata.from({ "retry-after": String(RETRY_AFTER) });
+const RETRY_AFTER_HEADERS = Metadata.from({ "retry-after": String(RETRY_AFTER_SECONDS) });
 
 /**
  * The call option that stops the mesh from reopening a stream. The client reconnects itself, so that its new call
@@ -65,9 +65,9 @@ const RETRY_AFTER_HEADERS = Metadata.from({ "retry-after": String(RETRY_AFTER) }
 const NO_REOPEN_OPTION = { [ONE_STREAM]: true } as CallOptions;
 
 /** Creates the function that handles the gateway's calls. */
-export function forwarder(options: ForwardOptions): Forward {
+export function createForwarder(options: ForwardOptions): Forward {
   const { mesh, clock, log, streams, limits = LIMITS } = options;
-  const json = jsonWithin(limits);
+  const json = jsonForInputs(limits);
   const outputs = jsonForOutputs(limits);
   const tagged = taggedJson(limits);
   return (call, target, responded) => {
@@ -87,7 +87,7 @@ export function forwarder(options: ForwardOptions): Forward {
       ...(target.weights && { weights: target.weights }),
       // Request ready-made JSON only without `resumeBy`, because the mesh must read the id of each item in case it
       // reopens the stream.
-      ...(!target.tagged && target.resumeBy === undefined && askingForJson(mesh)),
+      ...(!target.tagged && target.resumeBy === undefined && jsonOutputOptionFor(mesh)),
       ...(streams && target.endless && NO_REOPEN_OPTION),
     };
     const value = target.tagged
@@ -108,7 +108,7 @@ export function forwarder(options: ForwardOptions): Forward {
     // a reader.
     if (target.streams && call.signal.aborted) cancel();
     const firstEventTimer = target.streams
-      ? clock?.after(FIRST_EVENT, () => call.begin()) ?? void call.begin()
+      ? clock?.after(FIRST_EVENT_WAIT, () => call.begin()) ?? void call.begin()
       : undefined;
     const passHeader = (header: Metadata | undefined) => {
       firstEventTimer?.cancel();
@@ -122,13 +122,15 @@ export function forwarder(options: ForwardOptions): Forward {
       });
     };
     const stop = (error: MuonError) =>
-      call.stop(target.tagged ? withProgress(error, { target, metadata }) : error);
+      call.stop(target.tagged ? withRetryHints(error, { target, metadata }) : error);
     const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
     let checks = target.streams ? beginChecks() : undefined;
     if (target.streams || target.endless) streams?.add(call, streamOf(target, stop));
     const respond = async (output: unknown) => {
       passHeader(await meshCall.header);
-      if (!isStream(output)) return call.reply(encode(output), withoutInternal(await meshCall.trailer));
+      if (!isStream(output)) {
+        return call.reply(encode(output), withoutInternalMetadata(await meshCall.trailer));
+      }
       checks ??= beginChecks();
       streams?.add(call, streamOf(target, stop));
       call.begin();
@@ -137,7 +139,7 @@ export function forwarder(options: ForwardOptions): Forward {
         await call.send(encode(item));
       }
       const trailer = await meshCall.trailer;
-      call.end(withoutInternal(trailer).with([...trailer].filter(([key]) => key === ENDED_BY_STOP)));
+      call.end(withoutInternalMetadata(trailer).with([...trailer].filter(([key]) => key === ENDED_BY_STOP)));
     };
     const cleanUp = () => {
       checks?.cancel();
@@ -148,12 +150,12 @@ export function forwarder(options: ForwardOptions): Forward {
       const { header, trailer } = MuonError.from(thrown);
       const visible = logAndHideError(thrown, { ...options, target });
       const error = target.tagged
-        ? withProgress(visible, { target, metadata }, MuonError.from(thrown))
+        ? withRetryHints(visible, { target, metadata }, MuonError.from(thrown))
         : visible;
       if (!call.begun) passHeader(isServiceUnreachable(thrown) ? RETRY_AFTER_HEADERS : header);
-      const outside = trailer && withoutInternal(trailer);
+      const outside = trailer && withoutInternalMetadata(trailer);
       if (call.begun) call.fail(error, outside);
-      else call.refuse(error, statusOf(error), outside);
+      else call.refuse(error, restStatusOf(error), outside);
     });
     if (responded !== undefined) meshCall.then(responded, responded);
   };
@@ -175,9 +177,9 @@ function isServiceUnreachable(thrown: unknown): boolean {
 }
 
 /** Creates the function that handles the gateway's calls over WebSockets. */
-export function socketForwarder(options: ForwardOptions): (call: SocketCall) => Promise<void> {
+export function createSocketForwarder(options: ForwardOptions): (call: SocketCall) => Promise<void> {
   const { mesh, streams, limits = LIMITS } = options;
-  const [json, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
+  const [json, outputs] = [jsonForInputs(limits), jsonForOutputs(limits)];
   const tagged = taggedJson(limits);
   return async ({ target, metadata, input, signal, send }) => {
     const decode = (bytes: Uint8Array): unknown =>
@@ -191,7 +193,7 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
       ...streams && target.endless && NO_REOPEN_OPTION,
       ...timeoutOptionFor(target),
       ...target.weights && { weights: target.weights },
-      ...!target.tagged && askingForJson(mesh),
+      ...!target.tagged && jsonOutputOptionFor(mesh),
     };
     try {
       const value = input instanceof Uint8Array ? decode(input) : new MappedStream(input, decode);
@@ -203,7 +205,7 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
       const thrown = stopped.signal.reason ?? error;
       const visible = logAndHideError(thrown, { ...options, target });
       throw target.tagged
-        ? withSocketProgress(visible, { target, metadata }, MuonError.from(thrown))
+        ? withSocketRetryHints(visible, { target, metadata }, MuonError.from(thrown))
         : visible;
     } finally {
       streams?.delete(call);
@@ -230,7 +232,7 @@ function logAndHideError(
   // Do not log an exceeded deadline, which the caller may have set itself, or an input that this process has refused.
   if (outside !== error && error.status !== "deadline_exceeded" && outside.id !== "muon.rest") {
     log.warn("a call from outside failed", { service, method: member, error });
-    LOGGED.add(outside);
+    ALREADY_LOGGED_ERRORS.add(outside);
   }
   return outside;
 }

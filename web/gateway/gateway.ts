@@ -19,17 +19,17 @@ import type {
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { routeProcess } from "../../runtime/mesh/own_parts.ts";
 import { BackgroundWork } from "../../runtime/mesh/phases.ts";
-import { warningOfPages } from "../../runtime/rest/page_warning.ts";
+import { createDownloadCheck } from "../../runtime/rest/page_warning.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { type Exposure, exposureOf } from "../routing/exposure.ts";
 import { Admission, type AdmissionOptions } from "../access/admission.ts";
-import { methodTimeouts } from "../calls/typed_client.ts";
+import { methodTimeoutsHandler } from "../calls/typed_client.ts";
 import type { GatewayCatalog, GatewayHandler } from "../routing/handler.ts";
 import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { openApiDocument } from "../openapi/openapi.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
-import { queuedRequests, queueFor } from "./queued_calls.ts";
-import { recording } from "../dispatch/recorded_requests.ts";
+import { createCallQueue, createRequestQueue } from "./queued_calls.ts";
+import { withRequestRecording } from "../dispatch/recorded_requests.ts";
 import type { Routes } from "../routing/routes.ts";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import type { Web } from "../../runtime/rest/web.ts";
@@ -38,14 +38,18 @@ import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { refuseUpgrade } from "../calls/sockets.ts";
 import { Dispatcher } from "../dispatch/dispatcher.ts";
-import type { ApiArrival } from "../dispatch/settings.ts";
+import type { DispatchContext } from "../dispatch/settings.ts";
 import { MeshBackend } from "./mesh_backend.ts";
-import { settingsOf } from "../site/define.ts";
+import { webOptionsOf } from "../site/define.ts";
 import { WEB_TIMEOUT } from "../site/options.ts";
 import { Site } from "../site/site.ts";
-import { asksForReadiness, ownResponseToProbe, readinessAnswer } from "../../runtime/rest/readiness_probe.ts";
-import { type Answer, pathOf } from "../../runtime/rest/front_door.ts";
-import type { SiteArrival } from "../site/last_handler.ts";
+import {
+  isReadinessProbe,
+  programResponseToProbe,
+  readinessResponse,
+} from "../../runtime/rest/readiness_probe.ts";
+import { pathOf, type ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
+import type { SiteRequestContext } from "../site/last_handler.ts";
 
 /** Options of {@link createGateway}. */
 export interface GatewayOptions extends AdmissionOptions {
@@ -166,7 +170,7 @@ export async function createGateway(options: GatewayOptions): Promise<ListedGate
 }
 
 /** The additional options that a `muon` command sets for a gateway whose port it opens itself. */
-export interface CommandRules {
+export interface CommandGatewayOptions {
   /** The host names of the server. @default {[]} */
   readonly hosts?: readonly string[];
   /** Whether foreign pages are forbidden to embed a response. It applies only without `web`. @default {false} */
@@ -192,9 +196,9 @@ export interface CommandGateway extends ListedGateway {
 /** Like {@link createGateway}, with the additional options of a `muon` command. */
 export async function openGateway(
   options: GatewayOptions,
-  { hosts, refusesEmbedding, webTimeout, auth, requests, hasProbe }: CommandRules,
+  { hosts, refusesEmbedding, webTimeout, auth, requests, hasProbe }: CommandGatewayOptions,
 ): Promise<CommandGateway> {
-  const settings = options.web && settingsOf(options.web);
+  const settings = options.web && webOptionsOf(options.web);
   const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
   const {
     mesh,
@@ -214,9 +218,9 @@ export async function openGateway(
     site?.checkRoutes();
     options.changed?.(routes);
   };
-  const queue = options.overloadQueue === false ? undefined : await queueFor(clock);
+  const queue = options.overloadQueue === false ? undefined : await createCallQueue(clock);
   // Queue a request only once: before the middleware if the site has any, and otherwise before the call is forwarded.
-  const runQueued = queue && web?.app && queuedRequests(queue, clock);
+  const runQueued = queue && web?.app && createRequestQueue(queue, clock);
   const streams = new RunningStreams({ clock, log });
   const backend = new MeshBackend({
     mesh,
@@ -244,7 +248,7 @@ export async function openGateway(
       origins,
       hosts,
       log,
-      inTurn: runQueued,
+      runQueued,
       trustedProxies,
       stopping: stopping.signal,
       isReady: readinessCheck,
@@ -257,21 +261,24 @@ export async function openGateway(
     ...sharedOptions,
     cors,
     refusesEmbedding,
-    checkDownload: warningOfPages(log),
+    checkDownload: createDownloadCheck(log),
     readsQueryToken: authorize !== undefined,
-    handlers: [methodTimeouts(options.defaultTimeout), ...handlers],
+    handlers: [methodTimeoutsHandler(options.defaultTimeout), ...handlers],
   });
-  const respondToProbe = async (request: BareRequest, context: ApiArrival): Promise<Awaited<Answer>> =>
-    await ownResponseToProbe(
+  const respondToProbe = async (
+    request: BareRequest,
+    context: DispatchContext,
+  ): Promise<Awaited<ResponseOrPromise>> =>
+    await programResponseToProbe(
       (unserved) => dispatcher.answer(request, { ...context, unserved }),
       (response) => response,
     ) ??
-      readinessAnswer(request.method, isReady());
+      readinessResponse(request.method, isReady());
   const responder = site ?? {
-    answer: recording(
+    answer: withRequestRecording(
       requests,
-      (request: BareRequest, context: SiteArrival): Answer =>
-        context.isReady && asksForReadiness({ method: request.method, path: pathOf(request) })
+      (request: BareRequest, context: SiteRequestContext): ResponseOrPromise =>
+        context.isReady && isReadinessProbe({ method: request.method, path: pathOf(request) })
           ? respondToProbe(request, context)
           : dispatcher.answer(request, context),
       ({ status }) => status,

@@ -14,7 +14,7 @@ import {
 import { createGateway, type GatewayOptions } from "./gateway.ts";
 import { rpc } from "../handlers/rpc.ts";
 import { exposedMethods } from "../handlers/exposed_methods.ts";
-import { seedPaths, seedTarget } from "../handlers/seed_paths.ts";
+import { goMicroTargetOf, seedPaths } from "../handlers/seed_paths.ts";
 
 const Item = z.object({ sku: z.string(), price: z.number() });
 const left = Promise.withResolvers<void>();
@@ -288,8 +288,12 @@ test("paths name services and methods as in Go Micro", () => {
     ["/foo", "foo", "Foo"],
   ];
   for (const [path, service, endpoint] of cases) {
-    assert.deepEqual(seedTarget(path, namespace), { service: `${namespace}.${service}`, endpoint }, path);
+    assert.deepEqual(
+      goMicroTargetOf(path, namespace),
+      { service: `${namespace}.${service}`, endpoint },
+      path,
+    );
   }
-  assert.equal(seedTarget("/foo/bar", "").service, "foo");
-  assert.equal(seedTarget("/foo/bar/baz/cat", "acme-").service, "acme-foo-bar");
+  assert.equal(goMicroTargetOf("/foo/bar", "").service, "foo");
+  assert.equal(goMicroTargetOf("/foo/bar/baz/cat", "acme-").service, "acme-foo-bar");
 });

@@ -17,7 +17,7 @@ const HAS_STANDARD_DATE_JSON = JSON.stringify(new Date(0)) === '"1970-01-01T00:0
  * Returns the call option that requests outputs as ready-made JSON. Returns `undefined` if this program has replaced
  * `mesh.call` or changed `toJSON` of dates or arrays, because its code must then see the outputs.
  */
-export function askingForJson(mesh: Pick<Mesh, "call">): CallOptions | undefined {
+export function jsonOutputOptionFor(mesh: Pick<Mesh, "call">): CallOptions | undefined {
   const hasStandardJson = HAS_STANDARD_DATE_JSON && Date.prototype.toJSON === toJSON &&
     Date.prototype.toISOString === toISOString && !("toJSON" in Array.prototype);
   return hasStandardJson && mesh.call === MeshCore.prototype.call ? JSON_OUTPUT_OPTION : undefined;

@@ -10,13 +10,13 @@ import { reportGateway } from "../../runtime/mesh/gateway_traffic.ts";
 import { checkServiceName } from "../../runtime/model/definition.ts";
 import { Catalog } from "./catalog.ts";
 import type { Exposure } from "../routing/exposure.ts";
-import { Absences } from "../routing/absences.ts";
+import { Absences } from "../routing/missing_services.ts";
 import type { Backend } from "../calls/backend.ts";
-import { forwarder, type ForwardOptions, socketForwarder } from "./forward.ts";
-import { queued } from "./queued_calls.ts";
+import { createForwarder, createSocketForwarder, type ForwardOptions } from "./forward.ts";
+import { withCallQueue } from "./queued_calls.ts";
 import type { CallQueue } from "../../runtime/server/overload/call_queue.ts";
 import { type ExposedMethod, Routes } from "../routing/routes.ts";
-import { Schemas } from "./schemas.ts";
+import { SchemaLoader } from "./schemas.ts";
 
 /** Options of {@link MeshBackend}. */
 export interface MeshBackendOptions extends ForwardOptions {
@@ -38,7 +38,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
   readonly accept: Backend["accept"];
   readonly acceptSocket: Backend["acceptSocket"];
   readonly #options: MeshBackendOptions;
-  #schemas: Schemas | undefined;
+  #schemas: SchemaLoader | undefined;
   #catalog: Catalog | undefined;
   #routes: Routes | undefined;
   #gatewayReport: Disposable | undefined;
@@ -51,9 +51,9 @@ export class MeshBackend implements Backend, AsyncDisposable {
     }
     for (const name of expect) checkServiceName(name);
     this.absences = new Absences(expect);
-    const forward = forwarder(options);
-    this.accept = options.queue === undefined ? forward : queued(forward, options.queue);
-    this.acceptSocket = socketForwarder(options);
+    const forward = createForwarder(options);
+    this.accept = options.queue === undefined ? forward : withCallQueue(forward, options.queue);
+    this.acceptSocket = createSocketForwarder(options);
   }
 
   /** Resolves when the services are known. */
@@ -104,7 +104,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
         unreachable: second.service,
       });
     }
-    (this.#schemas ??= new Schemas(catalog, this.#options.clock)).load(routes.methods);
+    (this.#schemas ??= new SchemaLoader(catalog, this.#options.clock)).load(routes.methods);
     this.#options.changed?.(routes);
   }
 }

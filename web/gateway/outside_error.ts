@@ -12,4 +12,4 @@ export { errorForOutside, redactedError } from "../../runtime/rest/outside_error
  * The errors for callers whose cause has already been logged. A host reports such an error a second time if it cuts off
  * a response.
  */
-export const LOGGED: WeakSet<MuonError> = new WeakSet();
+export const ALREADY_LOGGED_ERRORS: WeakSet<MuonError> = new WeakSet();

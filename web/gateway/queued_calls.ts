@@ -12,7 +12,7 @@ import type { QueuedCall } from "../../runtime/server/overload/waiting_calls.ts"
 import type { BareRequest } from "../../runtime/system/host.ts";
 import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
-import type { InTurn } from "../site/site.ts";
+import type { QueuedRunner } from "../site/site.ts";
 
 /** Forwards a call. Unless it throws, it calls `responded` once, when the service has responded or begun a stream. */
 export type Forward = (call: HttpCall, target: ExposedMethod, responded?: () => void) => void;
@@ -21,14 +21,17 @@ export type Forward = (call: HttpCall, target: ExposedMethod, responded?: () => 
  * Returns a queue, or `undefined` if the clock is not the runtime's own. Another clock cannot measure how busy the
  * thread is.
  */
-export async function queueFor(clock: Clock): Promise<CallQueue | undefined> {
+export async function createCallQueue(clock: Clock): Promise<CallQueue | undefined> {
   // Ignore a failure, because a program with its own clock may run on a platform for which muon has no system.
   const system = await systemOfRuntime().catch(() => undefined);
   return system?.clock === clock ? new CallQueue(system) : undefined;
 }
 
 /** Returns a function that forwards each call when the queue lets it start. */
-export function queued(forward: Forward, queue: CallQueue): (call: HttpCall, target: ExposedMethod) => void {
+export function withCallQueue(
+  forward: Forward,
+  queue: CallQueue,
+): (call: HttpCall, target: ExposedMethod) => void {
   const submit = submitterFor(queue);
   return (call, target) =>
     submit(call, target, {
@@ -48,7 +51,7 @@ export function queued(forward: Forward, queue: CallQueue): (call: HttpCall, tar
  * Returns a function that queues requests before the middleware of a site, because the middleware may be the costly
  * part.
  */
-export function queuedRequests(queue: CallQueue, clock: Clock): InTurn {
+export function createRequestQueue(queue: CallQueue, clock: Clock): QueuedRunner {
   const submit = submitterFor(queue);
   return (request, target, respond) =>
     new Promise((resolve) =>

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { RouteOf } from "../routing/request_observer.ts";
+import type { RouteNamer } from "../routing/request_observer.ts";
 import type { Gateway } from "./gateway.ts";
-import { seedService, seedTarget } from "../handlers/seed_paths.ts";
+import { goMicroServiceOf, goMicroTargetOf } from "../handlers/seed_paths.ts";
 import { pathsOf } from "../../runtime/rest/hono_app.ts";
 import { withoutPrefix, withPrefix } from "../routing/prefix.ts";
 import type { HonoApp } from "../site/options.ts";
@@ -18,7 +18,7 @@ import type { HonoApp } from "../site/options.ts";
  * @param handler `proxies` says whether all paths of a service are proxied. `namespace` is the value of
  *   `--api_namespace`. `app` and `prefix` are those of the option `web`.
  */
-export function routeNames(
+export function createRouteNamer(
   gateway: Pick<Gateway, "routes" | "catalog">,
   { proxies, namespace, app, prefix = "" }: {
     readonly proxies: boolean;
@@ -26,7 +26,7 @@ export function routeNames(
     readonly app?: HonoApp | undefined;
     readonly prefix?: string | undefined;
   },
-): RouteOf {
+): RouteNamer {
   const appRoutes = new Set(pathsOf(app?.routes ?? []));
   return (method, path) => {
     if (appRoutes.has(`${method} ${path}`)) return `${method} ${path}`;
@@ -36,12 +36,12 @@ export function routeNames(
       routes.match(method === "HEAD" ? "GET" : method, relativePath)?.target.route;
     if (route) return `${route.method} ${withPrefix(prefix, route.path)}`;
     const [, service = "", member = ""] = relativePath?.split("/") ?? [];
-    const goMicroTarget = namespace === undefined ? undefined : seedTarget(path, namespace);
+    const goMicroTarget = namespace === undefined ? undefined : goMicroTargetOf(path, namespace);
     const namedMethod = routes.find(service, member) ??
       (goMicroTarget && routes.find(goMicroTarget.service, goMicroTarget.endpoint));
     if (namedMethod !== undefined) return `${prefix}/${namedMethod.service}/${namedMethod.member}`;
     if (!proxies) return undefined;
-    const proxiedService = seedService(path, namespace ?? "");
+    const proxiedService = goMicroServiceOf(path, namespace ?? "");
     return catalog.records.some(({ name }) => name === proxiedService) ? `/${proxiedService}/*` : undefined;
   };
 }

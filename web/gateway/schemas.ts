@@ -7,7 +7,7 @@
 
 import type { Clock } from "../../plugin.ts";
 import type { Catalog } from "./catalog.ts";
-import { notAvailable } from "../routing/absences.ts";
+import { serviceUnavailableError } from "../routing/missing_services.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { versionFor } from "./versions.ts";
 
@@ -17,7 +17,7 @@ const REFETCH_DELAY = 1_000;
 const GOLDEN_RATIO = 0.618_033_988_75;
 
 /** Fetches the complete schemas of methods from their nodes. */
-export class Schemas {
+export class SchemaLoader {
   readonly #catalog: Pick<Catalog, "describe">;
   readonly #clock: Clock;
   /**
@@ -59,7 +59,7 @@ export class Schemas {
     method: ExposedMethod,
     node: ExposedMethod["node"] = method.node,
   ): ExposedMethod | Promise<ExposedMethod> {
-    if (method.away) throw notAvailable(method.service);
+    if (method.away) throw serviceUnavailableError(method.service);
     const { versions = [] } = method;
     if (versions.length <= 1 || node !== undefined) {
       return this.#awaitSchemas(method)?.then(() => method) ?? method;
@@ -87,7 +87,7 @@ export class Schemas {
     if (method.body === undefined && method.download === undefined) return fetching;
     return Promise.resolve(fetching).then(() => {
       if (!this.#missing.has(method)) return;
-      throw notAvailable(method.service);
+      throw serviceUnavailableError(method.service);
     });
   }
 

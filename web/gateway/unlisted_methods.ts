@@ -26,7 +26,7 @@ import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 export { isUnlisted };
 
 /** Explains why the methods of a service are unknown, for a record that lists no methods. */
-export function whyUnlisted(record: ServiceRecord): string {
+export function unlistedReasonOf(record: ServiceRecord): string {
   return `the registry lists no methods of ${record.name}, and ${
     hasProtocol(record)
       ? "its nodes do not respond to Debug.Describe"
@@ -38,7 +38,7 @@ export function whyUnlisted(record: ServiceRecord): string {
  * Adds the methods that the nodes have described to a record that lists no methods. Any other record is returned
  * unchanged.
  */
-export function withMethods<T extends ServiceRecord>(
+export function withDescribedMethods<T extends ServiceRecord>(
   record: T,
   description: Description | null | undefined,
 ): T {

@@ -12,9 +12,9 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/event_credentials.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
-import { carriedAccount, checkTopic } from "../access/publishing.ts";
-import { seedService } from "./seed_paths.ts";
-import { bodyText, headersOf, pairsOf } from "./seed_request.ts";
+import { checkAuditTopic, encodeEventAccount } from "../access/publishing.ts";
+import { goMicroServiceOf } from "./seed_paths.ts";
+import { bodyText, forwardableHeadersOf, goMicroPairsOf } from "./go_micro_request.ts";
 
 /** Options of {@link events}. */
 export interface EventsOptions {
@@ -39,24 +39,24 @@ export function events(options: EventsOptions): GatewayHandler {
       pattern === topic || pattern.endsWith("*") && topic.startsWith(pattern.slice(0, -1))
     );
   return async ({ request, path, query, body, admit }) => {
-    const topic = seedService(path, namespace);
+    const topic = goMicroServiceOf(path, namespace);
     if (request.method !== "POST" || !mayPublish(topic)) return undefined;
     const { without, added, account } = await admit(topic);
-    checkTopic(topic, account);
+    checkAuditTopic(topic, account);
     const keepsCredentials = mesh.use?.(eventCredentials).keep === true;
     const isForwarded = ([name]: readonly [string, string]) => keepsCredentials || !isCredential(name);
-    const headers = headersOf(request, [...without, "content-encoding"]).filter(isForwarded);
+    const headers = forwardableHeadersOf(request, [...without, "content-encoding"]).filter(isForwarded);
     const muonHeaders = Object.entries(added).filter(([name]) => name.startsWith("muon-"));
     const queryPairs = query().filter(isForwarded);
     const event = {
       name: path.split("/").slice(/^\/v\d+\//.test(path) ? 3 : 2).join("."),
       id: randomUUID(),
       timestamp: Math.floor(clock.wall() / 1_000),
-      header: pairsOf([...headers, ...muonHeaders]),
+      header: goMicroPairsOf([...headers, ...muonHeaders]),
       data: bodyText(await body()),
-      ...(queryPairs.length > 0 && { get: pairsOf(queryPairs) }),
+      ...(queryPairs.length > 0 && { get: goMicroPairsOf(queryPairs) }),
     };
-    const options: object = { [VOUCHED]: { account: carriedAccount(account) } };
+    const options: object = { [VOUCHED]: { account: encodeEventAccount(account) } };
     const { id } = await mesh.publish(topic, event, options).catch((cause) => {
       throw new MuonError("unavailable", "the event could not be published", { id: "muon.api", cause });
     });

@@ -5,9 +5,9 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Answer } from "../../runtime/rest/front_door.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
-import { isTagged } from "../routing/by_name.ts";
+import type { ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
+import { isTaggedCallByName } from "../routing/by_name.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
 import { belowPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
@@ -31,17 +31,18 @@ export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.filter(({ route }) => route === undefined).flatMap(pathsOf),
   (unrouted) => {
     const method = unrouted.routes.named(unrouted.path);
-    const isServed = method !== undefined && method.route === undefined && !isTagged(unrouted.request);
+    const isServed = method !== undefined && method.route === undefined &&
+      !isTaggedCallByName(unrouted.request);
     return isServed ? callByName(method, unrouted) : undefined;
   },
 ));
 
-function callByName(method: ExposedMethod, { request, call }: Unrouted): Answer {
+function callByName(method: ExposedMethod, { request, call }: Unrouted): ResponseOrPromise {
   const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
   if (allowed.includes(request.method)) return call(method);
   const detail = `${method.service} ${method.member} is called with ${allowed.join(" or ")}`;
   const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
-  return refuse(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
+  return refuseRestRequest(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
 }
 
 function pathsOf(method: ExposedMethod): readonly string[] {

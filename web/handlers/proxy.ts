@@ -10,16 +10,16 @@ import { isWebServer } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { refuseBodyOfGet } from "../../runtime/rest/body.ts";
-import { ROUTES_ONLY } from "../../runtime/rest/rest_server.ts";
+import { ROUTES_ONLY_HEADER } from "../../runtime/rest/rest_server.ts";
 import { importApart } from "../../runtime/system/async_context.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import { isReady, preferReady } from "../../runtime/model/record/readiness.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
-import { notAvailable } from "../routing/absences.ts";
-import { type GatewayHandler, type Passed, TUNNELING, type Unrouted } from "../routing/handler.ts";
-import { seedService } from "./seed_paths.ts";
-import { headersOf } from "./seed_request.ts";
+import { serviceUnavailableError } from "../routing/missing_services.ts";
+import { type GatewayHandler, type Passed, TUNNELING_HANDLERS, type Unrouted } from "../routing/handler.ts";
+import { goMicroServiceOf } from "./seed_paths.ts";
+import { forwardableHeadersOf } from "./go_micro_request.ts";
 
 /** Options of {@link proxy}. */
 export interface ProxyOptions {
@@ -51,7 +51,7 @@ export function proxy(
   const { exposure, namespace = "", strip = false, ca, log } = options;
   let rotation = 0;
   const handler: GatewayHandler = async ({ request, path, upgrade, catalog, absences, admit, clock }) => {
-    const service = seedService(path, namespace);
+    const service = goMicroServiceOf(path, namespace);
     const nodes = webNodesOf(catalog.recordsOf(service));
     const hasLeftRegistry = nodes.length === 0 && webNodesOf(absences?.recordsOf(service) ?? []).length > 0;
     if ((nodes.length === 0 && !hasLeftRegistry) || !exposure.allows({ name: service }, WHOLE_SERVICE)) {
@@ -59,7 +59,7 @@ export function proxy(
     }
     const passed = await admit(service);
     const headers = headersFor({ request, upgrade }, passed);
-    if (hasLeftRegistry) throw notAvailable(service);
+    if (hasLeftRegistry) throw serviceUnavailableError(service);
     refuseBodyOfGet(request);
     const base = strip ? /^(?:\/+v\d+)?\/+[^/]+/.exec(path)![0] : "";
     if (strip) headers.set("x-micro-web-base-path", base.replace(/\/+/g, "/"));
@@ -97,9 +97,9 @@ export function proxy(
     checks?.cancel();
     if (upstreamAbort.signal.reason instanceof MuonError) throw upstreamAbort.signal.reason;
     if (!upstreamAbort.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
-    throw notAvailable(service, cause);
+    throw serviceUnavailableError(service, cause);
   };
-  TUNNELING.add(handler);
+  TUNNELING_HANDLERS.add(handler);
   return handler;
 }
 
@@ -111,9 +111,11 @@ function headersFor(
   const trustsProxy = !without.includes("x-forwarded-for");
   // Drop names with an underscore, because CGI and WSGI read `muon_account` as `muon-account`.
   const isSafe = (name: string) => !name.includes("_") && (trustsProxy || !name.startsWith("x-forwarded-"));
-  const headers = new Headers(headersOf(request, ["expect", ...without]).filter(([name]) => isSafe(name)));
+  const headers = new Headers(
+    forwardableHeadersOf(request, ["expect", ...without]).filter(([name]) => isSafe(name)),
+  );
   for (const [name, value] of Object.entries(added)) headers.set(name, value);
-  headers.set(ROUTES_ONLY, "true");
+  headers.set(ROUTES_ONLY_HEADER, "true");
   if (address !== "") headers.set("x-forwarded-for", address.replace(/^\[|\]$/g, ""));
   const host = headers.get("host") ?? new URL(request.url).host;
   headers.set("host", host);

@@ -6,14 +6,14 @@
 
 import { MuonError } from "../../mod.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
-import { formFields, isJson, type RequestBody } from "../../runtime/rest/body.ts";
-import { textOf } from "../../runtime/rest/field_value.ts";
-import { readFields } from "../../runtime/rest/fields.ts";
+import { formFields, isJsonContentType, type RequestBody } from "../../runtime/rest/body.ts";
+import { fieldTextOf } from "../../runtime/rest/field_value.ts";
+import { readUrlEncodedFields } from "../../runtime/rest/fields.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
-import { notAvailable } from "../routing/absences.ts";
+import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
 
 /** Serves `/rpc` with `{"service","method","request"}`, or with a form or a query of the same fields. */
@@ -24,7 +24,7 @@ export const rpc: GatewayHandler = withPaths(["POST /rpc"], async (unrouted) => 
   if (address !== undefined) throw invalidArgument("address is not taken here: the gateway picks the node");
   const exposedMethod = routes.find(service, endpoint);
   if (exposedMethod === undefined) {
-    if (absences?.awaited.has(service)) throw notAvailable(service);
+    if (absences?.awaited.has(service)) throw serviceUnavailableError(service);
     throw new MuonError("not_found", `${service} ${endpoint} is not exposed, or is not there`, {
       id: "muon.api",
     });
@@ -73,10 +73,12 @@ function rpcOf(
 
 function fieldsOf(body: RequestBody, limits: Required<Limits>): Readonly<Record<string, unknown>> {
   const { bytes, contentType } = body;
-  const isText = !isJson(contentType) && !/^\s*\{/.test(looseText(bytes.subarray(0, 64)));
+  const isText = !isJsonContentType(contentType) && !/^\s*\{/.test(looseText(bytes.subarray(0, 64)));
   const form = formFields(body, limits) ??
-    (isText || bytes.length === 0 ? readFields(bytes, limits) : undefined);
-  if (form !== undefined) return Object.fromEntries(form.map(([name, value]) => [name, textOf(value, name)]));
+    (isText || bytes.length === 0 ? readUrlEncodedFields(bytes, limits) : undefined);
+  if (form !== undefined) {
+    return Object.fromEntries(form.map(([name, value]) => [name, fieldTextOf(value, name)]));
+  }
   const value = parseJson(bytes);
   if (typeof value !== "object" || value === null) throw invalidArgument("the body must be a JSON object");
   return value as Readonly<Record<string, unknown>>;

@@ -5,40 +5,42 @@
  * @module
  */
 
-import { charsetOf, readFields } from "../../runtime/rest/fields.ts";
-import { textOf } from "../../runtime/rest/field_value.ts";
+import { charsetOf, readUrlEncodedFields } from "../../runtime/rest/fields.ts";
+import { fieldTextOf } from "../../runtime/rest/field_value.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
-import { seedTarget } from "./seed_paths.ts";
-import { bodyText, headersOf, type Pairs, pairsOf } from "./seed_request.ts";
+import { goMicroTargetOf } from "./seed_paths.ts";
+import { bodyText, forwardableHeadersOf, type GoMicroPairs, goMicroPairsOf } from "./go_micro_request.ts";
 
 /** Go Micro's `api.Response`, which the service returns. */
 interface ApiResponse {
   readonly statusCode?: number;
-  readonly header?: Pairs;
+  readonly header?: GoMicroPairs;
   readonly body?: string;
 }
 
 /** Passes each request as a Go Micro `api.Request` to the exposed method that its path names. */
 export function seedApi(namespace: string): GatewayHandler {
   return async ({ request, path, routes, limits, query, body, call }) => {
-    const { service, endpoint } = seedTarget(path, namespace);
+    const { service, endpoint } = goMicroTargetOf(path, namespace);
     const method = routes.find(service, endpoint);
     if (method === undefined) return undefined;
     const requestBody = await body();
     const isForm = /^application\/x-www-form-urlencoded/i.test(requestBody.contentType ?? "");
     const form = isForm
-      ? readFields(requestBody.bytes, { ...limits, charset: charsetOf(requestBody.contentType) })
+      ? readUrlEncodedFields(requestBody.bytes, { ...limits, charset: charsetOf(requestBody.contentType) })
       : [];
     const response = await call(method, {
       method: request.method,
       path,
-      header: pairsOf(headersOf(request, ["authorization", "x-api-key", "content-encoding"])),
-      get: pairsOf(query()),
-      post: pairsOf(form.map(([name, value]) => [name, textOf(value, name)])),
+      header: goMicroPairsOf(
+        forwardableHeadersOf(request, ["authorization", "x-api-key", "content-encoding"]),
+      ),
+      get: goMicroPairsOf(query()),
+      post: goMicroPairsOf(form.map(([name, value]) => [name, fieldTextOf(value, name)])),
       body: isForm ? "" : bodyText(requestBody),
       url: request.path ?? pathOfUrl(request.url),
     });

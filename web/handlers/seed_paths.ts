@@ -7,7 +7,7 @@
  */
 
 import { MuonError } from "../../mod.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 
 const VERSION = /^v\d+$/;
@@ -20,10 +20,10 @@ const VERSION = /^v\d+$/;
  *
  * @example
  * ```ts
- * seedTarget("/greeter/say/hello", "go.micro.api"); // { service: "go.micro.api.greeter", endpoint: "Say.Hello" }
+ * goMicroTargetOf("/greeter/say/hello", "go.micro.api"); // { service: "go.micro.api.greeter", endpoint: "Say.Hello" }
  * ```
  */
-export function seedTarget(
+export function goMicroTargetOf(
   path: string,
   namespace: string,
 ): { readonly service: string; readonly endpoint: string } {
@@ -41,7 +41,7 @@ export function seedTarget(
  * Returns the service that a path names when the path itself is forwarded. The name is the first segment, or the first
  * two if the first is a version such as `v1`.
  */
-export function seedService(path: string, namespace: string): string {
+export function goMicroServiceOf(path: string, namespace: string): string {
   const [first = "", second] = path.split("/").filter((part) => part !== "");
   return withNamespace(namespace, VERSION.test(first) && second !== undefined ? `${first}.${second}` : first);
 }
@@ -60,13 +60,13 @@ function toPascalCase(part: string): string {
 /** Serves exposed methods at Go Micro's paths. */
 export function seedPaths(namespace: string): GatewayHandler {
   return ({ request, path, routes, call }) => {
-    const { service, endpoint } = seedTarget(path, namespace);
+    const { service, endpoint } = goMicroTargetOf(path, namespace);
     const method = routes.find(service, endpoint);
     if (method === undefined) return undefined;
     const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
     if (allowed.includes(request.method)) return call(method);
     const detail = `${service} ${endpoint} is called with ${allowed.join(" or ")}`;
     const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
-    return refuse(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
+    return refuseRestRequest(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
   };
 }

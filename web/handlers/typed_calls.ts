@@ -4,10 +4,10 @@
  * @module
  */
 
-import { onlyReads } from "../../runtime/rest/body.ts";
-import { type MethodRoute, ROUTES_PATH } from "../client/route_form.ts";
+import { isGetOrHead } from "../../runtime/rest/body.ts";
+import { type MethodRoute, ROUTES_PATH } from "../client/route_protocol.ts";
 import { tag } from "../client/tagged_json.ts";
-import { isTagged } from "../routing/by_name.ts";
+import { isTaggedCallByName } from "../routing/by_name.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
 import { belowPrefix } from "../routing/prefix.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
@@ -21,7 +21,7 @@ import { httpOf } from "../calls/typed_call.ts";
 export const typedCalls: GatewayHandler = belowPrefix(withPaths(
   [`GET ${ROUTES_PATH}`],
   ({ request, path, query, routes, call, prefix }) => {
-    if (onlyReads(request) && path === ROUTES_PATH) {
+    if (isGetOrHead(request) && path === ROUTES_PATH) {
       return {
         status: 200,
         headers: { "content-type": "application/json", "cache-control": "no-store" },
@@ -29,7 +29,7 @@ export const typedCalls: GatewayHandler = belowPrefix(withPaths(
       };
     }
     // A client that knows no routes calls by name.
-    const method = isTagged(request) ? routes.named(path) : undefined;
+    const method = isTaggedCallByName(request) ? routes.named(path) : undefined;
     return method !== undefined && method.route === undefined ? call(method) : undefined;
   },
 ));

@@ -57,7 +57,7 @@ export function mapSchema(schema: Schema, rewrite: (part: Schema) => Schema): Sc
  * Converts a schema to describe the value's JSON: a date becomes an ISO string, a `bigint` an integer, and bytes
  * base64.
  */
-export function jsonForm(schema: Schema): Schema {
+export function toJsonRepresentation(schema: Schema): Schema {
   return mapSchema(
     schema,
     ({ $schema: _, "x-type": type, "x-coerce": _coerce, "x-checked": _checked, ...rest }) => ({
@@ -68,7 +68,7 @@ export function jsonForm(schema: Schema): Schema {
 }
 
 /** Returns the target of a local `$ref`; `undefined` if there is none. */
-export function targetOf(reference: string, root: Schema): unknown {
+export function refTargetOf(reference: string, root: Schema): unknown {
   if (!/^#(?:\/|$)/.test(reference)) return undefined;
   let found: unknown = root;
   for (const part of reference.split("/").slice(1)) {
@@ -79,11 +79,11 @@ export function targetOf(reference: string, root: Schema): unknown {
 }
 
 /** Follows `$ref` until the schema is no longer a reference. */
-export function resolved(schema: Schema, root: Schema): Schema {
+export function resolveSchemaRefs(schema: Schema, root: Schema): Schema {
   const seen = new Set<string>();
   while (typeof schema.$ref === "string") {
     const { $ref, ...rest } = schema;
-    const target = seen.has($ref) ? undefined : targetOf($ref, root);
+    const target = seen.has($ref) ? undefined : refTargetOf($ref, root);
     seen.add($ref);
     schema = isObject(target) ? { ...target, ...rest } : rest;
   }
@@ -91,7 +91,7 @@ export function resolved(schema: Schema, root: Schema): Schema {
 }
 
 /** Returns the members of a union, if the schema is one. */
-export function choicesOf({ anyOf, oneOf }: Schema): readonly unknown[] | undefined {
+export function unionMembersOf({ anyOf, oneOf }: Schema): readonly unknown[] | undefined {
   const choices = anyOf ?? oneOf;
   return Array.isArray(choices) ? choices : undefined;
 }
@@ -107,7 +107,7 @@ export function fieldsOf(
   ancestors: readonly unknown[] = [],
 ): Fields | undefined {
   if (!isObject(candidate) || ancestors.includes(candidate)) return undefined;
-  const schema = resolved(candidate, root);
+  const schema = resolveSchemaRefs(candidate, root);
   const fieldsOfMember = (part: unknown) => fieldsOf(part, root, [...ancestors, candidate]);
   const parts = Array.isArray(schema.allOf) ? schema.allOf.map(fieldsOfMember) : [];
   if ([schema.type].flat().includes("object") || isObject(schema.properties)) {
@@ -116,7 +116,9 @@ export function fieldsOf(
       required: new Set(Array.isArray(schema.required) ? schema.required : []),
     });
   }
-  const choices = choicesOf(schema)?.filter((choice) => Object(choice).type !== "null").map(fieldsOfMember);
+  const choices = unionMembersOf(schema)?.filter((choice) => Object(choice).type !== "null").map(
+    fieldsOfMember,
+  );
   if (choices?.every((choice) => choice !== undefined)) parts.push(mergeFields(choices, "anyOf"));
   const objectParts = parts.filter((part) => part !== undefined);
   return objectParts.length === 0 ? undefined : mergeFields(objectParts, "allOf");

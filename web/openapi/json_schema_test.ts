@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { resolved, targetOf } from "./json_schema.ts";
+import { refTargetOf, resolveSchemaRefs } from "./json_schema.ts";
 
 const root = {
   $defs: {
@@ -11,17 +11,17 @@ const root = {
 };
 
 test("a reference leads only to an own member of its document", () => {
-  assert.equal(targetOf("#", root), root);
-  assert.equal(targetOf("#/$defs/a~1b~0c", root), root.$defs["a/b~c"]);
+  assert.equal(refTargetOf("#", root), root);
+  assert.equal(refTargetOf("#/$defs/a~1b~0c", root), root.$defs["a/b~c"]);
   for (const reference of ["#/$defs/missing/type", "#/constructor", "other.json#/$defs/alias", "#alias"]) {
-    assert.equal(targetOf(reference, root), undefined, reference);
+    assert.equal(refTargetOf(reference, root), undefined, reference);
   }
 });
 
 test("references are followed to their end, a keyword beside a reference wins, and a loop ends", () => {
-  assert.deepEqual(resolved({ $ref: "#/$defs/alias", description: "own" }, root), {
+  assert.deepEqual(resolveSchemaRefs({ $ref: "#/$defs/alias", description: "own" }, root), {
     type: "string",
     description: "own",
   });
-  assert.deepEqual(resolved({ $ref: "#/$defs/loop" }, root), {});
+  assert.deepEqual(resolveSchemaRefs({ $ref: "#/$defs/loop" }, root), {});
 });

@@ -13,14 +13,14 @@ import { fieldsOf, isVoid, type Schema } from "./json_schema.ts";
 import type { HttpRoute } from "../../runtime/model/http_route.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { schemaOf } from "../routing/value_schema.ts";
-import { type GatewayCatalog, type GatewayHandler, servingGet } from "../routing/handler.ts";
+import { schemaOfValueRecord } from "../routing/value_schema.ts";
+import { createGetHandler, type GatewayCatalog, type GatewayHandler } from "../routing/handler.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
-import { requestOf } from "./openapi_request.ts";
+import { describeRequest } from "./openapi_request.ts";
 import { checkErrorStatuses, ERROR_BODY, errorResponses, type OpenApiErrors } from "./openapi_errors.ts";
 import { type RespondingMethod, successResponses } from "./openapi_responses.ts";
-import { Components } from "./openapi_schemas.ts";
-import { knownGuards, Security } from "./openapi_security.ts";
+import { OpenApiComponents } from "./openapi_schemas.ts";
+import { knownGuards, OpenApiSecurity } from "./openapi_security.ts";
 
 /** Options of {@link openApiHandler}. */
 export interface OpenApiOptions {
@@ -57,7 +57,7 @@ interface Operation extends Omit<RespondingMethod, "verb"> {
 }
 
 /** Returns the OpenAPI document for the methods of a gateway. The catalog provides their schemas. */
-export async function openApi(
+export async function buildOpenApiDocument(
   { routes, catalog, hasOwnErrors }: {
     /** Whether the site sends errors in its own format, which muon does not know. @default {false} */
     readonly hasOwnErrors?: boolean | undefined;
@@ -76,14 +76,14 @@ export async function openApi(
   const operations = methods.map((method) =>
     operationOf(method, serviceOf(method)?.endpoints.find(({ name }) => name === method.endpoint))
   );
-  const components = new Components();
+  const components = new OpenApiComponents();
   const add = (side: "input" | "output") =>
     operations.map(({ method: { service, member }, [side]: schema }) =>
       schema && components.add(schema, { service, member, side })
     );
   // Add the outputs first, so that the output gets the plain name if a schema differs between input and output.
   const [outputs, inputs] = [add("output"), add("input")];
-  const security = new Security(auth);
+  const security = new OpenApiSecurity(auth);
   const guards = operations.map(({ described }) => knownGuards(described?.guards));
   const requirements = guards.map((methodGuards) => security.of(methodGuards));
   const customErrorBody = siteErrors?.schema === undefined
@@ -125,7 +125,7 @@ export async function openApi(
     const { method: { service, member, body: bodyField }, described, input = {} } = operation;
     const { method: verb, path } = routeOf(operation);
     const { operations, inPath } = paths.at(path);
-    const request = requestOf({
+    const request = describeRequest({
       input: inputs[at],
       shape: Shape.of(input),
       document,
@@ -178,8 +178,8 @@ function operationOf(method: ExposedMethod, described: EndpointDescription | und
     return {
       method,
       described,
-      input: request === null ? undefined : schemaOf(request),
-      output: schemaOf(response),
+      input: request === null ? undefined : schemaOfValueRecord(request),
+      output: schemaOfValueRecord(response),
     };
   }
   return {
@@ -236,19 +236,22 @@ function ref(path: string): Schema {
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   checkOptions(options);
-  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
-    // The server URL below is relative to the document, because a proxy may serve the gateway below a path.
-    const described = await openApi({ routes, catalog, hasOwnErrors }, {
-      ...options,
-      auth: options.auth ?? apiAuth,
-    });
-    const document = {
-      ...described,
-      paths: withRootAt(prefix, described.paths as Paths["all"]),
-      servers: [{ url: `.${prefix}` }],
-    };
-    return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };
-  });
+  return createGetHandler(
+    "/openapi.json",
+    async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
+      // The server URL below is relative to the document, because a proxy may serve the gateway below a path.
+      const described = await buildOpenApiDocument({ routes, catalog, hasOwnErrors }, {
+        ...options,
+        auth: options.auth ?? apiAuth,
+      });
+      const document = {
+        ...described,
+        paths: withRootAt(prefix, described.paths as Paths["all"]),
+        servers: [{ url: `.${prefix}` }],
+      };
+      return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };
+    },
+  );
 }
 
 /**

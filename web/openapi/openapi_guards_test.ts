@@ -12,7 +12,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { apiDoor, publicDoor } from "../../tests/support/doors.ts";
 import { createGateway } from "../gateway/gateway.ts";
 import { defineWeb, openApiDocument, openApiHandler } from "../site/mod.ts";
-import { knownGuards, Security } from "./openapi_security.ts";
+import { knownGuards, OpenApiSecurity } from "./openapi_security.ts";
 
 const validator = new Validator();
 const pass = (next) => next;
@@ -130,7 +130,7 @@ test("an operation needs the credentials of the gateway together with those of i
 });
 
 test("beside Basic, a token fits only into the cookie", () => {
-  const security = new Security("none");
+  const security = new OpenApiSecurity("none");
   assert.deepEqual(security.of([{ accepts: ["basic"] }, { accepts: ["token"] }]), [{
     basic: [],
     tokenCookie: [],
@@ -140,7 +140,9 @@ test("beside Basic, a token fits only into the cookie", () => {
 
 test("a guard shares the gateway's scheme for its header, and not for a cookie of that name", () => {
   const accepts = [{ header: "X-Api-Key" }, { cookie: "x-api-key" }];
-  assert.deepEqual(new Security("none").of([{ accepts }]), [{ apiKey: [] }, { "cookie.x-api-key": [] }]);
+  assert.deepEqual(new OpenApiSecurity("none").of([{ accepts }]), [{ apiKey: [] }, {
+    "cookie.x-api-key": [],
+  }]);
 });
 
 test("the document of a site knows --api_auth, and the door takes what it names", async () => {

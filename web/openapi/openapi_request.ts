@@ -4,7 +4,14 @@
  * @module
  */
 
-import { choicesOf, type Fields, fieldsOf, isObject, resolved, type Schema } from "./json_schema.ts";
+import {
+  type Fields,
+  fieldsOf,
+  isObject,
+  resolveSchemaRefs,
+  type Schema,
+  unionMembersOf,
+} from "./json_schema.ts";
 import type { Shape } from "../../runtime/model/schema/json_shape.ts";
 
 /** The input of a method, and its route. */
@@ -24,7 +31,7 @@ export interface RequestPlan {
 }
 
 /** The schema of raw bytes. */
-export const BINARY: Schema = { type: "string", format: "binary" };
+export const BINARY_SCHEMA: Schema = { type: "string", format: "binary" };
 
 const JSON_TYPE = "application/json";
 /** The types that JSON writes in quotes. */
@@ -33,7 +40,7 @@ const TEXT_OR_JSON_DESCRIPTION = "A text as it is, without quotes. Any other val
 const NO_FIELDS: Fields = { properties: new Map(), required: new Set() };
 
 /** Returns the `parameters` and the `requestBody` of an operation. */
-export function requestOf(plan: RequestPlan): Schema {
+export function describeRequest(plan: RequestPlan): Schema {
   const { input, shape, document, verb, inPath, bodyField } = plan;
   const fields = fieldsOf(input, document) ?? NO_FIELDS;
   const fieldsOutsideQuery = [...inPath.keys(), ...bodyField === undefined ? [] : [bodyField]].map((name) =>
@@ -94,7 +101,7 @@ function queryOf(
     },
   );
   // If the input is a record, each of its keys is a query parameter.
-  const schema = resolved(input, document);
+  const schema = resolveSchemaRefs(input, document);
   const isRecord = fields.properties.size === 0 && isObject(schema.additionalProperties);
   return isRecord ? [{ name: "fields", in: "query", style: "form", explode: true, schema }] : parameters;
 }
@@ -124,7 +131,7 @@ function fieldBody(
 ): Schema {
   const field = shape.field(name);
   const isRaw = field !== undefined && (isUpload(field) || field.types.has("string"));
-  return isRaw ? { content: { "application/octet-stream": { schema: BINARY } } } : {
+  return isRaw ? { content: { "application/octet-stream": { schema: BINARY_SCHEMA } } } : {
     required: fields.required.has(name),
     content: { [JSON_TYPE]: { schema: fields.properties.get(name) ?? {} } },
   };
@@ -133,10 +140,10 @@ function fieldBody(
 function multipartSchemaOf({ properties, required }: Fields, shape: Shape): Schema {
   const parts = Array.from(properties, ([name, schema]) => {
     const field = shape.field(name)!;
-    if (isUpload(field)) return [name, BINARY];
+    if (isUpload(field)) return [name, BINARY_SCHEMA];
     return [
       name,
-      field.items !== undefined && isUpload(field.items) ? { type: "array", items: BINARY } : schema,
+      field.items !== undefined && isUpload(field.items) ? { type: "array", items: BINARY_SCHEMA } : schema,
     ];
   });
   return { type: "object", properties: Object.fromEntries(parts), required: [...required] };
@@ -157,7 +164,7 @@ function withoutFields(
 ): Schema {
   const { names, document, outer: ancestors = [] } = options;
   if (names.length === 0 || ancestors.includes(original)) return original;
-  const { properties, required, anyOf, oneOf, allOf, discriminator: _, ...rest } = resolved(
+  const { properties, required, anyOf, oneOf, allOf, discriminator: _, ...rest } = resolveSchemaRefs(
     original,
     document,
   );
@@ -167,7 +174,7 @@ function withoutFields(
     );
   const stillRequired = Array.isArray(required) ? required.filter((name) => !names.includes(name)) : [];
   // Turn `oneOf` into `anyOf`: if the discriminator field is removed, a body may fit several members.
-  const choices = choicesOf({ anyOf, oneOf });
+  const choices = unionMembersOf({ anyOf, oneOf });
   return {
     ...rest,
     ...isObject(properties) &&
@@ -183,10 +190,10 @@ function withoutFields(
 /** Whether a schema allows `{}`, which is the input of a request without a body. */
 function allowsEmpty(original: unknown, document: Schema, ancestors: readonly unknown[] = []): boolean {
   if (!isObject(original) || ancestors.includes(original)) return original === true;
-  const schema = resolved(original, document);
+  const schema = resolveSchemaRefs(original, document);
   const { type = "object", required, allOf } = schema;
   const memberAllowsEmpty = (part: unknown) => allowsEmpty(part, document, [...ancestors, original]);
   return [type].flat().includes("object") && !(Array.isArray(required) && required.length > 0) &&
-    !("const" in schema || "enum" in schema) && (choicesOf(schema)?.some(memberAllowsEmpty) ?? true) &&
+    !("const" in schema || "enum" in schema) && (unionMembersOf(schema)?.some(memberAllowsEmpty) ?? true) &&
     (!Array.isArray(allOf) || allOf.every(memberAllowsEmpty));
 }

@@ -8,7 +8,7 @@ import type { EndpointDescription } from "../../plugin.ts";
 import { isBodiless } from "../../runtime/model/http_response.ts";
 import type { Schema } from "./json_schema.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
-import { BINARY } from "./openapi_request.ts";
+import { BINARY_SCHEMA } from "./openapi_request.ts";
 
 const EMPTY_RESPONSE: Schema = { description: "Done" };
 const REDIRECT_RESPONSE: Schema = {
@@ -50,7 +50,7 @@ function responseWith(status: number, { method, output }: RespondingMethod): Sch
   if (download !== undefined) {
     return {
       description: status === 206 ? "A range of the file" : "The file",
-      content: { "*/*": { schema: BINARY } },
+      content: { "*/*": { schema: BINARY_SCHEMA } },
     };
   }
   if (streams) {

@@ -4,7 +4,14 @@
  * @module
  */
 
-import { choicesOf, isObject, jsonForm, mapSchema, type Schema, targetOf } from "./json_schema.ts";
+import {
+  isObject,
+  mapSchema,
+  refTargetOf,
+  type Schema,
+  toJsonRepresentation,
+  unionMembersOf,
+} from "./json_schema.ts";
 
 /** The method to which a schema belongs. */
 export interface SchemaOwner {
@@ -29,7 +36,7 @@ const ERROR_SCHEMA: Schema = {
 };
 
 /** Collects the named schemas that other schemas refer to. A schema that several methods use is stored only once. */
-export class Components {
+export class OpenApiComponents {
   readonly #schemas = new Map<string, unknown>([["Error", ERROR_SCHEMA]]);
   /** Maps the content of a schema to its name. */
   readonly #names = new Map<string, string>();
@@ -41,9 +48,11 @@ export class Components {
 
   /** Adds the definitions of a method's schema to `schemas`, and returns the schema with its references pointing there. */
   add(original: Schema, owner: SchemaOwner): Schema {
-    const root = owner.side === "input" ? jsonForm(original) : allowAdditionalFields(jsonForm(original));
+    const root = owner.side === "input"
+      ? toJsonRepresentation(original)
+      : allowAdditionalFields(toJsonRepresentation(original));
     const { $defs: _, ...top } = root;
-    const target = (reference: string) => reference === "#" ? top : targetOf(reference, root) ?? {};
+    const target = (reference: string) => reference === "#" ? top : refTargetOf(reference, root) ?? {};
     const relocateRefs = (schema: unknown): unknown =>
       !isObject(schema) ? schema : mapSchema(schema, (part) => {
         // Add `format: "byte"`, by which code generators recognize base64.
@@ -107,7 +116,7 @@ function hasDiscriminator(choices: unknown): boolean {
  * TypeScript refuses the type that is generated for it.
  */
 function isAnyJson(schema: unknown, $ref: string): boolean {
-  const choices = new Set(choicesOf(Object(schema))?.map((choice) => JSON.stringify(choice)));
+  const choices = new Set(unionMembersOf(Object(schema))?.map((choice) => JSON.stringify(choice)));
   return [
     ...["string", "number", "boolean", "null"].map((type) => ({ type })),
     { type: "array", items: { $ref } },

@@ -22,7 +22,7 @@ const COOKIE_SCHEME = {
 type Requirement = Readonly<Record<string, readonly string[]>>;
 
 /** Builds the security schemes and the security requirements of one OpenAPI document. */
-export class Security {
+export class OpenApiSecurity {
   /** The schemes that the document has named so far. */
   readonly schemes: Record<string, Schema> = {};
   /** The gateway's alternative requirements, of which every caller must meet one; `undefined` if everyone may call. */

@@ -6,12 +6,12 @@
 
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
-import { isJson, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
-import { isWrittenFor } from "../../runtime/rest/written_request.ts";
-import { ROUTES_PATH } from "../client/route_form.ts";
+import { isJsonContentType, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
+import { matchesTypedCallHeader } from "../../runtime/rest/written_request.ts";
+import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
-import { pathOf } from "../../runtime/rest/front_door.ts";
-import { jsonIn } from "../../runtime/rest/input.ts";
+import { pathOf } from "../../runtime/rest/entry_checks.ts";
+import { tryParseJsonBody } from "../../runtime/rest/input.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
 import type { ExposedMethod } from "./routes.ts";
 
@@ -19,7 +19,7 @@ import type { ExposedMethod } from "./routes.ts";
 export type NameCaller = "browser" | "program" | "other";
 
 /** Returns a method with the options that apply if it is called by its name. */
-export function calledByName(method: ExposedMethod, caller: NameCaller): ExposedMethod {
+export function adaptForCallByName(method: ExposedMethod, caller: NameCaller): ExposedMethod {
   if (caller === "browser") {
     return { ...method, tagged: true, body: undefined, download: undefined, statuses: undefined };
   }
@@ -34,7 +34,7 @@ export function calledByName(method: ExposedMethod, caller: NameCaller): Exposed
 }
 
 /** Whether a request is a call by name in tagged JSON, as a typed client sends it if it knows no routes. */
-export function isTagged({ method, headers }: BareRequest): boolean {
+export function isTaggedCallByName({ method, headers }: BareRequest): boolean {
   return method === "POST" && headers.get("content-type") === TAGGED_JSON &&
     headers.get(TYPED_CALL_HEADER) === null;
 }
@@ -46,7 +46,7 @@ export function isTagged({ method, headers }: BareRequest): boolean {
 export function isFromTypedClient(request: BareRequest): boolean {
   const callHeader = request.headers.get(TYPED_CALL_HEADER);
   // Accept any prefix, because the client's URL may be wrong, or a middleware may rewrite the path.
-  return callHeader !== null && isWrittenFor(callHeader, request) || isTagged(request) ||
+  return callHeader !== null && matchesTypedCallHeader(callHeader, request) || isTaggedCallByName(request) ||
     pathOf(request).endsWith(ROUTES_PATH);
 }
 
@@ -60,7 +60,7 @@ function isWholeInput(
   decoding: Reading,
 ): boolean {
   const { shape } = decoding;
-  const value = isJson(body.contentType) ? jsonIn(body, decoding) : undefined;
+  const value = isJsonContentType(body.contentType) ? tryParseJsonBody(body, decoding) : undefined;
   if (!isObject(value)) return false;
   const names = Object.keys(value).map((name) => shape.nameOf(name));
   if (!names.every((name) => shape.fields.has(name))) return false;

@@ -16,12 +16,12 @@ const DEFAULT_HEADERS = Symbol("muon.defaultHeaders");
 type ResponseWithDefaults = BareAnswer & { readonly [DEFAULT_HEADERS]?: BareAnswer["headers"] };
 
 /** Adds the headers that a response lacks, and records them as defaults. */
-export function withDefaults<T extends BareAnswer>(response: T, headers: BareAnswer["headers"]): T {
+export function withDefaultHeaders<T extends BareAnswer>(response: T, headers: BareAnswer["headers"]): T {
   const added = Object.fromEntries(Object.entries(headers).filter(([name]) => !(name in response.headers)));
   return { ...response, headers: { ...added, ...response.headers }, [DEFAULT_HEADERS]: added };
 }
 
-/** Whether a header of a response still has the value that {@link withDefaults} has given it. */
-export function isDefault(response: ResponseWithDefaults, name: string): boolean {
+/** Whether a header of a response still has the value that {@link withDefaultHeaders} has given it. */
+export function isDefaultHeader(response: ResponseWithDefaults, name: string): boolean {
   return response[DEFAULT_HEADERS]?.[name] === response.headers[name];
 }

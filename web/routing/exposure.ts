@@ -99,7 +99,7 @@ export function methodPatterns(
  * Whether one pattern, with or without `!`, matches a service or a method in the records. If not, the pattern may have
  * a typo.
  */
-export function matchesAny(pattern: string, records: readonly ServiceRecord[]): boolean {
+export function patternMatchesAnyRecord(pattern: string, records: readonly ServiceRecord[]): boolean {
   const decide = methodPatterns(pattern, "--expose");
   return records.some((record) =>
     patternToRegExp(pattern.replace(/^!/, "")).test(record.name) ||

@@ -5,11 +5,11 @@
  */
 
 import type { Clock, Description, ServiceRecord } from "../../plugin.ts";
-import { onlyReads, type RequestBody } from "../../runtime/rest/body.ts";
+import { isGetOrHead, type RequestBody } from "../../runtime/rest/body.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
-import type { Absences } from "./absences.ts";
+import type { Absences } from "./missing_services.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 
 /** The list of services that a gateway and its handlers use. */
@@ -141,13 +141,13 @@ export function withPaths(paths: HandlerPaths | readonly string[], handler: Gate
  * Creates a handler that responds to `GET` and `HEAD` at one path. It returns the body for `HEAD` too, so that a
  * wrapper can read it; the entry point drops it later.
  */
-export function servingGet(
+export function createGetHandler(
   path: string,
   respond: (request: Unrouted) => BareAnswer | Promise<BareAnswer>,
 ): GatewayHandler {
   return withPaths(
     [`GET ${path}`],
-    (unrouted) => unrouted.path === path && onlyReads(unrouted.request) ? respond(unrouted) : undefined,
+    (unrouted) => unrouted.path === path && isGetOrHead(unrouted.request) ? respond(unrouted) : undefined,
   );
 }
 
@@ -166,7 +166,7 @@ export function pathsOfHandler(
  * Maps a response stream to a function that reads its whole content. Such a stream is replaced by its bytes once all
  * handlers have seen the response.
  */
-export const SENT_WHOLE: WeakMap<object, () => Promise<Uint8Array>> = new WeakMap();
+export const WHOLE_BODY_READERS: WeakMap<object, () => Promise<Uint8Array>> = new WeakMap();
 
 /** The handlers that take over connections. The runtimes' own servers cannot hand a connection over to them. */
-export const TUNNELING: WeakSet<GatewayHandler> = new WeakSet();
+export const TUNNELING_HANDLERS: WeakSet<GatewayHandler> = new WeakSet();

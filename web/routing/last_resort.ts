@@ -20,7 +20,7 @@ const LAST_RESORTS = Symbol("muon.lastResorts");
 type RequestWithLastResorts = Unrouted & { readonly [LAST_RESORTS]?: LastResort[] };
 
 /** Attaches to a request the list to which its handlers add their last resorts. */
-export function collectingLastResorts(request: Unrouted, lastResorts: LastResort[]): RequestWithLastResorts {
+export function withLastResortList(request: Unrouted, lastResorts: LastResort[]): RequestWithLastResorts {
   return Object.assign(request, { [LAST_RESORTS]: lastResorts });
 }
 

@@ -5,7 +5,7 @@
  */
 
 import type { BareAnswer } from "../../runtime/system/host.ts";
-import { withDefaults } from "./default_headers.ts";
+import { withDefaultHeaders } from "./default_headers.ts";
 
 /**
  * The default security headers of a page: it runs only its own files, and no other page can show it in a frame or read
@@ -43,5 +43,5 @@ export function withDownloadPolicy(file: BareAnswer): BareAnswer {
   // Allow embedding, because the site has already refused the pages that may not embed the file. Allow a same-origin
   // referrer, because without it a form would send no `Origin`.
   const overrides = { "cross-origin-resource-policy": "cross-origin", "referrer-policy": "same-origin" };
-  return withDefaults(file, { ...pagePolicyOf(file), ...overrides });
+  return withDefaultHeaders(file, { ...pagePolicyOf(file), ...overrides });
 }

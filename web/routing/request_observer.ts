@@ -8,7 +8,7 @@ import type { BareRequest, Protocol } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 
 /** Names the route of a request, such as `GET /orders/:id`; `undefined` if it has none. */
-export type RouteOf = (method: string, path: string) => string | undefined;
+export type RouteNamer = (method: string, path: string) => string | undefined;
 
 /** A request that has arrived. */
 export interface ObservedRequest {
@@ -27,7 +27,11 @@ export type RequestObserver = <A extends { readonly status: number }>(
 ) => Promise<A>;
 
 /** Wraps a protocol so that each of its requests is handled inside the observer. */
-export function observed(protocol: Protocol, observer: RequestObserver, routeOf: RouteOf): Protocol {
+export function withRequestObserver(
+  protocol: Protocol,
+  observer: RequestObserver,
+  routeOf: RouteNamer,
+): Protocol {
   const wrap = <Q extends BareRequest, R extends unknown[], A extends { readonly status: number }>(
     respond: (request: Q, ...rest: R) => A | Promise<A>,
   ) =>

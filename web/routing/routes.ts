@@ -11,7 +11,7 @@ import type { Schema } from "../../runtime/rest/input.ts";
 import { type RestTarget, routeOptions } from "../../runtime/rest/rest_server.ts";
 import { routeKey, type RouteMatch, RouteTable } from "../../runtime/rest/route_table.ts";
 import type { Exposure } from "./exposure.ts";
-import { schemaOf } from "./value_schema.ts";
+import { schemaOfValueRecord } from "./value_schema.ts";
 
 /** A method that the gateway serves. */
 export interface ExposedMethod extends RestTarget {
@@ -80,7 +80,7 @@ export class Routes {
         // The records of a service are sorted by version, and the latest one wins.
         const key = keyOf(record.name, method.name);
         if (!versions.has(key)) versions.set(key, []);
-        this.#byName.set(key, exposed(record, method, versions.get(key)));
+        this.#byName.set(key, createExposedMethod(record, method, versions.get(key)));
       }
     }
     const methods = this.methods = [...this.#byName.values()];
@@ -106,7 +106,7 @@ export class Routes {
     const olderVersions = methods.flatMap(({ versions = [] }) => versions.toReversed().slice(1));
     const missingMethods = away.flatMap((record) =>
       exposedEndpointsOf(record, exposure).map((method): ExposedMethod => ({
-        ...exposed(record, method),
+        ...createExposedMethod(record, method),
         away: true,
       }))
     );
@@ -167,7 +167,7 @@ function keyOf(service: string, method: string): string {
  * Creates the {@link ExposedMethod} for an endpoint of a record, as {@link RestServer} needs it, and appends it to
  * `versions`.
  */
-export function exposed(
+export function createExposedMethod(
   record: ServiceRecord,
   method: EndpointRecord,
   versions: ExposedMethod[] = [],
@@ -183,9 +183,9 @@ export function exposed(
     route: routeOf(metadata.http),
     streams: metadata.stream === "true" && metadata.kind !== "client",
     readOnly: metadata.readOnly === "true",
-    input: schemaOf(request),
+    input: schemaOfValueRecord(request),
     ...routeOptions(metadata),
-    download: metadata[HTTP_DOWNLOAD] === "true" ? schemaOf(response) : undefined,
+    download: metadata[HTTP_DOWNLOAD] === "true" ? schemaOfValueRecord(response) : undefined,
   });
   return versions.at(-1)!;
 }

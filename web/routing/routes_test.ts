@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RouteTable } from "../../runtime/rest/route_table.ts";
 import { seeded } from "../../runtime/system/random.ts";
-import { exposed, Routes } from "./routes.ts";
+import { createExposedMethod, Routes } from "./routes.ts";
 
 const VERBS = ["GET", "POST"];
 const PATHS = ["/", ...["/a", "/b", "/7"].flatMap((first) => ["", "/a", "/7"].map((rest) => first + rest))];
@@ -41,7 +41,9 @@ function comparePairs(methods, { before, away }) {
     return first ? [{ http: second.method.metadata.http, first, second }] : [];
   });
   const earlier = methods.flatMap(({ versions }) => versions.toReversed().slice(1));
-  const absent = away.flatMap((record) => record.endpoints.map((method) => exposed(record, method)));
+  const absent = away.flatMap((record) =>
+    record.endpoints.map((method) => createExposedMethod(record, method))
+  );
   for (const target of [...earlier, ...absent]) {
     if (target.route && !routed.some((other) => same(other, target))) routed.push(target);
   }

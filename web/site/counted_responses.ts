@@ -5,19 +5,19 @@
  */
 
 import { isServerFailure, type SiteStats } from "../../runtime/model/site_stats.ts";
-import type { Answer } from "../../runtime/rest/front_door.ts";
+import type { ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
-import type { SiteArrival } from "./last_handler.ts";
+import type { SiteRequestContext } from "./last_handler.ts";
 
-/** Options of {@link counting}. */
-export interface CountingOptions<R> {
+/** Options of {@link withResponseCounting}. */
+export interface ResponseCountingOptions<R> {
   /** The counters of the site. If it is `undefined`, nothing is counted. */
   readonly stats: SiteStats | undefined;
   /**
    * Whether a request is a load balancer's probe. Probes are not counted, because they would hide the failures of a
    * site with few visitors.
    */
-  readonly isProbe: (request: BareRequest, requestContext: SiteArrival) => boolean;
+  readonly isProbe: (request: BareRequest, requestContext: SiteRequestContext) => boolean;
   readonly statusOf: (result: Awaited<R>) => number;
 }
 
@@ -25,14 +25,14 @@ export interface CountingOptions<R> {
  * Wraps `respond` so that each response is counted. The wrapper returns the original result of `respond`, so counting
  * adds no delay.
  */
-export function counting<R>(
-  respond: (request: BareRequest, requestContext: SiteArrival) => R,
-  { stats, isProbe, statusOf }: CountingOptions<R>,
-): (request: BareRequest, requestContext: SiteArrival) => R {
+export function withResponseCounting<R>(
+  respond: (request: BareRequest, requestContext: SiteRequestContext) => R,
+  { stats, isProbe, statusOf }: ResponseCountingOptions<R>,
+): (request: BareRequest, requestContext: SiteRequestContext) => R {
   if (stats === undefined) return respond;
   return (request, requestContext) => {
     if (isProbe(request, requestContext)) return respond(request, requestContext);
-    let methodResponse: Answer | undefined;
+    let methodResponse: ResponseOrPromise | undefined;
     const count = (status: number): void => {
       if (methodResponse === undefined) return stats.addOwn(status);
       if (!isServerFailure(status)) return stats.addOfMethod();

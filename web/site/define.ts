@@ -9,9 +9,9 @@ import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { applies, commonEdition, type LeavesRows } from "../../runtime/model/edition.ts";
 import {
   checkWeb,
-  OPEN_DOOR,
-  type SiteDoor,
-  type SiteDoorOptions,
+  OPEN_ENTRY_POINT,
+  type SiteEntryPoint,
+  type SiteEntryPointOptions,
   type Web,
 } from "../../runtime/rest/web.ts";
 import { setDestination } from "../../runtime/server/shortcuts.ts";
@@ -19,11 +19,11 @@ import type { BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import type { SiteNeeds } from "../../runtime/system/protocol_router.ts";
 import { sentUrlOf } from "../../runtime/system/web_messages.ts";
-import { exposureOf, matchesAny } from "../routing/exposure.ts";
+import { exposureOf, patternMatchesAnyRecord } from "../routing/exposure.ts";
 import { limitsOf } from "../../runtime/model/policy.ts";
 import { Admission, PROXY_HEADERS } from "../access/admission.ts";
 import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";
-import { type Passed, TUNNELING } from "../routing/handler.ts";
+import { type Passed, TUNNELING_HANDLERS } from "../routing/handler.ts";
 import { addLastRoute } from "./last_route.ts";
 import { localBackend } from "./local_backend.ts";
 import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
@@ -57,7 +57,7 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   const web = {} as Web;
   // Make the property non-enumerable, so that a copy such as `{ ...web, hosts }` is refused instead of silently
   // ignoring `hosts`.
-  Object.defineProperty(web, OPEN_DOOR, { value: openEntryPoint.bind(undefined, settings) });
+  Object.defineProperty(web, OPEN_ENTRY_POINT, { value: openEntryPoint.bind(undefined, settings) });
   Object.defineProperty(web, "editionRows", { value: editionChangesOf(settings) });
   OPTIONS_BY_WEB.set(web, settings);
   return web;
@@ -68,7 +68,7 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
  *
  * @throws {TypeError} If the value does not come from {@link defineWeb} of this copy of muon.
  */
-export function settingsOf(web: Web): WebOptions {
+export function webOptionsOf(web: Web): WebOptions {
   checkWeb(web);
   const settings = OPTIONS_BY_WEB.get(web);
   if (settings !== undefined) return settings;
@@ -78,8 +78,8 @@ export function settingsOf(web: Web): WebOptions {
 }
 
 /** Returns what a site requires from the server of its port. */
-export function needsOf({ app, server, websocket, bun, handlers = [] }: WebOptions): SiteNeeds {
-  const hasProxy = handlers.some((handler) => TUNNELING.has(handler));
+export function serverNeedsOf({ app, server, websocket, bun, handlers = [] }: WebOptions): SiteNeeds {
+  const hasProxy = handlers.some((handler) => TUNNELING_HANDLERS.has(handler));
   return {
     hasApp: app !== undefined,
     upgradesOnlySockets: true,
@@ -101,8 +101,8 @@ function editionChangesOf({ app, trustedProxies, forwardedProto }: WebOptions): 
 function openEntryPoint(
   web: WebOptions,
   services: readonly ServiceDefinition[],
-  options: SiteDoorOptions,
-): SiteDoor {
+  options: SiteEntryPointOptions,
+): SiteEntryPoint {
   const { app, expose, rate, trustedProxies = 0, timeout = WEB_TIMEOUT } = web;
   const { forwardedProto = applies("forwardedProto", commonEdition(services)) } = web;
   const limits = limitsOf(options.limits);
@@ -121,7 +121,7 @@ function openEntryPoint(
   });
   site.checkRoutes();
   for (const pattern of expose?.match(/[^\s,]+/g) ?? []) {
-    if (matchesAny(pattern, backend.catalog.records)) continue;
+    if (patternMatchesAnyRecord(pattern, backend.catalog.records)) continue;
     options.log.warn("a pattern in expose matches no method of this process", { pattern });
   }
   return {
@@ -129,7 +129,7 @@ function openEntryPoint(
     paths: site.paths,
     matches: () => true,
     declares: (path) => site.declares(path),
-    ...needsOf({ ...web, server: options.server ?? web.server }),
+    ...serverNeedsOf({ ...web, server: options.server ?? web.server }),
     answer: (request, peer) =>
       site.answer(request, {
         peer: app === undefined ? peer : withDestination(peer, request, sentUrlOf(request)),

@@ -9,9 +9,9 @@ import { headerList } from "../../runtime/system/response.ts";
 import { Cors } from "../../runtime/system/cors.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
-import { isDefault } from "../routing/default_headers.ts";
+import { isDefaultHeader } from "../routing/default_headers.ts";
 
-/** Options of {@link respondWith}. */
+/** Options of {@link setHonoResponse}. */
 export interface RespondOptions {
   /** Whether the body may be a page that a user has uploaded. */
   readonly isDownload: boolean;
@@ -21,7 +21,7 @@ export interface RespondOptions {
  * Sets muon's response as the response of a Hono context. The headers that middleware has set so far replace muon's
  * default headers. muon's other headers replace those of the middleware, as for any route.
  */
-export function respondWith(
+export function setHonoResponse(
   context: Context,
   response: BareAnswer,
   { isDownload }: RespondOptions,
@@ -46,11 +46,12 @@ export function respondWith(
 }
 
 function isOverridable(response: BareAnswer, name: string): boolean {
-  return isDefault(response, name) || name === "www-authenticate" && response.headers[name] === "Bearer";
+  return isDefaultHeader(response, name) ||
+    name === "www-authenticate" && response.headers[name] === "Bearer";
 }
 
 /** Returns the response of the application's `notFound`; `undefined` if it has only Hono's default. */
-export async function ownNotFound(context: Context): Promise<Response | undefined> {
+export async function appNotFoundResponse(context: Context): Promise<Response | undefined> {
   try {
     const response = await context.notFound();
     if (response.status === 404 && await response.clone().text() === "404 Not Found") return undefined;
@@ -81,7 +82,7 @@ function withMiddlewareHeaders(page: Response, context: Context): Response {
  * Returns a CORS policy for an origin that a middleware, such as Hono's `cors`, has allowed; `undefined` if no
  * middleware has allowed it.
  */
-export function corsOf(context: Context, origin: string | null): Cors | undefined {
+export function middlewareCorsOf(context: Context, origin: string | null): Cors | undefined {
   if (origin === null) return undefined;
   const { headers } = context.res;
   const allowed = headers.get("access-control-allow-origin");

@@ -7,39 +7,39 @@
 
 import type { Context } from "hono";
 import { applies, editionIn } from "../../runtime/model/edition.ts";
-import { onlyReads } from "../../runtime/rest/body.ts";
-import { statusOf } from "../../runtime/rest/errors.ts";
-import { pathOf } from "../../runtime/rest/front_door.ts";
-import { type DownloadCheck, POLICY } from "../../runtime/rest/page_warning.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
+import { isGetOrHead } from "../../runtime/rest/body.ts";
+import { restStatusOf } from "../../runtime/rest/errors.ts";
+import { pathOf } from "../../runtime/rest/entry_checks.ts";
+import { CSP_HEADER, type DownloadCheck } from "../../runtime/rest/page_warning.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { withRoomForBase64 } from "../calls/typed_client.ts";
+import { limitsForBase64 } from "../calls/typed_client.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
-import type { ApiArrival, DispatchSettings } from "../dispatch/settings.ts";
-import { isTagged } from "../routing/by_name.ts";
-import { isDefault } from "../routing/default_headers.ts";
+import type { DispatchContext, DispatchSettings } from "../dispatch/settings.ts";
+import { isTaggedCallByName } from "../routing/by_name.ts";
+import { isDefaultHeader } from "../routing/default_headers.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
-import { corsOf, ownNotFound, respondWith } from "./hono.ts";
-import type { Dispatch, MatchedRoute } from "./last_route.ts";
+import { appNotFoundResponse, middlewareCorsOf, setHonoResponse } from "./hono.ts";
+import type { HonoDispatch, MatchedRoute } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
 import { OpenStreams } from "./open_streams.ts";
 import type { WebOptions } from "./options.ts";
-import { type Passage, rebuilt, withoutBodyHeaders } from "../routing/passage.ts";
+import { copyRequestWith, type MiddlewareView, withoutBodyHeaders } from "../routing/middleware_view.ts";
 import { SharedBody } from "./shared_body.ts";
 import type { CallProgress } from "./typed_refusal.ts";
 
 /** The settings that the {@link LastHandler} objects of all requests to a site share. */
-export interface HandlerSettings extends Omit<DispatchSettings, "hosts">, Pick<WebOptions, "metadata"> {
+export interface LastHandlerSettings extends Omit<DispatchSettings, "hosts">, Pick<WebOptions, "metadata"> {
   readonly dispatcher: Dispatcher;
   readonly checkDownload: DownloadCheck;
 }
 
 /** The context of a request: what the code in front of a site knows about it. */
-export interface SiteArrival extends ApiArrival {
+export interface SiteRequestContext extends DispatchContext {
   /** Keeps the isolate alive until a promise is settled. @default {that of the process} */
   readonly waitUntil?: (promise: Promise<unknown>) => void;
   /** workerd's `ctx`. @default {the platform has none} */
@@ -55,8 +55,8 @@ export interface AppRequest {
   /** The request that the first middleware gets. */
   readonly request: Request;
   /** The middleware view, if `request` differs from what the client has sent, as for a WebSocket. */
-  readonly passage: Passage | undefined;
-  readonly arrival: SiteArrival;
+  readonly passage: MiddlewareView | undefined;
+  readonly arrival: SiteRequestContext;
   readonly routeAt: RouteFinder;
   /** The progress of the typed client's call, if this request is such a call. */
   readonly call: CallProgress | undefined;
@@ -65,29 +65,29 @@ export interface AppRequest {
 const ESCAPED_ASCII = /%[2-7][\da-f]/gi;
 
 /** Serves one request with a method, or with the site's other handlers. */
-export class LastHandler implements Dispatch {
-  readonly given: AppRequest;
+export class LastHandler implements HonoDispatch {
+  readonly appRequest: AppRequest;
   readonly streams: OpenStreams = new OpenStreams();
   /** muon's response, once the request has passed all middleware. */
   answer: ProxyAnswer | undefined;
-  finish: Dispatch["finish"];
+  finish: HonoDispatch["finish"];
   /** muon's response as it was handed to the middleware, and the body from which it was built. */
   #sentToMiddleware: { readonly response: Response; readonly body: ProxyAnswer["body"] } | undefined;
   /** The method that has responded with a file. */
   #downloadMethod: ExposedMethod | undefined;
   #body: SharedBody | undefined;
-  readonly #site: HandlerSettings;
+  readonly #site: LastHandlerSettings;
 
-  constructor(site: HandlerSettings, appRequest: AppRequest) {
+  constructor(site: LastHandlerSettings, appRequest: AppRequest) {
     this.#site = site;
-    this.given = appRequest;
+    this.appRequest = appRequest;
   }
 
   /** Returns the route of a request's method, or its name if that method has no route. */
   routeOf(request: Request): MatchedRoute | undefined {
     const { router } = this.#site;
     const path = pathOf(request);
-    const match = isTagged(request) ? undefined : this.#routeAt(request, path);
+    const match = isTaggedCallByName(request) ? undefined : this.#routeAt(request, path);
     if (match) {
       return { path: withPrefix(router.prefix, match.target.route!.path), parameters: match.parameters };
     }
@@ -100,11 +100,12 @@ export class LastHandler implements Dispatch {
     const request = req.raw;
     const route = this.routeOf(request);
     if (
-      !onlyReads(request) && this.given.passage === undefined && (route ?? router.namedAt(pathOf(request)))
+      !isGetOrHead(request) && this.appRequest.passage === undefined &&
+      (route ?? router.namedAt(pathOf(request)))
     ) {
       const bodyLimits = {
         clock,
-        limits: this.given.call === undefined ? limits : withRoomForBase64(limits),
+        limits: this.appRequest.call === undefined ? limits : limitsForBase64(limits),
       };
       this.#body ??= new SharedBody(request, route === undefined || hasOwnRoute() ? undefined : bodyLimits);
       this.#body.attach(req);
@@ -113,7 +114,7 @@ export class LastHandler implements Dispatch {
   }
 
   readonly respond = async (context: Context): Promise<Response> => {
-    const { passage: view, arrival: requestContext, routeAt, call } = this.given;
+    const { passage: view, arrival: requestContext, routeAt, call } = this.appRequest;
     // Do not run a call that was already refused. A slow middleware may pass a call on after another middleware has
     // responded that the method will not run.
     if (call?.stage === "refused") return context.body(null, 408);
@@ -121,14 +122,14 @@ export class LastHandler implements Dispatch {
     const passedRequest = this.#body?.passedOn(context.req) ?? context.req.raw;
     let isUnserved = false;
     let calledMethod: ExposedMethod | undefined;
-    const request = view?.forDoor(passedRequest) ?? this.#withReadableBody(passedRequest);
+    const request = view?.toEntryPoint(passedRequest) ?? this.#withReadableBody(passedRequest);
     let dispatched = await this.#site.dispatcher.answer(isPromise(request) ? await request : request, {
       peer: requestContext.peer,
       environment: requestContext.environment,
       anySpelling: requestContext.anySpelling,
       isUpgrade: requestContext.isUpgrade === true,
       routeAt,
-      cors: corsOf(context, passedRequest.headers.get("origin")),
+      cors: middlewareCorsOf(context, passedRequest.headers.get("origin")),
       metadata: this.metadataOf(context),
       hasPassed: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
       unserved() {
@@ -137,7 +138,7 @@ export class LastHandler implements Dispatch {
       },
       onCall: requestContext.onCall,
     });
-    dispatched = view?.fromDoor?.(dispatched) ?? dispatched;
+    dispatched = view?.fromEntryPoint?.(dispatched) ?? dispatched;
     if (dispatched.body instanceof ReadableStream) {
       dispatched = { ...dispatched, body: this.streams.add(dispatched.body) };
     }
@@ -145,13 +146,13 @@ export class LastHandler implements Dispatch {
     if (dispatched.error !== undefined) {
       const exposesAllErrors = calledMethod !== undefined &&
         applies("errorsInContext", editionIn(calledMethod.method.metadata));
-      if (exposesAllErrors || statusOf(dispatched.error) === 500) context.error = dispatched.error;
+      if (exposesAllErrors || restStatusOf(dispatched.error) === 500) context.error = dispatched.error;
     }
-    const notFoundResponse = isUnserved ? await ownNotFound(context) : undefined;
+    const notFoundResponse = isUnserved ? await appNotFoundResponse(context) : undefined;
     if (notFoundResponse !== undefined) return notFoundResponse;
     // Show an upgrade as 204, because a `Response` cannot have the status 101.
     const shownResponse = dispatched.status === 101 ? { ...dispatched, status: 204, body: null } : dispatched;
-    const response = respondWith(context, shownResponse, {
+    const response = setHonoResponse(context, shownResponse, {
       isDownload: calledMethod?.download !== undefined,
     });
     this.#sentToMiddleware = { response, body: shownResponse.body };
@@ -174,13 +175,15 @@ export class LastHandler implements Dispatch {
   end(response: Response): Response {
     this.#body?.close(this.answer !== undefined);
     if (this.#downloadMethod !== undefined) {
-      const ownPolicy = isDefault(this.answer!, POLICY) ? undefined : this.answer!.headers[POLICY];
+      const ownPolicy = isDefaultHeader(this.answer!, CSP_HEADER)
+        ? undefined
+        : this.answer!.headers[CSP_HEADER];
       this.#site.checkDownload(this.#downloadMethod, {
         header: (name) => response.headers.get(name),
         ownPolicy,
       });
     }
-    return this.streams.until(this.#bodyLimitResponse(response) ?? response);
+    return this.streams.endWithResponse(this.#bodyLimitResponse(response) ?? response);
   }
 
   /** Cleans up a request for which the application has produced no response. */
@@ -195,10 +198,10 @@ export class LastHandler implements Dispatch {
    * it as a bug.
    */
   #bodyLimitResponse(response: Response): Response | undefined {
-    const error = this.#body?.exceeded;
+    const error = this.#body?.limitError;
     if (error === undefined || response.status === this.answer?.status) return undefined;
-    const refusal = refuse({ body: response.body }, error);
-    const dispatched = this.answer = this.#site.errorAnswer?.(refusal, this.given.request) ?? refusal;
+    const refusal = refuseRestRequest({ body: response.body }, error);
+    const dispatched = this.answer = this.#site.errorAnswer?.(refusal, this.appRequest.request) ?? refusal;
     const headers = withoutBodyHeaders(response.headers);
     for (const [name, value] of Object.entries(dispatched.headers)) headers.set(name, value);
     return new Response(dispatched.body as BodyInit | null, { status: dispatched.status, headers });
@@ -218,11 +221,11 @@ export class LastHandler implements Dispatch {
       return new MethodRequest(passedRequest, body);
     }
     if (!passedRequest.bodyUsed || body.isLost) return passedRequest;
-    return rebuilt(passedRequest, { body: body.stream() });
+    return copyRequestWith(passedRequest, { body: body.stream() });
   }
 
   #routeAt({ method }: Request, path: string): ReturnType<RouteFinder> {
-    return this.given.routeAt(method === "HEAD" ? "GET" : method, path);
+    return this.appRequest.routeAt(method === "HEAD" ? "GET" : method, path);
   }
 
   /** Whether a request is for the route of a method, or for its name if it has no route. */
@@ -237,7 +240,7 @@ export class LastHandler implements Dispatch {
   }
 
   /** Evaluates the functions in the site's option `metadata` for a request. */
-  metadataOf(context: Context): ApiArrival["metadata"] {
+  metadataOf(context: Context): DispatchContext["metadata"] {
     const { metadata } = this.#site;
     return metadata && Object.fromEntries(
       Object.entries(metadata).map(([key, read]) => {

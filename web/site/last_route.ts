@@ -12,11 +12,11 @@ import type { Context, ExecutionContext, Hono, MiddlewareHandler, Next } from "h
 import { type AppRoute, isMiddleware, LOG, logErrors } from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { ownNotFound } from "./hono.ts";
+import { appNotFoundResponse } from "./hono.ts";
 import type { HonoApp } from "./options.ts";
 
 /** The callbacks through which an entry point handles one Hono context. */
-export interface Dispatch {
+export interface HonoDispatch {
   /**
    * Is called before the first middleware, and returns the route of the request's method.
    *
@@ -37,10 +37,10 @@ export interface MatchedRoute {
 }
 
 /**
- * Returns the {@link Dispatch} for a request. It is called for each context before its first middleware, also for the
+ * Returns the {@link HonoDispatch} for a request. It is called for each context before its first middleware, also for the
  * requests that the application itself makes with `c.env`.
  */
-type DispatchFactory = (request: Request) => Dispatch | Promise<Dispatch>;
+type DispatchFactory = (request: Request) => HonoDispatch | Promise<HonoDispatch>;
 
 /** Hono's description of a route. */
 type Route = { -readonly [K in keyof AppRoute]: AppRoute[K] } & { basePath: string };
@@ -61,7 +61,7 @@ const COMPOSED_HANDLER = "__COMPOSED_HANDLER";
 const routeCounts = new WeakMap<HonoApp, number>();
 
 /**
- * Passes {@link RunOptions.pattern} to the router's next `match`. It is a module variable because Hono gives its router
+ * Passes {@link RunAppOptions.pattern} to the router's next `match`. It is a module variable because Hono gives its router
  * only an HTTP method and a path.
  */
 let nextPattern: string | undefined;
@@ -86,7 +86,7 @@ export function checkLastRoute(app: HonoApp): void {
 }
 
 /** Options of {@link runApp}. */
-export interface RunOptions {
+export interface RunAppOptions {
   /** Becomes `c.env`. Each request needs its own object. */
   readonly bindings: object;
   /** Becomes `c.executionCtx`. */
@@ -94,7 +94,7 @@ export interface RunOptions {
   /** Logs the errors that the application does not handle. */
   readonly log: Logger;
   /** The entry point's callbacks for this request. */
-  readonly dispatch: Dispatch;
+  readonly dispatch: HonoDispatch;
   /**
    * The route pattern of the request's method, for tracers such as Sentry, which name a request before the first
    * middleware runs.
@@ -108,7 +108,7 @@ export interface RunOptions {
 export function runApp(
   app: HonoApp,
   request: Request,
-  { bindings, context, log, dispatch, pattern, inner }: RunOptions,
+  { bindings, context, log, dispatch, pattern, inner }: RunAppOptions,
 ): Response | Promise<Response> {
   checkLastRoute(app);
   // The first context is always the client's request, because no code can make a request with `c.env` before that
@@ -128,7 +128,7 @@ export function runApp(
 }
 
 /** Returns the pattern of the application's own route for a request; `/*` if only middleware matches. */
-export function ownPatternOf(app: HonoApp, { req: { method, path } }: Context): string {
+export function appPatternOf(app: HonoApp, { req: { method, path } }: Context): string {
   const [matches] = (app.router as LastRouteRouter).match(method === "HEAD" ? "GET" : method, path);
   return matches.find(isOwnRoute)?.[0][1].path ?? "/*";
 }
@@ -170,7 +170,7 @@ class LastRouteRouter {
     const firstHandler = (context: Context, next: Next): unknown => {
       const dispatch = dispatchFactoryOf(context)?.(context.req.raw);
       if (dispatch === undefined) return handler(context, next);
-      const run = (resolvedDispatch: Dispatch): unknown => {
+      const run = (resolvedDispatch: HonoDispatch): unknown => {
         bindLastRoute?.(
           resolvedDispatch.begin(context, () => sharedMatches.some(isOwnRoute)),
           resolvedDispatch.respond,
@@ -207,7 +207,7 @@ async function lastRoute(context: Context): Promise<Response> {
   // Look up the entry point here too. An application from `basePath` shares its routes with the original application,
   // whose router is not a `LastRouteRouter`.
   const dispatch = await dispatchFactoryOf(context)?.(context.req.raw);
-  return await (dispatch?.respond(context) ?? ownNotFound(context)) ??
+  return await (dispatch?.respond(context) ?? appNotFoundResponse(context)) ??
     context.text("404 Not Found: app.request reaches methods only with c.env as its third argument", 404);
 }
 
@@ -218,7 +218,7 @@ async function lastRoute(context: Context): Promise<Response> {
  */
 function copyLastRoute(
   [matches, values]: Matched,
-): ((methodRoute: MatchedRoute | undefined, respond: Dispatch["respond"]) => void) | undefined {
+): ((methodRoute: MatchedRoute | undefined, respond: HonoDispatch["respond"]) => void) | undefined {
   const route: Route = { basePath: "/", path: nextPattern ?? "/*", method: "ALL", handler: lastRoute };
   nextPattern = undefined;
   const at = matches.findIndex((match) => match[0][1].handler === lastRoute);

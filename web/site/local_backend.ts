@@ -17,10 +17,10 @@ import { describeService } from "../../runtime/server/debug.ts";
 import { endpointMetadata } from "../../runtime/server/records.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import type { MuonError } from "../../runtime/model/errors.ts";
-import { withoutInternal } from "../../runtime/rest/rest_server.ts";
+import { withoutInternalMetadata } from "../../runtime/rest/rest_server.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import type { Backend } from "../calls/backend.ts";
-import { taggedJson, withProgress } from "../calls/typed_client.ts";
+import { taggedJson, withRetryHints } from "../calls/typed_client.ts";
 import { type ExposedMethod, Routes } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
 
@@ -132,8 +132,8 @@ function createFailureFilter(
     const visibleError = errorForOutside(error, target.service, { isReply: true });
     const progress = { trailer, id: error.id, answered: true, notProcessed: error.notProcessed };
     return {
-      error: target.tagged ? withProgress(visibleError, { target, metadata }, progress) : visibleError,
-      trailer: withoutInternal(trailer),
+      error: target.tagged ? withRetryHints(visibleError, { target, metadata }, progress) : visibleError,
+      trailer: withoutInternalMetadata(trailer),
     };
   };
 }

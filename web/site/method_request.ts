@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { SharedRequest } from "../../runtime/rest/body.ts";
+import type { SharedBodyRequest } from "../../runtime/rest/body.ts";
 import type { BareHeaders, BareSignal } from "../../runtime/system/host.ts";
 import type { SharedBody } from "./shared_body.ts";
 
 /** A request whose body is read once, and shared between the method and the middleware. */
-export class MethodRequest implements SharedRequest {
+export class MethodRequest implements SharedBodyRequest {
   readonly method: string;
   readonly url: string;
   readonly headers: BareHeaders;

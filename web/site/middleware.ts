@@ -6,14 +6,14 @@
 
 import type { ExecutionContext } from "hono";
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import { onlyReads } from "../../runtime/rest/body.ts";
+import { isGetOrHead } from "../../runtime/rest/body.ts";
 import { refusal } from "../../runtime/rest/errors.ts";
 import { middlewareFor } from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { pathOf } from "../../runtime/rest/front_door.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
-import type { SiteDoorOptions } from "../../runtime/rest/web.ts";
+import { pathOf } from "../../runtime/rest/entry_checks.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
+import type { SiteEntryPointOptions } from "../../runtime/rest/web.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { isPromise } from "../../runtime/util/async.ts";
@@ -22,19 +22,19 @@ import { wantsSocket } from "../calls/sockets.ts";
 import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../calls/typed_socket.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import { forwardedAddress } from "../access/client_address.ts";
-import { spellingOf } from "../static/spelling.ts";
-import { isStale, refuseAstray } from "../calls/typed_call.ts";
+import { canonicalPathOf } from "../static/canonical_path.ts";
+import { hasStaleRoute, refuseMisroutedCall } from "../calls/typed_call.ts";
 import { connectionBindings, siteBindings } from "./conn_info.ts";
 import { executionContextOf } from "./execution_context.ts";
-import { TYPED_CALL } from "../deprecated/as_route.ts";
+import { TYPED_CALL_PARAMETER } from "../deprecated/as_route.ts";
 import { browserCalls } from "../deprecated/browser_calls.ts";
-import { imitation } from "../deprecated/imitation.ts";
-import { type HandlerSettings, LastHandler, type SiteArrival } from "./last_handler.ts";
-import { type Dispatch, runApp } from "./last_route.ts";
+import { imitateRouteRequest } from "../deprecated/imitation.ts";
+import { LastHandler, type LastHandlerSettings, type SiteRequestContext } from "./last_handler.ts";
+import { type HonoDispatch, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
-import { type Passage, socketPassage } from "../routing/passage.ts";
-import { AppRequests, isForwardedHttps, isWebRequest } from "./shown_request.ts";
-import { type CallProgress, corsFor, forTypedClient } from "./typed_refusal.ts";
+import { type MiddlewareView, socketMiddlewareView } from "../routing/middleware_view.ts";
+import { AppRequestFactory, isForwardedHttps, isWebRequest } from "./app_request.ts";
+import { type CallProgress, refusalCorsHeaders, toTypedClientError } from "./typed_refusal.ts";
 
 /**
  * The delay in ms after which `stopping` is aborted for a request that begins during a shutdown. It gives the request
@@ -42,11 +42,11 @@ import { type CallProgress, corsFor, forTypedClient } from "./typed_refusal.ts";
  */
 const LATE_ABORT_DELAY = 250;
 
-/** Options of {@link Middleware}. */
-export interface MiddlewareOptions
+/** Options of {@link MiddlewareRunner}. */
+export interface MiddlewareRunnerOptions
   extends
-    HandlerSettings,
-    Pick<SiteDoorOptions, "process">,
+    LastHandlerSettings,
+    Pick<SiteEntryPointOptions, "process">,
     Pick<WebOptions, "trustedProxies" | "forwardedProto"> {
   readonly app: HonoApp;
   readonly log: Logger;
@@ -71,14 +71,14 @@ export interface SiteResponse {
 }
 
 /**
- * The key in `c.env` of a function that returns the {@link RouteRequest}. It is a function so that logging `c.env` does
+ * The key in `c.env` of a function that returns the {@link RouteRequestState}. It is a function so that logging `c.env` does
  * not show the request's headers.
  */
-export const ROUTE_REQUEST: unique symbol = Symbol("muon.web.request");
+export const ROUTE_REQUEST_KEY: unique symbol = Symbol("muon.web.request");
 
 /** What `contextOf` needs to know about the client's request. */
-export interface RouteRequest {
-  readonly site: MiddlewareOptions;
+export interface RouteRequestState {
+  readonly site: MiddlewareRunnerOptions;
   readonly handler: LastHandler;
   readonly execution: ExecutionContext;
   hasResponded: boolean;
@@ -87,13 +87,13 @@ export interface RouteRequest {
 }
 
 /** Runs the Hono application of a site, whose last route leads to muon's dispatcher. */
-export class Middleware {
-  readonly #options: MiddlewareOptions;
-  readonly #requests: AppRequests;
+export class MiddlewareRunner {
+  readonly #options: MiddlewareRunnerOptions;
+  readonly #requests: AppRequestFactory;
 
-  constructor(options: MiddlewareOptions) {
+  constructor(options: MiddlewareRunnerOptions) {
     this.#options = options;
-    this.#requests = new AppRequests(options.cors);
+    this.#requests = new AppRequestFactory(options.cors);
   }
 
   /**
@@ -104,19 +104,23 @@ export class Middleware {
    */
   async respond(
     original: BareRequest,
-    requestContext: SiteArrival,
+    requestContext: SiteRequestContext,
     routeAt: RouteFinder,
   ): Promise<SiteResponse> {
     const { app, router, log } = this.#options;
     // Treat every writing request with the header as a typed call, because a middleware may still change its HTTP
     // method or its path. A proxy's login check, which copies the header, only reads.
-    const isTypedCall = !onlyReads(original) && original.headers.get(TYPED_CALL_HEADER) !== null ||
+    const isTypedCall = !isGetOrHead(original) && original.headers.get(TYPED_CALL_HEADER) !== null ||
       isFromTypedClient(original);
     // Refuse a stale route before the application runs. The application may meanwhile serve the old path itself, and
     // the client would never learn the new path.
-    if (isTypedCall && router.servesTypedCalls && isStale(original, router)) {
-      const refusedRequest = { request: original, path: pathOf(original), headers: corsFor(original) };
-      return { response: responseOf(refuseAstray(refusedRequest, router)) };
+    if (isTypedCall && router.servesTypedCalls && hasStaleRoute(original, router)) {
+      const refusedRequest = {
+        request: original,
+        path: pathOf(original),
+        headers: refusalCorsHeaders(original),
+      };
+      return { response: responseOf(refuseMisroutedCall(refusedRequest, router)) };
     }
     // Read the headers now, because Deno discards the headers of a request once a route has upgraded it.
     const refusesOverSocket = requestContext.isUpgrade && isRefusedOverSocket(original, this.#options.cors);
@@ -127,13 +131,13 @@ export class Middleware {
     // Build the request outside of `try` if it comes from muon's port, because the port itself responds to an HTTP
     // method that a `Request` cannot have.
     let request = isWebRequest(original) ? undefined : this.#requests.of(original, delivery);
-    let view: Passage | undefined;
+    let view: MiddlewareView | undefined;
     try {
       request ??= this.#requests.of(original, delivery);
       const pending = this.#middlewareViewOf(request, routeAt);
       view = isPromise(pending) ? await pending : pending;
     } catch (error) {
-      return { response: responseOf(refuse(original, error)) };
+      return { response: responseOf(refuseRestRequest(original, error)) };
     }
     request = view?.shown ?? request;
     const call: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
@@ -146,7 +150,12 @@ export class Middleware {
     });
     if (requestContext.isUpgrade) handler.finish = requestContext.connection?.afterUpgrade;
     const execution = executionContextOf(requestContext.waitUntil ?? this.#waitUntil, requestContext.context);
-    const routeRequestState: RouteRequest = { site: this.#options, handler, execution, hasResponded: false };
+    const routeRequestState: RouteRequestState = {
+      site: this.#options,
+      handler,
+      execution,
+      hasResponded: false,
+    };
     let response: Response | undefined;
     try {
       response = handler.end(
@@ -168,14 +177,14 @@ export class Middleware {
     }
     const { answer: muonResponse } = handler;
     if (refusesOverSocket && response.status >= 300) {
-      const refused = await forTypedClient(response, pathOf(request), { stage: "in middleware" });
+      const refused = await toTypedClientError(response, pathOf(request), { stage: "in middleware" });
       const upgrade = refusalOverSocket(await refused.text());
       return { response: responseOf({ ...upgrade, status: 204 }), upgrade };
     }
     if (
       call && response.status >= 300 && response.status !== 304 && response.status !== muonResponse?.status
     ) {
-      return { response: await forTypedClient(response, pathOf(request), call) };
+      return { response: await toTypedClientError(response, pathOf(request), call) };
     }
     const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
     return { response, upgrade, whole: handler.wholeBodyOf(response) };
@@ -183,16 +192,16 @@ export class Middleware {
 
   #bindingsOf(
     request: Request,
-    { peer, environment, connection }: SiteArrival,
-    routeRequestState: RouteRequest,
+    { peer, environment, connection }: SiteRequestContext,
+    routeRequestState: RouteRequestState,
   ): object {
     const { trustedProxies = 0 } = this.#options;
     const stopping = this.#stoppingFor(connection);
     const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
     // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
     // old space, where the function would keep the whole request alive.
-    const routeRequest = (): RouteRequest => routeRequestState;
-    bindings[ROUTE_REQUEST] = routeRequest;
+    const routeRequest = (): RouteRequestState => routeRequestState;
+    bindings[ROUTE_REQUEST_KEY] = routeRequest;
     if (connection === undefined) return Object.assign(bindings, connectionBindings(peer), environment);
     connection.addBindings(bindings, request);
     return bindings;
@@ -227,20 +236,26 @@ export class Middleware {
     return isForwardedHttps(request, trustedProxies);
   }
 
-  #middlewareViewOf(request: Request, routeAt: RouteFinder): Passage | Promise<Passage> | undefined {
+  #middlewareViewOf(
+    request: Request,
+    routeAt: RouteFinder,
+  ): MiddlewareView | Promise<MiddlewareView> | undefined {
     const { router, handlers } = this.#options;
     // Refuse a request that has the reserved parameter, because a cache in the middleware would store its response as
     // the response for the typed client.
     const { url } = request;
-    if ((url.includes(TYPED_CALL) || url.includes("%")) && new URL(url).searchParams.has(TYPED_CALL)) {
-      throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
+    if (
+      (url.includes(TYPED_CALL_PARAMETER) || url.includes("%")) &&
+      new URL(url).searchParams.has(TYPED_CALL_PARAMETER)
+    ) {
+      throw refusal("invalid_argument", `the parameter ${TYPED_CALL_PARAMETER} is reserved`);
     }
     const mayBeByName = handlers.includes(browserCalls) && router.match(request, routeAt) === undefined;
-    const imitated = mayBeByName ? imitation(request, this.#options) : undefined;
+    const imitated = mayBeByName ? imitateRouteRequest(request, this.#options) : undefined;
     if (imitated !== undefined || !wantsSocket(request)) return imitated;
     const target = router.match(request, routeAt)?.target;
     return target &&
-      socketPassage(request, target.route?.method ?? "POST", headersWithSocketToken(request.headers));
+      socketMiddlewareView(request, target.route?.method ?? "POST", headersWithSocketToken(request.headers));
   }
 
   /**
@@ -248,16 +263,16 @@ export class Middleware {
    * response, unless it passes on the client's call: as a copy of the request, or as a call by name or a WebSocket at
    * another path.
    */
-  async #innerDispatch(request: Request, outer: LastHandler): Promise<Dispatch> {
+  async #innerDispatch(request: Request, outer: LastHandler): Promise<HonoDispatch> {
     const { router } = this.#options;
-    const { arrival: requestContext, call, passage: view } = outer.given;
-    if (request === outer.given.request || await view?.isCopy?.(request)) return outer;
+    const { arrival: requestContext, call, passage: view } = outer.appRequest;
+    if (request === outer.appRequest.request || await view?.isCopy?.(request)) return outer;
     const isSocket = requestContext.isUpgrade === true && request.headers.has("upgrade") &&
       router.streamAt(pathOf(request)) !== undefined;
     const isClientCall = isSocket || call !== undefined && this.#isTypedCall(request);
     const handler = new LastHandler(this.#options, {
       request,
-      passage: isSocket ? socketPassage(request, request.method) : undefined,
+      passage: isSocket ? socketMiddlewareView(request, request.method) : undefined,
       arrival: { ...requestContext, anySpelling: this.#hasSameGuards(pathOf(request)) },
       routeAt: router.routeFinder(),
       call: isClientCall ? call : undefined,
@@ -282,7 +297,7 @@ export class Middleware {
    */
   #isTypedCall(request: Request): boolean {
     return request.headers.has(TYPED_CALL_HEADER)
-      ? this.#options.router.noteOf(request) !== undefined
+      ? this.#options.router.typedCallHeaderOf(request) !== undefined
       : isFromTypedClient(request);
   }
 
@@ -290,6 +305,6 @@ export class Middleware {
   #hasSameGuards(path: string): boolean {
     const { routes } = this.#options.app;
     const guardsOf = (spelling: string): string => middlewareFor(`GET ${spelling}`, routes).join(" ");
-    return spellingOf(path) !== path && guardsOf(path) === guardsOf(spellingOf(path));
+    return canonicalPathOf(path) !== path && guardsOf(path) === guardsOf(canonicalPathOf(path));
   }
 }

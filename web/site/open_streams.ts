@@ -37,7 +37,7 @@ export class OpenStreams {
   }
 
   /** Wraps the application's response so that all streams end when its body ends. */
-  until(response: Response): Response {
+  endWithResponse(response: Response): Response {
     if (this.#isEmpty) {
       // After an error response, end any stream that is added later. After a timeout, a slow middleware may still pass
       // the request on.

@@ -20,7 +20,7 @@ import {
 import type { OpenSpan } from "../../runtime/model/span.ts";
 import { isSampled, newTraceparent, TRACEPARENT, validTraceparent } from "../../runtime/model/trace.ts";
 import { headersWithCookieToken } from "../../runtime/rest/cookie_token.ts";
-import { withoutInternal } from "../../runtime/rest/rest_server.ts";
+import { withoutInternalMetadata } from "../../runtime/rest/rest_server.ts";
 import type { RouteProcess } from "../../runtime/rest/web.ts";
 import { joinSpan } from "../../runtime/server/call_span.ts";
 import { type Outgoing, type Parent, ServerCall } from "../../runtime/server/server_call.ts";
@@ -28,9 +28,9 @@ import { type Page, pageHeaders } from "../../runtime/system/cors.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
 import { PROXY_HEADERS } from "../access/admission.ts";
 import { getConnInfo } from "./conn_info.ts";
-import { corsOf } from "./hono.ts";
-import { ownPatternOf } from "./last_route.ts";
-import { ROUTE_REQUEST, type RouteRequest } from "./middleware.ts";
+import { middlewareCorsOf } from "./hono.ts";
+import { appPatternOf } from "./last_route.ts";
+import { ROUTE_REQUEST_KEY, type RouteRequestState } from "./middleware.ts";
 
 const CLIENT_ADDRESS = "muon-client-address";
 
@@ -40,7 +40,7 @@ interface RequestTrace {
   readonly span: OpenSpan | undefined;
 }
 
-const traces = /* @__PURE__ */ new WeakMap<RouteRequest, RequestTrace>();
+const traces = /* @__PURE__ */ new WeakMap<RouteRequestState, RequestTrace>();
 
 /**
  * Returns the context for a route or a middleware of a site. It has the settings of the process, and the trace and the signal
@@ -56,7 +56,7 @@ const traces = /* @__PURE__ */ new WeakMap<RouteRequest, RequestTrace>();
  */
 export function contextOf(c: { readonly env: unknown; readonly req: object }): Context {
   const hono = c as HonoContext;
-  const request: RouteRequest | undefined = hono?.env?.[ROUTE_REQUEST]?.();
+  const request: RouteRequestState | undefined = hono?.env?.[ROUTE_REQUEST_KEY]?.();
   if (request?.site.process === undefined) {
     throw new TypeError(
       "contextOf needs a request to a site: pass the application to defineWeb({ app }), and c.env to app.request",
@@ -70,7 +70,7 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
   const process = request.site.process();
   const { services = [], system: { clock, entropy }, log } = process;
   const service = { name: services[0]?.name ?? "muon.api", ...commonEdition(services), forward: [] };
-  const endpoint = `${hono.req.method} ${ownPatternOf(site.app, hono)}`;
+  const endpoint = `${hono.req.method} ${appPatternOf(site.app, hono)}`;
   const { all, ofUser: userMetadata } = metadataOf(hono, request);
   const trace = existingTrace ??
     beginTrace(request, process, { service: service.name, endpoint, metadata: all, hono });
@@ -88,10 +88,10 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
     input: undefined,
     metadata: all.with({ [TRACEPARENT]: trace.traceparent }),
     carrier: {
-      peer: handler.given.arrival.peer,
+      peer: handler.appRequest.arrival.peer,
       deadline: undefined,
       get signal(): AbortSignal {
-        return handler.given.request.signal;
+        return handler.appRequest.request.signal;
       },
     },
   });
@@ -104,7 +104,10 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
  * Returns the metadata that a method would get for a request (`all`), and the part of it that identifies the user
  * (`ofUser`).
  */
-function metadataOf(hono: HonoContext, request: RouteRequest): Readonly<Record<"all" | "ofUser", Metadata>> {
+function metadataOf(
+  hono: HonoContext,
+  request: RouteRequestState,
+): Readonly<Record<"all" | "ofUser", Metadata>> {
   const { site: { limits, trustedProxies }, handler } = request;
   const page = pageOf(hono, request);
   // Drop the user's credentials from a request of a foreign page, because a method would refuse such a request.
@@ -115,7 +118,10 @@ function metadataOf(hono: HonoContext, request: RouteRequest): Readonly<Record<"
     limits.maxMetadata,
   );
   const pairs = [
-    ...withoutInternal(sentMetadata, [...Object.keys(siteMetadata), ...trustedProxies ? [] : PROXY_HEADERS]),
+    ...withoutInternalMetadata(sentMetadata, [
+      ...Object.keys(siteMetadata),
+      ...trustedProxies ? [] : PROXY_HEADERS,
+    ]),
     ...Object.entries({ ...siteMetadata, [CLIENT_ADDRESS]: getConnInfo(hono).remote.address }),
   ].filter((pair): pair is [string, string] =>
     pair[1] !== undefined && !(isForged && identifiesUser(pair[0]))
@@ -130,22 +136,23 @@ function metadataOf(hono: HonoContext, request: RouteRequest): Readonly<Record<"
  * Determines which kind of page has caused a request. It uses the client's original headers, because a request that the
  * application makes itself may lack them.
  */
-function pageOf(hono: HonoContext, { site, handler: { given: { request } } }: RouteRequest): Page {
+function pageOf(hono: HonoContext, { site, handler: { appRequest: { request } } }: RouteRequestState): Page {
   const headers = pageHeaders(request);
   const page = site.cors.pageOf(request.method, headers);
-  return page === "foreign" && corsOf(hono, headers.get("origin"))?.pageOf(request.method, headers) || page;
+  return page === "foreign" &&
+      middlewareCorsOf(hono, headers.get("origin"))?.pageOf(request.method, headers) || page;
 }
 
 function beginTrace(
-  request: RouteRequest,
+  request: RouteRequestState,
   { recorder, system }: RouteProcess,
   { metadata, hono, ...route }: Pick<Context, "service" | "endpoint" | "metadata"> & {
     readonly hono: HonoContext;
   },
 ): RequestTrace {
-  const { peer } = request.handler.given.arrival;
+  const { peer } = request.handler.appRequest.arrival;
   const sentTraceparent = validTraceparent(
-    request.handler.given.request.headers.get(TRACEPARENT) ?? undefined,
+    request.handler.appRequest.request.headers.get(TRACEPARENT) ?? undefined,
   );
   const parentTrace =
     request.site.requests?.admitted(peer, { account: undefined, traceparent: sentTraceparent ?? null }) ??
@@ -191,14 +198,14 @@ function outgoingWithUser(userMetadata: Metadata, outgoing: Outgoing): Outgoing 
  * Keeps the request's clients and resources open until the response body has ended and the work in `waitUntil` is done.
  * On the edge, they are closed as soon as no work is left.
  */
-function keepMeshOpen(call: ServerCall, { handler, execution }: RouteRequest): void {
+function keepMeshOpen(call: ServerCall, { handler, execution }: RouteRequestState): void {
   call.waitUntil(new Promise((cancel) => handler.streams.add(new ReadableStream({ cancel }))));
   execution.waitUntil = (work) => call.waitUntil(work);
 }
 
 function responseSetters(hono: HonoContext): Pick<Context, "setHeader" | "setHttpStatus" | "setTrailer"> {
   const setHeader = (header: MetadataInit): void => {
-    for (const [name, value] of withoutInternal(withHeaders(Metadata.EMPTY, header))) {
+    for (const [name, value] of withoutInternalMetadata(withHeaders(Metadata.EMPTY, header))) {
       const append = name === SET_COOKIE;
       for (const part of append ? value.split(NEXT_COOKIE) : [value]) hono.header(name, part, { append });
     }

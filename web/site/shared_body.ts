@@ -11,8 +11,8 @@
 
 import type { HonoRequest } from "hono";
 import type { MuonError } from "../../runtime/model/errors.ts";
-import { type BodyLimits, onlyReads, received } from "../../runtime/rest/body.ts";
-import { ID, statusOf } from "../../runtime/rest/errors.ts";
+import { type BodyLimits, isGetOrHead, readRawBody } from "../../runtime/rest/body.ts";
+import { REST_ERROR_ID, restStatusOf } from "../../runtime/rest/errors.ts";
 import { bytesOf, tooLarge } from "../../runtime/util/body.ts";
 
 /** The getters of `c.req` that use `raw` only while they run, and do not expose it. */
@@ -26,7 +26,7 @@ type SharingRequest = HonoRequest & { [SHARED_BODY]: SharedBody };
 /** The body of the request that the middleware passes on to a method. */
 export class SharedBody {
   /** The error, if a middleware has tried to read a body that is too large or too slow. */
-  exceeded: MuonError | undefined;
+  limitError: MuonError | undefined;
   #request: Request;
   /** A clone of the request, which preserves the bytes for the method while a middleware may read the request itself. */
   #clone: Request | undefined;
@@ -69,7 +69,7 @@ export class SharedBody {
     if (this.#bytes !== undefined) {
       const limit = bodyLimits?.limits.maxMessage ?? Infinity;
       return this.#bytes.then((bytes) => {
-        if (bytes.length > limit) throw tooLarge(bytes.length, { limit, what: "input", id: ID });
+        if (bytes.length > limit) throw tooLarge(bytes.length, { limit, what: "input", id: REST_ERROR_ID });
         return bytes;
       });
     }
@@ -78,7 +78,7 @@ export class SharedBody {
       ? this.#clone
       : request;
     if (source !== this.#clone) this.#dropClone();
-    return this.#bytes = bodyLimits === undefined ? bytesOf(source) : received(source, bodyLimits);
+    return this.#bytes = bodyLimits === undefined ? bytesOf(source) : readRawBody(source, bodyLimits);
   }
 
   /** Returns the body as a stream, which reads nothing until it is pulled. */
@@ -106,7 +106,9 @@ export class SharedBody {
 
   #exposeToMiddleware(): Request {
     const request = this.#request;
-    if (this.#isClosed || this.#bytes !== undefined || onlyReads(request) || request.bodyUsed) return request;
+    if (this.#isClosed || this.#bytes !== undefined || isGetOrHead(request) || request.bodyUsed) {
+      return request;
+    }
     this.#clone ??= request.clone();
     return request;
   }
@@ -148,10 +150,10 @@ export class SharedBody {
 
   #fail(error: MuonError): never {
     if (this.#limits === undefined) throw error;
-    const status = statusOf(error);
+    const status = restStatusOf(error);
     // For a body that was cut off, give the middleware the runtime's own error.
     if (status !== 408 && status !== 413) throw error.cause ?? error;
-    this.exceeded = error;
+    this.limitError = error;
     // Throw an error that Hono treats as an `HTTPException`. Importing that class would make every site depend on Hono.
     const getResponse = (): Response => new Response(error.detail, { status });
     throw Object.assign(new Error(error.detail), { status, getResponse });

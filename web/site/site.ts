@@ -5,21 +5,21 @@
  */
 
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
-import { headAnswer } from "../../runtime/rest/empty_answer.ts";
+import { responseToHead } from "../../runtime/rest/empty_response.ts";
 import { type AppRoute, pathsOf } from "../../runtime/rest/hono_app.ts";
-import type { SiteDoorOptions } from "../../runtime/rest/web.ts";
+import type { SiteEntryPointOptions } from "../../runtime/rest/web.ts";
 import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/system/cors.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type Answer, pathOf, refuseHost } from "../../runtime/rest/front_door.ts";
-import { warningOfPages } from "../../runtime/rest/page_warning.ts";
+import { pathOf, refuseHost, type ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
+import { createDownloadCheck } from "../../runtime/rest/page_warning.ts";
 import {
-  asksForReadiness,
-  ownResponseToProbe,
-  READINESS,
-  readinessAnswer,
+  isReadinessProbe,
+  programResponseToProbe,
+  READINESS_PATH,
+  readinessResponse,
 } from "../../runtime/rest/readiness_probe.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
+import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
@@ -27,38 +27,38 @@ import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { DispatcherOptions, DispatchSettings } from "../dispatch/settings.ts";
-import { methodTimeouts } from "../calls/typed_client.ts";
+import { methodTimeoutsHandler } from "../calls/typed_client.ts";
 import { browserCalls } from "../deprecated/browser_calls.ts";
 import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import { belowPrefix, withPrefix } from "../routing/prefix.ts";
-import { recording } from "../dispatch/recorded_requests.ts";
+import { withRequestRecording } from "../dispatch/recorded_requests.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
-import { counting } from "./counted_responses.ts";
-import { errorAnswerBy } from "./error_answer.ts";
-import type { SiteArrival } from "./last_handler.ts";
+import { withResponseCounting } from "./counted_responses.ts";
+import { createErrorFormatter } from "./error_response.ts";
+import type { SiteRequestContext } from "./last_handler.ts";
 import { checkLastRoute } from "./last_route.ts";
-import { Middleware, type MiddlewareOptions, type SiteResponse } from "./middleware.ts";
+import { MiddlewareRunner, type MiddlewareRunnerOptions, type SiteResponse } from "./middleware.ts";
 import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
-import { basePathOf, surprises } from "./surprises.ts";
+import { basePathOf, routeWarnings } from "./route_warnings.ts";
 
 /** The options that a process adds to the settings of a site. */
 export interface SiteOptions
   extends
     Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
     Pick<DispatcherOptions, "apiAuth" | "requests">,
-    Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
-    Pick<SiteDoorOptions, "stats" | "isReady">,
+    Pick<MiddlewareRunnerOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
+    Pick<SiteEntryPointOptions, "stats" | "isReady">,
     CorsOptions {
   /** Queues a request before the application runs. @default {it runs at once} */
-  readonly inTurn?: InTurn | undefined;
+  readonly runQueued?: QueuedRunner | undefined;
 }
 
 /**
  * Queues a request, and calls `respond` when the thread has time for it. Resolves with an error instead if the queue
  * refuses the request.
  */
-export type InTurn = (
+export type QueuedRunner = (
   request: BareRequest,
   target: ExposedMethod | undefined,
   respond: () => Promise<SiteResponse>,
@@ -75,11 +75,14 @@ const HEALTHY_RESPONSE: BareAnswer = {
 export class Site {
   readonly dispatcher: Dispatcher;
   /** Responds with a web `Response`. */
-  readonly respond: (request: BareRequest, requestContext: SiteArrival) => Promise<SiteResponse>;
-  readonly #respondWithoutApp: (request: BareRequest, requestContext: SiteArrival) => Answer;
+  readonly respond: (request: BareRequest, requestContext: SiteRequestContext) => Promise<SiteResponse>;
+  readonly #respondWithoutApp: (
+    request: BareRequest,
+    requestContext: SiteRequestContext,
+  ) => ResponseOrPromise;
   readonly #options: SiteOptions;
   readonly #settings: DispatchSettings;
-  readonly #middleware: Middleware | undefined;
+  readonly #middleware: MiddlewareRunner | undefined;
   readonly #appRoutes: readonly AppRoute[];
   readonly #appPaths: readonly string[];
   readonly #basePath: string;
@@ -100,9 +103,9 @@ export class Site {
     }, { servesAnyHost });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
     if (handlers.includes(browserCalls) || handlers.includes(typedCalls)) {
-      handlers.unshift(belowPrefix(methodTimeouts(timeout)));
+      handlers.unshift(belowPrefix(methodTimeoutsHandler(timeout)));
     }
-    const checkDownload = warningOfPages(options.log);
+    const checkDownload = createDownloadCheck(options.log);
     const dispatcher = this.dispatcher = new Dispatcher({
       ...options,
       cors,
@@ -119,21 +122,33 @@ export class Site {
       checkDownload: app === undefined ? checkDownload : undefined,
       readsQueryToken: true,
       reconnectStreams: options.reconnectStreams ?? true,
-      errorAnswer: errors && errorAnswerBy(errors, options.log),
+      errorAnswer: errors && createErrorFormatter(errors, options.log),
     });
     const settings = this.#settings = dispatcher.settings;
     this.#middleware = app &&
-      new Middleware({ ...options, ...settings, dispatcher, app, metadata, forwardedProto, checkDownload });
+      new MiddlewareRunner({
+        ...options,
+        ...settings,
+        dispatcher,
+        app,
+        metadata,
+        forwardedProto,
+        checkDownload,
+      });
     this.#appRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#appPaths = pathsOf(this.#appRoutes);
-    const isProbe = (request: BareRequest, requestContext: SiteArrival): boolean =>
+    const isProbe = (request: BareRequest, requestContext: SiteRequestContext): boolean =>
       pathOf(request) === HEALTH_PATH || this.#isReadinessProbe(request, requestContext);
     const withMonitoring = <R>(
-      respond: (request: BareRequest, requestContext: SiteArrival) => R,
+      respond: (request: BareRequest, requestContext: SiteRequestContext) => R,
       statusOf: (result: Awaited<R>) => number,
-    ): (request: BareRequest, requestContext: SiteArrival) => R | Promise<Awaited<R>> =>
-      recording(options.requests, counting(respond, { stats: options.stats, isProbe, statusOf }), statusOf);
+    ): (request: BareRequest, requestContext: SiteRequestContext) => R | Promise<Awaited<R>> =>
+      withRequestRecording(
+        options.requests,
+        withResponseCounting(respond, { stats: options.stats, isProbe, statusOf }),
+        statusOf,
+      );
     this.respond = withMonitoring(
       (request, requestContext) =>
         this.#isReadinessProbe(request, requestContext)
@@ -142,7 +157,7 @@ export class Site {
       ({ response, upgrade }) => (upgrade ?? response).status,
     );
     this.#respondWithoutApp = withMonitoring(
-      (request, requestContext): Answer =>
+      (request, requestContext): ResponseOrPromise =>
         this.#isReadinessProbe(request, requestContext)
           ? this.#respondToReadiness(request, requestContext).then(({ response }) => answerOf(response))
           : this.#healthResponse(request) ?? dispatcher.answer(request, requestContext),
@@ -155,7 +170,7 @@ export class Site {
     const { backend, log } = this.#options;
     const { router } = this.#settings;
     const app = { routes: this.#appRoutes, basePath: this.#basePath };
-    for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, router)) {
+    for (const { message, route, pattern, key } of routeWarnings(app, backend.routes.methods, router)) {
       if (!this.#warned.has(key)) log.warn(message, { route, pattern });
       this.#warned.add(key);
     }
@@ -175,7 +190,7 @@ export class Site {
   }
 
   /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
-  answer(request: BareRequest, requestContext: SiteArrival): Answer {
+  answer(request: BareRequest, requestContext: SiteRequestContext): ResponseOrPromise {
     if (this.#middleware === undefined) return this.#respondWithoutApp(request, requestContext);
     return this.respond(request, requestContext).then(({ response, upgrade, whole }) => {
       const bareResponse = answerOf(response, whole);
@@ -197,7 +212,7 @@ export class Site {
     return connection.upgrade({ headers: response.headers, open: upgrade.opened });
   }
 
-  #respond(request: BareRequest, requestContext: SiteArrival): Promise<SiteResponse> {
+  #respond(request: BareRequest, requestContext: SiteRequestContext): Promise<SiteResponse> {
     const { dispatcher } = this;
     const bareResponse = this.#healthResponse(request) ??
       (this.#middleware === undefined
@@ -220,8 +235,8 @@ export class Site {
       .then((result) => ({ ...result, response: withCors(result.response, cors) }));
   }
 
-  #throughMiddleware(request: BareRequest, requestContext: SiteArrival): Promise<SiteResponse> {
-    const { inTurn: runQueued } = this.#options;
+  #throughMiddleware(request: BareRequest, requestContext: SiteRequestContext): Promise<SiteResponse> {
+    const { runQueued } = this.#options;
     const { router, errorAnswer } = this.#settings;
     const routeAt = router.routeFinder();
     const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, requestContext, routeAt);
@@ -229,29 +244,29 @@ export class Site {
     const target = router.match(request, routeAt)?.target ?? router.namedAt(pathOf(request));
     return runQueued(request, target, respond).then((result) => {
       if (!(result instanceof MuonError)) return result;
-      const bareResponse = refuse(request, result);
+      const bareResponse = refuseRestRequest(request, result);
       return { response: responseOf(errorAnswer?.(bareResponse, request) ?? bareResponse) };
     });
   }
 
-  #isReadinessProbe(request: BareRequest, { isReady, isUpgrade }: SiteArrival): boolean {
+  #isReadinessProbe(request: BareRequest, { isReady, isUpgrade }: SiteRequestContext): boolean {
     return isReady !== undefined && !isUpgrade &&
-      asksForReadiness({ method: request.method, path: pathOf(request) }) &&
-      !this.declares(READINESS);
+      isReadinessProbe({ method: request.method, path: pathOf(request) }) &&
+      !this.declares(READINESS_PATH);
   }
 
   /**
    * Responds to a readiness probe. A load balancer may use any host name, but the probe is offered to the program only
    * if it has one of the site's names.
    */
-  async #respondToReadiness(request: BareRequest, requestContext: SiteArrival): Promise<SiteResponse> {
+  async #respondToReadiness(request: BareRequest, requestContext: SiteRequestContext): Promise<SiteResponse> {
     const serve = (unserved: () => void): Promise<SiteResponse> =>
       this.#respond(request, { ...requestContext, unserved });
     const programResponse = refuseHost(request, this.#settings) === undefined
-      ? await ownResponseToProbe(serve, ({ response }) => response)
+      ? await programResponseToProbe(serve, ({ response }) => response)
       : undefined;
     return programResponse ??
-      { response: responseOf(readinessAnswer(request.method, requestContext.isReady!())) };
+      { response: responseOf(readinessResponse(request.method, requestContext.isReady!())) };
   }
 
   /**
@@ -263,12 +278,12 @@ export class Site {
     return request.method === "GET"
       ? HEALTHY_RESPONSE
       : request.method === "HEAD"
-      ? headAnswer(HEALTHY_RESPONSE)
+      ? responseToHead(HEALTHY_RESPONSE)
       : undefined;
   }
 }
 
-async function siteResponseOf(pending: Answer): Promise<SiteResponse> {
+async function siteResponseOf(pending: ResponseOrPromise): Promise<SiteResponse> {
   const bareResponse = await pending;
   // Represent an upgrade as 204, because a `Response` cannot have the status 101.
   return bareResponse.status === 101

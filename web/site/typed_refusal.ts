@@ -6,10 +6,10 @@
 
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { STATUSES, statusOf } from "../../runtime/model/status.ts";
-import { ROUTES_PATH } from "../client/route_form.ts";
+import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
-import { withoutBodyHeaders } from "../routing/passage.ts";
+import { withoutBodyHeaders } from "../routing/middleware_view.ts";
 
 /** How far a call of the typed client has progressed. Once its stage is `refused`, the entry point no longer accepts it. */
 export interface CallProgress {
@@ -21,7 +21,7 @@ export interface CallProgress {
  *
  * @param path The path of the request.
  */
-export async function forTypedClient(
+export async function toTypedClientError(
   response: Response,
   path: string,
   call: CallProgress,
@@ -68,7 +68,7 @@ function parseMuonError(text: string): object | undefined {
  * Returns the CORS headers that let the page of a typed call read a refusal that has not passed through the middleware.
  * This is safe because the call's preflight has already allowed the page.
  */
-export function corsFor({ headers }: BareRequest): Readonly<Record<string, string>> | undefined {
+export function refusalCorsHeaders({ headers }: BareRequest): Readonly<Record<string, string>> | undefined {
   const origin = headers.get("origin");
   return origin === null
     ? undefined

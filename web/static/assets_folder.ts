@@ -4,11 +4,11 @@
  * @module
  */
 
-import { withConditions } from "../../runtime/rest/conditional.ts";
-import { withRange } from "../../runtime/rest/ranges.ts";
+import { applyConditionalHeaders } from "../../runtime/rest/conditional.ts";
+import { applyRangeHeader } from "../../runtime/rest/ranges.ts";
 import { refusal } from "../../runtime/rest/errors.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
-import type { Folder } from "./folder.ts";
+import type { FileSource } from "./folder.ts";
 
 /** The Worker's binding for its static assets. */
 interface Assets {
@@ -34,7 +34,7 @@ export function isUnderVite(): boolean {
  * file. A rule in `_redirects` applies to the path of the request, and not to the other files that muon tries for that
  * path.
  */
-export function assetsFolder(binding: string): Folder {
+export function assetsFolder(binding: string): FileSource {
   const advice =
     `staticFiles needs assets with binding: "${binding}", run_worker_first: true and html_handling: "none"`;
   return async (names, { request, environment, path }) => {
@@ -70,9 +70,9 @@ export function assetsFolder(binding: string): Folder {
     const needsSize = request.headers.get("range") !== null || request.method === "HEAD";
     const body = needsSize ? new Uint8Array(await response.arrayBuffer()) : response.body;
     const fileResponse = status === 200
-      ? withConditions(request, { status, headers, body })
+      ? applyConditionalHeaders(request, { status, headers, body })
       : { status, headers, body };
-    return fileResponse.status === 200 ? withRange(request, fileResponse) : fileResponse;
+    return fileResponse.status === 200 ? applyRangeHeader(request, fileResponse) : fileResponse;
   };
 }
 

@@ -7,13 +7,13 @@
 
 import { getMimeType, mimes } from "hono/utils/mime";
 import type { Stats } from "node:fs";
-import { withConditions } from "../../runtime/rest/conditional.ts";
-import { type ByteRange, withRange } from "../../runtime/rest/ranges.ts";
+import { applyConditionalHeaders } from "../../runtime/rest/conditional.ts";
+import { applyRangeHeader, type ByteRange } from "../../runtime/rest/ranges.ts";
 import { UNDER_DEV } from "../../runtime/system/under_dev.ts";
 import { concat } from "../../runtime/util/bytes.ts";
-import { SENT_WHOLE } from "../routing/handler.ts";
-import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
-import { needsOneSpelling, redirectTo, spellingOf } from "./spelling.ts";
+import { WHOLE_BODY_READERS } from "../routing/handler.ts";
+import { type FileSource, FORBIDDEN_NAME } from "./folder.ts";
+import { canonicalPathOf, needsCanonicalPath, redirectTo } from "./canonical_path.ts";
 
 /** A file that may be served. */
 interface FileEntry {
@@ -63,7 +63,7 @@ const { process, Bun: bun } = globalThis as unknown as {
 };
 
 /** Returns the file stats of a path; `undefined` if it does not exist. */
-export function statsOf(...parts: readonly string[]): Stats | undefined {
+export function fileStatsOf(...parts: readonly string[]): Stats | undefined {
   const path = process.getBuiltinModule("node:path").join(...parts);
   return process.getBuiltinModule("node:fs").statSync(path, { throwIfNoEntry: false });
 }
@@ -72,13 +72,13 @@ export function statsOf(...parts: readonly string[]): Stats | undefined {
  * Whether a path is missing while `muon dev` runs. That is tolerated, because in development a bundler usually serves
  * the page.
  */
-export function mayComeLater(...parts: readonly string[]): boolean {
-  return statsOf(...parts) === undefined && process.env[UNDER_DEV] !== undefined;
+export function isMissingUnderDev(...parts: readonly string[]): boolean {
+  return fileStatsOf(...parts) === undefined && process.env[UNDER_DEV] !== undefined;
 }
 
 /** @throws {TypeError} If a folder does not exist. */
 export function checkFolder(folder: string): void {
-  if (folder !== "" && statsOf(folder)?.isDirectory()) return;
+  if (folder !== "" && fileStatsOf(folder)?.isDirectory()) return;
   const hint = EMBEDDED_PATH.test(folder)
     ? ". Build the binary with --asset. That keeps only the last name of a folder, so call staticFiles in a file right beside that folder"
     : "";
@@ -86,7 +86,7 @@ export function checkFolder(folder: string): void {
 }
 
 /** Opens a folder on disk. Symbolic links that lead out of the folder are not served. */
-export function diskFolder(folder: string): Folder {
+export function diskFolder(folder: string): FileSource {
   const root = process.getBuiltinModule("node:path").resolve(folder);
   const etags = new Map<string, Promise<string>>();
   const cachedEtagOf = (file: FileEntry): Promise<string> => {
@@ -104,12 +104,12 @@ export function diskFolder(folder: string): Folder {
     const { request } = unrouted;
     const file = await findFile(root, names);
     if (!file?.stats.isFile()) return undefined;
-    if (file.isAlias && needsOneSpelling(unrouted)) {
+    if (file.isAlias && needsCanonicalPath(unrouted)) {
       const requestedNames = names.filter((name) => name !== "");
       const listed = await listedNames(root, requestedNames);
       if (listed === undefined) return undefined;
       if (listed.some((name, at) => name !== requestedNames[at])) {
-        return redirectTo(spellingOf(`/${listed.map(encodeURIComponent).join("/")}`), unrouted);
+        return redirectTo(canonicalPathOf(`/${listed.map(encodeURIComponent).join("/")}`), unrouted);
       }
     }
     const { size } = file.stats;
@@ -118,7 +118,7 @@ export function diskFolder(folder: string): Folder {
       "content-length": String(size),
       etag: await cachedEtagOf(file),
     };
-    const response = withConditions(request, {
+    const response = applyConditionalHeaders(request, {
       status: 200,
       headers,
       body: contentOf(file, { start: 0, end: size }),
@@ -127,7 +127,7 @@ export function diskFolder(folder: string): Folder {
     // Read one byte now, so that a file that cannot be opened fails with a status. Once the headers are sent, a failure
     // could only close the connection.
     if (size > 0) await readRange(file, { start: 0, end: 1 });
-    return withRange(request, response, (range) => contentOf(file, range));
+    return applyRangeHeader(request, response, (range) => contentOf(file, range));
   };
 }
 
@@ -203,7 +203,7 @@ function contentOf(file: FileEntry, { start, end }: ByteRange): ReadableStream<U
     },
   }, { highWaterMark: 0 });
   if (bun !== undefined && end - start <= MAX_BUFFERED_SIZE) {
-    SENT_WHOLE.set(content, async () => concat(await Array.fromAsync(content)));
+    WHOLE_BODY_READERS.set(content, async () => concat(await Array.fromAsync(content)));
   }
   return content;
 }

@@ -17,4 +17,4 @@ export const FORBIDDEN_NAME: RegExp = /^\.(?!well-known$)|[/\\:\0]/;
  * Responds with the file whose path has these segments, and applies the request's conditional and range headers.
  * Returns `undefined` if there is no such file.
  */
-export type Folder = (names: readonly string[], unrouted: Unrouted) => Promise<BareAnswer | undefined>;
+export type FileSource = (names: readonly string[], unrouted: Unrouted) => Promise<BareAnswer | undefined>;

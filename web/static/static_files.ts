@@ -4,18 +4,18 @@
  * @module
  */
 
-import { emptyAnswer, headAnswer } from "../../runtime/rest/empty_answer.ts";
+import { bodilessResponse, responseToHead } from "../../runtime/rest/empty_response.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { pathOf } from "../../runtime/rest/front_door.ts";
+import { pathOf } from "../../runtime/rest/entry_checks.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
-import { withDefaults } from "../routing/default_headers.ts";
+import { withDefaultHeaders } from "../routing/default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
 import { offerLastResort } from "../routing/last_resort.ts";
 import { assetsFolder, isUnderVite } from "./assets_folder.ts";
-import { checkFolder, diskFolder, mayComeLater, statsOf } from "./disk_folder.ts";
-import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
-import { needsOneSpelling, redirectTo, spellingOf } from "./spelling.ts";
+import { checkFolder, diskFolder, fileStatsOf, isMissingUnderDev } from "./disk_folder.ts";
+import { type FileSource, FORBIDDEN_NAME } from "./folder.ts";
+import { canonicalPathOf, needsCanonicalPath, redirectTo } from "./canonical_path.ts";
 
 /** Options of {@link staticFiles}. */
 export interface StaticFilesOptions {
@@ -65,10 +65,10 @@ export function staticFiles(
   const { fallback, binding = "ASSETS" } = options;
   const isWorkerd = globalThis.navigator?.userAgent === "Cloudflare-Workers";
   const fallbackNames = fallback === undefined ? undefined : segmentsOf(fallback);
-  const isNotBuiltYet = !isWorkerd && folder !== "" && mayComeLater(folder, ...fallbackNames ?? []);
+  const isNotBuiltYet = !isWorkerd && folder !== "" && isMissingUnderDev(folder, ...fallbackNames ?? []);
   if (!isWorkerd && !isNotBuiltYet) checkFolder(folder);
   const hasFallback = fallbackNames &&
-    (isWorkerd || isNotBuiltYet || statsOf(folder, ...fallbackNames)?.isFile());
+    (isWorkerd || isNotBuiltYet || fileStatsOf(folder, ...fallbackNames)?.isFile());
   if (fallback !== undefined && !hasFallback) {
     throw new TypeError(
       `The fallback must be a file in ${folder}, as ${INDEX}: current value is ${JSON.stringify(fallback)}`,
@@ -88,28 +88,31 @@ export function staticFiles(
         ? await files(fallbackNames, { ...unrouted, anySpelling: true })
         : requestedFile;
       if (file === undefined) return undefined;
-      const response = withDefaults(
+      const response = withDefaultHeaders(
         takesFallback ? { ...file, headers: { ...file.headers, vary: "accept" } } : file,
         STATIC_FILE_HEADERS,
       );
-      return method === "HEAD" ? headAnswer(response) : response;
+      return method === "HEAD" ? responseToHead(response) : response;
     },
   );
 }
 
-async function fileOrCanonicalRedirect(files: Folder, unrouted: Unrouted): Promise<BareAnswer | undefined> {
+async function fileOrCanonicalRedirect(
+  files: FileSource,
+  unrouted: Unrouted,
+): Promise<BareAnswer | undefined> {
   const file = await fileAt(files, unrouted);
   // Check the request's own path, because that is the path that the guards have seen, even if a wrapper has changed
   // `path`.
   const path = pathOf(unrouted.request);
-  const canonicalPath = spellingOf(path);
-  if (file === undefined || !needsOneSpelling(unrouted) || canonicalPath === path) return file;
+  const canonicalPath = canonicalPathOf(path);
+  if (file === undefined || !needsCanonicalPath(unrouted) || canonicalPath === path) return file;
   if (file.body instanceof ReadableStream) await file.body.cancel();
   return redirectTo(canonicalPath, { request: unrouted.request, path });
 }
 
 /** For `/about`, tries `about`, `about/index.html` and `about.html`. */
-async function fileAt(files: Folder, unrouted: Unrouted): Promise<BareAnswer | undefined> {
+async function fileAt(files: FileSource, unrouted: Unrouted): Promise<BareAnswer | undefined> {
   const { path } = unrouted;
   const names = segmentsOf(path);
   if (names === undefined) return undefined;
@@ -119,7 +122,7 @@ async function fileAt(files: Folder, unrouted: Unrouted): Promise<BareAnswer | u
   const index = await files([...names, INDEX], unrouted);
   // Redirect to the path with a final slash, which the relative links of an index page need.
   if (index !== undefined) {
-    return { ...emptyAnswer(index, 302), headers: { location: locationWithSuffix("/", unrouted) } };
+    return { ...bodilessResponse(index, 302), headers: { location: locationWithSuffix("/", unrouted) } };
   }
   const pageNames = names.with(-1, `${names.at(-1)}.html`);
   if (unrouted.isWeb) return await files(pageNames, unrouted);
@@ -132,7 +135,7 @@ async function fileAt(files: Folder, unrouted: Unrouted): Promise<BareAnswer | u
     const page = await files(pageNames, unrouted);
     return page &&
       {
-        ...emptyAnswer(page, 302),
+        ...bodilessResponse(page, 302),
         headers: { ...STATIC_FILE_HEADERS, location: locationWithSuffix(".html", unrouted) },
       };
   });

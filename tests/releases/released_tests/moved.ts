@@ -16,4 +16,17 @@
 import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
-export const MOVED: Moves = {};
+export const MOVED: Moves = {
+  "runtime/rest/empty_answer.ts": "runtime/rest/empty_response.ts",
+  "runtime/rest/front_door.ts": "runtime/rest/entry_checks.ts",
+  "runtime/rest/route_answer.ts": "runtime/rest/route_response.ts",
+  "web/client/route_form.ts": "web/client/route_protocol.ts",
+  "web/gateway/asked_methods.ts": "web/gateway/method_poller.ts",
+  "web/handlers/seed_request.ts": "web/handlers/go_micro_request.ts",
+  "web/routing/absences.ts": "web/routing/missing_services.ts",
+  "web/routing/passage.ts": "web/routing/middleware_view.ts",
+  "web/site/error_answer.ts": "web/site/error_response.ts",
+  "web/site/shown_request.ts": "web/site/app_request.ts",
+  "web/site/surprises.ts": "web/site/route_warnings.ts",
+  "web/static/spelling.ts": "web/static/canonical_path.ts",
+};

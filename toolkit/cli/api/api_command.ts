@@ -5,7 +5,7 @@
  */
 
 import { ErrorReports, REPORT_TIMEOUT } from "../../../runtime/system/error_reports.ts";
-import { matchesAny } from "../../../web/routing/exposure.ts";
+import { patternMatchesAnyRecord } from "../../../web/routing/exposure.ts";
 import type { ListedGateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";
 import type { CommandLine } from "../../process/command_line.ts";
@@ -77,7 +77,7 @@ export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
       });
       const { gateway } = api;
       const unmatchedPatterns = listOf(flags.expose).filter((pattern) =>
-        !matchesAny(pattern, gateway.catalog.records)
+        !patternMatchesAnyRecord(pattern, gateway.catalog.records)
       );
       for (const pattern of unmatchedPatterns) {
         writeNote(io, `--expose ${pattern} matches nothing that is running now`, "muon list");

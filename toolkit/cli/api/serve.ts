@@ -11,7 +11,7 @@ import type { Clock } from "../../../plugin.ts";
 import { CALL_POLICY, type Limits, limitsOf } from "../../../runtime/model/policy.ts";
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
-import { READINESS } from "../../../runtime/rest/readiness_probe.ts";
+import { READINESS_PATH } from "../../../runtime/rest/readiness_probe.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
 import { checkNativeServer } from "../../../runtime/system/native_server.ts";
 import { scoped, scopeRunner, type WithScope } from "../../../runtime/system/scopes.ts";
@@ -25,14 +25,14 @@ import { typedCalls } from "../../../web/handlers/typed_calls.ts";
 import { rpc } from "../../../web/handlers/rpc.ts";
 import { seedPaths } from "../../../web/handlers/seed_paths.ts";
 import { staticFiles } from "../../../web/static/static_files.ts";
-import { routeNames } from "../../../web/gateway/route_name.ts";
+import { createRouteNamer } from "../../../web/gateway/route_name.ts";
 import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";
 import { apiAuthorize } from "../auth_flags.ts";
 import { checked, type COMMON_FLAGS, listOf, wrongUse } from "../command.ts";
 import { type GatewayHandler, withPaths } from "../../../web/routing/handler.ts";
-import { needsOf, settingsOf } from "../../../web/site/define.ts";
+import { serverNeedsOf, webOptionsOf } from "../../../web/site/define.ts";
 import type { API_FLAGS } from "./flags.ts";
 import { loadWeb } from "./web_file.ts";
 import { whenPortIsFree } from "./handover.ts";
@@ -115,7 +115,7 @@ async function startGateway(
     ...(flags.api_routed && { callInterceptors: [(await import("../../../os/mod.ts")).routed] }),
   });
   const web = flags.api_web === undefined ? webFromCode : await loadWeb(flags.api_web, platform);
-  const site = web && await checked(() => settingsOf(web), "export default defineWeb({ … })");
+  const site = web && await checked(() => webOptionsOf(web), "export default defineWeb({ … })");
   const hosts = [
     ...listOf(flags.api_host),
     ...site?.hosts ?? [],
@@ -172,7 +172,7 @@ async function startGateway(
   );
   opened.push(gateway);
   const isProxy = ["http", "proxy", "web"].includes(name);
-  const siteNeeds = site && needsOf(site);
+  const siteNeeds = site && serverNeedsOf(site);
   if (siteNeeds?.native !== undefined) {
     const otherFeatures = {
       [`--api_handler ${name}`]: isProxy,
@@ -186,7 +186,12 @@ async function startGateway(
   }
   // Use `here`, so that the scope opens inside the request's own async context, which may hold the span of a tracer.
   const inScope = withScope && scopeRunner(withScope, { platform, log: line.log }).here;
-  const routeOf = routeNames(gateway, { proxies: isProxy, namespace, app: site?.app, prefix: site?.prefix });
+  const routeOf = createRouteNamer(gateway, {
+    proxies: isProxy,
+    namespace,
+    app: site?.app,
+    prefix: site?.prefix,
+  });
   const ops = await openOps(line, { mesh, routeOf });
   opened.push(ops);
   const listen = (): Promise<GuardedServer> =>
@@ -211,7 +216,7 @@ async function startGateway(
       ...siteNeeds,
       sockets: gateway,
       hasTypedSockets: true,
-      isReady: () => routeOf("GET", READINESS) === undefined ? gateway.isReady() : undefined,
+      isReady: () => routeOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
       ops,
     });
   claimPort?.();

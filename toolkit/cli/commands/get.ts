@@ -2,7 +2,7 @@
 import { IGNORED_FACT } from "../../../os/config/live.ts";
 import type { EndpointRecord } from "../../../plugin.ts";
 import { readUsage, type Usage } from "../../inspect/resources.ts";
-import { isUnlisted, whyUnlisted } from "../../../web/gateway/unlisted_methods.ts";
+import { isUnlisted, unlistedReasonOf } from "../../../web/gateway/unlisted_methods.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { type Described, describeRecord, withAllMethods } from "../nodes.ts";
 import {
@@ -100,7 +100,9 @@ function showService(io: Io, record: Described, needsSeparator: boolean): void {
     { title: "LABELS", flexible: true },
   ];
   io.out(`${table(columns, rows, { io, indent: "  " })}\n`);
-  if (isUnlisted(record) && record.describe === null) io.out(`  ${style.dim(clean(whyUnlisted(record)))}\n`);
+  if (isUnlisted(record) && record.describe === null) {
+    io.out(`  ${style.dim(clean(unlistedReasonOf(record)))}\n`);
+  }
   for (const endpoint of methodsOf([record])) {
     const { signature, description, notes } = methodText(record, endpoint, style);
     // Truncate a long signature instead of wrapping it, because `muon get SERVICE METHOD` shows it in full.

@@ -1,6 +1,6 @@
 /** `muon openapi` */
 import { exposureOf } from "../../../web/routing/exposure.ts";
-import { openApi } from "../../../web/openapi/openapi.ts";
+import { buildOpenApiDocument } from "../../../web/openapi/openapi.ts";
 import { Routes } from "../../../web/routing/routes.ts";
 import { CommandError, defineCommand } from "../command.ts";
 import { describedServices } from "../described_services.ts";
@@ -36,7 +36,9 @@ export default defineCommand({
     }
     const describe = (record: unknown) =>
       Promise.resolve(records.find((candidate) => candidate === record)?.describe ?? undefined);
-    const document = await openApi({ routes, catalog: { describe } }, { auth: line.flags.api_auth });
+    const document = await buildOpenApiDocument({ routes, catalog: { describe } }, {
+      auth: line.flags.api_auth,
+    });
     await writeOutput(
       io,
       `${escaped(JSON.stringify(document, undefined, io.json ? 0 : 2))}\n`,

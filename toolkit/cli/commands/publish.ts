@@ -68,12 +68,12 @@ async function withAccount(
 ): Promise<{ readonly metadata: Metadata }> {
   const hasAuthorization = metadata.has("authorization");
   if (!hasAuthorization && !token) return { metadata };
-  const { publishingAs } = await import("../../../web/access/publishing.ts");
-  if (hasAuthorization) return await publishingAs(mesh, metadata, io.guest?.publisher?.account);
-  const { authOf } = await import("../../../web/access/tokens.ts");
+  const { publishOptionsFor } = await import("../../../web/access/publishing.ts");
+  if (hasAuthorization) return await publishOptionsFor(mesh, metadata, io.guest?.publisher?.account);
+  const { openAuthenticator } = await import("../../../web/access/tokens.ts");
   try {
-    const account = encodeAccount(await authOf(mesh).verify(token!));
-    return await publishingAs(mesh, metadata.with({ authorization: `Bearer ${token}` }), account);
+    const account = encodeAccount(await openAuthenticator(mesh).verify(token!));
+    return await publishOptionsFor(mesh, metadata.with({ authorization: `Bearer ${token}` }), account);
   } catch (error) {
     // Only warn, and publish without an account, because the token may be meant for the registry or the store.
     const reason = MuonError.from(error).detail;

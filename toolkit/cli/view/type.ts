@@ -5,7 +5,7 @@
  */
 
 import type { ValueRecord } from "../../../plugin.ts";
-import { isObject, type Schema, targetOf } from "../../../web/openapi/json_schema.ts";
+import { isObject, refTargetOf, type Schema } from "../../../web/openapi/json_schema.ts";
 
 /** The deepest nesting of objects that is shown. */
 const MAX_DEPTH = 8;
@@ -34,7 +34,9 @@ function typeOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
   if (!isObject(schemaNode) || depth > MAX_DEPTH) return "any";
   const nestedTypeOf = (schema: unknown) => typeOf(schema, { root, depth: depth + 1 });
   const { $ref, type = schemaNode["x-type"], format } = schemaNode;
-  if (typeof $ref === "string") return depth > 2 ? nameOf($ref) : nestedTypeOf(targetOf($ref, Object(root)));
+  if (typeof $ref === "string") {
+    return depth > 2 ? nameOf($ref) : nestedTypeOf(refTargetOf($ref, Object(root)));
+  }
   if ("const" in schemaNode) return JSON.stringify(schemaNode.const);
   if (Array.isArray(schemaNode.enum)) {
     return schemaNode.enum.map((value) => JSON.stringify(value)).join(" | ");

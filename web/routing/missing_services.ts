@@ -11,9 +11,9 @@ import { isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
 /** The maximum number of missing services that are remembered. Those that left first are forgotten first. */
 const MAX_REMEMBERED_SERVICES = 1_000;
 /** The time after which a client should retry a missing service, in seconds. */
-export const RETRY_AFTER = 1;
+export const RETRY_AFTER_SECONDS = 1;
 /** An error detail that becomes the header `Retry-After`. */
-const RETRY_INFO = { type: "google.rpc.RetryInfo", value: { retryDelay: `${RETRY_AFTER}s` } };
+const RETRY_INFO = { type: "google.rpc.RetryInfo", value: { retryDelay: `${RETRY_AFTER_SECONDS}s` } };
 
 /**
  * Tracks the missing services: those that have left the registry, and those that are expected but have not registered
@@ -64,7 +64,7 @@ export class Absences {
 }
 
 /** Returns the error for a request to a service that cannot be reached. */
-export function notAvailable(service: string, cause?: unknown): MuonError {
+export function serviceUnavailableError(service: string, cause?: unknown): MuonError {
   const options = { id: "muon.api", details: [RETRY_INFO], cause };
   return new MuonError("unavailable", `${service} is not available now`, options);
 }

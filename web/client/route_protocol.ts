@@ -4,9 +4,9 @@
  *
  * The request is the same that any REST client sends. A URL has only strings, and JSON has no dates, bigints and bytes,
  * so the header `muon-call` declares the real types. The header has the format of a query, with the fields of
- * {@link CallNote}. The response has the same header, with the value {@link TAGGED_OUTPUT} or {@link STALE_ROUTE}. A
+ * {@link TypedCallHeader}. The response has the same header, with the value {@link TAGGED_OUTPUT} or {@link STALE_ROUTE}. A
  * cache may drop a header, so the body repeats this information: an output begins with `TYPED_OUTPUT_MARK`, and an
- * error has the field `repeat`, a {@link Repeat}.
+ * error has the field `repeat`, a {@link RepeatHint}.
  *
  * @module
  */
@@ -37,7 +37,7 @@ export const RESUMES_HEADER = "muon-resumes";
  * - `later`: repeat the call unchanged. Something other than the handler has interrupted its stream, which is endless
  *   or resumable.
  */
-export type Repeat = "route" | "later";
+export type RepeatHint = "route" | "later";
 
 /** How a method is called over HTTP. The fields have the names of the method's options. */
 export interface MethodRoute {
@@ -52,7 +52,7 @@ export interface MethodRoute {
 }
 
 /** The content of the request header `muon-call`: the method that the client calls, and the types of the input's values. */
-export type CallNote = {
+export type TypedCallHeader = {
   /** The service that the client means to call. */
   readonly service: string;
   /** The method that the client means to call. */
@@ -80,9 +80,9 @@ export type CallNote = {
 };
 
 /** Returns the strings that represent a tagged value in a path or a query. A list gives one string for each item. */
-export function textsOf(value: unknown): readonly string[] {
+export function urlTextsOf(value: unknown): readonly string[] {
   return (Array.isArray(value) && value.length > 0 ? value : [value]).map((item) =>
-    isText(item) ? `${plainOf(item)}` : JSON.stringify(item, (_, part) => plainOf(part))
+    isText(item) ? `${stripTag(item)}` : JSON.stringify(item, (_, part) => stripTag(part))
   );
 }
 
@@ -95,7 +95,7 @@ export function tagOf(value: unknown): string | undefined {
 }
 
 /** Removes the tag from one scalar of a tagged value, and returns the scalar as plain JSON would have it. */
-export function plainOf(part: unknown): unknown {
+export function stripTag(part: unknown): unknown {
   if (!isText(part) || part[0] !== "~") return part;
   const text = part.slice(tagOf(part) ? 2 : 1);
   return part === "~" ? null : /^~n-?\d/.test(part) ? +text : text;

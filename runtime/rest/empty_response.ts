@@ -10,7 +10,7 @@ import { utf8 } from "../util/bytes.ts";
 const BODY_HEADER = /^content-(?:type|length|disposition)$/;
 
 /** Returns a copy of a response with the given status, and without its body and the headers that describe the body. */
-export function emptyAnswer(response: BareAnswer, status: number): BareAnswer {
+export function bodilessResponse(response: BareAnswer, status: number): BareAnswer {
   if (response.body instanceof ReadableStream) response.body.cancel().catch(() => {});
   const headers = Object.fromEntries(
     Object.entries(response.headers).filter(([name]) => !BODY_HEADER.test(name)),
@@ -21,7 +21,7 @@ export function emptyAnswer(response: BareAnswer, status: number): BareAnswer {
 }
 
 /** Turns the response to a `GET` into the response to a `HEAD`, which has the same headers and no body. */
-export function headAnswer(response: BareAnswer): BareAnswer {
+export function responseToHead(response: BareAnswer): BareAnswer {
   const { body, headers } = response;
   if (body === null) return response;
   if (body instanceof ReadableStream) {

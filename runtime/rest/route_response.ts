@@ -7,12 +7,12 @@
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH, isBodiless, isChoosableStatus } from "../model/http_response.ts";
 import { exposeHeaders } from "../system/cors.ts";
 import type { BareAnswer, BareRequest } from "../system/host.ts";
-import { onlyReads } from "./body.ts";
+import { isGetOrHead } from "./body.ts";
 import { decodeValue } from "../transport/header_values.ts";
-import { withConditions } from "./conditional.ts";
-import { emptyAnswer, headAnswer } from "./empty_answer.ts";
+import { applyConditionalHeaders } from "./conditional.ts";
+import { bodilessResponse, responseToHead } from "./empty_response.ts";
 import type { Schema } from "./input.ts";
-import { withRange } from "./ranges.ts";
+import { applyRangeHeader } from "./ranges.ts";
 import { withTypedMark } from "./typed_mark.ts";
 
 /** Describes how the output of a method becomes an HTTP response. */
@@ -33,7 +33,7 @@ export interface OutputTarget {
  * Turns the response of a call into the response that the client gets. It applies the method's status, conditional
  * headers, ranges and `HEAD`.
  */
-export function routeAnswer(
+export function finalizeRouteResponse(
   request: BareRequest,
   callResponse: BareAnswer,
   target: OutputTarget,
@@ -41,22 +41,24 @@ export function routeAnswer(
   let response = withLocationAsUrl(withoutInternalHeaders(callResponse));
   const status = statusFor(request, callResponse, target);
   if (status !== response.status) {
-    response = isBodiless(status) ? emptyAnswer(response, status) : { ...response, status };
+    response = isBodiless(status) ? bodilessResponse(response, status) : { ...response, status };
   }
   if (target.variant !== undefined) response = withTypedMark(response);
-  if (onlyReads(request)) {
+  if (isGetOrHead(request)) {
     if (target.variant !== undefined) response = withEtagSuffix(response, target.variant);
     if (response.status === 200 || response.status === 206) {
-      response = withConditions(request, response, callResponse.headers.etag);
+      response = applyConditionalHeaders(request, response, callResponse.headers.etag);
     }
-    if (response.status === 200 && target.download !== undefined) response = withRange(request, response);
+    if (response.status === 200 && target.download !== undefined) {
+      response = applyRangeHeader(request, response);
+    }
   }
   if (response.headers !== callResponse.headers) {
     const headers = { ...response.headers };
     exposeHeaders(headers);
     response = { ...response, headers };
   }
-  return request.method === "HEAD" ? headAnswer(response) : response;
+  return request.method === "HEAD" ? responseToHead(response) : response;
 }
 
 function statusFor(
@@ -69,7 +71,7 @@ function statusFor(
   if (isChoosableStatus(chosen)) return chosen;
   // Redirect only after a `GET` or `HEAD`. After other HTTP methods, `location` may name the resource that the request
   // has created.
-  const redirects = status === 204 && headers.location !== undefined && onlyReads(request);
+  const redirects = status === 204 && headers.location !== undefined && isGetOrHead(request);
   return statuses[0] ?? (redirects ? 302 : status);
 }
 

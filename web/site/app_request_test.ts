@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, seeded } from "../../runtime/system/random.ts";
-import { AppRequests } from "./shown_request.ts";
+import { AppRequestFactory } from "./app_request.ts";
 
 const ORIGIN = "http://shop.example";
-const requests = new AppRequests({ isOwnHost: (host) => host === "shop.example" });
+const requests = new AppRequestFactory({ isOwnHost: (host) => host === "shop.example" });
 /** As from a server that leaves a URL as the client has sent it. */
 const sent = (url) =>
   Object.defineProperty(new Request(url, { headers: { host: "shop.example" } }), "url", { value: url });

@@ -6,11 +6,11 @@
 
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { isBodiless } from "../../runtime/model/http_response.ts";
-import { emptyAnswer, headAnswer } from "../../runtime/rest/empty_answer.ts";
+import { bodilessResponse, responseToHead } from "../../runtime/rest/empty_response.ts";
 import { issuesOf } from "../../runtime/rest/errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { redactForCaller } from "../../runtime/system/redact.ts";
-import { pathOf } from "../../runtime/rest/front_door.ts";
+import { pathOf } from "../../runtime/rest/entry_checks.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { isPromise } from "../../runtime/util/async.ts";
@@ -22,7 +22,7 @@ import type { ErrorResponse, WebOptions } from "./options.ts";
  * Returns the function with which an entry point applies the hook {@link WebOptions.errors}. If the hook fails, the
  * client gets the error in muon's format.
  */
-export function errorAnswerBy(
+export function createErrorFormatter(
   hook: NonNullable<WebOptions["errors"]>,
   log: Logger,
 ): DispatcherOptions["errorAnswer"] {
@@ -46,7 +46,7 @@ export function errorAnswerBy(
       });
       if (hookResult === undefined) return response;
       return method === "HEAD"
-        ? headAnswer(applyHookResult(hookResult, response))
+        ? responseToHead(applyHookResult(hookResult, response))
         : applyHookResult(hookResult, response);
     } catch (thrown) {
       log.error("the function errors of web failed", { method, path, error: thrown });
@@ -66,7 +66,7 @@ function applyHookResult(hookResult: ErrorResponse, defaultResponse: BareAnswer)
   }
   const hookHeaders = Object.fromEntries(new Headers(hookResult.headers));
   const response = { ...defaultResponse, status, headers: { ...defaultResponse.headers, ...hookHeaders } };
-  if (isBodiless(status)) return emptyAnswer(response, status);
+  if (isBodiless(status)) return bodilessResponse(response, status);
   if (body === undefined) return response;
   return {
     ...response,

@@ -6,12 +6,12 @@
  */
 
 import type { RequestBody } from "../../runtime/rest/body.ts";
-import { unsupported } from "../../runtime/rest/errors.ts";
+import { unsupportedMediaError } from "../../runtime/rest/errors.ts";
 import { textReader } from "../../runtime/rest/fields.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
 
-/** A header or a field with all its values, as Go Micro's `api.Pair`. */
-export interface Pair {
+/** A header or a field with all its values, as Go Micro's `api.GoMicroPair`. */
+export interface GoMicroPair {
   /** Its name. */
   readonly key: string;
   /** Its values. */
@@ -19,7 +19,7 @@ export interface Pair {
 }
 
 /** Headers or fields, by name. */
-export type Pairs = Readonly<Record<string, Pair>>;
+export type GoMicroPairs = Readonly<Record<string, GoMicroPair>>;
 
 const UNFORWARDED_HEADER =
   /^(?:connection|keep-alive|te|trailer|transfer-encoding|upgrade|proxy-.*|(?:x-)?(?:micro|muon)-.*)$/;
@@ -28,7 +28,7 @@ const UNFORWARDED_HEADER =
  * Returns the headers of a request that may be forwarded. It drops hop-by-hop headers, muon's own headers, and those in
  * `without`.
  */
-export function headersOf(
+export function forwardableHeadersOf(
   { headers }: Pick<BareRequest, "headers">,
   without: readonly string[],
 ): [string, string][] {
@@ -47,13 +47,13 @@ export function headersOf(
 export function bodyText({ bytes, contentType }: RequestBody): string {
   const text = textReader(contentType)(bytes);
   if (text === undefined) {
-    throw unsupported("the body is not valid text, and only text is passed on: send UTF-8");
+    throw unsupportedMediaError("the body is not valid text, and only text is passed on: send UTF-8");
   }
   return text;
 }
 
 /** Groups names and values into Go Micro's format. */
-export function pairsOf(entries: Iterable<readonly [string, string]>): Pairs {
+export function goMicroPairsOf(entries: Iterable<readonly [string, string]>): GoMicroPairs {
   const pairs = new Map<string, { key: string; values: string[] }>();
   for (const [key, value] of entries) {
     const pair = pairs.get(key) ?? { key, values: [] };

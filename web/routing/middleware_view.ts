@@ -7,13 +7,13 @@
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 
 /** A middleware view: the request that the middleware sees, with the conversions to and from the entry point. */
-export interface Passage {
+export interface MiddlewareView {
   /** The request that the middleware gets. */
   readonly shown: Request;
   /** Converts the request that the middleware passes on into the request for the entry point. */
-  forDoor(passed: Request): BareRequest | Promise<BareRequest>;
+  toEntryPoint(passed: Request): BareRequest | Promise<BareRequest>;
   /** Converts the entry point's response into the response for the middleware. @default {it is the same} */
-  readonly fromDoor?: (response: ProxyAnswer) => ProxyAnswer;
+  readonly fromEntryPoint?: (response: ProxyAnswer) => ProxyAnswer;
   /**
    * Returns whether a request that a middleware makes is a copy of the shown request.
    * @default {only that request itself is}
@@ -25,20 +25,20 @@ export interface Passage {
  * Returns the middleware view of a WebSocket request. The middleware sees the HTTP method of the route instead of
  * `GET`.
  */
-export function socketPassage(
+export function socketMiddlewareView(
   request: Request,
   method: string,
   shownHeaders: Headers = request.headers,
-): Passage {
+): MiddlewareView {
   const isUnchanged = method === request.method && shownHeaders === request.headers;
   return {
-    shown: isUnchanged ? request : rebuilt(request, { method, headers: shownHeaders, body: null }),
-    forDoor: ({ url, headers }) => rebuilt(request, { url, method: "GET", headers, body: null }),
+    shown: isUnchanged ? request : copyRequestWith(request, { method, headers: shownHeaders, body: null }),
+    toEntryPoint: ({ url, headers }) => copyRequestWith(request, { url, method: "GET", headers, body: null }),
   };
 }
 
-/** The parts of a request that {@link rebuilt} replaces. */
-export interface Changes {
+/** The parts of a request that {@link copyRequestWith} replaces. */
+export interface RequestChanges {
   readonly url?: string;
   readonly method?: string;
   readonly headers?: Headers;
@@ -46,7 +46,10 @@ export interface Changes {
 }
 
 /** Copies a request with some changes. The copy keeps the additional data that the platform has attached to the request. */
-export function rebuilt(request: Request, { url = request.url, ...changes }: Changes): Request {
+export function copyRequestWith(
+  request: Request,
+  { url = request.url, ...changes }: RequestChanges,
+): Request {
   const { method, headers, signal, redirect, cf } = request as Request & { readonly cf?: unknown };
   const body = changes.body !== undefined || method === "GET" || method === "HEAD" ? null : request.body;
   const copy = new Request(

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { pathOf } from "../../runtime/rest/front_door.ts";
+import { pathOf } from "../../runtime/rest/entry_checks.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import type { Unrouted } from "../routing/handler.ts";
@@ -19,12 +19,12 @@ const ESCAPE = /%[\da-f]{2}/gi;
 const NEVER_ESCAPED = /[\w.$&+,;=@-]/;
 
 /** Whether a request for a file must use the canonical spelling of the file's path. */
-export function needsOneSpelling({ isWeb = false, anySpelling = false }: Unrouted): boolean {
+export function needsCanonicalPath({ isWeb = false, anySpelling = false }: Unrouted): boolean {
   return isWeb && !anySpelling;
 }
 
 /** Returns the canonical spelling of a path, without the percent escapes that would hide a character from a guard. */
-export function spellingOf(path: string): string {
+export function canonicalPathOf(path: string): string {
   return path.replace(ESCAPE, (escape) => {
     const character = String.fromCharCode(Number.parseInt(escape.slice(1), 16));
     return NEVER_ESCAPED.test(character) ? character : character === "?" ? "%3F" : escape;

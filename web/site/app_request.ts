@@ -8,7 +8,7 @@
 import { type Cors, pageHeaders } from "../../runtime/system/cors.ts";
 import { sentUrlOf, webRequestOf } from "../../runtime/system/web_messages.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
-import { rebuilt } from "../routing/passage.ts";
+import { copyRequestWith } from "../routing/middleware_view.ts";
 
 /** Matches a path and a query that a URL parser would leave unchanged. */
 const NORMALIZED_TARGET = /(?:\/(?!\.|%2e)[\w\-.~%!$&()*+,;=:@]*)+(?:\?[\w\-.~%!$&()*+,;=:@/?[\]]*)?$/iy;
@@ -16,7 +16,7 @@ const NORMALIZED_TARGET = /(?:\/(?!\.|%2e)[\w\-.~%!$&()*+,;=:@]*)+(?:\?[\w\-.~%!
 const SENT_PATH = /^https?:\/\/[^/?#]*(\/[^?#]*)(?:\?[^#]*)?$/;
 
 /** How a request has reached the site. */
-export interface Delivery {
+export interface RequestDelivery {
   /** Whether a proxy reports that the client has used TLS. */
   readonly isHttps: boolean;
   /**
@@ -27,7 +27,7 @@ export interface Delivery {
 }
 
 /** Creates the requests for the application of one site, with normalized URLs. */
-export class AppRequests {
+export class AppRequestFactory {
   readonly #hosts: Pick<Cors, "isOwnHost">;
   /** The last origin that was checked. Most requests have the same origin, so their URLs need no parsing. */
   #lastOrigin = "http://localhost";
@@ -43,19 +43,19 @@ export class AppRequests {
    * @param request A request whose `Host` header is a name of the site.
    * @throws {TypeError} If a `Request` cannot have this method or URL.
    */
-  of(request: BareRequest, delivery: Delivery): Request {
+  of(request: BareRequest, delivery: RequestDelivery): Request {
     if (!isWebRequest(request)) {
       return webRequestOf(request, this.#normalizedUrl(request, sentUrlOf(request), delivery));
     }
     const url = this.#normalizedUrl(request, request.url, delivery);
-    return url === request.url ? request : rebuilt(request, { url });
+    return url === request.url ? request : copyRequestWith(request, { url });
   }
 
   /**
    * Normalizes the URL of a request. Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the
    * dots, and the entry point would read the path beyond `#`.
    */
-  #normalizedUrl(request: BareRequest, sentUrl: string, { isHttps, isNative }: Delivery): string {
+  #normalizedUrl(request: BareRequest, sentUrl: string, { isHttps, isNative }: RequestDelivery): string {
     NORMALIZED_TARGET.lastIndex = this.#lastOrigin.length;
     if (!isHttps && sentUrl.startsWith(this.#lastOrigin) && NORMALIZED_TARGET.test(sentUrl)) return sentUrl;
     const parsed = new URL(sentUrl);

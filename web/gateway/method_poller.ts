@@ -6,7 +6,7 @@
 
 import type { Description, ServiceRecord } from "../../plugin.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import { isUnlisted, whyUnlisted, withMethods } from "./unlisted_methods.ts";
+import { isUnlisted, unlistedReasonOf, withDescribedMethods } from "./unlisted_methods.ts";
 import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
 
 /**
@@ -17,8 +17,8 @@ const FIRST_RETRY_DELAY = 1_000;
 /** The interval at which nodes are queried again, in ms, because a new release may run at the same addresses. */
 const REFRESH_INTERVAL = 30_000;
 
-/** Options of {@link AskedMethods}. */
-export interface AskedMethodsOptions {
+/** Options of {@link MethodPoller}. */
+export interface MethodPollerOptions {
   /** Calls `Debug.Describe` on a node of the record. Returns `undefined` if that fails. */
   ask(record: ServiceRecord): Promise<Description | undefined>;
   /** Called when the methods of a service have changed. */
@@ -45,11 +45,11 @@ interface PolledVersion {
  * Queries the nodes of each service whose registry lists no methods: at once, whenever its record changes, and
  * periodically.
  */
-export class AskedMethods {
-  readonly #options: AskedMethodsOptions;
+export class MethodPoller {
+  readonly #options: MethodPollerOptions;
   #polledVersions = new Map<string, PolledVersion>();
 
-  constructor(options: AskedMethodsOptions) {
+  constructor(options: MethodPollerOptions) {
     this.#options = options;
   }
 
@@ -83,7 +83,7 @@ export class AskedMethods {
       record,
       ending: new AbortController(),
       first: Promise.withResolvers(),
-      complete: withMethods(record, previous?.description),
+      complete: withDescribedMethods(record, previous?.description),
       description: previous?.description,
       hasFailed: previous?.hasFailed ?? false,
     };
@@ -102,12 +102,12 @@ export class AskedMethods {
         const isNew = JSON.stringify(description.endpoints) !== JSON.stringify(polled.description?.endpoints);
         polled.description = description;
         if (isNew) {
-          polled.complete = withMethods(record, description);
+          polled.complete = withDescribedMethods(record, description);
           changed();
         }
       } else if (polled.description === undefined && !polled.hasFailed) {
         polled.hasFailed = true;
-        failed(whyUnlisted(record));
+        failed(unlistedReasonOf(record));
       }
       polled.first.resolve();
       await sleep(clock, delay, { signal, background: true }).catch(() => {});

@@ -5,14 +5,14 @@
  * @module
  */
 
-import { type AppRoute, isMiddleware, middlewareFor, patternsFor } from "../../runtime/rest/hono_app.ts";
-import { ROUTES_PATH } from "../client/route_form.ts";
+import { type AppRoute, isMiddleware, matchingPatterns, middlewareFor } from "../../runtime/rest/hono_app.ts";
+import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 import type { HonoApp } from "./options.ts";
 
 /** A warning about how a pattern of the application affects the route of a method. */
-export interface Surprise {
+export interface RouteWarning {
   readonly message: string;
   readonly route: string;
   readonly pattern: string;
@@ -35,11 +35,11 @@ const ROUTE_LIST_CORS_WARNING =
   "give the client a contract, or let the middleware cover this route, too";
 
 /** Returns the warnings about the routes and middleware of an application that runs in front of these methods. */
-export function surprises(
+export function routeWarnings(
   { routes: appRoutes, basePath }: { readonly routes: readonly AppRoute[]; readonly basePath: string },
   methods: readonly ExposedMethod[],
   { prefix, servesTypedCalls }: { readonly prefix: string; readonly servesTypedCalls: boolean },
-): readonly Surprise[] {
+): readonly RouteWarning[] {
   const nameOf = (method: ExposedMethod): string => `POST ${prefix}${namePathOf(method)}`;
   const routeOf = (method: ExposedMethod, routePrefix: string = prefix): string =>
     `${method.route?.method ?? "POST"} ${withPrefix(routePrefix, method.route?.path ?? namePathOf(method))}`;
@@ -75,7 +75,11 @@ export function surprises(
       key: OUTSIDE_BASE_PATH_WARNING,
     }],
     ...routed.flatMap(({ route, name }) => [
-      ...patternsFor(route, wildcards).map((pattern) => ({ message: HIDDEN_ROUTE_WARNING, route, pattern })),
+      ...matchingPatterns(route, wildcards).map((pattern) => ({
+        message: HIDDEN_ROUTE_WARNING,
+        route,
+        pattern,
+      })),
       ...middlewareFor(name, unusedEntries).map((pattern) => ({
         message: UNGUARDED_METHOD_WARNING,
         route,
@@ -111,7 +115,8 @@ function mayCover(entry: AppRoute, route: string): boolean {
   const request = route.split("/").map((part, at) =>
     part.startsWith(":") && /^[^:*]/.test(parts[at] ?? "") ? parts[at] : part
   );
-  return patternsFor(route, [entry]).length + patternsFor(request.join("/"), [{ ...entry, path }]).length > 0;
+  return matchingPatterns(route, [entry]).length +
+      matchingPatterns(request.join("/"), [{ ...entry, path }]).length > 0;
 }
 
 /** Returns the warnings about the request for the list of routes, which a client makes with the option `routes`. */
@@ -119,7 +124,7 @@ function routeListWarnings(
   appRoutes: readonly AppRoute[],
   served: readonly string[],
   prefix: string,
-): readonly Surprise[] {
+): readonly RouteWarning[] {
   const route = `GET ${prefix}${ROUTES_PATH}`;
   // Recognize a CORS middleware by its source text. The only other way to learn what a middleware does would be to call
   // it.
@@ -128,7 +133,7 @@ function routeListWarnings(
     ? []
     : served.flatMap((entry) => middlewareFor(entry, corsMiddleware));
   return [
-    ...patternsFor(route, appRoutes.filter((entry) => !isMiddleware(entry))).map((pattern) => ({
+    ...matchingPatterns(route, appRoutes.filter((entry) => !isMiddleware(entry))).map((pattern) => ({
       message: ROUTE_LIST_HIDDEN_WARNING,
       pattern,
     })),
@@ -147,5 +152,5 @@ export function basePathOf(app: HonoApp): string {
 
 function isBelow(route: string, basePath: string): boolean {
   const path = basePath.replace(/\/?$/, "/*");
-  return patternsFor(route, [{ method: "ALL", path, handler(): void {} }]).length > 0;
+  return matchingPatterns(route, [{ method: "ALL", path, handler(): void {} }]).length > 0;
 }

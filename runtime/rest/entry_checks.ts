@@ -9,10 +9,10 @@ import { MuonError } from "../model/errors.ts";
 import { type Cors, type Page, pageHeaders } from "../system/cors.ts";
 import type { BareAnswer, BareRequest, Peer, ProxyAnswer } from "../system/host.ts";
 import { pathOfUrl, withoutQuery } from "../system/request_path.ts";
-import { refuse, type RestTarget } from "./rest_server.ts";
+import { refuseRestRequest, type RestTarget } from "./rest_server.ts";
 
 /** The rules by which an entry point checks the host and the origin of requests. */
-export interface DoorPolicy {
+export interface EntryPointPolicy {
   /** The `id` of the errors that the entry point itself creates. */
   readonly id: string;
   /** The CORS policy: the entry point's host names, and the origins whose pages may call it. */
@@ -43,7 +43,7 @@ export interface Arrival {
 }
 
 /** A request that has passed the checks of its host and its origin. */
-export interface Visit<A extends Arrival = Arrival> {
+export interface AdmittedRequest<A extends Arrival = Arrival> {
   /** The request. */
   readonly request: BareRequest;
   /** The request context, which the code in front of the entry point provides. */
@@ -57,20 +57,20 @@ export interface Visit<A extends Arrival = Arrival> {
 }
 
 /** A response, or a promise of it if something has to be awaited. */
-export type Answer = ProxyAnswer | Promise<ProxyAnswer>;
+export type ResponseOrPromise = ProxyAnswer | Promise<ProxyAnswer>;
 
 /**
  * Returns an error response if a request's `Host` is not a name of this server, as in DNS rebinding. Otherwise returns
  * `undefined`.
  */
-export function refuseHost(request: BareRequest, { hosts, id }: DoorPolicy): BareAnswer | undefined {
+export function refuseHost(request: BareRequest, { hosts, id }: EntryPointPolicy): BareAnswer | undefined {
   if (hosts === undefined) return undefined;
   const host = pageHeaders(request).get("host");
   if (host === null || hosts.has(host)) return undefined;
   const detail = `this server has another name than ${
     JSON.stringify(host.slice(0, 200))
   }: allow it with ${hosts.setting}`;
-  return refuse(request, new MuonError("permission_denied", detail, { id, notProcessed: true }));
+  return refuseRestRequest(request, new MuonError("permission_denied", detail, { id, notProcessed: true }));
 }
 
 /**
@@ -81,9 +81,9 @@ export function refuseHost(request: BareRequest, { hosts, id }: DoorPolicy): Bar
  */
 export function checkHostAndOrigin<A extends Arrival>(
   request: BareRequest,
-  policy: DoorPolicy,
+  policy: EntryPointPolicy,
   { arrival, target }: { readonly arrival: A; readonly target?: RestTarget | undefined },
-): Visit<A> | BareAnswer {
+): AdmittedRequest<A> | BareAnswer {
   const refusal = refuseHost(request, policy);
   if (refusal !== undefined) return refusal;
   const requestHeaders = pageHeaders(request);
@@ -96,7 +96,9 @@ export function checkHostAndOrigin<A extends Arrival>(
   }
   const isRefused = page === "foreign" || page === "embedding" && policy.refusesEmbedding;
   if (isRefused && !target?.crossSite) {
-    return refuse(request, cors.refusal(requestHeaders, policy.id), { headers: { vary: "origin" } });
+    return refuseRestRequest(request, cors.refusal(requestHeaders, policy.id), {
+      headers: { vary: "origin" },
+    });
   }
   let headers = cors.headers(origin, requestHeaders, page);
   if (target?.crossSite) headers = { ...headers, "cross-origin-resource-policy": "cross-origin" };
@@ -125,8 +127,8 @@ export function pathOf(request: Pick<BareRequest, "url" | "path">): string {
 }
 
 /** Returns the 405 response to a request whose path has routes only for other HTTP methods. */
-export function wrongMethod(
-  { request, path, headers }: Visit,
+export function methodNotAllowedResponse(
+  { request, path, headers }: AdmittedRequest,
   methods: readonly string[],
   id: string,
 ): BareAnswer {
@@ -136,5 +138,5 @@ export function wrongMethod(
     `${path.slice(0, 200)} takes ${allow}, not ${request.method}`,
     { id, code: 405 },
   );
-  return refuse(request, error, { status: 405, headers: { ...headers, allow } });
+  return refuseRestRequest(request, error, { status: 405, headers: { ...headers, allow } });
 }
